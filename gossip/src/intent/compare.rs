@@ -3,6 +3,7 @@
 //! It is one question of 32 bytes where nothing differs. Otherwise the buckets that differ are listed, what the
 //! other side has more is pulled, and what it lacks is pushed.
 
+use super::busy::Busy;
 use super::index::{BUCKETS, Hash};
 use super::sync::{CALL_DEADLINE, Peers};
 use super::wire::{Answer, BUDGET_BYTES, Question, WireError, decode, encode};
@@ -44,19 +45,24 @@ async fn call(peers: &impl Peers, peer: &str, question: &Question) -> Result<Ans
     }
 }
 
-/// Compares with the peer, pulls what this node lacks and pushes what the peer lacks.
-pub async fn compare(intent: &Intent, peers: &impl Peers, peer: &str) -> Result<(), CompareError> {
+/// Compares with the peer, pulls what this node lacks and pushes what the peer lacks, of the buckets that `busy` chooses.
+pub async fn compare(
+    intent: &Intent,
+    peers: &impl Peers,
+    peer: &str,
+    busy: &mut Busy,
+) -> Result<(), CompareError> {
     let (root, ours) = {
-        let mut index = intent.index();
+        let index = intent.index();
         (index.root(), index.hashes())
     };
     let theirs: Vec<Hash> = match call(peers, peer, &Question::Compare { root }).await? {
-        Answer::Same => return Ok(()),
+        Answer::Same => ours.clone(),
         Answer::Differs(hashes) if hashes.len() == BUCKETS => hashes,
         _ => return Err(CompareError::Unexpected),
     };
     let mut lost = 0;
-    for bucket in (0..=u8::MAX).filter(|bucket| ours[usize::from(*bucket)] != theirs[usize::from(*bucket)]) {
+    for bucket in busy.choose(&ours, &theirs) {
         match compare_bucket(intent, peers, peer, bucket).await {
             Err(CompareError::Call(_)) if lost < LOST_CALLS => lost += 1,
             outcome => outcome?,

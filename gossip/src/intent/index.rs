@@ -1,7 +1,8 @@
 //! What is known of every key without opening its document, and the hashes that two nodes compare. Pure.
 //!
-//! Keys fall into [`BUCKETS`] by hash. A bucket's hash is over its keys, incarnations and heads; the root is over
-//! the buckets' hashes. Keys whose first change has not come yet are as if absent.
+//! Keys fall into [`BUCKETS`] by hash. A bucket's hash is the exclusive or of one hash for each key, over its incarnation and
+//! heads, so that a change costs the same however much is there; the root is over the buckets' hashes. Keys whose first change
+//! has not come yet are as if absent.
 
 use super::state::Standing;
 use super::store::Summary;
@@ -20,8 +21,7 @@ pub type Hash = [u8; 32];
 #[derive(Default)]
 struct Bucket {
     documents: BTreeMap<DocKey, Summary>,
-    /// `None` after a change, until it is asked for.
-    hash: Option<Hash>,
+    hash: Hash,
 }
 
 pub struct Index {
@@ -55,7 +55,11 @@ impl Index {
 
     pub fn set(&mut self, key: DocKey, summary: Option<Summary>) {
         let bucket = &mut self.buckets[usize::from(bucket_of(&key))];
-        bucket.hash = None;
+        for summary in
+            bucket.documents.get(&key).into_iter().chain(&summary).filter(|summary| is_known(summary))
+        {
+            bucket.hash.iter_mut().zip(hash(&key, summary)).for_each(|(sum, byte)| *sum ^= byte);
+        }
         self.changes += 1;
         self.journal.push_back(key.clone());
         if self.journal.len() > JOURNAL {
@@ -85,11 +89,11 @@ impl Index {
         self.buckets.iter().flat_map(|bucket| &bucket.documents)
     }
 
-    pub fn hashes(&mut self) -> Vec<Hash> {
-        self.buckets.iter_mut().map(Bucket::hash).collect()
+    pub fn hashes(&self) -> Vec<Hash> {
+        self.buckets.iter().map(|bucket| bucket.hash).collect()
     }
 
-    pub fn root(&mut self) -> Hash {
+    pub fn root(&self) -> Hash {
         Sha256::digest(self.hashes().concat()).into()
     }
 
@@ -106,21 +110,13 @@ impl Index {
     }
 }
 
-impl Bucket {
-    fn hash(&mut self) -> Hash {
-        let documents = &self.documents;
-        *self.hash.get_or_insert_with(|| {
-            let mut hash = Sha256::new();
-            for (key, summary) in documents.iter().filter(|(_, summary)| is_known(summary)) {
-                hash.update((key.len() as u64).to_be_bytes());
-                hash.update(key);
-                hash.update(summary.incarnation.to_be_bytes());
-                hash.update((summary.heads.len() as u64).to_be_bytes());
-                summary.heads.iter().for_each(|head| hash.update(head));
-            }
-            hash.finalize().into()
-        })
-    }
+fn hash(key: &str, summary: &Summary) -> Hash {
+    let mut hash = Sha256::new();
+    hash.update((key.len() as u64).to_be_bytes());
+    hash.update(key);
+    hash.update(summary.incarnation.to_be_bytes());
+    summary.heads.iter().for_each(|head| hash.update(head));
+    hash.finalize().into()
 }
 
 pub fn is_known(summary: &Summary) -> bool {
@@ -137,6 +133,22 @@ mod tests {
 
     fn summary(n: u8) -> Summary {
         Summary { incarnation: 1, heads: vec![[n; 32]], standing: Standing::Live, saved_bytes: 0 }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn the_root_tells_what_is_held_and_not_how_it_came(steps in proptest::collection::vec((0..40_u8, 0..4_u8), 0..60)) {
+            let (mut index, mut known) = (Index::new(Vec::new()), BTreeMap::new());
+            for (key, n) in steps {
+                let (key, before) = (key.to_string(), (index.root(), known.clone()));
+                let standing = if n == 1 { Standing::Partial } else { Standing::Live };
+                index.set(key.clone(), (n > 0).then(|| Summary { standing, ..summary(n) }));
+                known.remove(&key);
+                known.extend((n > 1).then(|| (key, summary(n))));
+                assert_eq!(index.root() == before.0, known == before.1);
+            }
+            assert_eq!(index.root(), Index::new(known.into_iter().collect()).root());
+        }
     }
 
     #[test]

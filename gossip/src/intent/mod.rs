@@ -7,6 +7,7 @@
 //! Deletion and creation, and who wins: see the `state` module. How objects become documents: see `tree`.
 
 mod beginning;
+mod busy;
 mod cache;
 mod compare;
 mod document;

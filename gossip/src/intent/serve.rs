@@ -16,7 +16,7 @@ pub async fn answer(intent: &Intent, request: &[u8]) -> Vec<u8> {
 async fn serve(intent: &Intent, question: Question) -> Answer {
     match question {
         Question::Compare { root } => {
-            let mut index = intent.index();
+            let index = intent.index();
             if index.root() == root { Answer::Same } else { Answer::Differs(index.hashes()) }
         }
         Question::Bucket { bucket, after } => {

@@ -1,12 +1,13 @@
 //! Anti-entropy: nodes that can reach each other come to hold the same documents. Each change is spread as it is
 //! kept, at best effort; what got lost is found by comparing hashes, at intervals and with every new connection.
 
+use super::busy::Busy;
 use super::compare::compare;
 use super::wire::{BUDGET_BYTES, Question, encode};
 use super::{DocKey, Heads, Intent, IntentError};
 use futures::StreamExt;
 use serde_bytes::ByteBuf;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -114,7 +115,7 @@ async fn spread_all(peers: &impl Peers, mut changes: mpsc::Receiver<(DocKey, Vec
 async fn compare_all(intent: &Intent, peers: &impl Peers, interval: Duration) {
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut known = BTreeSet::new();
+    let mut known: BTreeMap<String, Busy> = BTreeMap::new();
     let mut turn = 0;
     loop {
         let everyone = tokio::select! {
@@ -124,20 +125,23 @@ async fn compare_all(intent: &Intent, peers: &impl Peers, interval: Duration) {
         let mut connected = peers.connected();
         connected.sort_unstable();
         let mut chosen: Vec<String> =
-            connected.iter().filter(|peer| !known.contains(*peer)).cloned().collect();
+            connected.iter().filter(|peer| !known.contains_key(*peer)).cloned().collect();
         if everyone && !connected.is_empty() {
             let count = connected.len().min(PEERS_PER_ROUND);
             let round = (turn..turn + count).map(|index| &connected[index % connected.len()]);
-            chosen.extend(round.filter(|peer| known.contains(*peer)).cloned());
+            chosen.extend(round.filter(|peer| known.contains_key(*peer)).cloned());
             turn = (turn + count) % connected.len();
         }
-        known = connected.into_iter().collect();
+        known.retain(|peer, _| connected.contains(peer));
         for peer in chosen {
-            match timeout(COMPARISON_DEADLINE, compare(intent, peers, &peer)).await {
-                Ok(Ok(())) => {}
+            let busy = known.entry(peer.clone()).or_default();
+            match timeout(COMPARISON_DEADLINE, compare(intent, peers, &peer, busy)).await {
+                Ok(Ok(())) => continue,
                 Ok(Err(error)) => tracing::debug!(%peer, %error, "comparing documents ended early"),
                 Err(_) => tracing::info!(%peer, "comparing documents goes on in the next round"),
             }
+            // What is left of it does not wait for a quiet moment.
+            *busy = Busy::default();
         }
     }
 }
