@@ -123,7 +123,7 @@ pub fn validate(scaler: &Value, problems: &mut Problems) {
     // What the annotations say is checked as what it becomes.
     let newer = to_v2(scaler.clone());
     match HorizontalPodAutoscaler::deserialize(&newer) {
-        Ok(_) => validate::workload::autoscaler(&newer, problems),
+        Ok(_) => validate::autoscaler::autoscaler(&newer, problems),
         Err(error) => {
             let why = format!("hold what autoscaling/v2 does not have: {error}");
             problems.invalid("metadata.annotations", &Value::Null, &why);
@@ -150,12 +150,13 @@ mod tests {
     #[test]
     fn what_the_older_form_cannot_say_is_not_lost() {
         let target = json!({"type": "AverageValue", "averageValue": "100Mi"});
-        let newer = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+        let mut newer = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
             "metadata": {"name": "web"},
             "spec": {"maxReplicas": 5, "minReplicas": 1, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 9}},
                 "metrics": [{"type": "Resource", "resource": {"name": "memory", "target": target}}]},
             "status": {"desiredReplicas": 3, "currentReplicas": 2, "conditions": [{"type": "AbleToScale"}],
                 "currentMetrics": [{"type": "Resource", "resource": {"name": "cpu", "current": {"averageUtilization": 7}}}]}});
+        crate::api::defaults::autoscaler(&mut newer);
         let older = to_v1(newer.clone());
         assert_eq!(older["spec"], json!({"maxReplicas": 5, "minReplicas": 1}));
         assert_eq!(

@@ -2,7 +2,9 @@
 
 use super::kinds::Kind;
 use super::query::FieldValidation;
+use super::schema::Node;
 use super::status::{ApiError, Cause};
+use super::validate::QUANTITY_FORM;
 use super::value::text;
 use super::{canonical, protobuf, strict};
 use axum::body::Body;
@@ -180,11 +182,8 @@ fn read_as(kind: &Kind, decoded: Decoded) -> Result<Checked, ApiError> {
         unknown = strict::drop_unknown(&mut given, of);
         // What people defined is not decoded into types.
         if kind.definition().is_none()
-            && let Some(field) = strict::overfull(&given, of)
+            && let Some(cause) = undecodable(&given, of)
         {
-            let most = strict::LISTED;
-            let message = format!("Too many: all lists of an object together must have at most {most} items");
-            let cause = Cause { reason: "FieldValueTooMany", message, field };
             return Err(ApiError::invalid(kind, text(&given, "/metadata/name"), &[cause]));
         }
     }
@@ -194,6 +193,21 @@ fn read_as(kind: &Kind, decoded: Decoded) -> Result<Checked, ApiError> {
         field => cannot(kind, &format!("{field}: {why}")),
     })?;
     Ok(Checked { given, known, twice, unknown })
+}
+
+/// What the model's types would take, and should not.
+fn undecodable(object: &Value, of: Node<'_>) -> Option<Cause> {
+    if let Some(field) = strict::overfull(object, of) {
+        let most = strict::LISTED;
+        let message = format!("Too many: all lists of an object together must have at most {most} items");
+        return Some(Cause { reason: "FieldValueTooMany", message, field });
+    }
+    let (field, given) = strict::no_quantity(object, of)?;
+    Some(Cause {
+        reason: "FieldValueInvalid",
+        message: format!("Invalid value: {given}: {QUANTITY_FORM}"),
+        field,
+    })
 }
 
 /// A field that is null is one that was left out.

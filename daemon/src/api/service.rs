@@ -6,6 +6,7 @@
 use super::ApiState;
 use super::kinds::Kind;
 use super::status::{ApiError, Cause};
+use super::validate::service::is_health_checked;
 use super::value::{child, items_mut, remove, set, text};
 use gaggle_sched::allocator::{self, Held, Refusal, needs_cluster_ip, needs_node_ports, node_port};
 use gaggle_sched::state::Key;
@@ -40,12 +41,14 @@ pub fn keep_allocated(before: &Value, after: &mut Value) {
     let (Some(before), after) = (before.get("spec"), child(after, "spec")) else { return };
     cluster_ips(before, after);
     node_ports(before, after);
-    let is_of = |spec: &Value, types: &[&str]| types.contains(&text(spec, "/type"));
-    for (field, types) in [
-        ("externalTrafficPolicy", &["NodePort", "LoadBalancer"][..]),
-        ("allocateLoadBalancerNodePorts", &["LoadBalancer"][..]),
+    let is_balanced: fn(&Value) -> bool = |spec| text(spec, "/type") == "LoadBalancer";
+    for (field, may_have) in [
+        ("allocateLoadBalancerNodePorts", is_balanced),
+        ("loadBalancerClass", is_balanced),
+        ("externalTrafficPolicy", allocator::is_external),
+        ("healthCheckNodePort", is_health_checked),
     ] {
-        if is_of(before, types) && !is_of(after, types) {
+        if may_have(before) && !may_have(after) {
             remove(after, field);
         }
     }

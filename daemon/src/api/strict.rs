@@ -1,8 +1,9 @@
 //! Reading bodies without losing what is wrong with them: fields given twice, and fields that do not exist.
 
 use super::aside::aside;
-use super::schema::{Node, Shape};
+use super::schema::{Node, Scalar, Shape};
 use super::yaml;
+use gaggle_sched::scheduler::quantity;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 use std::fmt;
@@ -93,25 +94,40 @@ fn drop_below(value: &mut Value, of: Node<'_>, path: &Path, unknown: &mut Vec<St
 /// The list with which there are more than [`LISTED`] objects in lists, if there are.
 pub fn overfull(value: &Value, of: Node<'_>) -> Option<String> {
     let mut room = LISTED;
-    overfull_below(value, of, &Path::Root, &mut room)
+    find(value, of, &Path::Root, &mut |value, of, path| {
+        let (items, Shape::Struct { .. }) = (value.as_array()?, of.items()?.shape()) else { return None };
+        let Some(left) = room.checked_sub(items.len()) else { return Some(path.to_string()) };
+        room = left;
+        None
+    })
 }
 
-fn overfull_below(value: &Value, of: Node<'_>, path: &Path, room: &mut usize) -> Option<String> {
-    match value {
-        Value::Object(fields) => fields
-            .iter()
-            .find_map(|(key, value)| overfull_below(value, of.child(key)?, &Path::Field(path, key), room)),
+/// A field that is to hold a quantity and holds other text, with that text. The model takes any; clients in Go could list
+/// nothing of a kind of which one object has such a field.
+pub fn no_quantity(value: &Value, of: Node<'_>) -> Option<(String, Value)> {
+    find(value, of, &Path::Root, &mut |value, of, path| {
+        let (text, Shape::Scalar(Scalar::Quantity)) = (value.as_str()?, of.shape()) else { return None };
+        quantity::millis(text).is_err().then(|| (path.to_string(), value.clone()))
+    })
+}
+
+/// The first thing that `look` finds in a value or in its parts.
+fn find<T>(
+    value: &Value,
+    of: Node<'_>,
+    path: &Path,
+    look: &mut impl FnMut(&Value, Node<'_>, &Path) -> Option<T>,
+) -> Option<T> {
+    look(value, of, path).or_else(|| match value {
+        Value::Object(fields) => {
+            fields.iter().find_map(|(key, value)| find(value, of.child(key)?, &Path::Field(path, key), look))
+        }
         Value::Array(items) => {
             let of = of.items()?;
-            if matches!(of.shape(), Shape::Struct { .. }) {
-                let Some(left) = room.checked_sub(items.len()) else { return Some(path.to_string()) };
-                *room = left;
-            }
-            let mut items = items.iter().enumerate();
-            items.find_map(|(i, item)| overfull_below(item, of, &Path::Item(path, i), room))
+            items.iter().enumerate().find_map(|(i, item)| find(item, of, &Path::Item(path, i), look))
         }
         _ => None,
-    }
+    })
 }
 
 /// The field that keeps `value` from being decoded, found by decoding its parts alone.

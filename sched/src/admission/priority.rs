@@ -36,10 +36,6 @@ pub(super) fn resolve(store: &Store, pod: &mut Pod) -> Result<(), String> {
                 spec.priority_class_name = class.metadata.name.clone();
                 (class.value, class.preemption_policy.clone())
             }
-            // Nothing is more important than anything else; a given 0 says the same.
-            None if spec.priority.is_none_or(|given| given == 0) && spec.preemption_policy.is_none() => {
-                return Ok(());
-            }
             None => (0, None),
         },
     };

@@ -194,7 +194,7 @@ fn a_class_is_a_number() {
         resolve(&world, json!({"priorityClassName": "system-node-critical"})),
         Ok(Some(2_000_001_000))
     );
-    assert_eq!(resolve(&world, json!({})), Ok(None));
+    assert_eq!(resolve(&world, json!({})), Ok(Some(0)));
     let unknown = resolve(&world, json!({"priorityClassName": "low"}));
     assert_eq!(unknown, Err("no PriorityClass with name low was found".into()));
     assert!(resolve(&world, json!({"priority": 7})).unwrap_err().contains("computed 0"));

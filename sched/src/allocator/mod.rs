@@ -68,6 +68,11 @@ pub fn needs_node_ports(spec: &Value) -> bool {
     matches!(text(spec, "type"), "NodePort" | "LoadBalancer")
 }
 
+/// Whether a Service of this spec is reached from outside the cluster: at node ports, or at addresses that it names.
+pub fn is_external(spec: &Value) -> bool {
+    needs_node_ports(spec) || (needs_cluster_ip(spec) && !spec["externalIPs"][0].is_null())
+}
+
 /// The port of the desktops at which an element of `spec.ports` is reached, if it has one.
 pub fn node_port(port: &Value) -> Option<u32> {
     let number = port.get("nodePort")?.as_i64().filter(|number| *number != 0)?;

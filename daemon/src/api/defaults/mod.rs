@@ -13,6 +13,7 @@ pub mod storage;
 
 use super::value::{as_map, child, default_to, items_mut, pairs, remove, set, text};
 use base64::Engine;
+use gaggle_sched::allocator::is_external;
 use serde_json::{Value, json};
 
 pub fn pod(pod: &mut Value) {
@@ -52,10 +53,11 @@ pub fn service(service: &mut Value) {
         _ => {}
     }
     let kind = text(spec, "/type").to_owned();
-    if kind != "ExternalName" {
-        default_to(spec, "internalTrafficPolicy", "Cluster");
+    match kind.as_str() {
+        "ExternalName" => drop(remove(spec, "internalTrafficPolicy")),
+        _ => default_to(spec, "internalTrafficPolicy", "Cluster"),
     }
-    if matches!(kind.as_str(), "NodePort" | "LoadBalancer") {
+    if is_external(spec) {
         default_to(spec, "externalTrafficPolicy", "Cluster");
     }
     if kind == "LoadBalancer" {
@@ -173,6 +175,19 @@ pub fn autoscaler(scaler: &mut Value) {
         let target = json!({"type": "Utilization", "averageUtilization": 80});
         set(spec, "metrics", json!([{"type": "Resource", "resource": {"name": "cpu", "target": target}}]));
     }
+    if let Some(behavior) = spec.get_mut("behavior").filter(|behavior| behavior.is_object()) {
+        let policy = |kind: &str, value: i32| json!({"type": kind, "value": value, "periodSeconds": 15});
+        for (direction, policies) in [
+            ("scaleUp", json!([policy("Pods", 4), policy("Percent", 100)])),
+            ("scaleDown", json!([policy("Percent", 100)])),
+        ] {
+            let rules = child(behavior, direction);
+            default_to(rules, "selectPolicy", "Max");
+            default_to(rules, "policies", policies);
+        }
+        // The window for scaling down is the controller's to say.
+        default_to(child(behavior, "scaleUp"), "stabilizationWindowSeconds", 0);
+    }
 }
 
 pub fn daemon_set(set: &mut Value) {
@@ -223,9 +238,6 @@ fn job_spec(spec: &mut Value) {
     let replacement = if failure_policy(spec) { "Failed" } else { "TerminatingOrFailed" };
     default_to(spec, "podReplacementPolicy", replacement);
     default_to(spec, "manualSelector", false);
-    if spec.get("manualSelector") == Some(&Value::Bool(false)) {
-        remove(spec, "manualSelector");
-    }
     template(spec);
 }
 

@@ -124,6 +124,9 @@ fn volume_(volume: &mut Value) {
     if let Some(path) = volume.get_mut("hostPath").filter(|path| path.is_object()) {
         as_map(path).entry("type").or_insert_with(|| json!(""));
     }
+    if let Some(claim) = volume.pointer_mut("/ephemeral/volumeClaimTemplate") {
+        default_to(child(claim, "spec"), "volumeMode", "Filesystem");
+    }
     if let Some(downward) = volume.get_mut("downwardAPI") {
         field_refs(downward);
     }

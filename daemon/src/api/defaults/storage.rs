@@ -13,7 +13,14 @@ pub fn volume(volume: &mut Value) {
 }
 
 pub fn claim(claim: &mut Value) {
-    default_to(child(claim, "spec"), "volumeMode", "Filesystem");
+    let spec = child(claim, "spec");
+    default_to(spec, "volumeMode", "Filesystem");
+    // The older and the newer name of one thing; only the newer can lead into another namespace.
+    for (from, to) in [("dataSource", "dataSourceRef"), ("dataSourceRef", "dataSource")] {
+        if let Some(source) = spec.get(from).filter(|source| source.get("namespace").is_none()).cloned() {
+            default_to(spec, to, source);
+        }
+    }
 }
 
 pub fn class(class: &mut Value) {

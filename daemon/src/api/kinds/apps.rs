@@ -115,7 +115,7 @@ pub(super) static KINDS: &[Entry] = &[
         fields: &[],
         columns: table::workload::STATEFUL_SET,
         cells: table::workload::stateful_set,
-        begin: |set_: &mut Value| set(set_, "status", json!({"replicas": 0})),
+        begin: |set_: &mut Value| set(set_, "status", json!({"availableReplicas": 0, "replicas": 0})),
         default: defaults::stateful_set,
         validate: validate::workload::stateful_set,
         validate_update: validate::workload::stateful_set_update,

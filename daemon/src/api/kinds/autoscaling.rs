@@ -24,7 +24,7 @@ pub(super) static KINDS: &[Entry] = &[Entry {
     cells: table::workload::autoscaler,
     begin: |scaler: &mut Value| set(scaler, "status", json!({"currentMetrics": null, "desiredReplicas": 0})),
     default: defaults::autoscaler,
-    validate: validate::workload::autoscaler,
+    validate: validate::autoscaler::autoscaler,
     validate_update: any_update,
     name: validate::subdomain,
     schema: describe::<v2::HorizontalPodAutoscaler>,

@@ -1,6 +1,7 @@
 //! Deployments, ReplicaSets, StatefulSets, DaemonSets, Jobs and CronJobs.
 
 use super::{Column, age, column, duration, labels, name, name_column, number, selector, since, wide};
+use crate::api::validate::autoscaler::SOURCES;
 use crate::api::value::{flag, int, is_set, items, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
@@ -77,7 +78,7 @@ pub const AUTOSCALER: &[Column] = &[
     column("Reference"),
     column("Targets"),
     column("MinPods"),
-    column("MaxPods"),
+    number("MaxPods"),
     number("Replicas"),
     column("Age"),
 ];
@@ -85,30 +86,50 @@ pub const AUTOSCALER: &[Column] = &[
 pub fn autoscaler(object: &Value, now: Timestamp) -> Vec<Value> {
     let about = |field: &str| text(object, &format!("/spec/scaleTargetRef/{field}")).to_owned();
     let count = |pointer: &str| int(object, pointer).map(|count| count.to_string());
-    // What was measured is not there; what it would be held against is.
-    let targets: Vec<String> = items(object, "/spec/metrics")
-        .iter()
-        .map(|metric| {
-            let named = text(metric, "/resource/name");
-            match (
-                int(metric, "/resource/target/averageUtilization"),
-                text(metric, "/resource/target/averageValue"),
-            ) {
-                (Some(percent), _) => format!("{named}: <unknown>/{percent}%"),
-                (None, "") => "<unknown>".to_owned(),
-                (None, amount) => format!("{named}: <unknown>/{amount}"),
-            }
-        })
-        .collect();
+    let metrics = items(object, "/spec/metrics").iter().enumerate();
+    let more = metrics.len().saturating_sub(TARGETS_SHOWN);
+    let shown =
+        metrics.take(TARGETS_SHOWN).map(|(i, metric)| target(metric, &object["status"]["currentMetrics"][i]));
+    let mut targets = shown.collect::<Vec<_>>().join(", ");
+    if more > 0 {
+        targets += &format!(" + {more} more...");
+    }
     vec![
         name(object),
         format!("{}/{}", about("kind"), about("name")).into(),
-        super::or_none(&targets.join(", ")),
+        super::or_none(&targets),
         count("/spec/minReplicas").unwrap_or_else(|| "<unset>".into()).into(),
-        count("/spec/maxReplicas").unwrap_or_default().into(),
+        int(object, "/spec/maxReplicas").unwrap_or(0).into(),
         int(object, "/status/currentReplicas").unwrap_or(0).into(),
         age(object, now),
     ]
+}
+
+/// Of an autoscaler's metrics; the others are counted.
+const TARGETS_SHOWN: usize = 2;
+
+/// What was measured, and what it is held against: `cpu: 35%/80%`.
+fn target(metric: &Value, status: &Value) -> String {
+    let Some((kind, source)) = SOURCES.into_iter().find(|(kind, _)| metric["type"] == *kind) else {
+        return "<unknown type>".into();
+    };
+    let (target, current) = (&metric[source]["target"], &status[source]["current"]);
+    let is_resource = kind.ends_with("Resource");
+    let field = match is_set(target, "/averageValue") {
+        true => "averageValue",
+        false if is_resource => "averageUtilization",
+        false => "value",
+    };
+    let [current, target] = [current, target].map(|amounts| match &amounts[field] {
+        Value::String(amount) => amount.clone(),
+        Value::Number(percent) => format!("{percent}%"),
+        _ => "<unknown>".into(),
+    });
+    match (kind, field) {
+        _ if is_resource => format!("{}: {current}/{target}", text(&metric[source], "/name")),
+        ("External" | "Object", "averageValue") => format!("{current}/{target} (avg)"),
+        _ => format!("{current}/{target}"),
+    }
 }
 
 pub const STATEFUL_SET: &[Column] =

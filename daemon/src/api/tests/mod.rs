@@ -20,6 +20,7 @@ mod metrics;
 mod monitoring;
 mod openapi;
 mod proxy;
+mod refusals;
 mod schemas;
 mod server;
 mod services;

@@ -1,6 +1,6 @@
 //! Roles and their bindings.
 
-use super::Problems;
+use super::{Problems, metadata};
 use crate::api::value::{is_set, items, text};
 use serde_json::Value;
 
@@ -21,6 +21,9 @@ pub fn cluster_role(object: &Value, problems: &mut Problems) {
     if is_set(object, "/aggregationRule") && selectors.is_empty() {
         let why = "at least one clusterRoleSelector required if aggregationRule is non-nil";
         problems.required("aggregationRule.clusterRoleSelectors", why);
+    }
+    for (i, selector) in selectors.iter().enumerate() {
+        metadata::label_selector(&format!("aggregationRule.clusterRoleSelectors[{i}]"), selector, problems);
     }
 }
 
@@ -56,6 +59,12 @@ pub fn binding(object: &Value, problems: &mut Problems) {
 
 pub fn cluster_binding(object: &Value, problems: &mut Problems) {
     bound(object, &["ClusterRole"], problems);
+    // In a RoleBinding an account that names no namespace is of the binding's own.
+    for (i, subject) in items(object, "/subjects").iter().enumerate() {
+        if subject["kind"] == "ServiceAccount" && text(subject, "/namespace").is_empty() {
+            problems.required(&format!("subjects[{i}].namespace"), "");
+        }
+    }
 }
 
 fn bound(object: &Value, kinds: &[&str], problems: &mut Problems) {
@@ -79,9 +88,6 @@ fn bound(object: &Value, kinds: &[&str], problems: &mut Problems) {
         };
         if let Some(group) = group {
             problems.one_of(&format!("{at}.apiGroup"), text(subject, "/apiGroup"), &[group]);
-        }
-        if kind == "ServiceAccount" && text(subject, "/namespace").is_empty() {
-            problems.required(&format!("{at}.namespace"), "");
         }
     }
 }

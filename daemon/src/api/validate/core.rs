@@ -1,4 +1,4 @@
-//! ConfigMaps, Secrets and Nodes.
+//! ConfigMaps, Secrets, Nodes and Leases.
 
 use super::{Problems, names};
 use crate::api::value::{flag, is_set, items, pairs, text};
@@ -125,4 +125,9 @@ pub fn node(object: &Value, problems: &mut Problems) {
     if is_set(object, "/spec/podCIDR") && text(object, "/spec/podCIDR").is_empty() {
         problems.required("spec.podCIDR", "");
     }
+}
+
+pub fn lease(object: &Value, problems: &mut Problems) {
+    problems.positive("spec.leaseDurationSeconds", &object["spec"]["leaseDurationSeconds"]);
+    problems.not_negative("spec.leaseTransitions", object.pointer("/spec/leaseTransitions"));
 }

@@ -23,6 +23,12 @@ pub fn check(kind: &Kind, object: &Value, problems: &mut Problems) {
         let finalizer = finalizer.as_str().unwrap_or_default();
         problems.form(&format!("metadata.finalizers[{i}]"), finalizer, qualified_name);
     }
+    let finalizers = &object["metadata"]["finalizers"];
+    if ["orphan", "foregroundDeletion"].iter().all(|name| items(finalizers, "").iter().any(|one| one == name))
+    {
+        let why = "finalizer orphan and foregroundDeletion cannot be both set";
+        problems.invalid("metadata.finalizers", finalizers, why);
+    }
     owners(object, problems);
 }
 

@@ -4,17 +4,21 @@
 //! kubernetes.io/docs/concepts/overview/working-with-objects/names; messages are the ones kubectl users know.
 
 pub mod access;
+mod address;
 pub mod admission;
+pub mod autoscaler;
 pub mod certificates;
 pub mod core;
 pub mod definition;
 mod downward;
+pub mod endpoints;
 pub mod extensions;
 pub mod flow;
+pub mod ingress;
 mod job_policy;
 pub mod metadata;
 mod names;
-pub mod network;
+pub mod network_policy;
 pub mod pod;
 pub mod policy;
 mod quantity;
@@ -24,6 +28,7 @@ mod volume;
 pub mod workload;
 
 pub use names::{label, label_1035, label_value, path_segment, qualified_name, subdomain};
+pub use quantity::FORM as QUANTITY_FORM;
 
 use super::status::Cause;
 use serde_json::Value;
@@ -129,6 +134,34 @@ impl Problems {
     ) {
         if let Err(why) = check(value) {
             self.invalid(field, &value.into(), &why);
+        }
+    }
+
+    /// Checks the form of the field `name` of what stands at `at`, if it is there.
+    fn optional(&mut self, at: &str, parent: &Value, name: &str, check: impl Fn(&str) -> Result<(), String>) {
+        if let Some(value) = parent[name].as_str() {
+            self.form(&format!("{at}.{name}"), value, check);
+        }
+    }
+
+    /// The same of one that must be there.
+    fn mandatory(
+        &mut self,
+        at: &str,
+        parent: &Value,
+        name: &str,
+        check: impl Fn(&str) -> Result<(), String>,
+    ) {
+        match parent[name].as_str() {
+            None | Some("") => self.required(&format!("{at}.{name}"), ""),
+            Some(_) => self.optional(at, parent, name, check),
+        }
+    }
+
+    /// Checks that a number, if it is there, is more than nothing.
+    fn positive(&mut self, field: &str, value: &Value) {
+        if value.as_i64().is_some_and(|number| number < 1) {
+            self.invalid(field, value, "must be greater than 0");
         }
     }
 

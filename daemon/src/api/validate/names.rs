@@ -48,6 +48,24 @@ pub(super) fn qualified_domain(name: &str) -> Result<(), String> {
     }
 }
 
+/// Names of controllers, which are somebody's: `example.com/ingress`.
+pub(super) fn domain_path(name: &str) -> Result<(), String> {
+    match name.split_once('/') {
+        Some((domain, path)) if !domain.is_empty() && !path.is_empty() => subdomain(domain),
+        _ => Err("must be a domain-prefixed path (such as \"acme.io/foo\")".into()),
+    }
+}
+
+/// Names of hosts, which may end with the root's dot.
+pub(super) fn host(name: &str) -> Result<(), String> {
+    subdomain(name.strip_suffix('.').unwrap_or(name))
+}
+
+/// Names of CSI drivers.
+pub(super) fn driver(name: &str) -> Result<(), String> {
+    subdomain(&name.to_lowercase())
+}
+
 /// Names that only have to fit a path: those of roles, such as `system:node`.
 pub fn path_segment(name: &str) -> Result<(), String> {
     length(name, SUBDOMAIN_LENGTH)?;
@@ -111,6 +129,8 @@ pub(super) fn data_key(key: &str) -> Result<(), String> {
     match key {
         "." => Err("must not be '.'".into()),
         ".." => Err("must not be '..'".into()),
+        // Such names are a volume's own.
+        key if key.starts_with("..") => Err("must not start with '..'".into()),
         _ => Ok(()),
     }
 }

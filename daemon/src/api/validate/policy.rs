@@ -49,6 +49,11 @@ pub fn limit_range(object: &Value, problems: &mut Problems) {
     for (i, item) in items(object, "/spec/limits").iter().enumerate() {
         let at = format!("spec.limits[{i}]");
         let of = text(item, "/type");
+        problems.mandatory(&at, item, "type", |of| match of {
+            "Container" | "PersistentVolumeClaim" | "Pod" => Ok(()),
+            _ if of.contains('/') => names::qualified_name(of),
+            _ => Err("must be a standard limit type or fully qualified".into()),
+        });
         if !seen.insert(of) {
             problems.duplicate(&format!("{at}.type"), of);
         }
@@ -193,11 +198,7 @@ pub fn disruption_budget(object: &Value, problems: &mut Problems) {
         problems.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set");
     }
     for field in ["minAvailable", "maxUnavailable"] {
-        let percent = workload::bound("spec", spec, field, problems);
-        let given = spec.get(field).unwrap_or(&Value::Null);
-        if given.is_string() && percent.is_some_and(|percent| percent > 100) {
-            problems.invalid(&format!("spec.{field}"), given, "must not be greater than 100%");
-        }
+        workload::share("spec", spec, field, problems);
     }
     if let Some(selector) = spec.get("selector").filter(|selector| !selector.is_null()) {
         metadata::label_selector("spec.selector", selector, problems);

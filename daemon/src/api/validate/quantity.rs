@@ -3,7 +3,7 @@
 use gaggle_sched::scheduler::quantity;
 use serde_json::Value;
 
-const FORM: &str =
+pub const FORM: &str =
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'";
 
 /// The amount in thousandths of its unit; `None` for what is not a quantity.

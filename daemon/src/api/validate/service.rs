@@ -1,11 +1,15 @@
 //! Services: their ports, and the addresses that they may name. Whether those are free is the allocator's to say.
 
+use super::address::{self, Cidr};
 use super::{Problems, names};
 use crate::api::value::{int, items, text};
-use gaggle_sched::allocator::{HEADLESS, needs_cluster_ip, needs_node_ports, node_port};
+use gaggle_sched::allocator::{HEADLESS, is_external, needs_cluster_ip, needs_node_ports, node_port};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
+
+/// How long a client may be kept with one endpoint: a day.
+const LONGEST_AFFINITY_S: i64 = 86_400;
 
 pub fn service(object: &Value, problems: &mut Problems) {
     let kind = text(object, "/spec/type");
@@ -15,13 +19,14 @@ pub fn service(object: &Value, problems: &mut Problems) {
     if ports.is_empty() && kind != "ExternalName" && !headless {
         problems.required("spec.ports", "");
     }
-    if kind == "ExternalName" && text(object, "/spec/externalName").is_empty() {
-        problems.required("spec.externalName", "");
+    if kind == "ExternalName" {
+        problems.mandatory("spec", &object["spec"], "externalName", names::host);
     }
     super::metadata::labels("spec.selector", object, "/spec/selector", problems);
     families(object, problems);
     cluster_ips(object, problems);
-    problems.one_of("spec.sessionAffinity", text(object, "/spec/sessionAffinity"), &["ClientIP", "None"]);
+    traffic(&object["spec"], problems);
+    load_balancer(&object["spec"], problems);
     let (mut seen_names, mut seen, mut node_ports) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for (i, port) in ports.iter().enumerate() {
         let field = format!("spec.ports[{i}]");
@@ -36,11 +41,9 @@ pub fn service(object: &Value, problems: &mut Problems) {
         }
         let number = int(port, "/port").unwrap_or(0);
         super::pod::port_number(&format!("{field}.port"), number, problems);
-        if let Some(target) = int(port, "/targetPort") {
-            super::pod::port_number(&format!("{field}.targetPort"), target, problems);
-        }
+        address::port(&format!("{field}.targetPort"), &port["targetPort"], problems);
+        address::protocols(&field, port, problems);
         let protocol = text(port, "/protocol");
-        problems.one_of(&format!("{field}.protocol"), protocol, &["SCTP", "TCP", "UDP"]);
         if !seen.insert((protocol, number)) {
             problems.duplicate(&field, &format!("{protocol}/{number}"));
         }
@@ -52,6 +55,59 @@ pub fn service(object: &Value, problems: &mut Problems) {
             problems.duplicate(&field, &node_port.to_string());
         }
     }
+}
+
+/// Where traffic comes in, and to which endpoints it goes.
+fn traffic(spec: &Value, problems: &mut Problems) {
+    for (name, supported) in [
+        ("sessionAffinity", &["ClientIP", "None"][..]),
+        ("externalTrafficPolicy", &["Cluster", "Local"]),
+        ("internalTrafficPolicy", &["Cluster", "Local"]),
+        ("trafficDistribution", &["PreferClose"]),
+    ] {
+        if let Some(given) = spec[name].as_str() {
+            problems.one_of(&format!("spec.{name}"), given, supported);
+        }
+    }
+    if let Some(policy) = spec.get("externalTrafficPolicy").filter(|_| !is_external(spec)) {
+        let why = "may only be set for externally-accessible services";
+        problems.invalid("spec.externalTrafficPolicy", policy, why);
+    }
+    for (i, ip) in items(spec, "/externalIPs").iter().enumerate() {
+        problems.form(&format!("spec.externalIPs[{i}]"), text(ip, ""), address::routable);
+    }
+    let timeout = int(spec, "/sessionAffinityConfig/clientIP/timeoutSeconds");
+    if let Some(seconds) = timeout.filter(|seconds| !(1..=LONGEST_AFFINITY_S).contains(seconds)) {
+        let why = format!("must be greater than 0 and less than {LONGEST_AFFINITY_S}");
+        problems.invalid("spec.sessionAffinityConfig.clientIP.timeoutSeconds", &seconds.into(), &why);
+    }
+}
+
+/// What only a Service of that type can say.
+fn load_balancer(spec: &Value, problems: &mut Problems) {
+    let is_one = spec["type"] == "LoadBalancer";
+    for name in ["allocateLoadBalancerNodePorts", "loadBalancerClass", "loadBalancerSourceRanges"] {
+        if !is_one && !spec[name].is_null() {
+            problems.forbidden(&format!("spec.{name}"), "may only be used when `type` is 'LoadBalancer'");
+        }
+    }
+    problems.optional("spec", spec, "loadBalancerClass", names::qualified_name);
+    for (i, range) in items(spec, "/loadBalancerSourceRanges").iter().enumerate() {
+        let field = format!("spec.loadBalancerSourceRanges[{i}]");
+        problems.form(&field, text(range, "").trim(), |range| range.parse::<Cidr>().map(drop));
+    }
+    let (field, port) = ("spec.healthCheckNodePort", &spec["healthCheckNodePort"]);
+    if is_health_checked(spec) {
+        address::port(field, port, problems);
+    } else if !port.is_null() {
+        let why = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
+        problems.invalid(field, port, why);
+    }
+}
+
+/// Whether a load balancer asks each node if it has endpoints of the Service.
+pub fn is_health_checked(spec: &Value) -> bool {
+    spec["type"] == "LoadBalancer" && spec["externalTrafficPolicy"] == "Local"
 }
 
 /// Addresses are of one family here: kubernetes.io/docs/concepts/services-networking/dual-stack says what a cluster
@@ -107,11 +163,7 @@ fn cluster_ips(object: &Value, problems: &mut Problems) {
         if ip.parse::<Ipv6Addr>().is_ok() {
             problems.invalid(&field, all, "IPv6 is not configured on this cluster");
         } else if ip.parse::<Ipv4Addr>().is_err() {
-            problems.invalid(
-                &field,
-                &ip.into(),
-                "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)",
-            );
+            problems.invalid(&field, &ip.into(), address::NO_IP);
         } else if i > 0 {
             problems.invalid(FIELD, all, "may specify no more than one IP for each IP family");
         }
@@ -124,5 +176,10 @@ pub fn service_update(new: &Value, old: &Value, problems: &mut Problems) {
     let needs = [new, old].into_iter().all(|service| needs_cluster_ip(&service["spec"]));
     if needs && !had.is_empty() && text(new, "/spec/clusterIP") != had {
         problems.invalid("spec.clusterIPs[0]", &new["spec"]["clusterIPs"], "may not change once set");
+    }
+    let class = &new["spec"]["loadBalancerClass"];
+    let balanced = [new, old].into_iter().all(|service| service["spec"]["type"] == "LoadBalancer");
+    if balanced && *class != old["spec"]["loadBalancerClass"] {
+        problems.invalid("spec.loadBalancerClass", class, "may not change once set");
     }
 }

@@ -1,11 +1,12 @@
 //! Volumes, claims and classes: of storage, and of runtimes.
 
-use super::{Problems, metadata, names, quantity};
+use super::{Problems, metadata, names, pod, quantity, volume};
 use crate::api::value::{int, is_set, items, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 const ACCESS: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
+const MODES: [&str; 2] = ["Block", "Filesystem"];
 /// Fields of a volume's spec that are not where it is kept.
 const NO_SOURCE: [&str; 9] = [
     "accessModes",
@@ -27,12 +28,20 @@ pub fn volume(object: &Value, problems: &mut Problems) {
             quantity::check(problems, "spec.capacity[storage]", amount);
         }
     }
-    let spec = object.get("spec").and_then(Value::as_object);
-    let sources = spec
-        .into_iter()
-        .flatten()
-        .filter(|(field, value)| !value.is_null() && !NO_SOURCE.contains(&field.as_str()));
-    match sources.count() {
+    let spec = &object["spec"];
+    volume::source("spec", spec, problems);
+    if is_set(spec, "/csi") && text(spec, "/csi/volumeHandle").is_empty() {
+        problems.required("spec.csi.volumeHandle", "");
+    }
+    match spec.get("nodeAffinity") {
+        Some(nodes) => pod::node_selector("spec.nodeAffinity.required", &nodes["required"], problems),
+        None if is_set(spec, "/local") => {
+            problems.required("spec.nodeAffinity", "Local volume requires node affinity")
+        }
+        None => {}
+    }
+    problems.one_of("spec.volumeMode", text(spec, "/volumeMode"), &MODES);
+    match sources(object).count() {
         0 => problems.required("spec", "must specify a volume type"),
         1 => {}
         _ => problems.forbidden("spec", "may not specify more than 1 volume type"),
@@ -40,6 +49,25 @@ pub fn volume(object: &Value, problems: &mut Problems) {
     let policy = text(object, "/spec/persistentVolumeReclaimPolicy");
     problems.one_of("spec.persistentVolumeReclaimPolicy", policy, &["Delete", "Recycle", "Retain"]);
     metadata::reference("spec.storageClassName", text(object, "/spec/storageClassName"), problems);
+}
+
+/// The fields of a volume that say where it is kept.
+fn sources(volume: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    let fields = volume["spec"].as_object().into_iter().flatten();
+    fields.filter(|(field, value)| !value.is_null() && !NO_SOURCE.contains(&field.as_str()))
+}
+
+/// Data stay where they are.
+pub fn volume_update(new: &Value, old: &Value, problems: &mut Problems) {
+    if sources(new).ne(sources(old)) {
+        let why = "spec.persistentvolumesource is immutable after creation";
+        problems.forbidden("spec.persistentvolumesource", why);
+    }
+    for name in ["volumeMode", "nodeAffinity"] {
+        if let Some(had) = old["spec"].get(name) {
+            problems.same(&format!("spec.{name}"), new["spec"].get(name), Some(had));
+        }
+    }
 }
 
 pub fn claim(object: &Value, problems: &mut Problems) {
@@ -53,15 +81,34 @@ pub fn claim(object: &Value, problems: &mut Problems) {
             }
         }
     }
-    problems.one_of("spec.volumeMode", text(object, "/spec/volumeMode"), &["Block", "Filesystem"]);
+    problems.one_of("spec.volumeMode", text(object, "/spec/volumeMode"), &MODES);
+    metadata::label_selector("spec.selector", &object["spec"]["selector"], problems);
+    data_source(&object["spec"], problems);
     metadata::reference("spec.storageClassName", text(object, "/spec/storageClassName"), problems);
 }
 
-/// Of a claim only its size may change.
+/// What a claim's volume is filled from; by the defaults it stands under the newer of its two names in any case.
+fn data_source(spec: &Value, problems: &mut Problems) {
+    let Some(source) = spec.get("dataSourceRef") else { return };
+    let at = "spec.dataSourceRef";
+    problems.mandatory(at, source, "name", |_| Ok(()));
+    problems.mandatory(at, source, "kind", |kind| match text(source, "/apiGroup") {
+        "" if kind != "PersistentVolumeClaim" => {
+            Err("must be 'PersistentVolumeClaim' when referencing the default apiGroup".into())
+        }
+        _ => Ok(()),
+    });
+    if let Some(older) = spec.get("dataSource").filter(|older| *older != source) {
+        problems.invalid("spec.dataSource", older, "must match dataSourceRef");
+    }
+}
+
+/// Of a claim only its size may change; a volume and a class can be named where none was.
 pub fn claim_update(new: &Value, old: &Value, problems: &mut Problems) {
     let fixed = |claim: &Value| {
         let mut spec = claim.get("spec").cloned().unwrap_or_default();
-        for field in ["resources", "volumeName", "volumeAttributesClassName"] {
+        let open = ["volumeName", "storageClassName"].into_iter().filter(|name| old["spec"][name].is_null());
+        for field in open.chain(["resources", "volumeAttributesClassName"]) {
             crate::api::value::remove(&mut spec, field);
         }
         spec
@@ -81,11 +128,24 @@ fn access(field: &str, object: &Value, problems: &mut Problems) {
     for mode in modes.iter().filter_map(Value::as_str) {
         problems.one_of(field, mode, &ACCESS);
     }
+    if modes.iter().any(|mode| mode == "ReadWriteOncePod") && modes.iter().any(|mode| *mode != modes[0]) {
+        problems.forbidden(field, "may not use ReadWriteOncePod with other access modes");
+    }
 }
 
 pub fn class(object: &Value, problems: &mut Problems) {
-    if text(object, "/provisioner").is_empty() {
-        problems.required("provisioner", "");
+    match text(object, "/provisioner") {
+        "" => problems.required("provisioner", ""),
+        name => problems.form("provisioner", &name.to_lowercase(), names::qualified_name),
+    }
+    for (i, term) in items(object, "/allowedTopologies").iter().enumerate() {
+        for (j, wanted) in items(term, "/matchLabelExpressions").iter().enumerate() {
+            let at = format!("allowedTopologies[{i}].matchLabelExpressions[{j}]");
+            problems.mandatory(&at, wanted, "key", names::qualified_name);
+            if items(wanted, "/values").is_empty() {
+                problems.required(&format!("{at}.values"), "");
+            }
+        }
     }
     problems.one_of("reclaimPolicy", text(object, "/reclaimPolicy"), &["Delete", "Retain"]);
     let mode = text(object, "/volumeBindingMode");
@@ -144,7 +204,7 @@ pub fn node(object: &Value, problems: &mut Problems) {
     let mut seen = BTreeSet::new();
     for (i, driver) in items(object, "/spec/drivers").iter().enumerate() {
         let at = format!("spec.drivers[{i}]");
-        driver_name(&format!("{at}.name"), text(driver, "/name"), problems);
+        problems.mandatory(&at, driver, "name", names::driver);
         if !seen.insert(text(driver, "/name")) {
             problems.duplicate(&format!("{at}.name"), text(driver, "/name"));
         }
@@ -166,15 +226,8 @@ pub fn node_update(new: &Value, old: &Value, problems: &mut Problems) {
     }
 }
 
-fn driver_name(at: &str, name: &str, problems: &mut Problems) {
-    match name {
-        "" => problems.required(at, ""),
-        name => problems.form(at, &name.to_lowercase(), names::subdomain),
-    }
-}
-
 pub fn attachment(object: &Value, problems: &mut Problems) {
-    driver_name("spec.attacher", text(object, "/spec/attacher"), problems);
+    problems.mandatory("spec", &object["spec"], "attacher", names::driver);
     let is_given = |field: &str| is_set(object, &format!("/spec/source/{field}"));
     let why = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
     match (is_given("inlineVolumeSpec"), is_given("persistentVolumeName")) {

@@ -36,13 +36,18 @@ pub(super) fn check<'a>(field: &str, spec: &'a Value, problems: &mut Problems) -
     names_seen
 }
 
-fn source(field: &str, volume: &Value, problems: &mut Problems) {
+/// Where a volume is kept: one of a pod, or the spec of a PersistentVolume.
+pub(super) fn source(field: &str, volume: &Value, problems: &mut Problems) {
     for (source, part) in [
         ("configMap", "name"),
         ("secret", "secretName"),
         ("persistentVolumeClaim", "claimName"),
         ("nfs", "server"),
         ("nfs", "path"),
+        ("hostPath", "path"),
+        ("local", "path"),
+        ("gcePersistentDisk", "pdName"),
+        ("awsElasticBlockStore", "volumeID"),
     ] {
         if is_set(volume, &format!("/{source}")) && text(volume, &format!("/{source}/{part}")).is_empty() {
             problems.required(&format!("{field}.{source}.{part}"), "");
@@ -57,15 +62,19 @@ fn source(field: &str, volume: &Value, problems: &mut Problems) {
             _ => files(&field, source, given, problems),
         }
     }
-    if is_set(volume, "/hostPath") {
-        let path = text(volume, "/hostPath/path");
-        if path.is_empty() {
-            problems.required(&format!("{field}.hostPath.path"), "");
-        } else if path.split('/').any(|part| part == "..") {
-            problems.invalid(&format!("{field}.hostPath.path"), &path.into(), "must not contain '..'");
+    for source in ["hostPath", "local"] {
+        let path = text(&volume[source], "/path");
+        if path.split('/').any(|part| part == "..") {
+            problems.invalid(&format!("{field}.{source}.path"), &path.into(), "must not contain '..'");
         }
-        let kind = text(volume, "/hostPath/type");
-        problems.one_of(&format!("{field}.hostPath.type"), kind, HOST_PATH_TYPES);
+    }
+    problems.one_of(&format!("{field}.hostPath.type"), text(volume, "/hostPath/type"), HOST_PATH_TYPES);
+    let exported = text(volume, "/nfs/path");
+    if !exported.is_empty() && !exported.starts_with('/') {
+        problems.invalid(&format!("{field}.nfs.path"), &exported.into(), "must be an absolute path");
+    }
+    if let Some(csi) = volume.get("csi") {
+        problems.mandatory(&format!("{field}.csi"), csi, "driver", names::driver);
     }
     if let Some(limit) = volume.pointer("/emptyDir/sizeLimit").filter(|limit| !limit.is_null()) {
         quantity::check(problems, &format!("{field}.emptyDir.sizeLimit"), limit);

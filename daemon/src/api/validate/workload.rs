@@ -1,6 +1,6 @@
 //! Deployments, ReplicaSets, StatefulSets, DaemonSets, Jobs and CronJobs.
 
-use super::{Problems, job_policy, metadata, pod};
+use super::{Problems, job_policy, metadata, names, pod};
 use crate::api::value::{flag, int, is_set, items, text};
 use gaggle_sched::controller::schedule::{self, Schedule};
 use serde_json::Value;
@@ -29,7 +29,7 @@ pub fn deployment(object: &Value, problems: &mut Problems) {
     if strategy == "RollingUpdate" {
         let rolling = object.pointer("/spec/strategy/rollingUpdate").unwrap_or(&Value::Null);
         let surge = bound(at, rolling, "maxSurge", problems);
-        let unavailable = bound(at, rolling, "maxUnavailable", problems);
+        let unavailable = share(at, rolling, "maxUnavailable", problems);
         if surge == Some(0) && unavailable == Some(0) {
             let why = "may not be 0 when `maxSurge` is 0";
             problems.invalid(&format!("{at}.maxUnavailable"), &0.into(), why);
@@ -98,14 +98,8 @@ pub fn daemon_set(object: &Value, problems: &mut Problems) {
     }
     let at = "spec.updateStrategy.rollingUpdate";
     let rolling = object.pointer("/spec/updateStrategy/rollingUpdate").unwrap_or(&Value::Null);
-    let unavailable = bound(at, rolling, "maxUnavailable", problems);
-    let surge = bound(at, rolling, "maxSurge", problems);
-    for name in ["maxUnavailable", "maxSurge"] {
-        let given = rolling.get(name).unwrap_or(&Value::Null);
-        if given.is_string() && int_or_percent(given).is_some_and(|percent| percent > 100) {
-            problems.invalid(&format!("{at}.{name}"), given, "must not be greater than 100%");
-        }
-    }
+    let unavailable = share(at, rolling, "maxUnavailable", problems);
+    let surge = share(at, rolling, "maxSurge", problems);
     match (unavailable, surge) {
         (Some(0), Some(0)) => {
             problems.required(&format!("{at}.maxUnavailable"), "cannot be 0 when maxSurge is 0");
@@ -155,24 +149,6 @@ pub fn pod_template(object: &Value, problems: &mut Problems) {
     template("template", object, "/template", problems);
 }
 
-pub fn autoscaler(object: &Value, problems: &mut Problems) {
-    let (least, most) = (int(object, "/spec/minReplicas"), int(object, "/spec/maxReplicas").unwrap_or(0));
-    if let Some(least) = least.filter(|least| *least < 1) {
-        problems.invalid("spec.minReplicas", &least.into(), "must be greater than or equal to 1");
-    }
-    if most < 1 {
-        problems.invalid("spec.maxReplicas", &most.into(), "must be greater than 0");
-    }
-    if least.is_some_and(|least| most < least) {
-        problems.invalid("spec.maxReplicas", &most.into(), "must be greater than or equal to `minReplicas`");
-    }
-    for field in ["kind", "name"] {
-        if text(object, &format!("/spec/scaleTargetRef/{field}")).is_empty() {
-            problems.required(&format!("spec.scaleTargetRef.{field}"), "");
-        }
-    }
-}
-
 pub fn controller_revision(object: &Value, problems: &mut Problems) {
     problems.not_negative("revision", object.pointer("/revision"));
     if object.get("data").is_none_or(Value::is_null) {
@@ -186,7 +162,7 @@ pub fn controller_revision_update(new: &Value, old: &Value, problems: &mut Probl
 }
 
 /// A bound given as a number or as a percentage; `None` where it is neither, which is told.
-pub(super) fn bound(at: &str, parent: &Value, name: &str, problems: &mut Problems) -> Option<u64> {
+fn bound(at: &str, parent: &Value, name: &str, problems: &mut Problems) -> Option<u64> {
     let field = format!("{at}.{name}");
     let value = parent.get(name).filter(|value| !value.is_null())?;
     let amount = int_or_percent(value);
@@ -196,6 +172,15 @@ pub(super) fn bound(at: &str, parent: &Value, name: &str, problems: &mut Problem
         problems.invalid(&field, value, why);
     } else if amount.is_none() {
         problems.invalid(&field, value, "must be greater than or equal to 0");
+    }
+    amount
+}
+
+/// The same of one that is a part of a whole.
+pub(super) fn share(at: &str, parent: &Value, name: &str, problems: &mut Problems) -> Option<u64> {
+    let amount = bound(at, parent, name, problems);
+    if parent[name].is_string() && amount > Some(100) {
+        problems.invalid(&format!("{at}.{name}"), &parent[name], "must not be greater than 100%");
     }
     amount
 }
@@ -307,6 +292,16 @@ fn job_spec(at: &str, object: &Value, pointer: &str, problems: &mut Problems) {
         let why = "requires indexed completion mode";
         problems.invalid(&format!("{at}.backoffLimitPerIndex"), limit, why);
     }
+    if let Some(most) = int(spec, "/maxFailedIndexes") {
+        if !is_set(spec, "/backoffLimitPerIndex") {
+            problems.required(&format!("{at}.backoffLimitPerIndex"), "when maxFailedIndexes is specified");
+        }
+        if int(spec, "/completions").is_some_and(|completions| most > completions) {
+            let why = "must be less than or equal to completions";
+            problems.invalid(&format!("{at}.maxFailedIndexes"), &most.into(), why);
+        }
+    }
+    problems.optional(at, spec, "managedBy", names::domain_path);
     let judges_failures = is_set(spec, "/podFailurePolicy");
     if judges_failures {
         job_policy::pod_failure_policy(at, spec, problems);

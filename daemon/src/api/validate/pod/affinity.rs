@@ -29,19 +29,24 @@ pub(super) fn check(field: &str, spec: &Value, problems: &mut Problems) {
 
 fn of_nodes(field: &str, affinity: &Value, problems: &mut Problems) {
     if let Some(required) = affinity.get(REQUIRED).filter(|required| !required.is_null()) {
-        let field = format!("{field}.{REQUIRED}.nodeSelectorTerms");
-        let terms = items(required, "/nodeSelectorTerms");
-        if terms.is_empty() {
-            problems.required(&field, "must have at least one node selector term");
-        }
-        for (i, term) in terms.iter().enumerate() {
-            node_term(&format!("{field}[{i}]"), term, problems);
-        }
+        node_selector(&format!("{field}.{REQUIRED}"), required, problems);
     }
     for (i, wish) in items(affinity, &format!("/{PREFERRED}")).iter().enumerate() {
         let field = format!("{field}.{PREFERRED}[{i}]");
         weight(&field, wish, problems);
         node_term(&format!("{field}.preference"), wish.get("preference").unwrap_or(&Value::Null), problems);
+    }
+}
+
+/// Terms of which a node has to meet one.
+pub(in crate::api::validate) fn node_selector(field: &str, selector: &Value, problems: &mut Problems) {
+    let field = format!("{field}.nodeSelectorTerms");
+    let terms = items(selector, "/nodeSelectorTerms");
+    if terms.is_empty() {
+        problems.required(&field, "must have at least one node selector term");
+    }
+    for (i, term) in terms.iter().enumerate() {
+        node_term(&format!("{field}[{i}]"), term, problems);
     }
 }
 

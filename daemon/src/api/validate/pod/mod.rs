@@ -12,7 +12,9 @@ mod resources;
 mod security;
 mod update;
 
+pub(super) use affinity::node_selector;
 pub(super) use ports::port_number;
+pub(super) use resources::resource_name;
 pub use update::{ephemeral_update, update};
 
 use super::{Problems, metadata, names, volume};

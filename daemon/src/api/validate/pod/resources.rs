@@ -48,6 +48,16 @@ fn is_extended(resource: &str) -> bool {
 
 /// An amount of a resource that containers can have.
 fn amount(field: &str, resource: &str, given: &Value, problems: &mut Problems) -> Option<i128> {
+    resource_name(field, resource, problems);
+    let amount = quantity::check(problems, field, given)?;
+    if is_extended(resource) && amount % 1000 != 0 {
+        problems.invalid(field, given, "must be an integer");
+    }
+    Some(amount)
+}
+
+/// Checks that containers can have a resource of this name.
+pub(in crate::api::validate) fn resource_name(field: &str, resource: &str, problems: &mut Problems) {
     let shown = Value::from(resource);
     if let Err(why) = names::qualified_name(resource) {
         problems.invalid(field, &shown, &why);
@@ -57,9 +67,4 @@ fn amount(field: &str, resource: &str, given: &Value, problems: &mut Problems) -
     } else if is_extended(resource) && resource.starts_with("requests.") {
         problems.invalid(field, &shown, "doesn't follow extended resource name standard");
     }
-    let amount = quantity::check(problems, field, given)?;
-    if is_extended(resource) && amount % 1000 != 0 {
-        problems.invalid(field, given, "must be an integer");
-    }
-    Some(amount)
 }
