@@ -2,11 +2,12 @@
 //!
 //! What the older form cannot say stands in annotations while it is shown so, and goes back where it was with the next
 //! write, so that nothing is lost by it. The annotations are Kubernetes' own
-//! (k8s.io/kubernetes/pkg/apis/autoscaling/annotations.go), with the newer form's JSON in them.
+//! (k8s.io/kubernetes/pkg/apis/autoscaling/annotations.go), with the newer form's JSON in them. Metrics are also read as
+//! Kubernetes writes them there.
 
 use super::defaults;
 use super::validate::{self, Problems};
-use super::value::{child, items, remove, set, text};
+use super::value::{child, items, items_mut, remove, set, text};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -31,6 +32,9 @@ pub fn to_v2(mut scaler: Value) -> Value {
             set(child(&mut scaler, part), field, value);
         }
     }
+    for metric in items_mut(child(&mut scaler, "spec"), "metrics") {
+        metric.as_object_mut().into_iter().flat_map(Map::values_mut).for_each(source_to_v2);
+    }
     let is_empty = |all: &mut Value| all.as_object().is_some_and(Map::is_empty);
     if scaler.pointer_mut("/metadata/annotations").is_some_and(is_empty) {
         remove(child(&mut scaler, "metadata"), "annotations");
@@ -54,6 +58,33 @@ pub fn to_v2(mut scaler: Value) -> Value {
     }
     defaults::autoscaler(&mut scaler);
     scaler
+}
+
+/// The newer form of a metric's source, if it is in that of `MetricSpec` in k8s.io/api/autoscaling/v1.
+fn source_to_v2(source: &mut Value) {
+    if source.pointer("/target/kind").is_some()
+        && let Some(described) = remove(source, "target")
+    {
+        set(source, "describedObject", described);
+    }
+    for (older, newer) in [("metricName", "name"), ("metricSelector", "selector"), ("selector", "selector")] {
+        if let Some(value) = remove(source, older) {
+            set(child(source, "metric"), newer, value);
+        }
+    }
+    for (older, kind, newer) in [
+        ("targetValue", "Value", "value"),
+        ("averageValue", "AverageValue", "averageValue"),
+        ("targetAverageValue", "AverageValue", "averageValue"),
+        ("targetAverageUtilization", "Utilization", "averageUtilization"),
+    ] {
+        let amount = match remove(source, older) {
+            None | Some(Value::Null) => continue,
+            Some(Value::Number(quantity)) if kind != "Utilization" => quantity.to_string().into(),
+            Some(amount) => amount,
+        };
+        set(source, "target", json!({"type": kind, newer: amount}));
+    }
 }
 
 /// The older form of a newer one.
@@ -145,6 +176,26 @@ mod tests {
         let expected = json!({"maxReplicas": 5, "minReplicas": 2, "metrics": metrics});
         assert_eq!((&newer["apiVersion"], &newer["spec"]), (&json!("autoscaling/v2"), &expected));
         assert_eq!(to_v1(newer), older);
+    }
+
+    #[test]
+    fn metrics_are_read_and_checked_as_kubernetes_writes_them_into_the_annotation() {
+        let web = json!({"kind": "Service", "name": "web"});
+        let older = |amount: Value| {
+            let metrics = json!([{"type": "Object", "object": {"target": web, "metricName": "hits", "targetValue": amount}},
+                {"type": "Resource", "resource": {"name": "memory", "targetAverageUtilization": 80}}]);
+            json!({"metadata": {"annotations": {BESIDE[0].2: metrics.to_string()}},
+                "spec": {"maxReplicas": 2, "scaleTargetRef": web}})
+        };
+        assert_eq!(
+            to_v2(older(json!(5)))["spec"]["metrics"][0]["object"],
+            json!({"describedObject": web, "metric": {"name": "hits"}, "target": {"type": "Value", "value": "5"}})
+        );
+        for (amount, wrong) in [("1G", 0), ("1GB", 1)] {
+            let mut problems = Problems::default();
+            validate(&older(amount.into()), &mut problems);
+            assert_eq!(problems.into_causes().len(), wrong, "{amount}");
+        }
     }
 
     #[test]

@@ -4,13 +4,12 @@
 //! list all documents, for each peer in each round. So a bucket is left until it has been still for a round, but for a few
 //! that take turns: what is really missing is found also where the writing never ends.
 
-use super::index::Hash;
+use super::index::{Hash, bucket_of};
 
 /// Busy buckets of one comparison. With more than these differing, each has its turn within 64 comparisons.
 const BUSY_PER_COMPARISON: usize = 4;
 
 /// What is remembered of the comparisons with one peer. Of a new one nothing is: then no bucket counts as busy.
-#[derive(Default)]
 pub struct Busy {
     /// This node's hashes at the last comparison.
     before: Vec<Hash>,
@@ -19,6 +18,11 @@ pub struct Busy {
 }
 
 impl Busy {
+    /// With each peer the turns begin elsewhere, so that many peers find sooner what is missing.
+    pub fn new(peer: &str) -> Self {
+        Self { before: Vec::new(), turn: bucket_of(peer) }
+    }
+
     /// The buckets to go through, given all hashes of both sides.
     pub fn choose(&mut self, ours: &[Hash], theirs: &[Hash]) -> Vec<u8> {
         let differs = |other: &[Hash], bucket: u8| {
@@ -47,7 +51,7 @@ mod tests {
 
     #[test]
     fn a_new_peer_and_what_has_been_still_are_gone_through_at_once() {
-        let mut busy = Busy::default();
+        let mut busy = Busy { turn: 0, ..Busy::new("peer") };
         assert_eq!(busy.choose(&all(1), &all(0)).len(), BUCKETS);
         let mut ours = all(2);
         ours[200] = [1; 32];
@@ -58,7 +62,7 @@ mod tests {
 
     #[test]
     fn under_endless_writes_a_comparison_is_short_and_every_bucket_has_its_turn() {
-        let (mut busy, mut seen) = (Busy::default(), BTreeSet::new());
+        let (mut busy, mut seen) = (Busy::new("peer"), BTreeSet::new());
         busy.choose(&all(0), &all(0));
         for round in 1..=BUCKETS / BUSY_PER_COMPARISON {
             let chosen = busy.choose(&all(round), &all(round - 1));

@@ -134,14 +134,14 @@ async fn compare_all(intent: &Intent, peers: &impl Peers, interval: Duration) {
         }
         known.retain(|peer, _| connected.contains(peer));
         for peer in chosen {
-            let busy = known.entry(peer.clone()).or_default();
+            let busy = known.entry(peer.clone()).or_insert_with(|| Busy::new(&peer));
             match timeout(COMPARISON_DEADLINE, compare(intent, peers, &peer, busy)).await {
                 Ok(Ok(())) => continue,
                 Ok(Err(error)) => tracing::debug!(%peer, %error, "comparing documents ended early"),
                 Err(_) => tracing::info!(%peer, "comparing documents goes on in the next round"),
             }
             // What is left of it does not wait for a quiet moment.
-            *busy = Busy::default();
+            *busy = Busy::new(&peer);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Volumes, claims and their classes.
 
-use crate::api::value::{as_map, child, default_to, items, set};
+use crate::api::value::{as_map, child, default_to, items, pairs, remove, set};
 use serde_json::{Value, json};
 
 pub fn volume(volume: &mut Value) {
@@ -15,6 +15,10 @@ pub fn volume(volume: &mut Value) {
 pub fn claim(claim: &mut Value) {
     let spec = child(claim, "spec");
     default_to(spec, "volumeMode", "Filesystem");
+    // As charts write it where nothing was chosen.
+    if pairs(spec, "/dataSource").all(|(_, value)| value.is_empty()) {
+        remove(spec, "dataSource");
+    }
     // The older and the newer name of one thing; only the newer can lead into another namespace.
     for (from, to) in [("dataSource", "dataSourceRef"), ("dataSourceRef", "dataSource")] {
         if let Some(source) = spec.get(from).filter(|source| source.get("namespace").is_none()).cloned() {

@@ -174,6 +174,13 @@ async fn volumes_and_claims_stay_with_their_data() {
         spec.dataSource.name = second => must match dataSourceRef";
     claim.refuses(cases).await;
     assert_eq!(claim.with("spec.storageClassName", "fast").await.code, 200, "it had no class");
+    let of_chart =
+        "spec: {resources: {requests: {storage: 1Gi}}, accessModes: [ReadWriteMany], dataSource: {}}";
+    Stored::at("/api/v1/namespaces/default/persistentvolumeclaims", of_chart).await;
+    let driven =
+        "spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteMany], csi: {driver: a, volumeHandle: b}}";
+    let driven = Stored::at("/api/v1/persistentvolumes", driven).await;
+    assert_eq!(driven.with("spec.csi.controllerExpandSecretRef", "{name: a, namespace: b}").await.code, 200);
 }
 
 #[tokio::test]

@@ -84,9 +84,11 @@ fn target(at: &str, kind: &str, target: &Value, problems: &mut Problems) {
     });
     let field = |name: &str| format!("{at}.{name}");
     for name in ["value", "averageValue"] {
-        if target[name].as_str().and_then(quantity::milli).is_some_and(|amount| amount <= 0) {
-            problems.invalid(&field(name), &target[name], "must be positive");
-        }
+        problems.optional(at, target, name, |amount| match quantity::milli(amount) {
+            None => Err(quantity::FORM.into()),
+            Some(..=0) => Err("must be positive".into()),
+            Some(_) => Ok(()),
+        });
     }
     problems.positive(&field("averageUtilization"), &target["averageUtilization"]);
     let has = |name: &str| !target[name].is_null();

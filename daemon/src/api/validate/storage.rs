@@ -1,7 +1,7 @@
 //! Volumes, claims and classes: of storage, and of runtimes.
 
 use super::{Problems, metadata, names, pod, quantity, volume};
-use crate::api::value::{int, is_set, items, text};
+use crate::api::value::{int, is_set, items, remove, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -59,7 +59,13 @@ fn sources(volume: &Value) -> impl Iterator<Item = (&String, &Value)> {
 
 /// Data stay where they are.
 pub fn volume_update(new: &Value, old: &Value, problems: &mut Problems) {
-    if sources(new).ne(sources(old)) {
+    // What a driver needs to make the volume larger may come later.
+    const LATER: &str = "controllerExpandSecretRef";
+    let mut kept = new.clone();
+    if let Some(csi) = kept.pointer_mut("/spec/csi").filter(|_| old["spec"]["csi"][LATER].is_null()) {
+        remove(csi, LATER);
+    }
+    if sources(&kept).ne(sources(old)) {
         let why = "spec.persistentvolumesource is immutable after creation";
         problems.forbidden("spec.persistentvolumesource", why);
     }
@@ -109,7 +115,7 @@ pub fn claim_update(new: &Value, old: &Value, problems: &mut Problems) {
         let mut spec = claim.get("spec").cloned().unwrap_or_default();
         let open = ["volumeName", "storageClassName"].into_iter().filter(|name| old["spec"][name].is_null());
         for field in open.chain(["resources", "volumeAttributesClassName"]) {
-            crate::api::value::remove(&mut spec, field);
+            remove(&mut spec, field);
         }
         spec
     };
