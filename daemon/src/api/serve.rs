@@ -21,8 +21,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::Layer;
 
-/// Connections open at once. Each watch of an HTTP/1.1 client takes one; a lab has tens of desktops.
-const CONNECTIONS: usize = 1024;
+/// Connections open at once. Each watch of an HTTP/1.1 client takes one, and one address, which may have half of them,
+/// is to have room for 500 watches beside its other requests.
+const CONNECTIONS: usize = 2048;
 /// A client that has not finished its TLS handshake by then is not a client.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// The longest wait for a request's head on HTTP/1.1, which is also how long an idle connection is kept, and one on which

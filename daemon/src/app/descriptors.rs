@@ -19,7 +19,7 @@ mod tests {
     #[test]
     fn as_many_files_may_be_open_as_the_system_allows() {
         let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
-        setrlimit(Resource::RLIMIT_NOFILE, most.min(256), most).unwrap();
+        setrlimit(Resource::RLIMIT_NOFILE, most - 1, most).unwrap();
         take_all();
         assert_eq!(getrlimit(Resource::RLIMIT_NOFILE).unwrap(), (most, most));
     }

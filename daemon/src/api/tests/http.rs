@@ -430,3 +430,23 @@ async fn shutting_down_ends_open_watches() {
     let rest = async { while let Some(Ok(_)) = chunks.next().await {} };
     assert!(tokio::time::timeout(deadline, rest).await.is_ok());
 }
+
+#[tokio::test]
+async fn one_machine_writes_beside_hundreds_of_watches_that_have_a_connection_each() {
+    use nix::sys::resource::{Resource, getrlimit, setrlimit};
+    // Both ends of each are this process's.
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
+    let server = Server::start().await;
+    let mut watches = Vec::new();
+    for _ in 0..550 {
+        let request = Request::get("/api/v1/namespaces/default/configmaps?watch=true")
+            .header("authorization", format!("Bearer {TOKEN}"));
+        watches.push(server.open(request.body(Body::empty()).unwrap()).await);
+    }
+    assert_eq!(server.config_map("heard", json!({"color": "red"})).await.code, 201);
+    for watch in watches {
+        let first = Body::new(watch.into_body()).into_data_stream().next().await.unwrap().unwrap();
+        assert!(String::from_utf8_lossy(&first).contains("heard"), "{first:?}");
+    }
+}

@@ -61,7 +61,7 @@ fn run(arguments: &Arguments) -> Result<()> {
     let start = |binary: &PathBuf| apiserver::start(desktop, &binary.canonicalize()?, &ETCDS[0]);
     let _apiserver = arguments.apiserver.as_ref().map(start).transpose()?;
     inside(&bench, desktop, async |config| {
-        let client = Client::try_from(config.clone())?;
+        let client = Client::try_from(config)?;
         let mut sides = vec![Side::kubernetes("gaggle", processes(&bench, "gaggle", ""), client.clone())];
         for etcd in etcds {
             etcd.lead_from(&bench, leading).await?;
@@ -73,7 +73,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         writes::compare(&sides).await?;
         if !arguments.writes {
             reads::lists(&client).await?;
-            reads::watchers(&config, &sides[0]).await?;
+            reads::watchers(&client, &sides[0]).await?;
         }
         println!("resident memory of the daemon that was asked: {:.0} MiB", resident_mib(desktop)?);
         Ok(())

@@ -5,15 +5,14 @@ use anyhow::{Context, Result, ensure};
 use futures::future::{join_all, try_join_all};
 use futures::{AsyncBufReadExt, TryStreamExt};
 use http::Request;
-use kube::{Client, Config};
+use kube::Client;
 use serde_json::{Value, json};
 use std::time::Instant;
 
 const PODS: usize = 10_000;
 const LISTS: usize = 5;
+/// Each has a connection: the client speaks HTTP/1.1.
 const WATCHERS: usize = 500;
-/// HTTP/2 carries some hundreds of streams on a connection.
-const WATCHERS_OF_ONE: usize = 50;
 const CHANGES: usize = 20;
 
 /// Many pods that no desktop takes, and how long it takes to list them.
@@ -49,17 +48,14 @@ pub async fn lists(client: &Client) -> Result<()> {
 }
 
 /// How long after a write has been acknowledged all watchers have heard of it.
-pub async fn watchers(config: &Config, writer: &Side) -> Result<()> {
-    let clients = (0..WATCHERS / WATCHERS_OF_ONE).map(|_| Client::try_from(config.clone()));
-    let clients = clients.collect::<kube::Result<Vec<_>>>()?;
-    let list: Value = clients[0].request(Request::get(format!("{MAPS}?limit=1")).body(Vec::new())?).await?;
+pub async fn watchers(client: &Client, writer: &Side) -> Result<()> {
+    let list: Value = client.request(Request::get(format!("{MAPS}?limit=1")).body(Vec::new())?).await?;
     let revision = list["metadata"]["resourceVersion"].as_str().context("a list without a revision")?;
     let path = format!("{MAPS}?watch=true&resourceVersion={revision}&timeoutSeconds=600");
-    let opened =
-        clients.iter().flat_map(|client| std::iter::repeat_n(client, WATCHERS_OF_ONE)).map(async |client| {
-            let request = Request::get(&path).body(Vec::new())?;
-            anyhow::Ok(client.request_stream(request).await?.lines())
-        });
+    let opened = (0..WATCHERS).map(async |_| {
+        let request = Request::get(&path).body(Vec::new())?;
+        anyhow::Ok(client.request_stream(request).await?.lines())
+    });
     let mut streams = try_join_all(opened).await?;
     let mut times = Vec::new();
     for change in 0..CHANGES {
