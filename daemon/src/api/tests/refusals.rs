@@ -171,7 +171,8 @@ async fn volumes_and_claims_stay_with_their_data() {
     let claim = Stored::at("/api/v1/namespaces/default/persistentvolumeclaims", claim).await;
     assert_eq!(claim.object["spec"]["dataSourceRef"]["name"], "first");
     let cases = "spec.volumeName = other => immutable after creation
-        spec.dataSource.name = second => must match dataSourceRef";
+        spec.dataSource.name = second => must match dataSourceRef
+        spec.resources.limits = {storage: 1GB} => limits.storage: Invalid value: \"1GB\": quantities must";
     claim.refuses(cases).await;
     assert_eq!(claim.with("spec.storageClassName", "fast").await.code, 200, "it had no class");
     let of_chart =

@@ -1,6 +1,6 @@
 //! How a pod finds names.
 
-use super::super::{Problems, names};
+use super::super::{Problems, address, names};
 use crate::api::value::{items, text};
 use serde_json::Value;
 use std::net::IpAddr;
@@ -51,7 +51,7 @@ pub(super) fn check(at: &str, spec: &Value, problems: &mut Problems) {
 
 fn address(field: &str, given: &str, problems: &mut Problems) {
     if given.parse::<IpAddr>().is_err() {
-        let why = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
+        let why = address::NO_IP;
         problems.invalid(field, &given.into(), why);
     }
 }
