@@ -1,0 +1,32 @@
+//! End-to-end tests against clusters of real daemons. All suites share one binary, so they link once.
+//!
+//! A test whose name or module begins with `full_` runs only in `scripts/test --full`.
+
+mod access;
+mod assembly;
+mod badinput;
+mod bench;
+mod corpus;
+mod definitions;
+mod desktops;
+mod electorate;
+mod faults;
+mod founding;
+mod history;
+mod images;
+mod intent;
+mod joined;
+mod kinds;
+mod lesson;
+mod membership;
+mod nodeloss;
+mod partitions;
+mod pods;
+mod python;
+mod rust;
+mod schemas;
+mod skim;
+mod streams;
+mod top;
+mod upgrades;
+mod verbs;
