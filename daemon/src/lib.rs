@@ -7,24 +7,19 @@
 pub mod agent;
 pub mod api;
 pub mod app;
-pub mod boottime;
 pub mod cli;
 pub mod control;
 pub mod datadir;
-pub mod documents;
 pub mod exposition;
 pub mod flock;
 pub mod guard;
 pub mod jsonpath;
 pub mod kubeconfig;
-pub mod moves;
 pub mod options;
 pub mod owner;
 pub mod pki;
-pub mod pods;
 pub mod remote;
 pub mod tokens;
-mod unverified;
-pub mod usage;
-pub mod wire;
 pub mod yaml;
+
+pub use gaggle_base::{boottime, documents, idle as moves, pods, usage, wire};

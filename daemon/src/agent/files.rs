@@ -357,7 +357,7 @@ mod tests {
     fn files_that_are_out_of_date_are_written_anew_and_tokens_when_they_are_due() {
         let dir = tempfile::tempdir().unwrap();
         let message = MessageFile(dir.path().join("messages/main.0"));
-        let account = crate::tokens::Account {
+        let account = gaggle_base::accounts::Account {
             namespace: "default".into(),
             name: "bot".into(),
             uid: "1".into(),

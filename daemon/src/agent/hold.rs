@@ -6,7 +6,7 @@
 //! ordered something that was asked for later, so that the view shows whether it still belongs here. Any other pod goes
 //! on for ever, but a daemon that has just started waits for the group before it starts what an old view names.
 
-use crate::boottime::boottime_ms;
+use gaggle_base::boottime::boottime_ms;
 use gaggle_sched::controller::identity::{IDENTITY_FREED_AFTER, IDENTITY_HOLD};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};

@@ -20,13 +20,14 @@ mod usage;
 
 pub use engine::EngineError;
 use engine::{Docker, Engine, Facts};
+pub use gaggle_base::accounts::PodTokens;
 pub use hold::noted;
 pub use identities::Identities;
 pub use spec::{ApiPlace, TokenWish};
 
-use crate::pods::{ByteStream, LogOptions, PodRef, Process, ProcessOptions, Reach, StreamError};
-use crate::usage::Measured;
 use futures::{FutureExt, StreamExt};
+use gaggle_base::pods::{ByteStream, LogOptions, PodRef, Process, ProcessOptions, Reach, StreamError};
+use gaggle_base::usage::Measured;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::{Propose, View};
 use k8s_openapi::jiff::Timestamp;
@@ -70,11 +71,6 @@ pub struct AgentConfig {
     pub dns_search: Vec<String>,
     /// The API of this desktop, for pods; `None`: they are told of none.
     pub api: Option<ApiPlace>,
-}
-
-/// Signs the tokens that pods are given.
-pub trait PodTokens: Send + Sync + 'static {
-    fn sign(&self, wish: &TokenWish) -> String;
 }
 
 /// What is known of this desktop's engine.
@@ -136,7 +132,7 @@ pub struct Agent {
 
 impl Agent {
     /// `current`: the view follows a group. Only then are containers removed that no pod explains. `heard`: the moment
-    /// ([`crate::boottime::boottime_ms`]) at which an acting leader was last heard, 0 for never.
+    /// ([`gaggle_base::boottime::boottime_ms`]) at which an acting leader was last heard, 0 for never.
     pub fn start(
         config: AgentConfig,
         view: View,

@@ -3,7 +3,7 @@
 use super::engine::{EndOfInput, EngineError, RunState};
 use super::identity::{Observed, PodId, Role};
 use super::spec::find_container;
-use crate::pods::{Reach, StreamError};
+use gaggle_base::pods::{Reach, StreamError};
 use k8s_openapi::api::core::v1::Pod;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};

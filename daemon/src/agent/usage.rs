@@ -4,8 +4,8 @@
 
 use super::engine::{Counters, Engine, EngineError};
 use super::identity::{Owner, Role, pod_and_role};
-use crate::usage::{CONTAINERS, ContainerUsage, Measured, Usage};
 use futures::{StreamExt, TryStreamExt};
+use gaggle_base::usage::{CONTAINERS, ContainerUsage, Measured, Usage};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::time::Duration;

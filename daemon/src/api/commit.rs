@@ -7,7 +7,7 @@ use super::kinds::{Keeping, Kind};
 use super::query::Run;
 use super::status::ApiError;
 use super::value::{flag, items, set};
-use crate::documents::wish_of;
+use gaggle_base::documents::wish_of;
 use gaggle_sched::state::{Adopted, Expect, Key, Refused, Txn, Unavailable, Write};
 use serde_json::Value;
 use std::time::Duration;

@@ -7,11 +7,11 @@ use super::status::ApiError;
 use super::stream::{Listener, request};
 use super::target::Target;
 use super::value::text;
-use crate::pods::LogOptions;
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use gaggle_base::pods::LogOptions;
 use serde_json::Value;
 
 pub async fn log(

@@ -2,11 +2,11 @@
 
 use super::apply::{ApplyError, Conflict};
 use super::kinds::{self, Kind};
-use crate::documents::{DocumentError, Trouble};
-use crate::pods::StreamError;
 use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use gaggle_base::documents::{DocumentError, Trouble};
+use gaggle_base::pods::StreamError;
 use gaggle_sched::controller::disruption::Blocked;
 use gaggle_sched::state::{Refused, Unavailable};
 use serde_json::{Value, json};

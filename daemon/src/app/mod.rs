@@ -21,6 +21,7 @@ use crate::remote::{self, FlockImages, FlockPods};
 use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
 use anyhow::Context;
 use facts::Offer;
+pub use gaggle_base::now;
 use gaggle_gossip::identity::{ClusterKey, Phrase, Strength};
 use gaggle_gossip::intent::{Intent, KubernetesLists};
 use gaggle_gossip::membership::{Membership, MembershipConfig};
@@ -30,7 +31,6 @@ use gaggle_sched::controller::node::NodeConfig;
 use gaggle_sched::controller::token::SignTokens;
 use gaggle_sched::runner;
 use gaggle_sched::state::View;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -561,11 +561,6 @@ fn runner_inputs(flock: &Flock, membership: &Membership, settings: Settings) -> 
     });
     let node_config = NodeConfig::default();
     runner::Inputs { lead: flock.lead.clone(), nodes, images, now, node_config, settings }
-}
-
-/// The present, as Kubernetes writes it.
-pub fn now() -> Time {
-    Time(k8s_openapi::jiff::Timestamp::now())
 }
 
 /// Waits until `deadline` for something to become true of a watched value.

@@ -40,10 +40,10 @@ use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
+pub use gaggle_base::LOG_VARIABLE;
+
 /// Threads of the daemon: a desktop's owner is using the other cores.
 const DAEMON_THREADS: usize = 2;
-/// Replaces the log filter of any command, in the syntax of `tracing` (`info,gaggle=debug`).
-pub const LOG_VARIABLE: &str = "GAGGLE_LOG";
 
 /// A masterless cluster of ordinary desktops.
 #[derive(Debug, Parser)]

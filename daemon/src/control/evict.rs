@@ -90,7 +90,7 @@ fn plan(
 ) -> Result<(String, String, Eviction), Refusal> {
     eviction::acts(flock)?;
     let (name, peer) = find(store, members, node)?;
-    let eviction = Eviction::of(store, flock, members, (&name, &peer), &crate::app::now())?;
+    let eviction = Eviction::of(store, flock, members, (&name, &peer), &gaggle_base::now())?;
     Ok((name, peer, eviction))
 }
 

@@ -209,7 +209,7 @@ pub async fn compact_forever(intent: Intent) {
     let mut hours = tokio::time::interval(COMPACT_EVERY);
     loop {
         hours.tick().await;
-        let now_ms = crate::app::now().0.as_millisecond();
+        let now_ms = gaggle_base::now().0.as_millisecond();
         match intent.compact(u64::try_from(now_ms).unwrap_or_default()).await {
             Ok(0) => {}
             Ok(forgotten) => tracing::debug!(forgotten, "documents of deleted objects were reduced"),
@@ -285,7 +285,7 @@ pub async fn adopt_forever(
             // With the order goes what was ordered: whoever holds the one could else wait for ever for the other, if
             // this desktop and the one that kept the edit are lost.
             let change = intent.changes_beyond(doc, &since, CARRIED_BYTES).await.ok().flatten();
-            let (change, now) = (change.unwrap_or_default(), crate::app::now());
+            let (change, now) = (change.unwrap_or_default(), gaggle_base::now());
             let Some(txn) = view.read(|store| adoption(store, &key, object, &found, change, &now)) else {
                 continue;
             };
@@ -398,7 +398,7 @@ async fn tell(view: &View, propose: &dyn Propose, notes: Vec<Note>) {
     if notes.is_empty() {
         return;
     }
-    let events = view.read(|store| notes::record(store, &notes, &crate::app::now(), "leader"));
+    let events = view.read(|store| notes::record(store, &notes, &gaggle_base::now(), "leader"));
     for event in events {
         if !matches!(propose.propose(event).await, Ok(Ok(_))) {
             tracing::debug!("an event about two edits was not stored");

@@ -292,7 +292,7 @@ mod tests {
         let intended =
             json!({"metadata": {"uid": "u", "annotations": {"note": "mine"}}, "spec": {"containers": []}});
         let txn =
-            adoption(&store, &key, Some(intended), &found(None, vec![[1; 32]]), vec![], &crate::app::now())
+            adoption(&store, &key, Some(intended), &found(None, vec![[1; 32]]), vec![], &gaggle_base::now())
                 .unwrap();
         store.apply(&txn).unwrap();
         let object = store.get(&key).unwrap().value();
@@ -315,7 +315,7 @@ mod tests {
         value["metadata"] = json!({});
         value["spec"]["replicas"] = json!(2);
         let seen = found(None, vec![[1; 32]]);
-        let txn = adoption(&store, &key, Some(value), &seen, vec![], &crate::app::now()).unwrap();
+        let txn = adoption(&store, &key, Some(value), &seen, vec![], &gaggle_base::now()).unwrap();
         store.apply(&txn).unwrap();
         let managers = store.get(&key).unwrap().value()["metadata"]["managedFields"].clone();
         assert_eq!(managers[0]["fieldsV1"], json!({"f:spec": {"f:paused": {}}}));
@@ -344,7 +344,7 @@ mod tests {
         value["metadata"] = json!({});
         value["spec"]["a"] = json!(2);
         let seen = found(None, vec![[1; 32]]);
-        let txn = adoption(&store, &key, Some(value), &seen, vec![], &crate::app::now()).unwrap();
+        let txn = adoption(&store, &key, Some(value), &seen, vec![], &gaggle_base::now()).unwrap();
         store.apply(&txn).unwrap();
         let managers = store.get(&key).unwrap().value()["metadata"]["managedFields"].clone();
         assert_eq!(managers[0]["fieldsV1"], json!({"f:spec": {"f:b": {}}}));
@@ -366,7 +366,7 @@ mod tests {
         let anew = Ahead { anew: true, ..found(Some(vec![[1; 32]]), vec![[3; 32]]) };
         let wished = json!({"metadata": {"uid": "new"}});
         let adopt =
-            |store: &Store| adoption(store, &key, Some(wished.clone()), &anew, vec![], &crate::app::now());
+            |store: &Store| adoption(store, &key, Some(wished.clone()), &anew, vec![], &gaggle_base::now());
         // The old one goes first.
         store.apply(&adopt(&store).unwrap()).unwrap();
         assert!(store.get(&key).is_none());
@@ -391,7 +391,7 @@ mod tests {
         store.apply(&put(Expect::Any, [2; 32], Some([1; 32]), "new")).unwrap();
         let old = json!({"metadata": {}, "data": "old"});
         let txn =
-            adoption(&store, &key, Some(old), &found(before, heads), vec![], &crate::app::now()).unwrap();
+            adoption(&store, &key, Some(old), &found(before, heads), vec![], &gaggle_base::now()).unwrap();
         let refused = store.apply(&txn).unwrap_err();
         assert!(matches!(refused, gaggle_sched::state::Refused::Conflict { .. }), "{refused}");
         assert_eq!(store.get(&key).unwrap().value()["data"], "new");
@@ -413,7 +413,7 @@ mod tests {
             .unwrap();
         let both = vec![[2; 32], [3; 32]];
         let seen = found(Some(vec![[2; 32]]), both.clone());
-        store.apply(&adoption(&store, &key, None, &seen, vec![], &crate::app::now()).unwrap()).unwrap();
+        store.apply(&adoption(&store, &key, None, &seen, vec![], &gaggle_base::now()).unwrap()).unwrap();
         assert_eq!(store.adopted(&key), Some(&both));
         let anew = intent(vec![[4; 32]], Some(both));
         store
@@ -422,7 +422,7 @@ mod tests {
         // Nothing is written about what no group ever held.
         let unknown = Key::new(Resource::fixed("configmaps"), "default", "b");
         let seen = found(None, vec![[5; 32]]);
-        assert!(adoption(&store, &unknown, None, &seen, vec![], &crate::app::now()).is_none());
+        assert!(adoption(&store, &unknown, None, &seen, vec![], &gaggle_base::now()).is_none());
     }
 
     #[test]
@@ -435,7 +435,7 @@ mod tests {
             .unwrap();
         let made = json!({"metadata": {"uid": "kept", "creationTimestamp": "2026-01-01T00:00:09Z"}, "spec": {"replicas": 2}});
         let seen = found(None, vec![[1; 32]]);
-        let txn = adoption(&store, &key, Some(made.clone()), &seen, b"change".to_vec(), &crate::app::now())
+        let txn = adoption(&store, &key, Some(made.clone()), &seen, b"change".to_vec(), &gaggle_base::now())
             .unwrap();
         let Write::Put { intent: Some(intent), .. } = &txn.writes[0] else { panic!("{txn:?}") };
         assert_eq!(intent.change, b"change", "whoever has the order has the change");
@@ -446,7 +446,7 @@ mod tests {
         // Deleted and made anew without an order, it is another one: the old one goes, and then it comes.
         let seen = Ahead { anew: true, ..found(Some(vec![[1; 32]]), vec![[2; 32]]) };
         for there in [false, true] {
-            let txn = adoption(&store, &key, Some(made.clone()), &seen, vec![], &crate::app::now()).unwrap();
+            let txn = adoption(&store, &key, Some(made.clone()), &seen, vec![], &gaggle_base::now()).unwrap();
             assert_eq!(txn.writes.iter().any(adopts), there);
             store.apply(&txn).unwrap();
             assert_eq!(store.get(&key).is_some(), there);
@@ -470,7 +470,7 @@ mod tests {
                 edited["spec"]["clusterIP"] = json!("10.96.3.1");
             }
             let seen = found(None, vec![[1; 32]]);
-            let txn = adoption(&store, &key, Some(edited), &seen, vec![], &crate::app::now()).unwrap();
+            let txn = adoption(&store, &key, Some(edited), &seen, vec![], &gaggle_base::now()).unwrap();
             store.apply(&txn).unwrap();
             assert_eq!(store.get(&key).unwrap().value()["spec"]["clusterIP"], expected);
         }
@@ -490,7 +490,7 @@ mod tests {
             }
             let edited = json!({"metadata": {"uid": "web"}, "spec": spec(asked.clone())});
             let seen = found(None, vec![[1; 32]]);
-            let txn = adoption(&store, &key, Some(edited), &seen, vec![], &crate::app::now()).unwrap();
+            let txn = adoption(&store, &key, Some(edited), &seen, vec![], &gaggle_base::now()).unwrap();
             store.apply(&txn).unwrap();
             let port = &store.get(&key).unwrap().value()["spec"]["ports"][0]["nodePort"];
             assert_eq!(*port, expected, "{asked}");
@@ -508,7 +508,7 @@ mod tests {
             let put = Write::Put { key: key.clone(), value, expect: Expect::Absent, intent: made };
             store.apply(&put.into()).unwrap();
             let ended = Ahead { anew: true, ..found(Some(vec![[1; 32]]), heads) };
-            assert!(adoption(&store, &key, None, &ended, vec![], &crate::app::now()).is_none());
+            assert!(adoption(&store, &key, None, &ended, vec![], &gaggle_base::now()).is_none());
             let there = outlives(&store, &key, None, &ended).unwrap();
             assert!(outlives(&store, &key, None, &Ahead { anew: false, ..ended.clone() }).is_none());
             let change = Adopted { change: vec![3], heads: vec![[3; 32]], base: None };
@@ -589,7 +589,7 @@ mod tests {
             .unwrap();
         let intended = json!({"metadata": {}, "spec": {"replicas": 2}});
         let txn =
-            adoption(&store, &key, Some(intended), &found(None, vec![[1; 32]]), vec![], &crate::app::now())
+            adoption(&store, &key, Some(intended), &found(None, vec![[1; 32]]), vec![], &gaggle_base::now())
                 .unwrap();
         store.apply(&txn).unwrap();
         let object = store.get(&key).unwrap().value();

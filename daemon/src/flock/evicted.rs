@@ -124,7 +124,7 @@ pub async fn bring_forever(
         let follows = flock.quorum && flock.current && now.group.as_ref() == Some(&flock.group);
         let mut again = None;
         if let Some((peer, name)) = known.missing(&roster).filter(|_| follows) {
-            let (whom, now) = ((name.as_str(), peer.as_str()), crate::app::now());
+            let (whom, now) = ((name.as_str(), peer.as_str()), gaggle_base::now());
             let planned = view.read(|store| Eviction::of(store, &flock, &members.borrow(), whom, &now));
             let refused = match planned {
                 Ok(eviction) => match propose.propose(eviction.txn).await {

@@ -54,7 +54,7 @@ impl Eviction {
 
 /// Stores what is to be told of an eviction, by this `node`. An event that cannot be stored is no loss: the roster says the same.
 pub async fn tell(view: &View, propose: &dyn Propose, events: &[Note], node: &str) {
-    let now = crate::app::now();
+    let now = gaggle_base::now();
     for txn in view.read(|store| notes::record(store, events, &now, node)) {
         if let Err(error) = propose.propose(txn).await {
             tracing::debug!(%error, "the event of an eviction was not stored");

@@ -18,7 +18,7 @@ const AGAIN_DOUBLINGS: u32 = 5;
 /// One that has lasted for so long began well.
 const LASTED: Duration = Duration::from_secs(60);
 /// Of the daemon's surroundings the guard gets nothing but how much to log.
-const KEPT_VARIABLES: [&str; 1] = [crate::cli::LOG_VARIABLE];
+const KEPT_VARIABLES: [&str; 1] = [gaggle_base::LOG_VARIABLE];
 
 /// The daemon's guard.
 pub struct Guard {

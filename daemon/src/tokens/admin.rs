@@ -1,7 +1,7 @@
 //! The cluster's own token, derived from its key, and so the same on every node.
 
-use crate::api::access::{AUTHENTICATED, MASTERS};
-use crate::api::{Tokens, User};
+use super::{AUTHENTICATED, MASTERS};
+use super::{Tokens, User};
 use gaggle_gossip::identity::ClusterKey;
 use std::fmt;
 
@@ -33,8 +33,8 @@ impl AdminToken {
 
 #[cfg(test)]
 mod tests {
+    use super::Authenticate;
     use super::*;
-    use crate::api::Authenticate;
 
     #[test]
     fn only_the_clusters_own_token_is_taken() {

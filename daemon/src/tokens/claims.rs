@@ -2,6 +2,7 @@
 //!
 //! ServiceAccounts' tokens say it as Kubernetes' do, since programs read them.
 
+use gaggle_base::accounts::{Account, BoundTo};
 use serde_json::{Value, json};
 use std::fmt;
 
@@ -27,23 +28,6 @@ pub enum Holder {
         issue: u32,
     },
     Account(Account),
-}
-
-/// A ServiceAccount, and what its token does not outlive.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Account {
-    pub namespace: String,
-    pub name: String,
-    pub uid: String,
-    pub bound: Option<BoundTo>,
-}
-
-/// An object in the ServiceAccount's namespace.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BoundTo {
-    pub kind: String,
-    pub name: String,
-    pub uid: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,16 +8,17 @@ mod admin;
 mod claims;
 mod revoked;
 mod signed;
+mod user;
 
 pub use admin::AdminToken;
-pub use claims::{Account, BoundTo, Holder, Issued};
+pub use claims::{Holder, Issued};
+pub use gaggle_base::accounts::{Account, BoundTo};
 pub use revoked::{REVOKED, Revocations, last_issue, revocation_key, superseded};
 pub use signed::SigningKey;
+pub use user::{ANONYMOUS, AUTHENTICATED, Authenticate, MASTERS, Tokens, UNAUTHENTICATED, User};
 
-use crate::agent::{PodTokens, TokenWish};
-use crate::api::access::AUTHENTICATED;
-use crate::api::{Authenticate, Tokens, User};
 use claims::Claims;
+use gaggle_base::accounts::{PodTokens, TokenWish};
 use gaggle_sched::controller::token::SignTokens;
 use gaggle_sched::state::{Key, Store, View};
 use k8s_openapi::api::core::v1::{Pod, Secret, ServiceAccount};

@@ -125,7 +125,7 @@ fn a_token_in_a_secret_is_good_for_as_long_as_both_are_there() {
     let keeper = keeper(&view);
     put(&view, "serviceaccounts", "a", "bot", "b1", json!({}));
     let secret = put(&view, "secrets", "a", "token", "s1", json!({}));
-    let now = crate::app::now();
+    let now = gaggle_base::now();
     let token = SignTokens::sign(&keeper, ("bot", "b1"), &secret, "s1", &now);
     assert_eq!(token, SignTokens::sign(&keeper, ("bot", "b1"), &secret, "s1", &now));
     assert_eq!(keeper.authenticate(&token).unwrap().name, "system:serviceaccount:a:bot");

@@ -1,8 +1,8 @@
 //! An engine in memory, for tests of the loop: it does what it is told at once, and can be taken away.
 
 use super::*;
-use crate::pods::{ProcessOptions, fake};
 use futures::StreamExt;
+use gaggle_base::pods::{ProcessOptions, fake};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::broadcast;

@@ -11,8 +11,8 @@ mod pause;
 pub use docker::Docker;
 pub use pause::{PAUSE_IMAGE, pause_image};
 
-use crate::pods::{ByteStream, Process, Stdio};
 use futures::stream::BoxStream;
+use gaggle_base::pods::{ByteStream, Process, Stdio};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::fmt;

@@ -2,9 +2,9 @@
 
 use super::Shell;
 use crate::agent::hold::slept;
-use crate::boottime::boottime_ms;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use gaggle_base::boottime::boottime_ms;
 use gaggle_sched::state::{Revision, Txn};
 use std::time::Duration;
 

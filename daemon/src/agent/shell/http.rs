@@ -1,11 +1,11 @@
 //! One GET as a manifest describes it (`httpGet`), for probes and hooks.
 
 use super::subject::{KUBERNETES, Subject, authority, connect};
-use crate::unverified;
 use axum::body::Body;
 use axum::http::header::{ACCEPT, CONNECTION, HOST, LOCATION, USER_AGENT};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
+use gaggle_base::insecure_tls;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::HTTPGetAction;
@@ -74,7 +74,8 @@ impl Get {
     async fn ask(&self, place: &Place) -> Result<(StatusCode, Option<String>), String> {
         let stream = connect(&place.host, place.port).await?;
         if place.tls {
-            let stream = unverified::connect(&place.host, stream).await.map_err(|error| error.to_string())?;
+            let stream =
+                insecure_tls::connect(&place.host, stream).await.map_err(|error| error.to_string())?;
             self.exchange(place, stream).await
         } else {
             self.exchange(place, stream).await

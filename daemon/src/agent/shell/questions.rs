@@ -5,7 +5,7 @@ use super::entry::Entry;
 use crate::agent::engine::Attachment;
 use crate::agent::logs::{self, LogTarget};
 use crate::agent::talk::{self, Address, Running};
-use crate::pods::{LogOptions, PodRef, Reach, Stdio, StreamError};
+use gaggle_base::pods::{LogOptions, PodRef, Reach, Stdio, StreamError};
 use tokio::sync::oneshot;
 
 /// Questions about pods that wait for the loop.

@@ -4,7 +4,8 @@
 use super::volumes::{Content, File, Source, VOLUMES, Volume};
 use super::{Context, SpecError, all_containers};
 use crate::agent::engine::Mount;
-use crate::tokens::{Account, BoundTo};
+pub use gaggle_base::accounts::TokenWish;
+use gaggle_base::accounts::{Account, BoundTo};
 use gaggle_sched::admission::{TOKEN_PATH, account_name};
 use k8s_openapi::api::core::v1::{Container, ServiceAccount};
 use std::net::SocketAddr;
@@ -28,14 +29,6 @@ const NAMES: [&str; 4] =
 pub struct ApiPlace {
     pub listens: SocketAddr,
     pub authority_pem: Arc<str>,
-}
-
-/// A token that is wanted; whoever writes it down has it signed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenWish {
-    pub account: Account,
-    pub audiences: Vec<String>,
-    pub seconds: u32,
 }
 
 /// The address of the API as the pod reaches it; `None` where it does not.

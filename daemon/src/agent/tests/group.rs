@@ -1,8 +1,8 @@
 //! A group of one: proposals are applied to the view at once.
 
 use crate::agent::{Agent, ImagePeers, PodTokens, TokenWish};
-use crate::pods::{ByteStream, LogOptions, PodRef};
 use futures::TryStreamExt;
+use gaggle_base::pods::{ByteStream, LogOptions, PodRef};
 use gaggle_sched::state::{Applied, Expect, Key, Object, Propose, Refused, Txn, Unavailable, View, Write};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};

@@ -3,8 +3,8 @@
 use super::group::{Group, NODE, NoPeers, NoTokens, log_of, within};
 use crate::agent::engine::{Docker, Engine};
 use crate::agent::{Agent, AgentConfig, ImagePeers};
-use crate::pods::{ByteStream, LogOptions};
 use futures::StreamExt;
+use gaggle_base::pods::{ByteStream, LogOptions};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ fn start(
         dns_search: vec![],
         api: None,
     };
-    let heard = tokio::sync::watch::channel(crate::boottime::boottime_ms()).1;
+    let heard = tokio::sync::watch::channel(gaggle_base::boottime::boottime_ms()).1;
     Agent::start(
         config,
         group.view.clone(),

@@ -12,18 +12,12 @@ mod impersonation;
 mod policy;
 mod rules;
 
+pub use crate::tokens::{ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED};
 pub use attributes::{Asked, Attributes, verb_of};
 pub use gate::{authorize, guard};
 pub use grants::{check as check_grants, is_judged};
 pub use policy::{Policy, Verdict, is_program};
 
-/// Whoever is in this group may do everything, whatever the store holds or lacks.
-pub const MASTERS: &str = "system:masters";
-/// Everybody who has shown who it is.
-pub const AUTHENTICATED: &str = "system:authenticated";
-/// Everybody else.
-pub const UNAUTHENTICATED: &str = "system:unauthenticated";
-pub const ANONYMOUS: &str = "system:anonymous";
 /// Where roles and their bindings are.
 pub const GROUP: &str = "rbac.authorization.k8s.io";
 

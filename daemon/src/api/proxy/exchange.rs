@@ -1,13 +1,13 @@
 //! One request over a connection of its own, and what comes of it: an answer, or another protocol.
 
-use crate::moves::{IDLE, Moves, Noted};
-use crate::pods::Connection;
-use crate::unverified;
 use axum::body::Body;
 use axum::http::header::TRANSFER_ENCODING;
 use axum::http::{HeaderValue, Request, StatusCode};
 use axum::response::Response;
 use futures::StreamExt;
+use gaggle_base::idle::{IDLE, Moves, Noted};
+use gaggle_base::insecure_tls;
+use gaggle_base::pods::Connection;
 use hyper::body::Body as _;
 use hyper::client::conn::http1;
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -30,7 +30,7 @@ const NOBODY: &str = "127.0.0.1";
 
 /// The same connection with TLS in it.
 pub async fn encrypted(connection: Box<dyn Connection>) -> io::Result<Box<dyn Connection>> {
-    let connected = tokio::time::timeout(HANDSHAKE, unverified::connect(NOBODY, connection)).await;
+    let connected = tokio::time::timeout(HANDSHAKE, insecure_tls::connect(NOBODY, connection)).await;
     Ok(Box::new(connected.map_err(|_| io::Error::other("TLS handshake timeout"))??))
 }
 

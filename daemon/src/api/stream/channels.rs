@@ -4,10 +4,10 @@
 use super::lane::{Act, COMMANDS_WAITING, Command, Lane};
 use super::protocol::{self, Protocol, Written};
 use super::{LINGER, upgrade};
-use crate::pods::PIECE_BYTES;
 use axum::extract::ws::{Message, WebSocket, close_code};
 use futures::stream::{SplitSink, SplitStream};
 use futures::{FutureExt, SinkExt, StreamExt};
+use gaggle_base::pods::PIECE_BYTES;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{SemaphorePermit, mpsc};

@@ -4,7 +4,7 @@ use super::channels::Channels;
 use super::lane::{Gone, Lane};
 use super::request;
 use super::spdy::{Opened, Session};
-use crate::pods::{Connection, PIECE_BYTES, PodRef, PodStreams, Reach};
+use gaggle_base::pods::{Connection, PIECE_BYTES, PodRef, PodStreams, Reach};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use super::channels::Channels;
 use super::lane::{Gone, Lane};
 use super::protocol::{ERROR, RESIZE, STDERR, STDIN, STDOUT, Sizes, Verdict};
 use super::spdy::Session;
-use crate::pods::{Ended, Input, Output, PIECE_BYTES, Process, Stdio};
+use gaggle_base::pods::{Ended, Input, Output, PIECE_BYTES, Process, Stdio};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

@@ -1,9 +1,9 @@
 //! `channel.k8s.io`: several streams in the messages of one WebSocket, in all the versions that clients still ask
 //! for. Pure.
 
-use crate::pods::TerminalSize;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use gaggle_base::pods::TerminalSize;
 use serde::Deserialize;
 
 pub const STDIN: u8 = 0;

@@ -3,7 +3,7 @@
 use crate::api::query::Query;
 use crate::api::status::ApiError;
 use crate::api::value::{items, text};
-use crate::pods::{PodRef, ProcessOptions, Stdio};
+use gaggle_base::pods::{PodRef, ProcessOptions, Stdio};
 use serde_json::Value;
 
 /// Ports in one request; each takes two channels of a WebSocket, which are numbered by a byte.

@@ -2,7 +2,7 @@
 
 use super::protocol::Verdict;
 use crate::api::status::ApiError;
-use crate::pods::Ended;
+use gaggle_base::pods::Ended;
 use serde_json::json;
 
 impl Verdict {

@@ -18,7 +18,6 @@ pub mod web {
     //! The server in a pod.
 
     use super::super::server::certificate;
-    use crate::pods::Connection;
     use axum::extract::{Request, WebSocketUpgrade};
     use axum::http::header::{CONTENT_TYPE, LOCATION};
     use axum::http::{HeaderMap, StatusCode, Version};
@@ -26,6 +25,7 @@ pub mod web {
     use axum::routing::{any, get};
     use axum::{Json, Router};
     use futures::{SinkExt, StreamExt};
+    use gaggle_base::pods::Connection;
     use hyper_util::rt::{TokioExecutor, TokioIo};
     use hyper_util::server::conn::auto::Builder;
     use hyper_util::service::TowerToHyperService;

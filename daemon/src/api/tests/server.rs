@@ -2,13 +2,13 @@
 
 use super::proxy::web::{self, SECURE_WEB, WEB};
 use crate::api::{ApiState, Tokens, User, router, serve};
-use crate::documents::{DocumentError, Documents};
-use crate::pods::{
+use crate::tokens::{Revocations, SigningKey, TokenKeeper};
+use futures::StreamExt;
+use gaggle_base::documents::{DocumentError, Documents};
+use gaggle_base::pods::{
     ByteStream, Connection, LogOptions, PodRef, PodStreams, Process, ProcessOptions, Reach, StreamError, fake,
 };
-use crate::tokens::{Revocations, SigningKey, TokenKeeper};
-use crate::usage::{ContainerUsage, Measured, Usage, Usages};
-use futures::StreamExt;
+use gaggle_base::usage::{ContainerUsage, Measured, Usage, Usages};
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_sched::controller::definition::DefinitionController;
 use gaggle_sched::controller::namespace::NamespaceController;

@@ -3,8 +3,8 @@
 use super::kubectl::{Kubectl, Ran};
 use super::server::{CLOSED, Server, TOKEN};
 use crate::api::stream::spdy::tests::{Client, Heard};
-use crate::pods::{PIECE_BYTES, fake};
 use futures::{SinkExt, StreamExt};
+use gaggle_base::pods::{PIECE_BYTES, fake};
 use gaggle_sched::state::{Expect, Key, Resource, Write};
 use serde_json::{Value, json};
 use std::process::Stdio;

@@ -6,8 +6,8 @@
 
 use super::Docker;
 use crate::agent::engine::EngineError;
-use crate::pods::Connection;
 use axum::body::Body;
+use gaggle_base::pods::Connection;
 use hyper::body::{Bytes, Incoming};
 use hyper::header;
 use hyper::upgrade::Upgraded;

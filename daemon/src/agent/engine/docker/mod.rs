@@ -10,7 +10,6 @@ use super::{
     Attachment, ContainerSpec, Counters, Credentials, Engine, EngineError, EngineEvent, ExecResult, Facts,
     Found, Image, LogQuery, PullProgress, Running,
 };
-use crate::pods::{ByteStream, Process, Stdio};
 use bollard::container::LogOutput;
 use bollard::exec::{StartExecOptions, StartExecResults};
 use bollard::models::ContainerSummary;
@@ -20,6 +19,7 @@ use bollard::query_parameters::{
     StartContainerOptions, StatsOptions, StopContainerOptions,
 };
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
+use gaggle_base::pods::{ByteStream, Process, Stdio};
 use hyper::body::Bytes;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::HashMap;

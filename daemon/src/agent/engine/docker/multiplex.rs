@@ -1,7 +1,7 @@
 //! How Docker sends two streams over one connection where there is no terminal: pieces with a head of eight bytes,
 //! which say the stream and the length. Pure.
 
-use crate::pods::{Ended, Output};
+use gaggle_base::pods::{Ended, Output};
 
 const HEAD_BYTES: usize = 8;
 

@@ -3,9 +3,9 @@
 use super::multiplex::Demultiplexer;
 use super::{Docker, inside};
 use crate::agent::engine::{Attachment, EndOfInput, Engine, EngineError, Found, RunState};
-use crate::pods::{Ended, Input, Output, PIECE_BYTES, Process, Stdio, TerminalSize};
 use bollard::exec::ResizeExecOptions;
 use bollard::query_parameters::ResizeContainerTTYOptions;
+use gaggle_base::pods::{Ended, Input, Output, PIECE_BYTES, Process, Stdio, TerminalSize};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use serde_json::json;

@@ -3,8 +3,8 @@
 use super::*;
 use crate::agent::engine::ContainerSpec;
 use crate::agent::tests::group::log_of;
-use crate::pods::{ByteStream, Ended, LogOptions, Output, PodRef, ProcessOptions, Stdio, StreamError};
 use futures::StreamExt;
+use gaggle_base::pods::{ByteStream, Ended, LogOptions, Output, PodRef, ProcessOptions, Stdio, StreamError};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[tokio::test]

@@ -142,7 +142,8 @@ pub trait PodStreams: Send + Sync + 'static {
     async fn port(&self, pod: &PodRef, port: u16, reach: Reach) -> Result<Box<dyn Connection>, StreamError>;
 }
 
-#[cfg(test)]
+// The tests of two other crates use it. A cargo feature would make them build everything twice.
+#[doc(hidden)]
 pub mod fake {
     //! A process for tests, which does what its command says.
 
@@ -170,10 +171,10 @@ pub mod fake {
     ) -> Result<i32, mpsc::error::SendError<Output>> {
         let argument = words.get(1).cloned().unwrap_or_default();
         match words[0].as_str() {
-            "exit" => return Ok(argument.parse().unwrap()),
+            "exit" => return Ok(argument.parse().expect("the argument is a number")),
             "complain" => said.send(Output::Stderr(argument.into_bytes())).await?,
             "flood" => {
-                for piece in 0..argument.parse::<usize>().unwrap() {
+                for piece in 0..argument.parse::<usize>().expect("the argument is a number") {
                     said.send(Output::Stdout(vec![piece as u8; PIECE_BYTES])).await?;
                 }
             }
