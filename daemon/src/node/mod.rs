@@ -1,0 +1,7 @@
+//! Node-local configuration and state: options, data directory, certificates and owner activity.
+
+pub mod datadir;
+pub mod kubeconfig;
+pub mod options;
+pub mod owner;
+pub mod pki;
