@@ -4,19 +4,17 @@
 //! beside it; `cli` is what a person types. The parts know each other only through the traits in `documents` and `pods`, through
 //! the view, and through `sched`'s `Propose`.
 
-pub mod agent;
-pub mod api;
 pub mod app;
 pub mod cli;
 pub mod control;
-pub mod exposition;
 pub mod flock;
 pub mod guard;
-pub mod jsonpath;
 mod node;
 pub mod remote;
-pub mod tokens;
-pub mod yaml;
 
+pub use gaggle_agent as agent;
+pub use gaggle_api as api;
+pub use gaggle_api::format::{exposition, jsonpath, yaml};
+pub use gaggle_api::tokens;
 pub use gaggle_base::{boottime, documents, idle as moves, pods, usage, wire};
 pub use node::{datadir, kubeconfig, options, owner, pki};

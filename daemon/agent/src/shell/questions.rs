@@ -1,0 +1,77 @@
+//! What others ask about this desktop's pods while the loop goes on: the loop alone knows their containers.
+
+use super::Shell;
+use super::entry::Entry;
+use crate::engine::Attachment;
+use crate::logs::{self, LogTarget};
+use crate::talk::{self, Address, Running};
+use gaggle_base::pods::{LogOptions, PodRef, Reach, Stdio, StreamError};
+use tokio::sync::oneshot;
+
+/// Questions about pods that wait for the loop.
+pub const QUESTIONS_WAITING: usize = 64;
+
+/// Where the answer to a question goes.
+pub type Answer<T> = oneshot::Sender<Result<T, StreamError>>;
+
+/// What is asked about a pod on this desktop.
+pub enum Question {
+    /// Which container's log is meant.
+    Log { pod: PodRef, options: LogOptions, answer: Answer<LogTarget> },
+    /// Which running container can be talked with.
+    Running { pod: PodRef, container: String, answer: Answer<Running> },
+    /// The same, and how its own process is joined.
+    Attach { pod: PodRef, container: String, stdio: Stdio, answer: Answer<(String, Attachment)> },
+    /// Where its ports are.
+    Address { pod: PodRef, reach: Reach, answer: Answer<Address> },
+}
+
+impl Shell {
+    /// Finds what is asked for among this desktop's pods. Whoever asked may have gone.
+    pub fn answer(&mut self, question: Question) {
+        match question {
+            Question::Log { pod, options, answer } => {
+                let found = self.entry_for(&pod).and_then(|entry| {
+                    let status = entry.memory.status.as_ref();
+                    logs::target(entry.pod(), &entry.id, &entry.containers, status, &options)
+                });
+                let _ = answer.send(found);
+            }
+            Question::Running { pod, container, answer } => {
+                let found = self
+                    .entry_for(&pod)
+                    .and_then(|entry| talk::running(entry.pod(), &entry.id, &entry.containers, &container));
+                let _ = answer.send(found);
+            }
+            Question::Attach { pod, container, stdio, answer } => {
+                let found = self.entry_for(&pod).and_then(|entry| {
+                    let running = talk::running(entry.pod(), &entry.id, &entry.containers, &container)?;
+                    let Running { id, tty, end, listens } = running;
+                    // What is short says all it has to say before anybody is there.
+                    let replays = entry.joined.insert(container, id.clone()).as_ref() != Some(&id) && listens;
+                    // Whether there is a terminal was decided when the container was made.
+                    Ok((id, Attachment { stdio: Stdio { tty, ..stdio }, end, replays }))
+                });
+                let _ = answer.send(found);
+            }
+            Question::Address { pod, reach, answer } => {
+                let own = talk::own_address(&self.desktop.host_ips, self.desktop.gateway);
+                let found = self
+                    .entry_for(&pod)
+                    .and_then(|entry| talk::address(entry.pod(), &entry.id, &entry.containers, reach, own));
+                let _ = answer.send(found);
+            }
+        }
+    }
+
+    /// The pod, if it is this desktop's and the engine answers.
+    fn entry_for(&mut self, pod: &PodRef) -> Result<&mut Entry, StreamError> {
+        let missing = || StreamError::NotFound(format!("pod \"{}\" is not on this desktop", pod.name));
+        let entry = self.entries.get_mut(&pod.uid).ok_or_else(missing)?;
+        if self.linked.is_none() {
+            let problem = self.inputs.engine_state.borrow().problem.clone().unwrap_or_default();
+            return Err(StreamError::Unavailable(problem));
+        }
+        Ok(entry)
+    }
+}

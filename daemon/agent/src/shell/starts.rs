@@ -1,0 +1,147 @@
+//! Starting a container: what it needs, then the container itself.
+
+use super::Report;
+use super::work::Hands;
+use crate::engine::{ContainerSpec, EngineError, Exit, Found, Mount, RunState};
+use crate::files::{self, Upkeep};
+use crate::hold::May;
+use crate::identity::{self, PodId};
+use crate::planner::PodNote;
+use crate::spec::{MessageFile, Needs, SpecError, SubPath, Volume};
+use k8s_openapi::jiff::Timestamp;
+use std::io;
+use std::sync::Arc;
+
+/// What Kubernetes calls a container that cannot be made as its pod says, and one that the engine does not make.
+const CONFIG_ERROR: &str = "CreateContainerConfigError";
+const CREATE_ERROR: &str = "CreateContainerError";
+
+/// Why a container was not made.
+enum NotMade {
+    Config(SpecError),
+    Engine(EngineError),
+}
+
+impl Hands {
+    pub(super) async fn start_container(
+        &self,
+        pod: &PodId,
+        name: &str,
+        mut spec: ContainerSpec,
+        volumes: Vec<Volume>,
+        needs: Needs,
+        upkeep: &Arc<Upkeep>,
+    ) {
+        let Needs { sub_paths, message, image_user } = needs;
+        if let Err(why) = self.prepare(volumes, message, upkeep).await {
+            self.note(pod, PodNote::warning("FailedMount", why.clone())).await;
+            return self.refused(pod, Some(name), CREATE_ERROR, why).await;
+        }
+        for sub_path in sub_paths {
+            let volume = sub_path.volume.clone();
+            // Why is for this desktop's owner alone, since it tells of his files.
+            if let Err(error) = enter(&mut spec, sub_path).await {
+                tracing::warn!(%error, volume, container = %spec.name, "a subPath cannot be mounted");
+                let why =
+                    format!("failed to prepare subPath for volumeMount \"{volume}\" of container \"{name}\"");
+                return self.refused(pod, Some(name), CONFIG_ERROR, why).await;
+            }
+        }
+        let _permit = self.limits.container().await;
+        let made = async {
+            if let Some(image_user) = &image_user {
+                let user = self.engine.image_user(&spec.image).await.map_err(NotMade::Engine)?;
+                spec.user = image_user.settle(&user).map_err(NotMade::Config)?;
+            }
+            self.create(&spec).await.map_err(NotMade::Engine)
+        };
+        let id = match made.await {
+            Ok(id) => id,
+            Err(NotMade::Config(error)) => {
+                return self.refused(pod, Some(name), CONFIG_ERROR, error.to_string()).await;
+            }
+            Err(NotMade::Engine(EngineError::NotFound(message))) => {
+                // The image went between the look and the start.
+                self.report(Report::ImagesChanged).await;
+                return self.refused(pod, Some(name), CREATE_ERROR, message).await;
+            }
+            Err(NotMade::Engine(error)) if error.is_unreachable() => return,
+            Err(NotMade::Engine(error)) => {
+                self.note(pod, PodNote::warning("Failed", format!("Error: {error}"))).await;
+                return self.refused(pod, Some(name), CREATE_ERROR, error.to_string()).await;
+            }
+        };
+        self.note(pod, PodNote::normal("Created", format!("Created container: {name}"))).await;
+        // The engine may have taken its time: what may run elsewhere by now is not started.
+        let single = spec.labels.contains_key(identity::SINGLE);
+        if single && self.hold.may(true) != May::Run {
+            return;
+        }
+        // Taken before, so that a container that ends at once does not end before it started.
+        let at = Timestamp::now();
+        match self.engine.start(&id).await {
+            Ok(()) => {
+                self.report(Report::Started { id, at }).await;
+                self.note(pod, PodNote::normal("Started", format!("Started container {name}"))).await;
+            }
+            Err(error) => {
+                self.note(pod, PodNote::warning("Failed", format!("Error: {error}"))).await;
+                self.start_failed(&id, &error).await;
+            }
+        }
+    }
+
+    /// Makes the volumes' files, or says why that cannot be.
+    async fn prepare(
+        &self,
+        volumes: Vec<Volume>,
+        message: MessageFile,
+        upkeep: &Arc<Upkeep>,
+    ) -> Result<(), String> {
+        let (tokens, upkeep) = (self.tokens.clone(), upkeep.clone());
+        let prepared = tokio::task::spawn_blocking(move || {
+            let _writing = upkeep.writing();
+            files::prepare(&volumes, &message, &*tokens).map_err(|error| error.full())
+        });
+        prepared.await.unwrap_or_else(|error| Err(error.to_string()))
+    }
+
+    /// A container that was made but cannot start has ended for its pod: its restart policy says what now.
+    async fn start_failed(&self, id: &str, error: &EngineError) {
+        /// The shell's code for what cannot be executed; Docker knows better most of the time.
+        const CANNOT_RUN: i32 = 128;
+        let exit = match self.engine.inspect(id).await {
+            Ok(Found { state: RunState::Exited(exit), .. }) => exit,
+            // It runs after all (the answer was lost), or the engine is gone: the next listing tells.
+            Ok(Found { state: RunState::Running { started_at }, .. }) => {
+                return self.report(Report::Started { id: id.to_owned(), at: started_at }).await;
+            }
+            Err(error) if error.is_unreachable() => return,
+            _ => Exit {
+                code: CANNOT_RUN,
+                oom_killed: false,
+                started_at: None,
+                finished_at: Timestamp::now(),
+                error: error.to_string(),
+            },
+        };
+        let finished_at = if exit.started_at.is_some() { exit.finished_at } else { Timestamp::now() };
+        let exit = Exit { finished_at, ..exit };
+        self.report(Report::Ended { id: id.to_owned(), exit, message: String::new() }).await;
+    }
+}
+
+/// Has a container mount what its sub-path leads to.
+async fn enter(spec: &mut ContainerSpec, sub_path: SubPath) -> io::Result<()> {
+    let SubPath { root, path, target: wanted, .. } = sub_path;
+    let found = tokio::task::spawn_blocking(move || files::find_sub_path(&root, &path));
+    let place = found.await.map_err(io::Error::other)??;
+    for mount in &mut spec.mounts {
+        if let Mount::Bind { source, target, .. } = mount
+            && *target == wanted
+        {
+            *source = place.to_string_lossy().into_owned();
+        }
+    }
+    Ok(())
+}

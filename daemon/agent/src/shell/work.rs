@@ -1,0 +1,251 @@
+//! Doing what a plan says to the engine, and reporting each step. One task a pod; it must never decide anything.
+
+use super::subject::Subject;
+use super::{Limits, Report, hooks};
+use crate::PodTokens;
+use crate::engine::{
+    ContainerSpec, Engine, EngineError, Exit, Found, Network, PAUSE_IMAGE, RunState, pause_image,
+};
+use crate::files::{self, Upkeep};
+use crate::hold::Hold;
+use crate::identity::{Observed, Owner, PodId, Role};
+use crate::planner::{Action, PodNote};
+use crate::spec::{MessageFile, VOLUMES};
+use k8s_openapi::api::core::v1::LifecycleHandler;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+
+/// What the hands have to work with.
+#[derive(Clone)]
+pub struct Hands {
+    pub engine: Arc<dyn Engine>,
+    pub owner: Owner,
+    pub reports: mpsc::Sender<Report>,
+    pub limits: Arc<Limits>,
+    pub hold: Hold,
+    pub tokens: Arc<dyn PodTokens>,
+}
+
+/// The part of a log that stands in for a termination message: Kubernetes keeps 2 KiB or 80 lines.
+const LOG_MESSAGE_LINES: u64 = 80;
+const LOG_MESSAGE_BYTES: usize = 2048;
+
+/// How long a stopped container has after its `preStop` hook used its grace period up. (Kubernetes gives 2 s.)
+const LEAST_GRACE: Duration = Duration::from_secs(2);
+
+/// What a process ends with that a SIGKILL ended, as the kernel's when memory runs out.
+pub(super) const KILLED: i32 = 137;
+
+/// How long after the end of a container that was killed Docker may tell that its memory ran out: the two come from different
+/// sources, in either order. Who does not hear of it by then is told that the container was killed.
+const OUT_OF_MEMORY_WITHIN: Duration = Duration::from_millis(500);
+
+impl Hands {
+    pub(super) async fn report(&self, report: Report) {
+        // The loop ended: nobody is left to tell.
+        let _ = self.reports.send(report).await;
+    }
+
+    pub(super) async fn note(&self, pod: &PodId, note: PodNote) {
+        self.report(Report::Note { pod: pod.clone(), note }).await;
+    }
+
+    /// Does a pod's actions one after the other.
+    pub async fn perform(self, pod: PodId, dir: PathBuf, upkeep: Arc<Upkeep>, actions: Vec<Action>) {
+        for action in actions {
+            match action {
+                Action::StartSandbox { spec } => self.start_sandbox(&pod, &spec).await,
+                Action::StartContainer { name, spec, volumes, needs, .. } => {
+                    self.start_container(&pod, &name, *spec, volumes, *needs, &upkeep).await;
+                }
+                Action::Remove { id, volumes, is_over } => {
+                    if is_over {
+                        remove_files(&pod, dir.join(VOLUMES)).await;
+                    }
+                    self.remove(&id, &volumes).await;
+                }
+                Action::Forget => {
+                    remove_files(&pod, dir.clone()).await;
+                    self.report(Report::Forgotten { uid: pod.uid.clone() }).await;
+                }
+                // These have tasks of their own.
+                Action::Pull { .. } | Action::Stop { .. } => {}
+            }
+        }
+        self.report(Report::Done { uid: pod.uid }).await;
+    }
+
+    pub(super) async fn refused(
+        &self,
+        pod: &PodId,
+        container: Option<&str>,
+        reason: &'static str,
+        message: String,
+    ) {
+        let container = container.map(str::to_owned);
+        self.report(Report::Refused { uid: pod.uid.clone(), container, reason, message }).await;
+    }
+
+    async fn start_sandbox(&self, pod: &PodId, spec: &ContainerSpec) {
+        let _permit = self.limits.sandbox().await;
+        let started = async {
+            let id = match self.create(spec).await {
+                // Somebody has removed it; nothing else provides it.
+                Err(EngineError::NotFound(_)) => {
+                    let arch = self.engine.facts().await?.arch;
+                    self.engine.import(PAUSE_IMAGE, pause_image(&arch)?, "/pause").await?;
+                    self.create(spec).await?
+                }
+                created => created?,
+            };
+            self.engine.start(&id).await?;
+            let ips =
+                if spec.network == Network::Host { Vec::new() } else { self.engine.inspect(&id).await?.ips };
+            Ok::<_, EngineError>((id, ips))
+        };
+        match started.await {
+            Ok((id, ips)) => self.report(Report::SandboxUp { id, ips }).await,
+            // The engine went: that says nothing about the pod.
+            Err(error) if error.is_unreachable() => {}
+            Err(error) => {
+                let message = format!("Failed to create pod sandbox: {error}");
+                self.note(pod, PodNote::warning("FailedCreatePodSandBox", message.clone())).await;
+                self.refused(pod, None, "FailedCreatePodSandBox", message).await;
+            }
+        }
+    }
+
+    /// Creates a container and reports it. One of the same name can only be ours, from a call whose answer was lost.
+    pub(super) async fn create(&self, spec: &ContainerSpec) -> Result<String, EngineError> {
+        let id = match self.engine.create(spec).await {
+            Err(EngineError::Conflict(_)) => {
+                let found = self.engine.inspect(&spec.name).await?;
+                let Some(observed) = self.owner.recognise(found) else {
+                    return Err(EngineError::Conflict(format!(
+                        "the container name {} is taken by a container that is not this cluster's: remove or rename it",
+                        spec.name
+                    )));
+                };
+                self.engine.remove(&observed.id).await?;
+                self.report(Report::Gone { id: observed.id }).await;
+                self.engine.create(spec).await?
+            }
+            created => created?,
+        };
+        let found = Found {
+            id: id.clone(),
+            labels: spec.labels.clone(),
+            image_id: String::new(),
+            state: RunState::Created,
+            ips: Vec::new(),
+        };
+        if let Some(observed) = self.owner.recognise(found) {
+            self.report(Report::Created { observed: Box::new(observed), image: spec.image.clone() }).await;
+        }
+        Ok(id)
+    }
+
+    async fn remove(&self, id: &str, volumes: &[String]) {
+        let _permit = self.limits.removal().await;
+        match self.engine.remove(id).await {
+            Ok(()) => self.report(Report::Gone { id: id.to_owned() }).await,
+            Err(error) => {
+                tracing::warn!(%error, container = id, "a container is not removed yet");
+                self.report(Report::Failed { id: id.to_owned() }).await;
+                return;
+            }
+        }
+        for volume in volumes {
+            if let Err(error) = self.engine.remove_volume(volume).await {
+                tracing::warn!(%error, volume, "a memory volume stays behind");
+            }
+        }
+    }
+
+    /// Lets a container end, and kills it if it does not. Takes as long as that does.
+    pub async fn stop(self, id: String, grace: Duration, pre_stop: Option<(Subject, Box<LifecycleHandler>)>) {
+        let mut left = grace;
+        if let Some((subject, hook)) = pre_stop.filter(|_| !grace.is_zero()) {
+            let begun = tokio::time::Instant::now();
+            let done = tokio::time::timeout(grace, hooks::run(&subject, &hook)).await;
+            if !matches!(done, Ok(Ok(()))) {
+                self.note(&subject.pod, PodNote::warning("FailedPreStopHook", "PreStopHook failed")).await;
+            }
+            left = grace.saturating_sub(begun.elapsed()).max(LEAST_GRACE);
+        }
+        let result = self.engine.stop(&id, left).await;
+        if let Err(error) = &result {
+            tracing::warn!(%error, container = %id, "a container is not stopped yet");
+        }
+        self.report(Report::StopEnded { id, ok: result.is_ok() }).await;
+    }
+
+    /// Learns how a container of a Job ended, as [`Hands::conclude`]. An engine that is stopped answers nobody any more before
+    /// it ends what it runs, and may still tell of those ends: whose doing they are is seen when it is back.
+    pub async fn conclude_work(
+        self,
+        observed: Observed,
+        exit: Exit,
+        memory_ran_out: Option<oneshot::Receiver<()>>,
+        dir: PathBuf,
+    ) {
+        match self.engine.ping().await {
+            Ok(()) => self.conclude(observed, exit, memory_ran_out, dir).await,
+            Err(error) => self.report(Report::Silent { engine: self.engine.clone(), error }).await,
+        }
+    }
+
+    /// Learns how a container ended: whether memory ran out, where that is possible, and what it left as a message.
+    pub async fn conclude(
+        self,
+        observed: Observed,
+        mut exit: Exit,
+        memory_ran_out: Option<oneshot::Receiver<()>>,
+        dir: PathBuf,
+    ) {
+        let is_container = matches!(observed.role, Role::Container(_));
+        if is_container && exit.code == KILLED && !exit.oom_killed {
+            exit.oom_killed = self.ran_out_of_memory(&observed.id).await;
+        }
+        if let Some(told) = memory_ran_out.filter(|_| !exit.oom_killed) {
+            let told = tokio::time::timeout(OUT_OF_MEMORY_WITHIN, told).await;
+            exit.oom_killed = matches!(told, Ok(Ok(()))) || self.ran_out_of_memory(&observed.id).await;
+        }
+        let message = self.last_words(&observed, &exit, dir).await;
+        self.report(Report::Ended { id: observed.id, exit, message }).await;
+    }
+
+    /// What Docker says when it is asked. It learns of it beside the end, a moment before or after.
+    async fn ran_out_of_memory(&self, id: &str) -> bool {
+        let found = self.engine.inspect(id).await;
+        matches!(found, Ok(Found { state: RunState::Exited(Exit { oom_killed: true, .. }), .. }))
+    }
+
+    pub async fn last_words(&self, observed: &Observed, exit: &Exit, dir: PathBuf) -> String {
+        let Role::Container(name) = &observed.role else { return String::new() };
+        let file = MessageFile::of(&dir, name, observed.restart_count);
+        let left = tokio::task::spawn_blocking(move || files::message(&file)).await.unwrap_or_default();
+        if !left.is_empty() || exit.code == 0 || !observed.logs_as_message {
+            return left;
+        }
+        use futures::StreamExt;
+        let query = crate::engine::LogQuery { tail_lines: Some(LOG_MESSAGE_LINES), ..Default::default() };
+        let mut logs = self.engine.logs(&observed.id, &query);
+        let mut text = Vec::new();
+        while let Some(Ok(part)) = logs.next().await {
+            text.extend(part);
+            let surplus = text.len().saturating_sub(LOG_MESSAGE_BYTES);
+            text.drain(..surplus);
+        }
+        String::from_utf8_lossy(&text).into_owned()
+    }
+}
+
+async fn remove_files(pod: &PodId, dir: PathBuf) {
+    let removed = tokio::task::spawn_blocking(move || files::remove(&dir)).await;
+    if let Ok(Err(error)) = removed {
+        tracing::warn!(error = %error.full(), pod = %pod.name, "a pod's files stay behind");
+    }
+}

@@ -1,0 +1,52 @@
+//! The one place through which every request comes in.
+
+use super::attributes::Attributes;
+use super::impersonation;
+use super::policy::{Policy, Verdict};
+use crate::ApiState;
+use crate::auth::{User, open_to_all};
+use crate::status::ApiError;
+use crate::target::segments;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+
+/// For `axum::middleware::from_fn_with_state`, behind the one that finds out who asks: answers 403 where that one
+/// may not, and makes the user the one that it wants to be taken for. What the request is about goes along with it.
+pub async fn guard(State(state): State<ApiState>, mut request: Request, next: Next) -> Response {
+    match admitted(&state, &request) {
+        Ok((user, attributes)) => {
+            request.extensions_mut().insert(user);
+            request.extensions_mut().insert(attributes);
+            next.run(request).await
+        }
+        Err(error) => error.into_response(),
+    }
+}
+
+fn admitted(state: &ApiState, request: &Request) -> Result<(User, Attributes), ApiError> {
+    let user = request.extensions().get::<User>().cloned().ok_or_else(ApiError::unauthorized)?;
+    let user = impersonation::wished(state, user, request.headers())?;
+    let path = request.uri().path();
+    if ["/api/", "/apis/"].iter().any(|root| path.starts_with(root)) && segments(path).is_none() {
+        // What cannot be read as an object's path must not reach a route that reads it otherwise.
+        return Err(ApiError::no_such_path());
+    }
+    let attributes = Attributes::of(request.method(), request.uri());
+    // Whether a desktop is well is told to anybody, also before there is anything in its store.
+    if !open_to_all(path) {
+        authorize(state, &user, &attributes)?;
+    }
+    Ok((user, attributes))
+}
+
+/// Whether somebody may do something by what this desktop's view holds.
+pub fn authorize(state: &ApiState, user: &User, attributes: &Attributes) -> Result<(), ApiError> {
+    match state.view.read(|store| Policy(store).decide(user, attributes)) {
+        Verdict::Allowed(_) => Ok(()),
+        Verdict::Denied(reason) => {
+            tracing::debug!(user = %user.name, ?attributes, "a request is forbidden");
+            Err(attributes.refusal(&user.name, &reason))
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Text formats shared by the API server and the command line.
+
+pub mod exposition;
+pub mod jsonpath;
+pub mod yaml;
