@@ -3,10 +3,10 @@
 //! Read from method and path alone, whether or not there is such a kind: what may not be done is forbidden before it
 //! is said that it does not exist. (Kubernetes, "Authorization Overview", request attributes.)
 
-use crate::query::Query;
-use crate::status::ApiError;
-use crate::target::segments;
-use crate::value::text;
+use crate::http::query::Query;
+use crate::http::target::segments;
+use crate::model::status::ApiError;
+use crate::model::value::text;
 use axum::http::{Method, Uri};
 use serde_json::Value;
 

@@ -3,10 +3,10 @@
 use super::attributes::Attributes;
 use super::impersonation;
 use super::policy::{Policy, Verdict};
-use crate::ApiState;
-use crate::auth::{User, open_to_all};
-use crate::status::ApiError;
-use crate::target::segments;
+use crate::http::auth::{User, open_to_all};
+use crate::http::target::segments;
+use crate::model::status::ApiError;
+use crate::state::ApiState;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};

@@ -4,11 +4,11 @@
 use super::attributes::Attributes;
 use super::policy::{self, Policy, told};
 use super::rules;
-use crate::ApiState;
-use crate::auth::User;
-use crate::kinds::Kind;
-use crate::status::ApiError;
-use crate::value::{is_set, text};
+use crate::http::auth::User;
+use crate::model::kinds::Kind;
+use crate::model::status::ApiError;
+use crate::model::value::{is_set, text};
+use crate::state::ApiState;
 use k8s_openapi::api::rbac::v1::{PolicyRule, RoleRef};
 use serde::Deserialize;
 use serde_json::Value;

@@ -4,9 +4,9 @@ use super::attributes::{Asked, Attributes};
 use super::gate::authorize;
 use super::policy::SERVICE_ACCOUNT;
 use super::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED};
-use crate::ApiState;
-use crate::auth::User;
-use crate::status::ApiError;
+use crate::http::auth::User;
+use crate::model::status::ApiError;
+use crate::state::ApiState;
 use axum::http::HeaderMap;
 
 const USER: &str = "impersonate-user";

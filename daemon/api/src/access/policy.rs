@@ -2,7 +2,7 @@
 
 use super::attributes::Attributes;
 use super::{MASTERS, rules};
-use crate::auth::User;
+use crate::http::auth::User;
 use gaggle_sched::state::Store;
 use k8s_openapi::api::rbac::v1::{
     ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject,

@@ -1,9 +1,9 @@
 use super::attributes::{Asked, Attributes};
 use super::policy::{Policy, Verdict};
 use super::rules;
-use crate::auth::User;
-use crate::kinds::{Kinds, Subresource};
-use crate::target::Target;
+use crate::http::auth::User;
+use crate::http::target::Target;
+use crate::model::kinds::{Kinds, Subresource};
 use axum::http::{Method, Uri};
 use gaggle_sched::state::{Expect, Key, Resource, Store, View, Write};
 use k8s_openapi::api::rbac::v1::PolicyRule;

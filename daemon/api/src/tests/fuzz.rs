@@ -5,11 +5,11 @@
 //! A seed makes all choices. `GAGGLE_FUZZ_SEED` and `GAGGLE_FUZZ_CASES` go on where the tests end.
 
 use super::server::{Server, TOKEN};
-use crate::body::{self, Decoded};
-use crate::kinds::{self, Kind};
-use crate::protobuf::tests::{enveloped, number, sized};
-use crate::query::FieldValidation;
-use crate::schema::{self, Definitions};
+use crate::http::body::{self, Decoded};
+use crate::http::query::FieldValidation;
+use crate::model::kinds::{self, Kind};
+use crate::model::protobuf::tests::{enveloped, number, sized};
+use crate::model::schema::{self, Definitions};
 use axum::body::Body;
 use axum::http::Request;
 use gaggle_sched::state::Store;

@@ -1,7 +1,7 @@
 //! OpenAPI as clients fetch it.
 
 use super::server::{Server, TOKEN};
-use crate::kinds;
+use crate::model::kinds;
 use axum::body::Body;
 use axum::http::Request;
 use serde_json::{Value, json};

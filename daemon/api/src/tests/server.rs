@@ -1,8 +1,11 @@
 //! A served API for tests, with everything behind it in memory.
 
 use super::proxy::web::{self, SECURE_WEB, WEB};
+use crate::http::serve;
+use crate::router;
+use crate::state::ApiState;
 use crate::tokens::{Revocations, SigningKey, TokenKeeper};
-use crate::{ApiState, Tokens, User, router, serve};
+use crate::tokens::{Tokens, User};
 use futures::StreamExt;
 use gaggle_base::documents::{DocumentError, Documents};
 use gaggle_base::pods::{
@@ -172,7 +175,7 @@ impl Drop for Server {
 impl Server {
     pub async fn start() -> Self {
         let view = View::default();
-        let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(crate::now());
+        let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(crate::model::now());
         let controllers: [&dyn Controller; 2] = [&NamespaceController, &AccessController];
         // Roles are made of others that are made of others.
         for controller in std::iter::repeat_n(controllers, 4).flatten() {
@@ -194,7 +197,7 @@ impl Server {
         });
         let state = ApiState {
             view: view.clone(),
-            kinds: crate::kinds::Kinds::new(view.clone()),
+            kinds: crate::model::kinds::Kinds::new(view.clone()),
             propose: Arc::new(Direct { view: view.clone(), quorum: has_quorum.clone() }),
             documents: documents.clone(),
             pods: Arc::new(Echo),
@@ -213,7 +216,7 @@ impl Server {
         let address = listener.local_addr().unwrap();
         let stop = CancellationToken::new();
         let router = router(state);
-        tokio::spawn(serve(listener, Arc::new(tls), router.clone(), stop.clone()));
+        tokio::spawn(serve::serve(listener, Arc::new(tls), router.clone(), stop.clone()));
         Self { address, ca_pem, view, documents, quorum, revoked, router, stop }
     }
 
@@ -250,7 +253,7 @@ impl Server {
             let mut bell = view.subscribe();
             loop {
                 bell.mark_unchanged();
-                let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(crate::now());
+                let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(crate::model::now());
                 for key in view.read(|store| DefinitionController.all(store)) {
                     let plan = view.read(|store| DefinitionController.reconcile(store, &key, &now));
                     for txn in plan.writes {
@@ -299,6 +302,6 @@ pub fn certificate() -> (rustls::ServerConfig, String) {
         .with_no_client_auth()
         .with_single_cert(vec![signed.cert.der().clone()], key)
         .unwrap();
-    config.alpn_protocols = crate::serve::alpn();
+    config.alpn_protocols = crate::http::serve::alpn();
     (config, signed.cert.pem())
 }

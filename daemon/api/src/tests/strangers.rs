@@ -2,7 +2,7 @@
 
 use super::client::encrypted;
 use super::server::{Server, TOKEN, certificate};
-use crate::serve::connection;
+use crate::http::serve::connection;
 use axum::body::Body;
 use axum::http::Request;
 use hyper::client::conn::http2::{SendRequest, handshake};

@@ -2,7 +2,7 @@
 
 use super::kubectl::{Kubectl, Ran};
 use super::server::{CLOSED, Server, TOKEN};
-use crate::stream::spdy::tests::{Client, Heard};
+use crate::routes::stream::spdy::tests::{Client, Heard};
 use futures::{SinkExt, StreamExt};
 use gaggle_base::pods::{PIECE_BYTES, fake};
 use gaggle_sched::state::{Expect, Key, Resource, Write};

@@ -1,0 +1,89 @@
+//! Descriptors of the authentication and authorization review kinds, which are never stored.
+
+use super::kinds::Scope;
+use super::schema::{Describe, describe};
+use k8s_openapi::api::authentication::v1::{SelfSubjectReview, TokenReview};
+use k8s_openapi::api::authorization::v1::{
+    LocalSubjectAccessReview, SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview,
+};
+
+pub const VERSION: &str = "v1";
+
+/// One kind of question.
+pub struct Review {
+    pub group: &'static str,
+    pub kind: &'static str,
+    pub plural: &'static str,
+    pub singular: &'static str,
+    pub scope: Scope,
+    pub describe: Describe,
+    pub question: Question,
+}
+
+/// Selects the handler that answers a review.
+#[derive(Clone, Copy)]
+pub enum Question {
+    SelfSubject,
+    Token,
+    SelfAccess,
+    SelfRules,
+    Access,
+    LocalAccess,
+}
+
+pub static ALL: &[Review] = &[
+    Review {
+        group: "authentication.k8s.io",
+        kind: "SelfSubjectReview",
+        plural: "selfsubjectreviews",
+        singular: "selfsubjectreview",
+        scope: Scope::Cluster,
+        describe: describe::<SelfSubjectReview>,
+        question: Question::SelfSubject,
+    },
+    Review {
+        group: "authentication.k8s.io",
+        kind: "TokenReview",
+        plural: "tokenreviews",
+        singular: "tokenreview",
+        scope: Scope::Cluster,
+        describe: describe::<TokenReview>,
+        question: Question::Token,
+    },
+    Review {
+        group: "authorization.k8s.io",
+        kind: "SelfSubjectAccessReview",
+        plural: "selfsubjectaccessreviews",
+        singular: "selfsubjectaccessreview",
+        scope: Scope::Cluster,
+        describe: describe::<SelfSubjectAccessReview>,
+        question: Question::SelfAccess,
+    },
+    Review {
+        group: "authorization.k8s.io",
+        kind: "SelfSubjectRulesReview",
+        plural: "selfsubjectrulesreviews",
+        singular: "selfsubjectrulesreview",
+        scope: Scope::Cluster,
+        describe: describe::<SelfSubjectRulesReview>,
+        question: Question::SelfRules,
+    },
+    Review {
+        group: "authorization.k8s.io",
+        kind: "SubjectAccessReview",
+        plural: "subjectaccessreviews",
+        singular: "subjectaccessreview",
+        scope: Scope::Cluster,
+        describe: describe::<SubjectAccessReview>,
+        question: Question::Access,
+    },
+    Review {
+        group: "authorization.k8s.io",
+        kind: "LocalSubjectAccessReview",
+        plural: "localsubjectaccessreviews",
+        singular: "localsubjectaccessreview",
+        scope: Scope::Namespaced,
+        describe: describe::<LocalSubjectAccessReview>,
+        question: Question::LocalAccess,
+    },
+];

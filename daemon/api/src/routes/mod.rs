@@ -1,0 +1,97 @@
+//! The router and its request handlers.
+
+pub mod account_token;
+pub mod binding;
+pub mod components;
+pub mod credentials;
+pub mod discovery;
+pub mod dispatch;
+pub mod health;
+pub mod log;
+pub mod metrics;
+pub mod monitoring;
+pub mod openapi;
+pub mod proxy;
+pub mod reviews;
+pub mod scale;
+pub mod stream;
+pub mod watch;
+
+use crate::access;
+use crate::format::exposition::Page;
+use crate::http::auth::require_token;
+use crate::http::{encoding, version};
+use crate::model::{review_kinds, status};
+use crate::state::ApiState;
+use crate::tokens::{Authenticate, User};
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, Uri};
+use axum::middleware::{from_fn, from_fn_with_state, map_request};
+use axum::response::IntoResponse;
+use axum::routing::{MethodRouter, get, post};
+use axum::{Extension, Router};
+use monitoring::Requests;
+use std::sync::Arc;
+
+/// The whole API behind its tokens.
+pub fn router(state: ApiState) -> Router {
+    router_with(state, Router::new(), |_| ())
+}
+
+/// The API and `more` routes, such as the daemon's own, all behind the same tokens and the same rules. `measured` adds
+/// what the daemon has measured to `/metrics`.
+pub fn router_with<M>(state: ApiState, more: Router, measured: M) -> Router
+where
+    M: Fn(&mut Page) + Clone + Send + Sync + 'static,
+{
+    let (auth, gate): (Arc<dyn Authenticate>, _) = (state.tokens.clone(), state.clone());
+    let requests = Arc::new(Requests::new(state.kinds.clone()));
+    let counted = requests.clone();
+    let metrics = move |State(state): State<ApiState>| {
+        std::future::ready(monitoring::answer(&state, &requests, &measured))
+    };
+    let mut router = Router::new();
+    for review in review_kinds::ALL {
+        let answer =
+            move |State(state): State<ApiState>,
+                  Extension(user): Extension<User>,
+                  uri: Uri,
+                  headers: HeaderMap,
+                  body: Body| async move { review.answer(&state, &user, &uri, &headers, body).await };
+        router = router.route(&review.route(), post(answer));
+    }
+    // Some clients end these with a slash.
+    let listings: [(&str, MethodRouter<ApiState>); 6] = [
+        ("/version", get(version::version)),
+        ("/api", get(discovery::api)),
+        ("/api/v1", get(discovery::core_resources)),
+        ("/apis", get(discovery::apis)),
+        ("/apis/{group}", get(discovery::api_group)),
+        ("/apis/{group}/{version}", get(discovery::group_resources)),
+    ];
+    for (path, answer) in listings {
+        router = router.route(path, answer.clone()).route(&format!("{path}/"), answer);
+    }
+    router
+        .route("/", get(discovery::index))
+        .merge(metrics::routes())
+        .merge(components::routes())
+        .fallback(dispatch::resources)
+        .layer(from_fn(encoding::encode))
+        .merge(health::routes())
+        .route("/metrics", get(metrics))
+        .route("/openapi/v2", get(openapi::in_version_2))
+        .route("/openapi/v3", get(openapi::index))
+        .route("/openapi/v3/{*path}", get(openapi::group_document))
+        .route(binding::ROUTE, post(binding::create))
+        .route(credentials::USERS, post(credentials::users))
+        .route(credentials::REVOCATIONS, post(credentials::revocations))
+        .method_not_allowed_fallback(async || status::ApiError::method_not_allowed().into_response())
+        .with_state(state)
+        .merge(more)
+        .layer(from_fn_with_state(counted, monitoring::count))
+        .layer(from_fn_with_state(gate, access::guard))
+        .layer(from_fn_with_state(auth, require_token))
+        .layer(map_request(watch::to_query))
+}

@@ -1,0 +1,11 @@
+//! The generic read and write operations, with admission and commit.
+
+pub mod admission;
+pub mod certificates;
+pub mod commit;
+pub mod contention;
+pub mod create;
+pub mod delete;
+pub mod read;
+pub mod service;
+pub mod update;
