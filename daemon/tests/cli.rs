@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod fake_api;
+mod public_paths;
 
 use fake_api::FakeApi;
 use serde_json::json;
