@@ -46,6 +46,11 @@ pub fn millis(text: &str) -> Result<i128, InvalidQuantity> {
     parse(text, MILLI)
 }
 
+/// The quantity in billionths, the finest precision that Kubernetes keeps, rounded up.
+pub fn nanos(text: &str) -> Result<i128, InvalidQuantity> {
+    parse(text, NANO)
+}
+
 /// The quantity as Kubernetes writes it again: `0.5` as `500m`, `1024Mi` as `1Gi`.
 pub fn canonical(text: &str) -> Result<String, InvalidQuantity> {
     parse(text, NANO).map(|nanos| written(nanos, Format::of(text)))
