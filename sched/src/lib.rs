@@ -6,6 +6,7 @@
 
 pub mod admission;
 pub mod allocator;
+pub mod claims;
 pub mod controller;
 pub mod electorate;
 mod formats;

@@ -3,12 +3,14 @@
 
 use super::loaded::{create, to_json};
 use super::{Note, Plan, pods};
-use crate::admission::Ledger;
+use super::names::Origin;
+use crate::admission::{self, Ledger};
+use crate::claims;
 use crate::state::{Key, Store, Write, resource_of};
 use k8s_openapi::Metadata;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -41,6 +43,34 @@ where
     let resource = resource_of::<T>();
     let allowed = ledger.charge(&resource, namespace.unwrap_or_default(), &to_json(object));
     allowed.map_err(|why| format!("{resource} \"{}\" is forbidden: {why}", name.unwrap_or_default()))
+}
+
+/// A pending claim with a template's labels, annotations and spec, and the defaults that the API gives.
+pub(super) fn claim_from_template(
+    store: &Store,
+    owner_uid: &str,
+    key: &Key,
+    (metadata, mut spec): (ObjectMeta, PersistentVolumeClaimSpec),
+    now: &Time,
+) -> PersistentVolumeClaim {
+    let origin = Origin { owner_uid, purpose: &key.name, ordinal: 0, revision: store.revision() };
+    spec.volume_mode.get_or_insert_with(|| "Filesystem".into());
+    let mut claim = PersistentVolumeClaim {
+        metadata: ObjectMeta {
+            name: Some(key.name.clone()),
+            namespace: Some(key.namespace.clone()),
+            uid: Some(origin.uid()),
+            creation_timestamp: Some(now.clone()),
+            labels: metadata.labels,
+            annotations: metadata.annotations,
+            finalizers: Some(vec![claims::CLAIM_PROTECTION.into()]),
+            ..ObjectMeta::default()
+        },
+        spec: Some(spec),
+        status: Some(PersistentVolumeClaimStatus { phase: Some("Pending".into()), ..Default::default() }),
+    };
+    claims::apply_default_class(store, &mut claim);
+    claim
 }
 
 pub(super) struct Births<'a> {
@@ -113,6 +143,21 @@ impl<'a> Births<'a> {
             }
             Err(why) => self.refuse(why, plan),
         }
+    }
+
+    /// Adds a claim; `false`, with an Event, if a LimitRange or a quota forbids it.
+    pub(super) fn add_claim(&mut self, store: &Store, claim: &PersistentVolumeClaim, plan: &mut Plan) -> bool {
+        let name = claims::name(&claim.metadata);
+        let allowed = admission::check_claim(store, claim)
+            .map_err(|why| format!("persistentvolumeclaims \"{name}\" is forbidden: {why}"))
+            .and_then(|()| charge(&mut self.ledger, claim));
+        if let Err(why) = allowed {
+            return self.refuse(why, plan);
+        }
+        let write = create(claim);
+        self.bytes += bytes_of(&write);
+        self.writes.push(write);
+        true
     }
 
     fn refuse(&mut self, why: String, plan: &mut Plan) -> bool {

@@ -37,6 +37,7 @@ pub mod selector;
 pub mod serviceaccount;
 mod statefulset;
 pub mod token;
+mod volume;
 
 #[cfg(test)]
 pub(crate) mod harness;
@@ -185,5 +186,9 @@ pub fn controllers(settings: &Settings) -> Vec<Box<dyn Controller>> {
         Box::new(garbage::GarbageCollector),
         Box::new(garbage::finished::FinishedPodCollector),
         Box::new(events::EventCollector),
+        Box::new(volume::StorageClassController),
+        Box::new(volume::ClaimBinder),
+        Box::new(volume::VolumeReclaimer),
+        Box::new(volume::EphemeralVolumeController),
     ]
 }

@@ -5,6 +5,7 @@
 
 use super::Lead;
 use super::queue::Queue;
+use crate::claims;
 use crate::controller::node::{NodeConfig, NodeReport, reconcile_nodes};
 use crate::controller::{self, Controller, Note, Plan, Settings};
 use crate::scheduler::{self, Fencing, Round};
@@ -258,7 +259,7 @@ fn quotas_of(plan: &Plan) -> BTreeSet<Key> {
 }
 
 fn concerns_placement(change: &Change) -> bool {
-    matches!(change.key.resource.as_str(), "pods" | "nodes")
+    matches!(change.key.resource.as_str(), "pods" | "nodes") || [claims::CLAIMS, claims::VOLUMES, claims::CLASSES].contains(&change.key.resource)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod cluster;
 mod demand;
 mod explain;
 mod filter;
+mod host_paths;
 pub mod hosting;
 mod image;
 pub mod quantity;
@@ -14,6 +15,7 @@ mod round;
 mod score;
 
 pub(crate) use filter::tolerates;
+pub use filter::volume_allows_node;
 pub use image::familiar;
 pub use round::Round;
 
@@ -22,7 +24,8 @@ use crate::controller::{Note, Plan, pods};
 use crate::state::{Resource, Store};
 use cluster::Cluster;
 use demand::Demand;
-use filter::{Rejection, Topology, Wishes};
+use filter::{PodClaims, Rejection, Topology, Wishes};
+use host_paths::HostPaths;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
@@ -80,6 +83,7 @@ pub fn schedule(
         return plan;
     }
     let mut cluster = Cluster::new(store, images);
+    let mut host_paths = HostPaths::new(store);
     pending.sort_by_cached_key(|pod| {
         let priority = pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0);
         (Reverse(priority), pod.metadata.creation_timestamp.clone(), pod.key.clone())
@@ -92,7 +96,7 @@ pub fn schedule(
             plan.requeue(Duration::ZERO);
             return plan;
         }
-        if !place(&mut cluster, pod, fencing, now, &mut plan) {
+        if !place(store, &mut cluster, &mut host_paths, pod, fencing, now, &mut plan) {
             round.tried.insert(pod.key.clone());
         }
     }
@@ -107,7 +111,7 @@ fn is_ours(pod: &Pod) -> bool {
 }
 
 /// Binds the pod, or says why it has no node; `false` if it has none.
-fn place(cluster: &mut Cluster, pod: &Loaded<Pod>, fencing: &Fencing, now: &Time, plan: &mut Plan) -> bool {
+fn place(store: &Store, cluster: &mut Cluster, host_paths: &mut HostPaths, pod: &Loaded<Pod>, fencing: &Fencing, now: &Time, plan: &mut Plan) -> bool {
     let gates = pod.spec.as_ref().and_then(|spec| spec.scheduling_gates.as_deref()).unwrap_or_default();
     if !gates.is_empty() {
         let message = "Scheduling is blocked due to non-empty scheduling gates";
@@ -116,17 +120,24 @@ fn place(cluster: &mut Cluster, pod: &Loaded<Pod>, fencing: &Fencing, now: &Time
     }
     let Some(typed) = pod.object.typed::<Pod>() else { return false };
     let demand = Arc::new(Demand::new(pod.key.clone(), typed));
-    match choose(&demand, cluster) {
-        Ok(best) => {
+    let chosen = match PodClaims::of(store, cluster, pod) {
+        Ok(claims) => choose(&demand, &claims, host_paths, cluster)
+            .map(|best| (best, claims.bind(store, &cluster.machines[best], now)))
+            .map_err(|rejections| explain::explain(&rejections)),
+        Err(why) => Err(format!("0/{} nodes are available: {why}.", cluster.machines.len())),
+    };
+    match chosen {
+        Ok((best, mut writes)) => {
             let node = cluster.machines[best].name.clone();
             cluster.machines[best].place(demand.clone());
-            plan.writes.push(pod.edit(|value| bind(value, pod, &node, fencing, now)).into());
+            writes.push(pod.edit(|value| bind(value, pod, &node, fencing, now)));
+            plan.transaction(writes);
             let message = format!("Successfully assigned {}/{} to {node}", pod.key.namespace, pod.key.name);
             plan.events.push(Note::normal(&pod.key, NAME, "Scheduled", message));
+            host_paths.placed(pod, &cluster.machines[best], plan);
             true
         }
-        Err(rejections) => {
-            let message = explain::explain(&rejections);
+        Err(message) => {
             if refuse(pod, "Unschedulable", &message, now, plan) {
                 plan.events.push(Note::warning(&pod.key, NAME, "FailedScheduling", message));
             }
@@ -136,11 +147,11 @@ fn place(cluster: &mut Cluster, pod: &Loaded<Pod>, fencing: &Fencing, now: &Time
 }
 
 /// The node (by index) where the pod belongs, or why each of them cannot have it.
-fn choose(demand: &Demand, cluster: &Cluster) -> Result<usize, Vec<Rejection>> {
+fn choose(demand: &Demand, claims: &PodClaims, host_paths: &HostPaths, cluster: &Cluster) -> Result<usize, Vec<Rejection>> {
     let (mut candidates, mut rejections) = (Vec::new(), Vec::new());
     cluster.compared(cluster.machines.len());
     for (index, machine) in cluster.machines.iter().enumerate() {
-        match filter::check(demand, machine) {
+        match filter::check(demand, machine).and_then(|()| claims.check(machine)) {
             Ok(()) => candidates.push(index),
             Err(rejection) => rejections.push(rejection),
         }
@@ -156,6 +167,7 @@ fn choose(demand: &Demand, cluster: &Cluster) -> Result<usize, Vec<Rejection>> {
             }
         });
     }
+    host_paths.narrow(&demand.pod, &cluster.machines, &mut candidates);
     match candidates.as_slice() {
         [] => Err(rejections),
         [only] => Ok(*only),

@@ -37,6 +37,7 @@ pub(super) fn pod(
     labels.insert(POD_INDEX.into(), number.to_string());
     labels.insert(REVISION.into(), revision.to_owned());
     let of_pod = pod.spec.get_or_insert_default();
+    super::claims::add_volumes(spec, &name, of_pod);
     of_pod.hostname = Some(name.clone());
     of_pod.subdomain = spec.service_name.clone().filter(|service| !service.is_empty());
     pod.metadata.name = Some(name);

@@ -3,6 +3,7 @@
 //! A pod's object is its identity: it is made under a fixed name that must be free, so two leaders' plans cannot
 //! both make it, and a name is free again only when the pod has surely ended (see [`super::identity`]).
 
+mod claims;
 mod member;
 mod revisions;
 
@@ -35,6 +36,9 @@ impl Controller for StatefulSetController {
     fn concerned(&self, store: &Store, change: &Change) -> Vec<Key> {
         if change.key.resource == PODS || change.key.resource == resource_of::<ControllerRevision>() {
             return owners::concerned::<StatefulSet>(store, change, selector_of);
+        }
+        if change.key.resource == crate::claims::CLAIMS {
+            return claims::sets_of(store, &change.key);
         }
         if change.key.resource == resource_of::<StatefulSet>() {
             vec![change.key.clone()]
@@ -90,8 +94,11 @@ impl Work<'_> {
         }
         let members = self.members();
         let status = self.status(&members);
-        if !pods::is_going(self.owner) && self.steps(&members, &mut births) == Turn::Next {
-            self.roll(&members);
+        if !pods::is_going(self.owner) {
+            self.sync_claims(&members, &mut births);
+            if self.steps(&members, &mut births) == Turn::Next {
+                self.roll(&members);
+            }
         }
         if self.owner.status.as_ref() != Some(&status) || !births.is_empty() {
             let mut writes = vec![self.owner.edit(|value| set(value, &["status"], to_json(&status)))];
@@ -160,7 +167,7 @@ impl Work<'_> {
                         self.plan.requeue(Duration::ZERO);
                         return Turn::Wait;
                     }
-                    allowed = allowed && self.give_birth(number, births);
+                    allowed = allowed && self.ensure_claims(number, births) && self.give_birth(number, births);
                     false
                 }
                 Some(pod) if pods::is_finished(pod) && !pods::is_terminating(pod) => {

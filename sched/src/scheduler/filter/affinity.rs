@@ -46,7 +46,7 @@ fn affinity(demand: &Demand) -> Option<&NodeAffinity> {
 }
 
 /// All requirements of a term; an empty term fits nothing.
-fn fits(term: &NodeSelectorTerm, machine: &Machine) -> bool {
+pub(super) fn fits(term: &NodeSelectorTerm, machine: &Machine) -> bool {
     let expressions = term.match_expressions.as_deref().unwrap_or_default();
     let fields = term.match_fields.as_deref().unwrap_or_default();
     let label = |name: &str| machine.labels.get(name).map(String::as_str);

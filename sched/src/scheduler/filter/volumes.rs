@@ -1,0 +1,139 @@
+//! Whether a node can mount a pod's claims, and the binding of claims that wait for their first consumer.
+//!
+//! Those claims are bound in the pod's own transaction. If two pods of one round pick the same claim or
+//! volume, the second transaction conflicts and that pod is scheduled again.
+
+use super::{Rejection, affinity};
+use crate::claims::binding::{self, Claim, Volume};
+use crate::claims::{self, SHARED_DRIVER, SHARED_VOLUMES_LABEL, provision};
+use crate::scheduler::cluster::{Cluster, Machine};
+use crate::state::{Key, Store, Write};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
+use k8s_openapi::api::storage::v1::StorageClass;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The claims of one pod.
+#[derive(Default)]
+pub(in crate::scheduler) struct PodClaims {
+    bound: Vec<Arc<PersistentVolume>>,
+    unbound: Vec<Unbound>,
+}
+
+struct Unbound {
+    claim: Claim,
+    candidates: Vec<Volume>,
+    /// The claim's class, if it can provision a volume for it.
+    class: Option<Arc<StorageClass>>,
+}
+
+enum Choice<'a> {
+    Bind(&'a Volume),
+    Provision(&'a StorageClass),
+}
+
+impl PodClaims {
+    /// An error is a reason that holds for every node.
+    pub(in crate::scheduler) fn of(store: &Store, cluster: &Cluster, pod: &Pod) -> Result<Self, String> {
+        for volume in claims::pod_volumes(pod) {
+            claims::claim_of(store, pod, volume)?;
+        }
+        let keys: BTreeSet<Key> = claims::claim_keys(pod).collect();
+        let mut found = Self::default();
+        for claim in keys.iter().filter_map(|key| Claim::get(store, key)) {
+            let name = &claim.key.name;
+            if claim.object.is_terminating() {
+                return Err(format!("persistentvolumeclaim \"{name}\" is being deleted"));
+            }
+            if let Some(user) = exclusive_user(cluster, &claim) {
+                return Err(format!("persistentvolumeclaim \"{name}\" is ReadWriteOncePod and in use by pod {user}"));
+            }
+            match claims::bound_volume(store, &claim) {
+                Some(volume) => found.bound.push(volume),
+                None if binding::waits_for_consumer(store, &claim) => {
+                    cluster.compared(store.count(&claims::VOLUMES));
+                    found.unbound.push(Unbound::new(store, claim)?);
+                }
+                None => return Err("pod has unbound immediate PersistentVolumeClaims".to_owned()),
+            }
+        }
+        // The claim with the least choice picks first.
+        found.unbound.sort_by_key(|unbound| unbound.candidates.len());
+        Ok(found)
+    }
+
+    pub(in crate::scheduler) fn check(&self, machine: &Machine) -> Result<(), Rejection> {
+        self.bound.iter().try_for_each(|volume| can_mount(volume, machine))?;
+        self.choose(machine).map(drop)
+    }
+
+    /// The writes that bind the unbound claims on a node that passed [`Self::check`].
+    pub(in crate::scheduler) fn bind(&self, store: &Store, machine: &Machine, now: &Time) -> Vec<Write> {
+        let choices = self.unbound.iter().zip(self.choose(machine).unwrap_or_default());
+        let writes = choices.flat_map(|(Unbound { claim, .. }, choice)| match choice {
+            Choice::Bind(volume) => binding::bind(claim, volume),
+            Choice::Provision(class) => provision::provision(store, claim, class, Some(&machine.name), now),
+        });
+        writes.collect()
+    }
+
+    fn choose(&self, machine: &Machine) -> Result<Vec<Choice<'_>>, Rejection> {
+        let mut taken = BTreeSet::new();
+        let choices = self.unbound.iter().map(|unbound| {
+            let mut usable = unbound.candidates.iter().filter(|volume| can_mount(volume, machine).is_ok());
+            match (usable.find(|volume| taken.insert(&volume.key)), &unbound.class) {
+                (Some(volume), _) => Ok(Choice::Bind(volume)),
+                (None, Some(class)) if class.provisioner == SHARED_DRIVER => {
+                    can_mount_shared(machine).map(|()| Choice::Provision(class))
+                }
+                (None, Some(class)) => Ok(Choice::Provision(class)),
+                (None, None) => Err(Rejection::fixed("node(s) didn't find available persistent volumes to bind")),
+            }
+        });
+        choices.collect()
+    }
+}
+
+impl Unbound {
+    fn new(store: &Store, claim: Claim) -> Result<Self, String> {
+        let candidates = binding::candidates(store, &claim);
+        let is_reserved = candidates.iter().any(|volume| binding::is_reserved_for(volume, &claim));
+        let class = claims::class_of(store, &claim)
+            .filter(|class| provision::is_built_in(&class.provisioner) && !is_reserved);
+        match class.as_ref().and_then(|class| provision::refusal(&claim, class)) {
+            Some(why) if candidates.is_empty() => Err(format!("persistentvolumeclaim \"{}\": {why}", claim.key.name)),
+            Some(_) => Ok(Self { claim, candidates, class: None }),
+            None => Ok(Self { claim, candidates, class }),
+        }
+    }
+}
+
+/// The pod that holds a ReadWriteOncePod claim.
+fn exclusive_user<'a>(cluster: &'a Cluster, claim: &Claim) -> Option<&'a str> {
+    claim.spec.as_ref()?.access_modes.iter().flatten().find(|mode| *mode == "ReadWriteOncePod")?;
+    let mut placed = cluster.machines.iter().flat_map(|machine| &machine.pods).inspect(|_| cluster.compared(1));
+    let user = placed.find(|placed| claims::claim_keys(&placed.pod).any(|key| key == claim.key))?;
+    Some(&user.key.name)
+}
+
+pub(in crate::scheduler) fn can_mount(volume: &PersistentVolume, machine: &Machine) -> Result<(), Rejection> {
+    let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
+    if required.is_some_and(|nodes| !nodes.node_selector_terms.iter().any(|term| affinity::fits(term, machine))) {
+        return Err(Rejection::fixed("node(s) had volume node affinity conflict"));
+    }
+    claims::handle(volume, SHARED_DRIVER).map_or(Ok(()), |_| can_mount_shared(machine))
+}
+
+fn can_mount_shared(machine: &Machine) -> Result<(), Rejection> {
+    if machine.labels.get(SHARED_VOLUMES_LABEL).is_some_and(|value| value == "true") {
+        return Ok(());
+    }
+    Err(Rejection::fixed(format!("node(s) cannot mount shared volumes (no label {SHARED_VOLUMES_LABEL}=true)")))
+}
+
+/// Whether the scheduler would let a pod on `node` use the volume.
+pub fn volume_allows_node(store: &Store, volume: &PersistentVolume, node: &str) -> bool {
+    let object = store.get_as::<Node>("", node).unwrap_or_default();
+    can_mount(volume, &Machine::bare(node.to_owned(), &object)).is_ok()
+}
