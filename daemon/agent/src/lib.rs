@@ -11,6 +11,7 @@ pub mod hold;
 mod identities;
 pub mod identity;
 mod logs;
+mod mounts;
 pub mod offer;
 pub mod planner;
 mod shell;
@@ -27,6 +28,7 @@ pub use spec::{ApiPlace, TokenWish};
 
 use futures::{FutureExt, StreamExt};
 use gaggle_base::pods::{ByteStream, LogOptions, PodRef, Process, ProcessOptions, Reach, StreamError};
+use gaggle_base::storage::PodStorage;
 use gaggle_base::usage::Measured;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::{Propose, View};
@@ -142,6 +144,19 @@ impl Agent {
         peers: Arc<dyn ImagePeers>,
         tokens: Arc<dyn PodTokens>,
     ) -> Self {
+        Self::start_with_storage(config, view, (current, heard), propose, peers, tokens, None)
+    }
+
+    /// As [`Agent::start`]. Pods can mount shared volumes only if there is a `storage`.
+    pub fn start_with_storage(
+        config: AgentConfig,
+        view: View,
+        (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
+        propose: Arc<dyn Propose>,
+        peers: Arc<dyn ImagePeers>,
+        tokens: Arc<dyn PodTokens>,
+        storage: Option<Arc<dyn PodStorage>>,
+    ) -> Self {
         let host = config.docker_host.clone();
         let connector: Connector = Arc::new(move || {
             let host = host.clone();
@@ -151,7 +166,7 @@ impl Agent {
             }
             .boxed()
         });
-        Self::start_with(config, view, (current, heard), propose, (peers, tokens), connector)
+        Self::start_with(config, view, (current, heard), propose, (peers, tokens), storage, connector)
     }
 
     fn start_with(
@@ -160,6 +175,7 @@ impl Agent {
         (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
         propose: Arc<dyn Propose>,
         (peers, tokens): (Arc<dyn ImagePeers>, Arc<dyn PodTokens>),
+        storage: Option<Arc<dyn PodStorage>>,
         connector: Connector,
     ) -> Self {
         let looking =
@@ -175,11 +191,18 @@ impl Agent {
         let hold = hold::Hold::new(heard.clone(), hold::noted(&note));
         tokio::spawn(hold::note_forever(note, heard));
         let owner = identity::Owner { cluster: config.cluster, node: config.node };
+        // Docker takes absolute paths only.
+        let dir = std::path::absolute(&config.dir).unwrap_or(config.dir);
+        mounts::nfs::detach_leftovers(&dir);
         let inputs = Inputs {
             hold,
             owner: owner.clone(),
-            // Docker takes absolute paths only.
-            dir: std::path::absolute(&config.dir).unwrap_or(config.dir),
+            mounter: Arc::new(mounts::Mounter {
+                node: owner.node.clone(),
+                dir: dir.clone(),
+                shared: storage,
+            }),
+            dir,
             dns: config.dns,
             dns_search: config.dns_search,
             api: config.api,

@@ -8,6 +8,7 @@ pub mod documents;
 pub mod idle;
 pub mod insecure_tls;
 pub mod pods;
+pub mod storage;
 pub mod usage;
 pub mod wire;
 

@@ -170,6 +170,9 @@ pub fn adoption(
         // containers end, its dependents go, and watches are told.
         (Some(_), Some(current)) if found.anew => deletion::delete(key, current, Grace::AsSpecified, now)?,
         (Some(mut value), current) => {
+            if let Some(current) = current {
+                gaggle_sched::claims::keep_binding(key, current.value(), &mut value);
+            }
             if let Some(fields) = value.as_object_mut() {
                 if let Some(current) = current {
                     keep_ordered(store, key, current.value(), fields);

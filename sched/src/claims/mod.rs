@@ -70,7 +70,8 @@ pub fn claim_of(
     let Some(key) = claim_key(pod, volume) else { return Ok(None) };
     let missing = || format!("persistentvolumeclaim \"{}\" not found", key.name);
     let object = store.get(&key).ok_or_else(missing)?;
-    if volume.ephemeral.is_some() && !object.owner_uids().any(|uid| Some(uid) == pod.metadata.uid.as_deref()) {
+    if volume.ephemeral.is_some() && !object.owner_uids().any(|uid| Some(uid) == pod.metadata.uid.as_deref())
+    {
         let (namespace, claim, pod) = (&key.namespace, &key.name, name(&pod.metadata));
         return Err(format!(
             "PVC {namespace}/{claim} was not created for pod {namespace}/{pod} (pod is not owner)"

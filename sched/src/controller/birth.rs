@@ -2,14 +2,16 @@
 //! charged for it.
 
 use super::loaded::{create, to_json};
-use super::{Note, Plan, pods};
 use super::names::Origin;
+use super::{Note, Plan, pods};
 use crate::admission::{self, Ledger};
 use crate::claims;
 use crate::state::{Key, Store, Write, resource_of};
 use k8s_openapi::Metadata;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus, Pod};
+use k8s_openapi::api::core::v1::{
+    PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus, Pod,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde::Serialize;
 use std::time::Duration;
@@ -146,7 +148,12 @@ impl<'a> Births<'a> {
     }
 
     /// Adds a claim; `false`, with an Event, if a LimitRange or a quota forbids it.
-    pub(super) fn add_claim(&mut self, store: &Store, claim: &PersistentVolumeClaim, plan: &mut Plan) -> bool {
+    pub(super) fn add_claim(
+        &mut self,
+        store: &Store,
+        claim: &PersistentVolumeClaim,
+        plan: &mut Plan,
+    ) -> bool {
         let name = claims::name(&claim.metadata);
         let allowed = admission::check_claim(store, claim)
             .map_err(|why| format!("persistentvolumeclaims \"{name}\" is forbidden: {why}"))

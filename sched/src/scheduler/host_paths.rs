@@ -48,7 +48,8 @@ impl<'a> HostPaths<'a> {
                 let Some(node) = pods::node_of(&pod) else { continue };
                 let paths = paths_of(store, &pod);
                 for host in volumes.iter_mut().filter(|host| host.node.is_none() && host.holds_any(&paths)) {
-                    host.node = filter::volume_allows_node(store, &host.volume, node).then(|| node.to_owned());
+                    host.node =
+                        filter::volume_allows_node(store, &host.volume, node).then(|| node.to_owned());
                 }
             }
         }

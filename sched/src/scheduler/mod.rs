@@ -111,7 +111,15 @@ fn is_ours(pod: &Pod) -> bool {
 }
 
 /// Binds the pod, or says why it has no node; `false` if it has none.
-fn place(store: &Store, cluster: &mut Cluster, host_paths: &mut HostPaths, pod: &Loaded<Pod>, fencing: &Fencing, now: &Time, plan: &mut Plan) -> bool {
+fn place(
+    store: &Store,
+    cluster: &mut Cluster,
+    host_paths: &mut HostPaths,
+    pod: &Loaded<Pod>,
+    fencing: &Fencing,
+    now: &Time,
+    plan: &mut Plan,
+) -> bool {
     let gates = pod.spec.as_ref().and_then(|spec| spec.scheduling_gates.as_deref()).unwrap_or_default();
     if !gates.is_empty() {
         let message = "Scheduling is blocked due to non-empty scheduling gates";
@@ -147,7 +155,12 @@ fn place(store: &Store, cluster: &mut Cluster, host_paths: &mut HostPaths, pod: 
 }
 
 /// The node (by index) where the pod belongs, or why each of them cannot have it.
-fn choose(demand: &Demand, claims: &PodClaims, host_paths: &HostPaths, cluster: &Cluster) -> Result<usize, Vec<Rejection>> {
+fn choose(
+    demand: &Demand,
+    claims: &PodClaims,
+    host_paths: &HostPaths,
+    cluster: &Cluster,
+) -> Result<usize, Vec<Rejection>> {
     let (mut candidates, mut rejections) = (Vec::new(), Vec::new());
     cluster.compared(cluster.machines.len());
     for (index, machine) in cluster.machines.iter().enumerate() {

@@ -15,6 +15,7 @@ mod running;
 mod standing;
 mod status;
 mod waiting;
+mod writes;
 
 pub use images::ImageIndex;
 use memory::PullState;
@@ -22,6 +23,7 @@ pub use memory::{Health, Hook, Memory, PostStart};
 pub use notes::{PodNote, notes_between};
 pub use standing::status_of;
 pub use status::with_others;
+pub(crate) use writes::Writes;
 
 use super::engine::ContainerSpec;
 use super::hold::May;
@@ -110,6 +112,8 @@ struct Draft {
     ending_since: Option<Timestamp>,
     wake_at: Option<Timestamp>,
     verdict: Option<Verdict>,
+    /// The pod is over, but stays Running until its writes are committed.
+    awaits_writes: bool,
 }
 
 /// Why a pod has failed as a whole.
@@ -128,15 +132,23 @@ impl Draft {
 }
 
 pub fn plan(input: &Input) -> Plan {
+    plan_with_writes(input, &Writes::Committed).0
+}
+
+/// As [`plan`], for a pod that may have shared volumes. Also returns whether to drain them now.
+pub(crate) fn plan_with_writes(input: &Input, writes: &Writes) -> (Plan, bool) {
     let mut draft = Draft::default();
     let pod = standing::PodStanding::of(input);
-    match ending::ending(input, &pod, &mut draft) {
+    let mut ending = ending::ending(input, &pod, &mut draft);
+    writes::fail_if_lost(input, writes, &mut ending, &mut draft);
+    match ending {
         Some(ending) => ending::wind_down(input, &pod, &ending, &mut draft),
         None if input.may == May::Run => running::carry_on(input, &pod, &mut draft),
         None => waiting::wait(input, &pod, &mut draft),
     }
+    let drain = writes::hold(input, &pod, writes, &mut draft);
     let status = status::compose(input, &pod, &draft);
-    Plan { actions: draft.actions, status, ending_since: draft.ending_since, wake_at: draft.wake_at }
+    (Plan { actions: draft.actions, status, ending_since: draft.ending_since, wake_at: draft.wake_at }, drain)
 }
 
 /// What to do with containers of ours that no pod explains: end them, then remove them.

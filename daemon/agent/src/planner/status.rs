@@ -200,7 +200,7 @@ fn state(
 type Why = (Option<String>, Option<String>);
 
 /// The phase, and reason and message where the pod as a whole has one. (Kubernetes, "Pod phase".)
-fn phase(input: &Input, pod: &PodStanding, draft: &Draft) -> (&'static str, Why) {
+pub(super) fn phase(input: &Input, pod: &PodStanding, draft: &Draft) -> (&'static str, Why) {
     let known = |status: Option<&PodStatus>| {
         let phase = status.and_then(|status| status.phase.as_deref());
         ["Succeeded", "Failed"].into_iter().find(|terminal| phase == Some(terminal))
@@ -211,6 +211,9 @@ fn phase(input: &Input, pod: &PodStanding, draft: &Draft) -> (&'static str, Why)
     {
         let last = input.memory.status.as_ref();
         return (terminal, last.map(|last| (last.reason.clone(), last.message.clone())).unwrap_or_default());
+    }
+    if draft.awaits_writes {
+        return ("Running", Why::default());
     }
     if let Some(verdict) = &draft.verdict
         && ending::nothing_runs(pod)

@@ -1,11 +1,13 @@
 //! One pod as the loop keeps it, and how the view's pods become entries.
 
 use super::Shell;
+use super::writes::VolumeState;
 use crate::files::Upkeep;
 use crate::identity::{Attempt, Observed, PodId, attempt_of};
 use crate::offer::OWNER_APPEARS_WITHIN;
 use crate::planner::Memory;
 use crate::spec::{Filling, is_volume_of};
+use gaggle_sched::claims;
 use gaggle_sched::controller::identity::is_single;
 use gaggle_sched::state::{Key, Object, resource_of};
 use k8s_openapi::api::apps::v1::ReplicaSet;
@@ -54,6 +56,7 @@ pub struct Entry {
     /// What its volumes' files hold may have changed since they were written.
     pub outdated: bool,
     pub upkeep: Arc<Upkeep>,
+    pub volumes: VolumeState,
 }
 
 impl Entry {
@@ -78,6 +81,7 @@ impl Entry {
             renew_at: None,
             outdated: false,
             upkeep: Arc::default(),
+            volumes: VolumeState::default(),
         }
     }
 
@@ -140,6 +144,10 @@ impl Shell {
                         self.dirty.insert(uid.clone());
                     }
                 }
+            } else if *resource == claims::CLAIMS || *resource == claims::VOLUMES {
+                let has_claim = |pod: &Pod| claims::claim_keys(pod).next().is_some();
+                let users = self.entries.iter().filter(|(_, entry)| entry.pod().is_some_and(has_claim));
+                self.dirty.extend(users.map(|(uid, _)| uid.clone()));
             } else if *resource == accounts {
                 // Another one of the name has other tokens.
                 for (uid, entry) in &mut self.entries {

@@ -289,6 +289,7 @@ impl Shell {
                     self.dirty.insert(uid);
                 }
             }
+            Report::Drained { uid, result } => self.drained(uid, result),
             Report::Note { pod, note } => self.note(note_for(&pod, note)),
             Report::ImagesChanged => self.list_images(),
             Report::Images(images) => self.listed_images(images),

@@ -20,6 +20,7 @@ mod settle;
 mod starts;
 mod subject;
 mod work;
+mod writes;
 
 pub use link::Connector;
 pub use questions::{QUESTIONS_WAITING, Question};
@@ -28,6 +29,7 @@ pub use reports::Report;
 use super::engine::{Engine, EngineEvent};
 use super::hold::Hold;
 use super::identity::{Observed, Owner};
+use super::mounts::{Mounter, local};
 use super::planner::ImageIndex;
 use super::spec::{ApiPlace, Desktop, ImageWish};
 use super::{EngineState, ImagePeers, PodTokens};
@@ -64,6 +66,7 @@ const IDLE: Duration = Duration::from_secs(60);
 pub struct Inputs {
     pub owner: Owner,
     pub dir: PathBuf,
+    pub mounter: Arc<Mounter>,
     pub dns: Vec<String>,
     pub dns_search: Vec<String>,
     pub api: Option<ApiPlace>,
@@ -143,6 +146,14 @@ impl Shell {
         let mut current = shell.inputs.current.clone();
         let mut current_open = true;
         let (left, mut cleared) = (shell.inputs.left.clone(), false);
+        let Inputs { mounter, view, propose, notes, .. } = &shell.inputs;
+        shell.tasks.spawn(local::reclaim_forever(
+            mounter.clone(),
+            view.clone(),
+            current.clone(),
+            propose.clone(),
+            notes.clone(),
+        ));
         shell.link();
         shell.follow();
         loop {

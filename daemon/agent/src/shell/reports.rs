@@ -6,6 +6,7 @@ use crate::engine::{Engine, EngineError, Exit, Image};
 use crate::identity::{Observed, PodId};
 use crate::planner::{Health, PodNote};
 use crate::spec::ImageWish;
+use gaggle_base::storage::DrainError;
 use k8s_openapi::jiff::Timestamp;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +61,11 @@ pub enum Report {
     /// Nothing of a deleted pod is left here.
     Forgotten {
         uid: String,
+    },
+    /// The pod's writes to shared volumes are committed, or lost.
+    Drained {
+        uid: String,
+        result: Result<(), DrainError>,
     },
     Note {
         pod: PodId,

@@ -6,6 +6,7 @@ use crate::engine::RunState;
 use crate::files::{self, Renew};
 use crate::hold::May;
 use crate::identity::{Role, attempt_of};
+use crate::mounts::PodMounts;
 use crate::offer::{self, Offer};
 use crate::planner::{self, Action, Hook, Input, PodNote, note_for, notes_between};
 use crate::spec::{self, Context, ImageWish, Source};
@@ -46,6 +47,7 @@ impl Shell {
     }
 
     fn settle_pod(&mut self, uid: &str, wanted: &Wanted, now: Timestamp) {
+        let writes = self.writes(uid, &wanted.pod);
         let dir = self.pod_dir(uid);
         let Some(entry) = self.entries.get(uid) else { return };
         // The containers tell of a newer binding than the view: what it wants is not known here yet.
@@ -61,8 +63,8 @@ impl Shell {
         if wanted.pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true)) {
             pod_ips = Some(self.desktop.host_ips.clone());
         }
-        let plan = self.inputs.view.read(|store| {
-            planner::plan(&Input {
+        let (plan, drain) = self.inputs.view.read(|store| {
+            let input = Input {
                 context: Context {
                     pod: &wanted.pod,
                     store,
@@ -76,7 +78,8 @@ impl Shell {
                 images: &self.images,
                 may,
                 now,
-            })
+            };
+            planner::plan_with_writes(&input, &writes)
         });
         let before = entry.memory.status.as_ref().or(wanted.pod.status.as_ref());
         let notes: Vec<_> =
@@ -87,6 +90,10 @@ impl Shell {
         entry.memory.ending_since = plan.ending_since;
         entry.wake_at = plan.wake_at;
         self.act(uid, plan.actions, now);
+        if drain {
+            self.drain(uid);
+        }
+        self.watch_mounts(uid, now);
         self.attend(uid);
         self.renew(uid, &wanted.pod, pod_ips.as_deref().unwrap_or_default(), now);
         self.propose(uid);
@@ -193,7 +200,8 @@ impl Shell {
 
     /// Containers whose pod is not, or not any more, one of this node's.
     fn settle_orphan(&mut self, uid: &str, now: Timestamp) {
-        let Some(entry) = self.entries.get(uid) else { return };
+        let Some(entry) = self.entries.get_mut(uid) else { return };
+        entry.volumes.cancel_waits();
         if entry.busy || entry.flying {
             return;
         }
@@ -271,8 +279,10 @@ impl Shell {
             }
         }
         let (id, upkeep) = (entry.id.clone(), entry.upkeep.clone());
+        let (mounter, cancel) = (self.inputs.mounter.clone(), entry.volumes.cancel.clone());
+        let mounts = self.inputs.view.read(|store| PodMounts::new(mounter, store, entry.pod(), cancel));
         notes.into_iter().for_each(|note| self.note(note));
-        self.tasks.spawn(hands.perform(id, dir, upkeep, in_order));
+        self.tasks.spawn(hands.perform(id, dir, upkeep, mounts, in_order));
     }
 
     #[allow(clippy::too_many_arguments)]

@@ -6,6 +6,7 @@ use crate::engine::{ContainerSpec, EngineError, Exit, Found, Mount, RunState};
 use crate::files::{self, Upkeep};
 use crate::hold::May;
 use crate::identity::{self, PodId};
+use crate::mounts::PodMounts;
 use crate::planner::PodNote;
 use crate::spec::{MessageFile, Needs, SpecError, SubPath, Volume};
 use k8s_openapi::jiff::Timestamp;
@@ -28,19 +29,31 @@ impl Hands {
         pod: &PodId,
         name: &str,
         mut spec: ContainerSpec,
-        volumes: Vec<Volume>,
+        mut volumes: Vec<Volume>,
         needs: Needs,
-        upkeep: &Arc<Upkeep>,
+        (upkeep, mounts): (&Arc<Upkeep>, &PodMounts),
     ) {
-        let Needs { sub_paths, message, image_user } = needs;
+        let Needs { mut sub_paths, message, image_user } = needs;
+        let attached = mounts.attach(pod, &mut spec, &mut volumes, &mut sub_paths);
+        let _held = match mounts.cancel.run_until_cancelled(attached).await {
+            Some(Ok(held)) => held,
+            Some(Err(why)) => {
+                self.note(pod, PodNote::warning("FailedMount", why.clone())).await;
+                return self.refused(pod, Some(name), "ContainerCreating", why).await;
+            }
+            None => return,
+        };
         if let Err(why) = self.prepare(volumes, message, upkeep).await {
             self.note(pod, PodNote::warning("FailedMount", why.clone())).await;
             return self.refused(pod, Some(name), CREATE_ERROR, why).await;
         }
         for sub_path in sub_paths {
             let volume = sub_path.volume.clone();
+            let Some(entered) = mounts.cancel.run_until_cancelled(enter(&mut spec, sub_path)).await else {
+                return;
+            };
             // Why is for this desktop's owner alone, since it tells of his files.
-            if let Err(error) = enter(&mut spec, sub_path).await {
+            if let Err(error) = entered {
                 tracing::warn!(%error, volume, container = %spec.name, "a subPath cannot be mounted");
                 let why =
                     format!("failed to prepare subPath for volumeMount \"{volume}\" of container \"{name}\"");

@@ -9,6 +9,7 @@ use crate::engine::{
 use crate::files::{self, Upkeep};
 use crate::hold::Hold;
 use crate::identity::{Observed, Owner, PodId, Role};
+use crate::mounts::PodMounts;
 use crate::planner::{Action, PodNote};
 use crate::spec::{MessageFile, VOLUMES};
 use k8s_openapi::api::core::v1::LifecycleHandler;
@@ -53,12 +54,19 @@ impl Hands {
     }
 
     /// Does a pod's actions one after the other.
-    pub async fn perform(self, pod: PodId, dir: PathBuf, upkeep: Arc<Upkeep>, actions: Vec<Action>) {
+    pub async fn perform(
+        self,
+        pod: PodId,
+        dir: PathBuf,
+        upkeep: Arc<Upkeep>,
+        mounts: PodMounts,
+        actions: Vec<Action>,
+    ) {
         for action in actions {
             match action {
                 Action::StartSandbox { spec } => self.start_sandbox(&pod, &spec).await,
                 Action::StartContainer { name, spec, volumes, needs, .. } => {
-                    self.start_container(&pod, &name, *spec, volumes, *needs, &upkeep).await;
+                    self.start_container(&pod, &name, *spec, volumes, *needs, (&upkeep, &mounts)).await;
                 }
                 Action::Remove { id, volumes, is_over } => {
                     if is_over {

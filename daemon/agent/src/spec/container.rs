@@ -3,7 +3,7 @@
 use super::env::{Environment, environment};
 use super::user::{ImageUser, run_as};
 use super::volumes::{SubPath, mount};
-use super::{Context, SpecError, Volume, account, is_sidecar, resources};
+use super::{Context, SpecError, Volume, account, is_sidecar, persistent, resources};
 use crate::engine::{ContainerSpec, Mount, Network};
 use crate::identity::{self, PodId, Role, container_name, spec_hash};
 use k8s_openapi::api::core::v1::{Capabilities, Container, PodSecurityContext, SecurityContext};
@@ -54,7 +54,7 @@ pub fn container(
     let id = PodId::of(context.pod);
     let (user, image_user) = run_as(&id, pod.security_context.as_ref(), container)?;
     let message = MessageFile::of(context.dir, &container.name, restart_count);
-    let (mounts, sub_paths) = mounts(container, volumes, &environment, &message)?;
+    let (mounts, sub_paths) = mounts(context, container, volumes, &environment, &message)?;
     let mut spec = ContainerSpec {
         name: container_name(&id, &role, restart_count),
         image: container.image.clone().unwrap_or_default(),
@@ -88,6 +88,7 @@ pub fn container(
 }
 
 fn mounts(
+    context: &Context,
     container: &Container,
     volumes: &[Volume],
     environment: &Environment,
@@ -101,7 +102,11 @@ fn mounts(
     }];
     mounts.extend(account::mount(container, volumes));
     let mut sub_paths = Vec::new();
-    for wanted in container.volume_mounts.iter().flatten() {
+    let persistent = persistent::all(context.store, context.pod)?;
+    for mut wanted in container.volume_mounts.iter().flatten().cloned() {
+        if persistent.iter().any(|volume| volume.name == wanted.name && volume.read_only) {
+            wanted.read_only = Some(true);
+        }
         let volume = volumes.iter().find(|volume| volume.name == wanted.name).ok_or_else(|| {
             SpecError::Invalid(format!("volume mount \"{}\" names no volume of the pod", wanted.name))
         })?;
@@ -109,7 +114,7 @@ fn mounts(
             Some(expression) => Some(environment.expand_all(expression)?),
             None => wanted.sub_path.clone().filter(|path| !path.is_empty()),
         };
-        let (mount, sub_path) = mount(volume, wanted, sub_path.as_deref())?;
+        let (mount, sub_path) = mount(volume, &wanted, sub_path.as_deref())?;
         mounts.push(mount);
         sub_paths.extend(sub_path);
     }

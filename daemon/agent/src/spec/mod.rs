@@ -7,6 +7,7 @@ mod container;
 mod env;
 mod ephemeral;
 mod keyring;
+pub(crate) mod persistent;
 mod quantity;
 mod resources;
 mod sandbox;

@@ -1,6 +1,7 @@
 //! What a pod's volumes are on this desktop: directories, files with content, or the engine's memory volumes.
 
 use super::env::{config_map, field_value, secret};
+use super::persistent::{self, Backing};
 use super::quantity::scaled;
 use super::resources::resource_field;
 use super::{Context, SpecError, TokenWish, account};
@@ -194,10 +195,16 @@ fn named_volume(context: &Context, volume: &k8s_openapi::api::core::v1::Volume) 
         Source::Files { dir, files }
     } else if let Some(source) = &volume.projected {
         Source::Files { dir, files: projected_files(context, source)? }
+    } else if let Some(persistent) = persistent::resolve(context.store, context.pod, volume)? {
+        match persistent.backing {
+            Backing::HostPath { path, kind } => Source::Host { path, kind },
+            // A placeholder: see `crate::mounts`.
+            _ => Source::Host { path: dir, kind: "Directory".to_owned() },
+        }
     } else {
         return Err(SpecError::Invalid(format!(
-            "volume \"{}\" is of a kind that this cluster does not have yet; emptyDir, hostPath, configMap, secret, \
-             downwardAPI and projected volumes work",
+            "volume \"{}\" has an unsupported type; use persistentVolumeClaim, ephemeral, nfs, emptyDir, \
+             hostPath, configMap, secret, downwardAPI or projected",
             volume.name
         )));
     };

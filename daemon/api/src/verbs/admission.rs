@@ -15,6 +15,9 @@ use serde_json::Value;
 
 /// Fills what the namespace and the class say about a pod that does not say it itself.
 pub fn complete(state: &ApiState, kind: &Kind, object: &mut Value) -> Result<(), ApiError> {
+    if kind.is("", "PersistentVolumeClaim") {
+        return default_class(state, object);
+    }
     if !kind.is("", "Pod") {
         return Ok(());
     }
@@ -38,6 +41,15 @@ pub fn complete(state: &ApiState, kind: &Kind, object: &mut Value) -> Result<(),
                 None => drop(remove(object, part)),
             }
         }
+    }
+    Ok(())
+}
+
+fn default_class(state: &ApiState, object: &mut Value) -> Result<(), ApiError> {
+    let mut claim: PersistentVolumeClaim = typed(object)?;
+    state.view.read(|store| gaggle_sched::claims::apply_default_class(store, &mut claim));
+    if let Some(class) = claim.spec.and_then(|spec| spec.storage_class_name) {
+        set(&mut object["spec"], "storageClassName", class);
     }
     Ok(())
 }

@@ -54,10 +54,13 @@ impl Work<'_> {
                 // A new pod must not start on a claim that is about to be collected.
                 let of_old_set = controller_key::<StatefulSet>(&key, claim).as_ref() == Some(set)
                     && claim.owner_uids().all(|uid| uid != self.owner.object.uid());
-                return !claim.is_terminating() && !of_old_set && controller_key::<Pod>(&key, claim).is_none();
+                return !claim.is_terminating()
+                    && !of_old_set
+                    && controller_key::<Pod>(&key, claim).is_none();
             }
             let template = (template.metadata.clone(), template.spec.clone().unwrap_or_default());
-            let mut claim = claim_from_template(self.store, self.owner.object.uid(), &key, template, self.now);
+            let mut claim =
+                claim_from_template(self.store, self.owner.object.uid(), &key, template, self.now);
             if let Some(labels) = self.spec.selector.match_labels.clone() {
                 claim.metadata.labels.get_or_insert_default().extend(labels);
             }
@@ -85,13 +88,15 @@ impl Work<'_> {
                 claim.metadata.owner_references.iter().flatten().partition(|owner| {
                     owner.uid == set_uid || pod.is_some_and(|pod| owner.uid == pod.object.uid())
                 });
-            if (pod.is_none() && ours.is_empty()) || owners.iter().any(|owner| owner.controller == Some(true)) {
+            if (pod.is_none() && ours.is_empty()) || owners.iter().any(|owner| owner.controller == Some(true))
+            {
                 continue;
             }
             let wanted = self.claim_owner(pod.filter(|_| !self.range().contains(&number)).map(|pod| &**pod));
             if ours.into_iter().ne(&wanted) {
                 owners.extend(&wanted);
-                self.plan.write(claim.edit(|claim| set_list(claim, &["metadata", "ownerReferences"], &owners)));
+                self.plan
+                    .write(claim.edit(|claim| set_list(claim, &["metadata", "ownerReferences"], &owners)));
             }
         }
     }

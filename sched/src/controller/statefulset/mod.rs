@@ -167,7 +167,8 @@ impl Work<'_> {
                         self.plan.requeue(Duration::ZERO);
                         return Turn::Wait;
                     }
-                    allowed = allowed && self.ensure_claims(number, births) && self.give_birth(number, births);
+                    allowed =
+                        allowed && self.ensure_claims(number, births) && self.give_birth(number, births);
                     false
                 }
                 Some(pod) if pods::is_finished(pod) && !pods::is_terminating(pod) => {

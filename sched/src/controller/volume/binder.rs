@@ -86,7 +86,10 @@ impl Work<'_> {
                 let pod = claims::name(&pod.metadata);
                 self.normal("ClaimInUse", format!("deletion waits for pod {pod}, which mounts the claim"));
             }
-            None => self.plan.writes.extend(deletion::without_finalizer(key, object, CLAIM_PROTECTION).map(Into::into)),
+            None => self
+                .plan
+                .writes
+                .extend(deletion::without_finalizer(key, object, CLAIM_PROTECTION).map(Into::into)),
         }
     }
 
@@ -142,7 +145,10 @@ impl Work<'_> {
         match binding::candidates(store, claim).into_iter().find(usable) {
             Some(volume) => self.bind(&volume),
             None if delayed && node.is_none() => {
-                self.normal("WaitForFirstConsumer", "waiting for first consumer to be created before binding");
+                self.normal(
+                    "WaitForFirstConsumer",
+                    "waiting for first consumer to be created before binding",
+                );
             }
             None => self.provision(node),
         }
@@ -171,7 +177,9 @@ impl Work<'_> {
                  manually by the system administrator. The classes shared and local need neither."
             );
             self.normal("ExternalProvisioning", message);
-            self.update(|claim| set(claim, &["metadata", "annotations", STORAGE_PROVISIONER], json!(provisioner)));
+            self.update(|claim| {
+                set(claim, &["metadata", "annotations", STORAGE_PROVISIONER], json!(provisioner))
+            });
         } else if let Some(why) = provision::refusal(self.claim, &class) {
             self.warning("ProvisioningFailed", why);
         } else {

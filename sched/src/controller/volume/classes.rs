@@ -29,7 +29,9 @@ impl Controller for StorageClassController {
             return plan;
         }
         let (provisioner, mode, annotations) = match key.name.as_str() {
-            SHARED_CLASS => (SHARED_DRIVER, "Immediate", Some([(DEFAULT_CLASS.into(), "true".into())].into())),
+            SHARED_CLASS => {
+                (SHARED_DRIVER, "Immediate", Some([(DEFAULT_CLASS.into(), "true".into())].into()))
+            }
             _ => (LOCAL_DRIVER, "WaitForFirstConsumer", None),
         };
         let origin =

@@ -42,7 +42,9 @@ impl Controller for EphemeralVolumeController {
 
     fn reconcile(&self, store: &Store, key: &Key, now: &Time) -> Plan {
         let mut plan = Plan::default();
-        let Some(pod) = Loaded::<Pod>::get(store, key).filter(|pod| pods::is_active(pod)) else { return plan };
+        let Some(pod) = Loaded::<Pod>::get(store, key).filter(|pod| pods::is_active(pod)) else {
+            return plan;
+        };
         let mut births = Births::new(store, key, NAME);
         for volume in claims::pod_volumes(&pod) {
             let template = volume.ephemeral.as_ref().and_then(|source| source.volume_claim_template.as_ref());

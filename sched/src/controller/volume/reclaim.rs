@@ -43,7 +43,9 @@ impl Controller for VolumeReclaimer {
         let mut updated = volume.object.value().clone();
         binding::protect(&mut updated, VOLUME_PROTECTION);
         match failure {
-            Some((_, message)) => set(&mut updated, &["status"], json!({"phase": "Failed", "message": message})),
+            Some((_, message)) => {
+                set(&mut updated, &["status"], json!({"phase": "Failed", "message": message}))
+            }
             None if updated["status"]["phase"] == phase => {}
             None => set(&mut updated, &["status"], json!({"phase": phase})),
         }

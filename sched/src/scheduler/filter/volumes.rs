@@ -47,7 +47,9 @@ impl PodClaims {
                 return Err(format!("persistentvolumeclaim \"{name}\" is being deleted"));
             }
             if let Some(user) = exclusive_user(cluster, &claim) {
-                return Err(format!("persistentvolumeclaim \"{name}\" is ReadWriteOncePod and in use by pod {user}"));
+                return Err(format!(
+                    "persistentvolumeclaim \"{name}\" is ReadWriteOncePod and in use by pod {user}"
+                ));
             }
             match claims::bound_volume(store, &claim) {
                 Some(volume) => found.bound.push(volume),
@@ -88,7 +90,9 @@ impl PodClaims {
                     can_mount_shared(machine).map(|()| Choice::Provision(class))
                 }
                 (None, Some(class)) => Ok(Choice::Provision(class)),
-                (None, None) => Err(Rejection::fixed("node(s) didn't find available persistent volumes to bind")),
+                (None, None) => {
+                    Err(Rejection::fixed("node(s) didn't find available persistent volumes to bind"))
+                }
             }
         });
         choices.collect()
@@ -102,7 +106,9 @@ impl Unbound {
         let class = claims::class_of(store, &claim)
             .filter(|class| provision::is_built_in(&class.provisioner) && !is_reserved);
         match class.as_ref().and_then(|class| provision::refusal(&claim, class)) {
-            Some(why) if candidates.is_empty() => Err(format!("persistentvolumeclaim \"{}\": {why}", claim.key.name)),
+            Some(why) if candidates.is_empty() => {
+                Err(format!("persistentvolumeclaim \"{}\": {why}", claim.key.name))
+            }
             Some(_) => Ok(Self { claim, candidates, class: None }),
             None => Ok(Self { claim, candidates, class }),
         }
@@ -112,14 +118,17 @@ impl Unbound {
 /// The pod that holds a ReadWriteOncePod claim.
 fn exclusive_user<'a>(cluster: &'a Cluster, claim: &Claim) -> Option<&'a str> {
     claim.spec.as_ref()?.access_modes.iter().flatten().find(|mode| *mode == "ReadWriteOncePod")?;
-    let mut placed = cluster.machines.iter().flat_map(|machine| &machine.pods).inspect(|_| cluster.compared(1));
+    let mut placed =
+        cluster.machines.iter().flat_map(|machine| &machine.pods).inspect(|_| cluster.compared(1));
     let user = placed.find(|placed| claims::claim_keys(&placed.pod).any(|key| key == claim.key))?;
     Some(&user.key.name)
 }
 
 pub(in crate::scheduler) fn can_mount(volume: &PersistentVolume, machine: &Machine) -> Result<(), Rejection> {
     let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
-    if required.is_some_and(|nodes| !nodes.node_selector_terms.iter().any(|term| affinity::fits(term, machine))) {
+    if required
+        .is_some_and(|nodes| !nodes.node_selector_terms.iter().any(|term| affinity::fits(term, machine)))
+    {
         return Err(Rejection::fixed("node(s) had volume node affinity conflict"));
     }
     claims::handle(volume, SHARED_DRIVER).map_or(Ok(()), |_| can_mount_shared(machine))
@@ -129,7 +138,9 @@ fn can_mount_shared(machine: &Machine) -> Result<(), Rejection> {
     if machine.labels.get(SHARED_VOLUMES_LABEL).is_some_and(|value| value == "true") {
         return Ok(());
     }
-    Err(Rejection::fixed(format!("node(s) cannot mount shared volumes (no label {SHARED_VOLUMES_LABEL}=true)")))
+    Err(Rejection::fixed(format!(
+        "node(s) cannot mount shared volumes (no label {SHARED_VOLUMES_LABEL}=true)"
+    )))
 }
 
 /// Whether the scheduler would let a pod on `node` use the volume.

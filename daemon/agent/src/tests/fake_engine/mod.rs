@@ -4,6 +4,7 @@ mod hooks;
 mod identities;
 mod pods;
 mod starts;
+mod volumes;
 mod yielding;
 
 use super::group::{Group, NODE, NoPeers, NoTokens, within};
@@ -24,6 +25,7 @@ struct Bench {
     current: watch::Sender<bool>,
     heard: watch::Sender<u64>,
     dir: tempfile::TempDir,
+    storage: Arc<volumes::FakeStorage>,
 }
 
 fn bench_with(peers: Arc<dyn ImagePeers>) -> Bench {
@@ -31,8 +33,9 @@ fn bench_with(peers: Arc<dyn ImagePeers>) -> Bench {
     engine.add_image("app:1");
     let dir = tempfile::tempdir().unwrap();
     let ((current, _), (heard, _)) = (watch::channel(true), watch::channel(boottime_ms()));
-    let agent = start(&group, &engine, &dir, (&current, &heard), peers);
-    Bench { group, engine, agent, current, heard, dir }
+    let storage = Arc::new(volumes::FakeStorage::new());
+    let agent = start(&group, &engine, &dir, (&current, &heard), peers, storage.clone());
+    Bench { group, engine, agent, current, heard, dir, storage }
 }
 
 fn bench() -> Bench {
@@ -45,6 +48,7 @@ fn start(
     dir: &tempfile::TempDir,
     (current, heard): (&watch::Sender<bool>, &watch::Sender<u64>),
     peers: Arc<dyn ImagePeers>,
+    storage: Arc<volumes::FakeStorage>,
 ) -> Agent {
     let config = AgentConfig {
         node: NODE.into(),
@@ -70,14 +74,21 @@ fn start(
         (current.subscribe(), heard.subscribe()),
         Arc::new(group.clone()),
         (peers, Arc::new(NoTokens)),
+        Some(storage),
         connector,
     )
 }
 
 impl Bench {
     fn restart(&mut self) {
-        self.agent =
-            start(&self.group, &self.engine, &self.dir, (&self.current, &self.heard), Arc::new(NoPeers));
+        self.agent = start(
+            &self.group,
+            &self.engine,
+            &self.dir,
+            (&self.current, &self.heard),
+            Arc::new(NoPeers),
+            self.storage.clone(),
+        );
     }
 
     async fn until_engine(&self, what: &str, wanted: impl Fn(&FakeEngine) -> bool) {

@@ -131,6 +131,12 @@ pub fn stateful_set(set: &mut Value) {
     let retention = child(spec, "persistentVolumeClaimRetentionPolicy");
     default_to(retention, "whenDeleted", "Retain");
     default_to(retention, "whenScaled", "Retain");
+    for claim in spec.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut).into_iter().flatten() {
+        default_to(claim, "apiVersion", "v1");
+        default_to(claim, "kind", "PersistentVolumeClaim");
+        default_to(child(claim, "spec"), "volumeMode", "Filesystem");
+        default_to(child(claim, "status"), "phase", "Pending");
+    }
     template(spec);
 }
 

@@ -93,6 +93,17 @@ pub fn claim(object: &Value, problems: &mut Problems) {
     metadata::reference("spec.storageClassName", text(object, "/spec/storageClassName"), problems);
 }
 
+/// The template of a claim at `field`.
+pub(super) fn claim_template(field: &str, template: &Value, problems: &mut Problems) {
+    let mut found = Problems::default();
+    claim(template, &mut found);
+    metadata::labels("metadata.labels", template, "/metadata/labels", &mut found);
+    metadata::annotations("metadata.annotations", template, "/metadata/annotations", &mut found);
+    for cause in found.into_causes() {
+        problems.add(cause.reason, &format!("{field}.{}", cause.field), cause.message);
+    }
+}
+
 /// What a claim's volume is filled from; by the defaults it stands under the newer of its two names in any case.
 fn data_source(spec: &Value, problems: &mut Problems) {
     let Some(source) = spec.get("dataSourceRef") else { return };

@@ -159,9 +159,19 @@ fn a_stateful_set_is_told_what_it_cannot_have() {
         problems.into_causes().into_iter().map(|cause| cause.field).collect::<Vec<_>>()
     };
     assert!(wrong(&|_| ()).is_empty(), "the example itself is good");
-    let cases: [(&str, Value, &str); 5] = [
+    let sizeless = json!({"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"]}});
+    let mut claim = sizeless.clone();
+    claim["spec"]["resources"] = json!({"requests": {"storage": "1Gi"}});
+    let mounted = wrong(&|object| {
+        object["spec"]["volumeClaimTemplates"] = json!([claim]);
+        object["spec"]["template"]["spec"]["containers"][0]["volumeMounts"] =
+            json!([{"name": "data", "mountPath": "/data"}]);
+    });
+    assert!(mounted.is_empty(), "a claim template is a volume: {mounted:?}");
+    let cases: [(&str, Value, &str); 6] = [
         ("podManagementPolicy", json!("Sometimes"), "spec.podManagementPolicy"),
-        ("volumeClaimTemplates", json!([{"metadata": {"name": "data"}}]), "spec.volumeClaimTemplates"),
+        ("volumeClaimTemplates", json!([sizeless]), "spec.volumeClaimTemplates[0].spec.resources[storage]"),
+        ("volumeClaimTemplates", json!([claim, claim]), "spec.volumeClaimTemplates[1].metadata.name"),
         ("replicas", json!(-1), "spec.replicas"),
         ("ordinals", json!({"start": -1}), "spec.ordinals.start"),
         (

@@ -32,6 +32,13 @@ pub(super) fn check<'a>(field: &str, spec: &'a Value, problems: &mut Problems) -
             problems.forbidden(&format!("{field}.{surplus}"), "may not specify more than 1 volume type");
         }
         source(&field, volume, problems);
+        if is_set(volume, "/ephemeral") {
+            let field = format!("{field}.ephemeral.volumeClaimTemplate");
+            match &volume["ephemeral"]["volumeClaimTemplate"] {
+                Value::Null => problems.required(&field, ""),
+                template => super::storage::claim_template(&field, template, problems),
+            }
+        }
     }
     names_seen
 }

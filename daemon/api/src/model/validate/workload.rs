@@ -51,7 +51,7 @@ pub fn stateful_set(object: &Value, problems: &mut Problems) {
         let why = format!("must be no more than {STATEFUL_SET_NAME} characters");
         problems.invalid("metadata.name", &name.into(), &why);
     }
-    replicated(object, problems);
+    replicated(&with_claim_volumes(object, problems), problems);
     for field in ["minReadySeconds", "revisionHistoryLimit", "ordinals/start"] {
         let named = format!("spec.{}", field.replace('/', "."));
         problems.not_negative(&named, object.pointer(&format!("/spec/{field}")));
@@ -71,11 +71,27 @@ pub fn stateful_set(object: &Value, problems: &mut Problems) {
         let named = format!("spec.persistentVolumeClaimRetentionPolicy.{field}");
         problems.one_of(&named, policy, &["Delete", "Retain"]);
     }
-    if !items(object, "/spec/volumeClaimTemplates").is_empty() {
-        let why = "this cluster has no volumes that follow a pod from desktop to desktop: use a hostPath of shared \
-                   storage or an emptyDir in the template instead";
-        problems.forbidden("spec.volumeClaimTemplates", why);
+}
+
+/// Checks a StatefulSet's claim templates, and returns the set with the volumes that they add to its pods.
+fn with_claim_volumes(object: &Value, problems: &mut Problems) -> Value {
+    let mut added = std::collections::BTreeSet::new();
+    for (i, template) in items(object, "/spec/volumeClaimTemplates").iter().enumerate() {
+        let (field, name) = (format!("spec.volumeClaimTemplates[{i}]"), text(template, "/metadata/name"));
+        problems.mandatory(&format!("{field}.metadata"), &template["metadata"], "name", names::label);
+        if names::label(name).is_ok() && !added.insert(name) {
+            problems.duplicate(&format!("{field}.metadata.name"), name);
+        }
+        super::storage::claim_template(&field, template, problems);
     }
+    let mut volumes = items(object, "/spec/template/spec/volumes").to_vec();
+    volumes.retain(|volume| !added.contains(text(volume, "/name")));
+    volumes.extend(added.iter().map(|name| serde_json::json!({"name": name})));
+    let mut object = object.clone();
+    if let Some(pod) = object.pointer_mut("/spec/template/spec").and_then(Value::as_object_mut) {
+        pod.insert("volumes".into(), volumes.into());
+    }
+    object
 }
 
 /// Of a running set only what its pods can follow may change.

@@ -1,0 +1,89 @@
+//! Volumes that outlive a pod: claims, ephemeral claims and NFS exports.
+
+use super::SpecError;
+use gaggle_sched::claims::{self, LOCAL_DRIVER, SHARED_DRIVER};
+use gaggle_sched::scheduler::volume_allows_node;
+use gaggle_sched::state::Store;
+use k8s_openapi::api::core::v1::{NFSVolumeSource, PersistentVolume, Pod, Volume};
+use std::path::PathBuf;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Persistent {
+    /// The volume's name in the pod.
+    pub name: String,
+    pub backing: Backing,
+    pub read_only: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Backing {
+    /// `kind` is `hostPath.type`.
+    HostPath {
+        path: PathBuf,
+        kind: String,
+    },
+    /// A `local` source: an existing directory.
+    Directory(PathBuf),
+    /// A volume of the class `local`, by handle.
+    Local(String),
+    /// A volume of the class `shared`, by handle.
+    Shared(String),
+    Nfs {
+        source: NFSVolumeSource,
+        options: Vec<String>,
+    },
+}
+
+/// Resolves a pod's volume; `None` if it is not persistent.
+pub fn resolve(store: &Store, pod: &Pod, volume: &Volume) -> Result<Option<Persistent>, SpecError> {
+    let name = volume.name.clone();
+    if let Some(source) = &volume.nfs {
+        let backing = Backing::Nfs { source: source.clone(), options: Vec::new() };
+        return Ok(Some(Persistent { name, backing, read_only: source.read_only == Some(true) }));
+    }
+    let Some(claim) = claims::claim_of(store, pod, volume).map_err(SpecError::Invalid)? else {
+        return Ok(None);
+    };
+    let claim_name = claim.metadata.name.as_deref().unwrap_or_default();
+    let invalid = |why: &str| SpecError::Invalid(format!("persistentvolumeclaim \"{claim_name}\" {why}"));
+    let bound =
+        claims::bound_volume(store, &claim).ok_or_else(|| invalid("is not bound; its Events say why"))?;
+    let (backing, read_only) = backing(&bound).map_err(invalid)?;
+    // A pod with `nodeName` in its manifest has not passed the scheduler's check.
+    let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
+    if !matches!(backing, Backing::Shared(_)) && !volume_allows_node(store, &bound, node) {
+        return Err(invalid("is bound to a volume whose node affinity excludes this node"));
+    }
+    let claimed_read_only = volume.persistent_volume_claim.as_ref().and_then(|source| source.read_only);
+    Ok(Some(Persistent { name, backing, read_only: [read_only, claimed_read_only].contains(&Some(true)) }))
+}
+
+/// Every persistent volume of a pod.
+pub fn all(store: &Store, pod: &Pod) -> Result<Vec<Persistent>, SpecError> {
+    claims::pod_volumes(pod).filter_map(|volume| resolve(store, pod, volume).transpose()).collect()
+}
+
+/// Where the volume's files are, and its source's `readOnly`.
+fn backing(volume: &PersistentVolume) -> Result<(Backing, Option<bool>), &'static str> {
+    const UNSUPPORTED: &str = "is bound to a volume of an unsupported type; use the class shared or local, or \
+                               a hostPath, local or nfs volume with volumeMode Filesystem";
+    let spec = volume.spec.as_ref().filter(|spec| spec.volume_mode.as_deref() != Some("Block"));
+    let spec = spec.ok_or(UNSUPPORTED)?;
+    let options = spec.mount_options.clone().unwrap_or_default();
+    if let Some(source) = &spec.nfs {
+        return Ok((Backing::Nfs { source: source.clone(), options }, source.read_only));
+    }
+    let backing = if let Some(source) = &spec.host_path {
+        Backing::HostPath { path: source.path.clone().into(), kind: source.type_.clone().unwrap_or_default() }
+    } else if let Some(source) = &spec.local {
+        Backing::Directory(source.path.clone().into())
+    } else if let Some(handle) = claims::handle(volume, SHARED_DRIVER) {
+        Backing::Shared(handle.to_owned())
+    } else {
+        Backing::Local(claims::handle(volume, LOCAL_DRIVER).ok_or(UNSUPPORTED)?.to_owned())
+    };
+    if !options.is_empty() {
+        return Err("is bound to a volume with mountOptions, which only nfs volumes support");
+    }
+    Ok((backing, spec.csi.as_ref().and_then(|csi| csi.read_only)))
+}
