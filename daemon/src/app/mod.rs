@@ -17,6 +17,7 @@ use crate::kubeconfig;
 use crate::options::{UpOptions, WeakPhrase, admin_kubeconfig};
 use crate::owner::{self, OwnerState};
 use crate::pki::{Authority, ServerCertificate};
+use crate::remote::data_port::DataPort;
 use crate::remote::{self, FlockImages, FlockPods};
 use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
 use anyhow::Context;
@@ -76,6 +77,15 @@ pub async fn run(
     options: UpOptions,
     report: impl Fn(Milestone) + Send + Sync + 'static,
 ) -> anyhow::Result<()> {
+    run_with_data_port(options, None, report).await
+}
+
+/// As [`run`], with the port of `--data-port`.
+pub async fn run_with_data_port(
+    options: UpOptions,
+    data_port: Option<u16>,
+    report: impl Fn(Milestone) + Send + Sync + 'static,
+) -> anyhow::Result<()> {
     let report = Arc::new(report);
     descriptors::take_all();
     // A phrase that is refused leaves nothing behind.
@@ -89,7 +99,7 @@ pub async fn run(
         cluster: key.cluster_id(),
         node: options.name.to_string(),
     });
-    let daemon = Daemon::start(options, dir, key, guard, report.clone()).await?;
+    let daemon = Daemon::start(options, data_port, dir, key, guard, report.clone()).await?;
     let outcome = daemon.run(report.clone()).await;
     report(Milestone::Stopped);
     outcome
@@ -147,6 +157,7 @@ struct Daemon {
 impl Daemon {
     async fn start(
         options: UpOptions,
+        data_port: Option<u16>,
         dir: DataDir,
         key: ClusterKey,
         guard: Guard,
@@ -185,6 +196,8 @@ impl Daemon {
             format!("the desktops' network cannot start on {} (choose another with --listen)", options.listen)
         })?;
         report(Milestone::Step(format!("node {name} ({}), cluster {}", transport.local(), key.cluster_id())));
+        let seed = key.derive("data port authority");
+        let _data_port = DataPort::start(transport.clone(), &seed, options.listen.ip(), data_port).await?;
         let membership = Membership::start(transport.clone(), started_ms, MembershipConfig::lan()).await?;
 
         let me = transport.local().to_string();

@@ -50,6 +50,9 @@ pub struct UpArgs {
     /// Where the Kubernetes API listens
     #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:6443", value_parser = parse_api_listen)]
     pub api_listen: SocketAddr,
+    /// TCP port for volume and image transfers, on the address of --listen [default: 7475, or a free one]
+    #[arg(long, value_name = "PORT")]
+    pub data_port: Option<u16>,
     /// A desktop to reach beyond this network (may be repeated)
     #[arg(long = "peer", value_name = "HOST[:PORT]")]
     pub peers: Vec<PeerAddress>,
@@ -152,6 +155,9 @@ impl UpArgs {
         }
         option("--listen", self.listen.to_string().into());
         option("--api-listen", self.api_listen.to_string().into());
+        if let Some(port) = self.data_port {
+            option("--data-port", port.to_string().into());
+        }
         for peer in &self.peers {
             option("--peer", peer.to_string().into());
         }
@@ -244,7 +250,7 @@ mod tests {
                 "--autonomy",
                 "2m",
             ],
-            &["up", "x", "--phrase-file", "/p"],
+            &["up", "x", "--phrase-file", "/p", "--data-port", "7500"],
         ] {
             let (place, args) = parse(line);
             assert!(!args.phrase.is_empty());

@@ -45,6 +45,22 @@ impl Authority {
         &self.certificate_pem
     }
 
+    /// A certificate and its key, with which a node authenticates as `host`, both as server and as client.
+    pub(crate) fn issue_for_node(
+        &self,
+        host: &str,
+    ) -> anyhow::Result<(CertificateDer<'static>, PrivateKeyDer<'static>)> {
+        let key = KeyPair::generate().context("making a key for the node's certificate")?;
+        let mut params = CertificateParams::new([host.to_owned()])?;
+        params.distinguished_name = name("gaggle node");
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        // Valid even on a node whose clock has lost its battery.
+        (params.not_before, params.not_after) = (date_time_ymd(1970, 1, 1), date_time_ymd(2120, 1, 1));
+        let certificate = params.signed_by(&key, &self.issuer).context("signing the node's certificate")?;
+        Ok((certificate.der().clone(), PrivateKeyDer::Pkcs8(key.serialize_der().into())))
+    }
+
     /// A server certificate for these names and addresses.
     fn issue(&self, host: &str, addresses: &[IpAddr]) -> anyhow::Result<CertifiedKey> {
         let key = KeyPair::generate().context("making a key for the API's certificate")?;
