@@ -41,7 +41,20 @@ mod tests {
     proptest! {
         #[test]
         fn noise_is_dropped(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let _ = decode(&bytes);
+            // Every message begins with the same two magic bytes.
+            let valid = encode(&ChitchatMessage::BadCluster).unwrap().bytes;
+            prop_assume!(!bytes.starts_with(&valid[..2]));
+            prop_assert_eq!(decode(&bytes), None);
+        }
+
+        #[test]
+        fn truncated_messages_are_dropped(cluster_id in "[a-z]{1,40}") {
+            let message = ChitchatMessage::Syn { cluster_id, digest: Default::default() };
+            let bytes = encode(&message).unwrap().bytes;
+            prop_assert_eq!(decode(&bytes), Some(message));
+            for length in 0..bytes.len() {
+                prop_assert_eq!(decode(&bytes[..length]), None, "cut at {}", length);
+            }
         }
     }
 }

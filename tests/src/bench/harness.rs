@@ -1,4 +1,4 @@
-//! How a test gets its bench: with one where that is possible, said loudly where it is not.
+//! Test cluster setup and teardown. A test fails if its cluster cannot be started.
 
 use super::{Bench, BenchConfig, Image};
 use anyhow::Result;
@@ -37,13 +37,10 @@ pub fn on_bench(desktops: usize, test: impl FnOnce(&Bench) -> Result<()>) {
 /// Runs a test on a bench that is made to order.
 ///
 /// # Panics
-/// When the test fails, or when it cannot run although `CI` is `true`.
+/// When the test fails, or when this machine cannot run it.
 pub fn with_bench(config: BenchConfig, test: impl FnOnce(&Bench) -> Result<()>) {
     if let Some(reason) = missing() {
-        let ci = std::env::var("CI").is_ok_and(|value| value == "true");
-        assert!(!ci, "a bench is not possible here: {reason}");
-        eprintln!("SKIPPED, a bench is not possible here: {reason}");
-        return;
+        panic!("cannot start a test cluster: {reason}. `scripts/test --unit` needs none");
     }
     let bench = Bench::new(config).unwrap_or_else(|error| panic!("no bench: {error:#}"));
     match catch_unwind(AssertUnwindSafe(|| test(&bench))) {

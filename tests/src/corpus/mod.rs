@@ -58,17 +58,13 @@ impl Row {
     }
 }
 
-/// Where corpora lie: `GAGGLE_CORPUS`, else beside the project; `None`, loudly, where there are none.
+/// Where corpora lie: `GAGGLE_CORPUS`, else beside the project; `None` where there are none.
 #[must_use]
 pub fn find(name: &str) -> Option<PathBuf> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     let beside = own.parent().unwrap_or(own).join("../shared/corpora");
     let dir = std::env::var_os("GAGGLE_CORPUS").map_or(beside, PathBuf::from).join(name);
-    if dir.is_dir() {
-        return Some(dir);
-    }
-    eprintln!("SKIPPED, there are no manifests in {}: set GAGGLE_CORPUS", dir.display());
-    None
+    dir.is_dir().then_some(dir)
 }
 
 /// The list and its files.

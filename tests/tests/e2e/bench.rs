@@ -90,10 +90,7 @@ fn nothing_stays_behind() {
             panic!("on purpose");
         });
     }));
-    let Some((name, dir, processes)) = left else {
-        assert!(panicked.is_ok(), "it was skipped");
-        return;
-    };
+    let (name, dir, processes) = left.expect("the test cluster did not start");
     assert!(panicked.is_err(), "the panic must reach the test");
     assert!(!dir.exists(), "{} is still there", dir.display());
     // Dead at once; a parent's note of it may follow a moment later.

@@ -236,8 +236,9 @@ const MANIFESTS: [(&str, &str); 15] = [
 ];
 
 #[test]
+#[ignore = "needs GAGGLE_CORPUS"]
 fn a_lesson_is_typed_from_its_beginning_to_its_end() {
-    let Some(lesson) = corpus::find("lesson") else { return };
+    let lesson = corpus::find("lesson").expect("corpus not found: set GAGGLE_CORPUS");
     with_bench(BenchConfig::desktops(2), |bench| {
         every_command_is_typed_or_has_a_reason(&lesson)?;
         stand_ins::load(bench)?;

@@ -37,13 +37,7 @@ fn python() -> Result<PathBuf> {
 
 #[test]
 fn the_python_client_lists_watches_applies_and_streams() {
-    let python = match python() {
-        Ok(python) => python,
-        Err(error) => {
-            eprintln!("SKIPPED, the Python client cannot be had here: {error:#}");
-            return;
-        }
-    };
+    let python = python().expect("cannot install the Python client");
     on_bench(2, |bench| {
         bench.up()?;
         let desktop = bench.desktop(2);

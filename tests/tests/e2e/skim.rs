@@ -121,13 +121,11 @@ fn skim_survives_a_desktop_that_loses_its_power() {
 }
 
 #[test]
+#[ignore = "needs GAGGLE_DATA"]
 fn skim_reads_real_files() {
     let data = std::env::var_os("GAGGLE_DATA").map_or_else(|| root().join("../shared/data"), PathBuf::from);
     let data = data.join("root");
-    if !data.is_dir() {
-        eprintln!("SKIPPED, there are no real files in {}: set GAGGLE_DATA", data.display());
-        return;
-    }
+    assert!(data.is_dir(), "{} not found: set GAGGLE_DATA", data.display());
     on_bench(3, |bench| {
         prepare()?;
         let work = bench.layout().dir.join("work");

@@ -5,6 +5,7 @@ use crate::engine::{Docker, Engine};
 use crate::{Agent, AgentConfig, ImagePeers};
 use futures::StreamExt;
 use gaggle_base::pods::{ByteStream, LogOptions};
+use gaggle_tests::bench::{Bench as TestCluster, BenchConfig};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;
@@ -19,26 +20,24 @@ struct Bench {
     docker: Docker,
     cluster: String,
     host: String,
+    /// Dropping it removes the engine and its containers.
+    _machine: TestCluster,
     dir: tempfile::TempDir,
     _current: watch::Sender<bool>,
 }
 
-/// `None`, said loudly, where there is no engine to test with.
-async fn bench(name: &str) -> Option<Bench> {
-    let Ok(socket) = std::env::var("GAGGLE_TEST_DOCKER") else {
-        eprintln!("SKIPPED: {name} needs a Docker engine: set GAGGLE_TEST_DOCKER to its socket's path");
-        return None;
-    };
-    let host = format!("unix://{}", socket.trim_start_matches("unix://"));
-    let docker = Docker::connect(Some(&host)).await.expect("GAGGLE_TEST_DOCKER names no engine");
-    static IMPORTED: tokio::sync::OnceCell<()> = tokio::sync::OnceCell::const_new();
-    IMPORTED.get_or_init(|| async { docker.import(IMAGE, busybox(), "/bin/sh").await.unwrap() }).await;
+/// Starts an agent on a private Docker engine. Needs root.
+async fn bench(name: &str) -> Bench {
+    let machine = TestCluster::new(BenchConfig::desktops(1)).expect("cannot start a Docker engine");
+    let host = format!("unix://{}", machine.desktop(1).engine_socket().display());
+    let docker = Docker::connect(Some(&host)).await.unwrap();
+    docker.import(IMAGE, busybox(), "/bin/sh").await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     let cluster = format!("test-{name}-{}", std::process::id());
     let group = Group::default();
     let (current, _) = watch::channel(true);
     let agent = start(&group, &cluster, &host, dir.path(), &current, Arc::new(NoPeers));
-    Some(Bench { group, agent, docker, cluster, host, dir, _current: current })
+    Bench { group, agent, docker, cluster, host, _machine: machine, dir, _current: current }
 }
 
 fn start(
@@ -80,26 +79,6 @@ impl Bench {
     }
 }
 
-/// Nothing stays on the engine, also when a test fails.
-impl Drop for Bench {
-    fn drop(&mut self) {
-        let (host, cluster) = (self.host.clone(), self.cluster.clone());
-        let clean = move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(async {
-                let docker = Docker::connect(Some(&host)).await.unwrap();
-                for cluster in [cluster.clone(), format!("{cluster}-foreign")] {
-                    for found in docker.list(&[("gaggle.dev/cluster".into(), cluster)]).await.unwrap() {
-                        docker.remove(&found.id).await.unwrap();
-                    }
-                }
-            });
-        };
-        let cleaned = std::thread::spawn(clean).join();
-        assert!(cleaned.is_ok() || std::thread::panicking(), "containers stay behind");
-    }
-}
-
 /// A layer with the machine's own static busybox and a link for each command that is used here.
 fn busybox() -> Vec<u8> {
     let dir = tempfile::tempdir().unwrap();
@@ -128,7 +107,7 @@ fn shell(name: &str, script: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pod_runs_to_its_end_and_leaves_its_log() {
-    let Some(bench) = bench("ends").await else { return };
+    let bench = bench("ends").await;
     let mut spec =
         one("echo out $GREETING $POD $IP; echo err >&2; echo last words > /dev/termination-log; exit 3");
     spec["containers"][0]["env"] = json!([
@@ -162,7 +141,7 @@ async fn a_pod_runs_to_its_end_and_leaves_its_log() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_of_a_pod_share_network_volumes_and_hostname() {
-    let Some(bench) = bench("shares").await else { return };
+    let bench = bench("shares").await;
     bench.group.put(
         "configmaps",
         "default",
@@ -209,7 +188,7 @@ async fn containers_of_a_pod_share_network_volumes_and_hostname() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_starts_with_its_part_of_a_volume_and_its_hook_and_not_as_root() {
-    let Some(bench) = bench("starts").await else { return };
+    let bench = bench("starts").await;
     let mut main =
         shell("main", "until test -s /part/said; do sleep 0.1; done; cat /all/runs/7/said; sleep 1000");
     main["lifecycle"] = json!({"postStart": {"exec": {"command": ["sh", "-c", "echo hello > /part/said"]}}});
@@ -239,7 +218,7 @@ async fn a_container_starts_with_its_part_of_a_volume_and_its_hook_and_not_as_ro
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_daemon_finds_its_containers_and_restarts_nothing() {
-    let Some(mut bench) = bench("finds").await else { return };
+    let mut bench = bench("finds").await;
     bench.group.pod("finds", json!({"containers": [shell("main", "sleep 1000")]}));
     let before = bench.group.until_phase("finds", "Running").await;
     // One that is not in the view any more when the daemon returns, and one of another cluster.
@@ -275,7 +254,7 @@ async fn a_restarted_daemon_finds_its_containers_and_restarts_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_container_is_restarted_and_memory_limits_kill() {
-    let Some(bench) = bench("crashes").await else { return };
+    let bench = bench("crashes").await;
     let pod = bench.group.pod("crashes", json!({"containers": [shell("main", "echo again; exit 1")]}));
     let status = bench
         .group
@@ -311,7 +290,7 @@ async fn a_failing_container_is_restarted_and_memory_limits_kill() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_comes_from_a_desktop_that_has_it() {
-    let Some(bench) = bench("peers").await else { return };
+    let bench = bench("peers").await;
     struct Peer(Docker, String);
     #[async_trait::async_trait]
     impl ImagePeers for Peer {

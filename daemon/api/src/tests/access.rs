@@ -269,7 +269,7 @@ async fn reviews_answer_what_would_be_decided() {
 
 #[tokio::test]
 async fn kubectl_says_what_somebody_may() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok(&["create", "rolebinding", "b", "--clusterrole=gone", "--user=ben"]).await;
     let no = k.run_with(&["auth", "can-i", "list", "pods", "--as=ben"], "").await;
     assert_eq!(no.out, "no - RBAC: clusterrole.rbac.authorization.k8s.io \"gone\" not found\n");

@@ -79,7 +79,7 @@ async fn who_writes_it_back_unchanged_changes_nothing() {
 
 #[tokio::test]
 async fn kubectl_shows_it() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     lead(&k.server);
     let node = k.ok(&["describe", "node", "d1"]).await;
     assert!(node.contains("HolderIdentity:  d1"), "{node}");

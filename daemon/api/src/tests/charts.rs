@@ -91,7 +91,7 @@ spec:
 
 #[tokio::test]
 async fn a_chart_goes_in_as_a_whole_and_says_what_nobody_heeds() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     let made = k.run_with(&["apply", "-f", "-"], CHART).await;
     assert!(made.ok, "{}{}", made.out, made.err);
     assert_eq!(made.out.matches(" created\n").count(), CHART.matches("\nkind: ").count(), "{}", made.out);
@@ -180,7 +180,7 @@ fn request(name: &str) -> Value {
 
 #[tokio::test]
 async fn who_asks_for_a_certificate_is_noted_and_others_approve_and_sign() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     let server = &k.server;
     let rules = json!([{"apiGroups": ["certificates.k8s.io"], "verbs": ["create", "get", "update", "patch"],
         "resources": ["certificatesigningrequests", "certificatesigningrequests/approval"]}]);

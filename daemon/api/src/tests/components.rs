@@ -21,7 +21,7 @@ async fn components_are_as_well_as_the_quorum() {
 
 #[tokio::test]
 async fn kubectl_shows_them_by_their_short_name() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     let shown = k.run_with(&["get", "cs"], "").await;
     assert_eq!(shown.err, "Warning: v1 ComponentStatus is deprecated in v1.19+\n");
     let rows: Vec<Vec<&str>> = shown.out.lines().map(|line| line.split_whitespace().collect()).collect();

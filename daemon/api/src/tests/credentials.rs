@@ -195,7 +195,7 @@ async fn a_service_accounts_token_says_who_it_is_and_ends_with_it() {
 
 #[tokio::test]
 async fn kubectl_makes_tokens_of_service_accounts() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok(&["create", "serviceaccount", "bot"]).await;
     let token = k.ok(&["create", "token", "bot", "--duration=20m"]).await;
     let name = k.server.user(token.trim()).await;

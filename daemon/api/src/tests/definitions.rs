@@ -358,7 +358,7 @@ async fn a_definition_takes_its_objects_along() {
 
 #[tokio::test]
 async fn kubectl_defines_explains_applies_scales_and_waits() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.server.play_definitions();
     k.ok_with(&["apply", "-f", "-"], &definition().to_string()).await;
     k.ok(&["wait", "--for=condition=established", "--timeout=30s", "crd/crontabs.stable.example.com"]).await;

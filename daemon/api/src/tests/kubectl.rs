@@ -3,7 +3,6 @@
 use super::server::Server;
 use gaggle_sched::state::{Key, Resource};
 use serde_json::{Value, json};
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
@@ -27,17 +26,11 @@ pub struct Ran {
 }
 
 impl Kubectl {
-    /// `None`, loudly, on a machine without kubectl.
-    pub async fn start() -> Option<Self> {
-        let found = std::process::Command::new("kubectl").arg("version").arg("--client").output();
-        if found.is_err() {
-            let _ = writeln!(std::io::stderr(), "SKIPPED: there is no kubectl on this machine");
-            return None;
-        }
+    pub async fn start() -> Self {
         let server = Server::start().await;
         let home = tempfile::tempdir().unwrap();
         server.write_kubeconfig(home.path());
-        Some(Self { server, home })
+        Self { server, home }
     }
 
     pub fn command(&self, arguments: &[&str]) -> Command {
@@ -58,7 +51,7 @@ impl Kubectl {
 
     pub async fn run(mut command: Command, input: &str) -> Ran {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap();
+        let mut child = command.spawn().expect("these tests need kubectl on the PATH");
         let mut stdin = child.stdin.take().unwrap();
         // A command that does not read its input is no failure.
         let _ = stdin.write_all(input.as_bytes()).await;
@@ -125,7 +118,7 @@ fn available(generation: u64, replicas: u64) -> Value {
 
 #[tokio::test]
 async fn apply_get_scale_and_rollout_of_a_deployment() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     assert_eq!(k.ok_with(&["apply", "-f", "-"], DEPLOYMENT).await, "deployment.apps/web created\n");
     assert_eq!(k.ok_with(&["apply", "-f", "-"], DEPLOYMENT).await, "deployment.apps/web unchanged\n");
     let changed = DEPLOYMENT.replace("nginx:1.25", "nginx:1.26").replace("  replicas: 2\n", "");
@@ -166,7 +159,7 @@ async fn apply_get_scale_and_rollout_of_a_deployment() {
 
 #[tokio::test]
 async fn history_and_undo_go_by_replica_sets() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok_with(&["apply", "-f", "-"], DEPLOYMENT).await;
     let uid = k.ok(&["get", "deploy", "web", "-o", "jsonpath={.metadata.uid}"]).await;
     for (revision, image) in [(1, "nginx:old"), (2, "nginx:1.25")] {
@@ -189,7 +182,7 @@ async fn history_and_undo_go_by_replica_sets() {
 
 #[tokio::test]
 async fn the_create_commands_send_protobuf_and_are_understood() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     assert_eq!(k.ok(&["create", "ns", "lab"]).await, "namespace/lab created\n");
     let file = k.file("settings.txt", "hello\n");
     let from_file = format!("--from-file=settings={}", file.display());
@@ -221,7 +214,7 @@ async fn the_create_commands_send_protobuf_and_are_understood() {
 
 #[tokio::test]
 async fn mistakes_are_told_with_the_field() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     let unknown = DEPLOYMENT.replace("replicas: 2", "replicaz: 2");
     let error = k.fails(&["apply", "-f", "-"], &unknown).await;
     assert!(error.contains("strict decoding error: unknown field \"spec.replicaz\""), "{error}");
@@ -266,7 +259,7 @@ async fn mistakes_are_told_with_the_field() {
 
 #[tokio::test]
 async fn nodes_are_cordoned_and_labelled_and_pods_drained() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "d1"}, "status": {
         "conditions": [{"type": "Ready", "status": "True"}], "addresses": [{"type": "InternalIP", "address": "10.0.0.1"}],
         "nodeInfo": {"kubeletVersion": "v1.32.0+gaggle"}, "capacity": {"cpu": "4"}, "allocatable": {"cpu": "4"}}});
@@ -301,7 +294,7 @@ async fn nodes_are_cordoned_and_labelled_and_pods_drained() {
 
 #[tokio::test]
 async fn pods_are_listed_described_logged_waited_for_and_watched() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {
         "nodeName": "d1", "containers": [{"name": "main", "image": "busybox", "command": ["true"]}]}});
     assert_eq!(k.ok_with(&["apply", "-f", "-"], &pod.to_string()).await, "pod/p created\n");
@@ -340,7 +333,7 @@ async fn pods_are_listed_described_logged_waited_for_and_watched() {
 
 #[tokio::test]
 async fn a_job_shows_how_far_it_is() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     let job = "---\n{apiVersion: batch/v1, kind: Job, metadata: {name: j}, spec: {completions: 4, parallelism: 2, \
                completionMode: Indexed, template: {spec: {restartPolicy: Never, containers: [{name: a, image: b}]}}}}";
     k.ok_with(&["apply", "-f", "-"], job).await;
@@ -362,7 +355,7 @@ async fn a_job_shows_how_far_it_is() {
 
 #[tokio::test]
 async fn the_rest_of_what_people_type() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     let resources = k.ok(&["api-resources"]).await;
     assert!(
         rows(&resources).iter().any(|row| row.starts_with(&["deployments", "deploy", "apps/v1"])),
@@ -392,7 +385,7 @@ async fn the_rest_of_what_people_type() {
 /// The volume with the token belongs to nobody: else who applies the same file by the server would be told that it takes it away.
 #[tokio::test]
 async fn a_pod_that_was_applied_by_the_client_is_applied_again_by_the_server() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok(&["create", "configmap", "kube-root-ca.crt", "--from-literal=ca.crt=PEM"]).await;
     k.ok(&["create", "serviceaccount", "reader"]).await;
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"},
@@ -413,7 +406,7 @@ fn pod_asking(name: &str, cpu: &str) -> String {
 
 #[tokio::test]
 async fn a_namespaces_quota_is_kept_and_its_limits_are_told() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     assert_eq!(
         k.ok(&["create", "quota", "q", "--hard=pods=1,requests.cpu=1"]).await,
         "resourcequota/q created\n"
@@ -446,7 +439,7 @@ async fn a_namespaces_quota_is_kept_and_its_limits_are_told() {
 
 #[tokio::test]
 async fn a_budget_stands_against_evictions_until_there_is_more_than_needed() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok(&["create", "pdb", "web", "--selector=app=web", "--min-available=1"]).await;
     k.ok_with(&["create", "-f", "-"], &pod_asking("one", "1")).await;
     let table = k.ok(&["get", "pdb"]).await;
@@ -473,7 +466,7 @@ async fn a_budget_stands_against_evictions_until_there_is_more_than_needed() {
 
 #[tokio::test]
 async fn more_kinds_are_made_by_their_commands_and_shown_in_their_columns() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok(&["create", "priorityclass", "high", "--value=1000", "--description=first"]).await;
     let mut pod: Value = serde_json::from_str(&pod_asking("first", "1")).unwrap();
     pod["spec"]["priorityClassName"] = json!("high");

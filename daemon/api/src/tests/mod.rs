@@ -28,3 +28,4 @@ mod strangers;
 mod strategies;
 mod streams;
 mod typed;
+mod validation;

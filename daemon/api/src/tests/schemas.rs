@@ -19,7 +19,7 @@ spec:
 
 #[tokio::test]
 async fn every_kind_is_explained_down_to_its_last_field() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     let explained = k.ok(&["explain", "pod.spec.containers", "--recursive"]).await;
     for line in ["  name\t<string> -required-", "    limits\t<map[string]Quantity>", "  env\t<[]EnvVar>"] {
         assert!(explained.contains(line), "{line}: {explained}");
@@ -39,7 +39,7 @@ async fn every_kind_is_explained_down_to_its_last_field() {
 
 #[tokio::test]
 async fn client_side_apply_merges_by_the_schemas_keys() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok_with(&["apply", "-f", "-"], DEPLOYMENT).await;
     let sidecar = "[{\"op\": \"add\", \"path\": \"/spec/template/spec/containers/0\", \"value\": {\"name\": \"proxy\", \"image\": \"p\"}}]";
     k.ok(&["patch", "deploy", "web", "--type=json", "-p", sidecar]).await;
@@ -54,7 +54,7 @@ async fn client_side_apply_merges_by_the_schemas_keys() {
 
 #[tokio::test]
 async fn server_side_apply_has_managers_conflicts_and_a_past() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok_with(&["apply", "-f", "-"], DEPLOYMENT).await;
     let applied = k
         .ok_with(&["apply", "--server-side", "-f", "-"], &DEPLOYMENT.replace("replicas: 2", "replicas: 3"))
@@ -91,7 +91,7 @@ async fn server_side_apply_has_managers_conflicts_and_a_past() {
 
 #[tokio::test]
 async fn differences_and_dry_runs_leave_no_trace() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok_with(&["apply", "-f", "-"], DEPLOYMENT).await;
     let version = ["get", "deploy", "web", "-o", "jsonpath={.metadata.resourceVersion}"];
     let before = k.ok(&version).await;
@@ -128,7 +128,7 @@ async fn differences_and_dry_runs_leave_no_trace() {
 
 #[tokio::test]
 async fn who_asks_is_told_who_it_is_and_what_it_may() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     assert_eq!(k.ok(&["auth", "can-i", "create", "deployments"]).await, "yes\n");
     let listed = k.ok(&["auth", "can-i", "--list"]).await;
     assert!(listed.contains("*.*") && listed.contains("[*]"), "{listed}");
@@ -138,7 +138,7 @@ async fn who_asks_is_told_who_it_is_and_what_it_may() {
 
 #[tokio::test]
 async fn autoscalers_may_be_made_in_their_older_form() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     k.ok_with(&["apply", "-f", "-"], DEPLOYMENT).await;
     let made = k.ok(&["autoscale", "deployment", "web", "--min=2", "--max=5", "--cpu-percent=70"]).await;
     assert_eq!(made, "horizontalpodautoscaler.autoscaling/web autoscaled\n");

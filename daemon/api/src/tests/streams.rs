@@ -44,7 +44,7 @@ async fn run(k: &Kubectl, websockets: bool, arguments: &[&str], input: &str) -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_executes_and_attaches_by_websocket_and_by_spdy() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     put_pod(&k.server, "web", Some("d1"), json!({"stdin": true}));
     put_pod(&k.server, "starting", Some("d1"), json!({}));
     put_pod(&k.server, "free", None, json!({}));
@@ -84,7 +84,7 @@ async fn kubectl_executes_and_attaches_by_websocket_and_by_spdy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_forwards_ports_by_websocket_and_by_spdy() {
-    let Some(k) = Kubectl::start().await else { return };
+    let k = Kubectl::start().await;
     put_pod(&k.server, "web", Some("d1"), json!({}));
     for websockets in ["true", "false"] {
         let mut command = k.command(&["port-forward", "pod/web", ":80", &format!(":{CLOSED}")]);

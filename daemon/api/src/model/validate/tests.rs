@@ -1,6 +1,5 @@
 use super::*;
-use crate::model::{defaults, kinds};
-use proptest::prelude::*;
+use crate::model::defaults;
 use serde_json::json;
 
 fn deployment() -> Value {
@@ -126,24 +125,6 @@ fn names_are_those_of_dns() {
         assert!(subdomain(bad).is_err(), "{bad}");
     }
     assert!(label_1035("1a").is_err() && label("1a").is_ok() && label("a.b").is_err());
-}
-
-proptest! {
-    #[test]
-    fn no_object_that_decodes_makes_a_check_fail_hard(
-        which in 0..kinds::all().count(), field in "[a-zA-Z]{1,8}", text in ".{0,20}", number in any::<i64>()
-    ) {
-        let kind = kinds::all().nth(which).unwrap();
-        for value in [json!(text), json!(number), json!([text]), json!({"x": number}), Value::Null] {
-            let mut object = json!({"apiVersion": kind.api_version(), "kind": kind.kind,
-                "metadata": {"name": text, "labels": {field.clone(): text}}, "spec": {field.clone(): value}});
-            kind.default(&mut object);
-            kind.begin(&mut object);
-            let mut problems = Problems::default();
-            metadata::check(kind, &object, &mut problems);
-            kind.validate(&object, Some(&object), &mut problems);
-        }
-    }
 }
 
 #[test]
