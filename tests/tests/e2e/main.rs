@@ -24,6 +24,7 @@ mod partitions;
 mod pods;
 mod python;
 mod rust;
+mod scenario;
 mod schemas;
 mod skim;
 mod streams;
