@@ -37,32 +37,32 @@ fn at_once(desktops: usize) {
 }
 
 #[test]
-fn one_desktop_is_a_flock() {
+fn full_one_desktop_is_a_flock() {
     at_once(1);
 }
 
 #[test]
-fn two_desktops_at_once() {
+fn full_two_desktops_at_once() {
     at_once(2);
 }
 
 #[test]
-fn three_desktops_at_once() {
+fn full_three_desktops_at_once() {
     at_once(3);
 }
 
 #[test]
-fn five_desktops_at_once() {
+fn full_five_desktops_at_once() {
     at_once(5);
 }
 
 #[test]
-fn nine_desktops_at_once() {
+fn full_nine_desktops_at_once() {
     at_once(9);
 }
 
 #[test]
-fn desktops_join_one_by_one_and_leave_one_by_one() {
+fn full_desktops_join_one_by_one_and_leave_one_by_one() {
     on_bench(5, |bench| {
         let mut members = Vec::new();
         let mut group = None;
@@ -109,7 +109,7 @@ fn leaving_waits_for_pods_that_end_slowly_and_leaves_no_container() {
 }
 
 #[test]
-fn a_bare_up_rejoins() {
+fn full_a_bare_up_rejoins() {
     on_bench(3, |bench| {
         let before = bench.up()?;
         bench.desktop(2).kill_daemon()?;
@@ -138,7 +138,7 @@ fn same_group(before: &Flock, after: &Flock) -> Result<()> {
 }
 
 #[test]
-fn groups_that_were_founded_apart_become_one() {
+fn full_groups_that_were_founded_apart_become_one() {
     on_bench(3, |bench| {
         // The switch works, but not yet between the rooms.
         bench.cut(&[&[1, 2], &[3]])?;
@@ -236,7 +236,7 @@ fn ended_with_error(bench: &Bench, desktop: &Desktop, word: &str) -> Result<()> 
 }
 
 #[test]
-fn a_node_without_a_phrase_makes_one_and_says_what_to_type() {
+fn full_a_node_without_a_phrase_makes_one_and_says_what_to_type() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.start_daemon(&Up::bare())?;

@@ -19,7 +19,7 @@ fn reaches(bench: &Bench, from: usize, to: usize) -> Result<bool> {
 }
 
 #[test]
-fn cuts_and_heals() {
+fn full_cuts_and_heals() {
     with_bench(engines(3), |bench| {
         ensure!(reaches(bench, 1, 2)? && reaches(bench, 2, 3)?, "all hear each other at first");
         bench.cut(&[&[1, 2], &[3]])?;
@@ -36,7 +36,7 @@ fn cuts_and_heals() {
 }
 
 #[test]
-fn containers_live_and_die_with_their_desktop() {
+fn full_containers_live_and_die_with_their_desktop() {
     with_bench(engines(2), |bench| {
         let image = bench.image(&Image::named(&["busybox:latest", "nginx:1.14.2"]))?;
         bench.each(|desktop| desktop.load(&image))?;

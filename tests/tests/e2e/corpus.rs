@@ -33,7 +33,7 @@ fn known(row: &Row) -> Option<usize> {
 
 #[test]
 #[ignore = "needs GAGGLE_CORPUS"]
-fn manifests_that_nobody_here_wrote_come_out_as_expected() {
+fn full_manifests_that_nobody_here_wrote_come_out_as_expected() {
     let dir = corpus::find("k8s").expect("corpus not found: set GAGGLE_CORPUS");
     with_bench(BenchConfig::desktops(3), |bench| {
         let rows = corpus::rows(&dir)?;

@@ -86,12 +86,12 @@ fn a_voter_with_a_damaged_log_is_filled_anew_before_it_votes() {
 }
 
 #[test]
-fn a_voter_whose_log_was_cut_short_is_filled_anew_before_it_votes() {
+fn full_a_voter_whose_log_was_cut_short_is_filled_anew_before_it_votes() {
     comes_back_from(&[("raft/raft.log", Damage::Cut(5000))], Some("raft.damaged-1"));
 }
 
 #[test]
-fn a_voter_whose_log_and_documents_are_gone_or_damaged_gets_them_back() {
+fn full_a_voter_whose_log_and_documents_are_gone_or_damaged_gets_them_back() {
     let files = [
         ("raft/raft.log", Damage::Remove),
         ("intent.redb", Damage::Cut(700)),
@@ -101,7 +101,7 @@ fn a_voter_whose_log_and_documents_are_gone_or_damaged_gets_them_back() {
 }
 
 #[test]
-fn a_desktop_alone_with_a_damaged_log_says_what_is_lost_and_has_what_was_asked_for() {
+fn full_a_desktop_alone_with_a_damaged_log_says_what_is_lost_and_has_what_was_asked_for() {
     on_bench(1, |bench| {
         bench.up()?;
         let one = bench.desktop(1);
@@ -162,7 +162,7 @@ fn every_address_changes_at_once_while_all_run() {
 }
 
 #[test]
-fn all_are_off_at_once_and_come_back_in_any_order_at_other_addresses() {
+fn full_all_are_off_at_once_and_come_back_in_any_order_at_other_addresses() {
     on_bench(5, |bench| {
         let flock = bench.up()?;
         let one = bench.desktop(1);
@@ -247,7 +247,7 @@ fn a_leader_whose_lid_is_closed_is_replaced_and_follows_when_it_wakes() {
 }
 
 #[test]
-fn a_whole_room_that_slept_goes_on_where_it_was() {
+fn full_a_whole_room_that_slept_goes_on_where_it_was() {
     sleepers(3, |_| vec![1, 2, 3]);
 }
 
@@ -332,7 +332,7 @@ fn config_map(name: &str, value: &str) -> String {
 }
 
 #[test]
-fn a_voter_with_a_full_disk_lets_others_lead_and_comes_back() {
+fn full_a_voter_with_a_full_disk_lets_others_lead_and_comes_back() {
     on_bench(3, |bench| {
         for desktop in bench.desktops() {
             desktop.small_disk(48)?;
@@ -437,13 +437,13 @@ fn slow_and_not_wrong<T>(
 }
 
 #[test]
-fn a_network_that_loses_every_fifth_packet_is_slow_and_not_wrong() {
+fn full_a_network_that_loses_every_fifth_packet_is_slow_and_not_wrong() {
     slow_and_not_wrong(|bench| bench.lose_packets(0.2), |bench, ()| bench.heal_cables());
 }
 
 /// As between two buildings with a bad radio link: an answer takes 400 ms.
 #[test]
-fn a_network_with_200_ms_of_delay_is_slow_and_not_wrong() {
+fn full_a_network_with_200_ms_of_delay_is_slow_and_not_wrong() {
     let worsen = |bench: &Bench| bench.lengthen_wires(Duration::from_millis(200));
     slow_and_not_wrong(worsen, |_, wires| {
         drop(wires);

@@ -61,7 +61,7 @@ fn replicas_are_replaced(
 }
 
 #[test]
-fn a_worker_that_loses_its_power_is_replaced() {
+fn full_a_worker_that_loses_its_power_is_replaced() {
     replicas_are_replaced(|follower, _| follower, Desktop::power_cut);
 }
 
@@ -71,7 +71,7 @@ fn a_leader_that_loses_its_power_is_replaced() {
 }
 
 #[test]
-fn a_leader_that_crashes_is_replaced() {
+fn full_a_leader_that_crashes_is_replaced() {
     replicas_are_replaced(|_, leader| leader, Desktop::crash);
 }
 
@@ -104,7 +104,7 @@ fn writes_are_answered_while_the_leader_dies(kill: impl FnOnce(&Desktop) -> Resu
 }
 
 #[test]
-fn writes_are_answered_while_the_leader_loses_its_power() {
+fn full_writes_are_answered_while_the_leader_loses_its_power() {
     writes_are_answered_while_the_leader_dies(Desktop::power_cut);
 }
 
@@ -114,7 +114,7 @@ fn writes_are_answered_while_the_leader_crashes() {
 }
 
 #[test]
-fn a_job_goes_on_without_doing_finished_work_again() {
+fn full_a_job_goes_on_without_doing_finished_work_again() {
     on_bench(3, |bench| {
         let flock = bench.up()?;
         let (victim, leader) = follower_and_leader(bench, &flock)?;
@@ -193,7 +193,7 @@ fn containers(desktop: &Desktop) -> Result<BTreeMap<String, String>> {
 }
 
 #[test]
-fn a_killed_daemon_finds_its_containers_again() {
+fn full_a_killed_daemon_finds_its_containers_again() {
     on_bench(3, |bench| {
         bench.up()?;
         let (one, two) = (bench.desktop(1), bench.desktop(2));
@@ -278,7 +278,7 @@ fn acknowledged_writes_survive_the_death_of_all_daemons() {
 }
 
 #[test]
-fn a_minority_reads_keeps_writes_and_schedules_nothing() {
+fn full_a_minority_reads_keeps_writes_and_schedules_nothing() {
     on_bench(3, |bench| {
         bench.up()?;
         let three = bench.desktop(3);
@@ -339,7 +339,7 @@ fn containers_of_others_are_never_touched() {
 }
 
 #[test]
-fn an_engine_may_be_absent_at_the_start() {
+fn full_an_engine_may_be_absent_at_the_start() {
     let config = BenchConfig { switched_on: false, ..BenchConfig::desktops(2) };
     with_bench(config, |bench| {
         let image = bench.image(&Image::busybox())?;
@@ -390,7 +390,7 @@ fn an_engine_may_die_and_come_back() {
 }
 
 #[test]
-fn a_suspended_desktop_comes_back() {
+fn full_a_suspended_desktop_comes_back() {
     on_bench(3, |bench| {
         let flock = bench.up()?;
         let (sleeper, leader) = follower_and_leader(bench, &flock)?;
@@ -411,7 +411,7 @@ fn a_suspended_desktop_comes_back() {
 }
 
 #[test]
-fn a_data_directory_of_another_cluster_is_refused() {
+fn full_a_data_directory_of_another_cluster_is_refused() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         two.start_daemon(&Up::phrase("velvet-thunder-orchid-basalt-nimble-harbor"))?;
@@ -479,7 +479,7 @@ fn a_corrupt_data_directory_gives_an_error_and_no_panic() {
 }
 
 #[test]
-fn a_daemon_leaves_when_it_is_asked_to() {
+fn full_a_daemon_leaves_when_it_is_asked_to() {
     on_bench(3, |bench| {
         bench.up()?;
         let (one, three) = (bench.desktop(1), bench.desktop(3));

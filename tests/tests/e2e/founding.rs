@@ -151,12 +151,12 @@ fn two_of_three_voters_crash_and_the_rest_founds_anew() {
 }
 
 #[test]
-fn two_of_three_voters_lose_their_power_and_the_rest_founds_anew() {
+fn full_two_of_three_voters_lose_their_power_and_the_rest_founds_anew() {
     lost_voters(Desktop::power_cut);
 }
 
 #[test]
-fn a_leader_that_is_cut_off_with_the_voters_schedules_nothing_and_the_larger_side_goes_on() {
+fn full_a_leader_that_is_cut_off_with_the_voters_schedules_nothing_and_the_larger_side_goes_on() {
     on_bench(5, |bench| {
         let before = five_with_three_voters(bench)?;
         let (cut, rest) = two_voters(bench, &before)?;
@@ -264,7 +264,7 @@ fn one_of_three_waits_until_people_say_go_on() {
 }
 
 #[test]
-fn with_autonomy_two_of_five_go_on_by_themselves_after_the_time() {
+fn full_with_autonomy_two_of_five_go_on_by_themselves_after_the_time() {
     on_bench(5, |bench| {
         bench.each(|desktop| desktop.start_daemon(&Up::default().arg("--autonomy=30s")))?;
         let before = bench.assembled(&[1, 2, 3, 4, 5])?;
@@ -282,7 +282,7 @@ fn with_autonomy_two_of_five_go_on_by_themselves_after_the_time() {
 }
 
 #[test]
-fn a_leader_that_hears_nobody_is_replaced_and_one_that_a_single_desktop_does_not_hear_is_not() {
+fn full_a_leader_that_hears_nobody_is_replaced_and_one_that_a_single_desktop_does_not_hear_is_not() {
     on_bench(3, |bench| {
         let before = bench.up()?;
         let (leader, others) = bench.leader_and_others(&before)?;
@@ -342,7 +342,7 @@ fn founder_after(bench: &Bench, rest: &[usize], logs: &[usize], step: &str) -> R
 }
 
 #[test]
-fn a_founder_that_is_killed_after_any_of_its_steps_loses_nothing() {
+fn full_a_founder_that_is_killed_after_any_of_its_steps_loses_nothing() {
     on_bench(5, |bench| {
         let mut flock = five_with_three_voters(bench)?;
         let mut names = Vec::new();

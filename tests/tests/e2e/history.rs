@@ -24,11 +24,11 @@ fn promises_are_kept(desktops: usize, seed: u64) {
 }
 
 #[test]
-fn three_desktops_keep_their_promises() {
+fn full_three_desktops_keep_their_promises() {
     promises_are_kept(3, 9);
 }
 
 #[test]
-fn five_desktops_keep_their_promises() {
+fn full_five_desktops_keep_their_promises() {
     promises_are_kept(5, 7);
 }

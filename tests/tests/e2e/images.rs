@@ -108,7 +108,7 @@ fn events(desktop: &Desktop, pod: &str) -> Result<Vec<(String, String)>> {
 }
 
 #[test]
-fn an_image_that_nobody_has_is_said_so() {
+fn full_an_image_that_nobody_has_is_said_so() {
     on_bench(2, |bench| {
         bench.up()?;
         let desktop = bench.desktop(1);

@@ -76,7 +76,7 @@ fn what_runs_in_two_groups_goes_on_in_one() {
 }
 
 #[test]
-fn five_who_each_founded_a_group_of_their_own_become_one() {
+fn full_five_who_each_founded_a_group_of_their_own_become_one() {
     on_bench(5, |bench| {
         bench.cut(&[&[1], &[2], &[3], &[4], &[5]])?;
         bench.each(|desktop| desktop.start_daemon(&Up::default()))?;
@@ -103,7 +103,7 @@ fn five_who_each_founded_a_group_of_their_own_become_one() {
 }
 
 #[test]
-fn whom_one_group_has_evicted_the_other_one_loses_too() {
+fn full_whom_one_group_has_evicted_the_other_one_loses_too() {
     on_bench(5, |bench| {
         bench.cut(&[&[1, 2, 3], &[4, 5]])?;
         bench.each(|desktop| desktop.start_daemon(&Up::default()))?;

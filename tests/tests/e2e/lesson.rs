@@ -237,7 +237,7 @@ const MANIFESTS: [(&str, &str); 15] = [
 
 #[test]
 #[ignore = "needs GAGGLE_CORPUS"]
-fn a_lesson_is_typed_from_its_beginning_to_its_end() {
+fn full_a_lesson_is_typed_from_its_beginning_to_its_end() {
     let lesson = corpus::find("lesson").expect("corpus not found: set GAGGLE_CORPUS");
     with_bench(BenchConfig::desktops(2), |bench| {
         every_command_is_typed_or_has_a_reason(&lesson)?;

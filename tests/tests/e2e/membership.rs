@@ -48,7 +48,7 @@ fn a_starved_desktop_is_not_taken_for_dead_and_takes_nobody_for_dead() {
 }
 
 #[test]
-fn a_suspended_desktop_is_dead_to_others_and_takes_nobody_for_dead_when_it_wakes() {
+fn full_a_suspended_desktop_is_dead_to_others_and_takes_nobody_for_dead_when_it_wakes() {
     on_bench(3, |bench| {
         let flock = bench.up()?;
         let victim = follower(bench, &flock)?;

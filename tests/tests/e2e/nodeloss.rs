@@ -130,7 +130,7 @@ fn an_identity_never_runs_on_both_sides_of_a_cut() {
 }
 
 #[test]
-fn a_desktop_that_slept_stops_its_identity_before_anything_else() {
+fn full_a_desktop_that_slept_stops_its_identity_before_anything_else() {
     on_bench(3, |bench| {
         let flock = bench.up()?;
         let (awake, others) = bench.leader_and_others(&flock)?;
@@ -155,7 +155,7 @@ fn a_desktop_that_slept_stops_its_identity_before_anything_else() {
 }
 
 #[test]
-fn a_desktop_that_was_cut_off_keeps_what_is_still_its_own_and_ends_the_rest_gently() {
+fn full_a_desktop_that_was_cut_off_keeps_what_is_still_its_own_and_ends_the_rest_gently() {
     on_bench(3, |bench| {
         bench.up()?;
         let (one, three) = (bench.desktop(1), bench.desktop(3));
@@ -239,7 +239,7 @@ spec:
 }
 
 #[test]
-fn a_power_cut_costs_an_identity_no_more_than_the_hold() {
+fn full_a_power_cut_costs_an_identity_no_more_than_the_hold() {
     on_bench(3, |bench| {
         let flock = bench.up()?;
         let (asked, others) = bench.leader_and_others(&flock)?;
@@ -295,7 +295,7 @@ fn an_identity_whose_daemon_is_killed_under_a_living_engine_never_runs_twice() {
 }
 
 #[test]
-fn an_identity_whose_daemon_is_stuck_under_a_living_engine_never_runs_twice() {
+fn full_an_identity_whose_daemon_is_stuck_under_a_living_engine_never_runs_twice() {
     never_twice_although(
         |desktop| desktop.daemon().signal(Signal::SIGSTOP),
         |desktop| desktop.daemon().signal(Signal::SIGCONT),
@@ -313,7 +313,7 @@ fn guards(desktop: &Desktop) -> Vec<u32> {
 }
 
 #[test]
-fn a_daemon_that_is_soon_back_keeps_its_identity_and_has_one_guard() {
+fn full_a_daemon_that_is_soon_back_keeps_its_identity_and_has_one_guard() {
     on_bench(3, |bench| {
         let flock = bench.up()?;
         let (asked, others) = bench.leader_and_others(&flock)?;

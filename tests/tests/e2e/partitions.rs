@@ -118,7 +118,7 @@ fn is_whole(bench: &Bench, sides: &[&[usize]], round: usize) -> Result<()> {
 }
 
 #[test]
-fn any_cut_of_five_desktops_heals() {
+fn full_any_cut_of_five_desktops_heals() {
     on_bench(5, |bench| {
         bench.up()?;
         bench.desktop(1).apply(&deployment("web", REPLICAS))?;
@@ -153,7 +153,7 @@ fn any_cut_of_five_desktops_heals() {
 }
 
 #[test]
-fn a_desktop_that_flaps_does_not_unseat_the_leader() {
+fn full_a_desktop_that_flaps_does_not_unseat_the_leader() {
     const FLAPS: usize = 6;
     on_bench(3, |bench| {
         bench.up()?;

@@ -36,7 +36,7 @@ fn python() -> Result<PathBuf> {
 }
 
 #[test]
-fn the_python_client_lists_watches_applies_and_streams() {
+fn full_the_python_client_lists_watches_applies_and_streams() {
     let python = python().expect("cannot install the Python client");
     on_bench(2, |bench| {
         bench.up()?;

@@ -24,7 +24,7 @@ fn apply(desktop: &Desktop, how: &str, manifest: &str) -> Result<String> {
 }
 
 #[test]
-fn manifests_are_applied_explained_compared_and_refused_as_anywhere() {
+fn full_manifests_are_applied_explained_compared_and_refused_as_anywhere() {
     on_bench(2, |bench| {
         bench.up()?;
         let (one, two) = (bench.desktop(1), bench.desktop(2));

@@ -88,7 +88,7 @@ fn is_part(entry: &std::fs::DirEntry) -> bool {
 }
 
 #[test]
-fn skim_counts_as_the_direct_run_does() {
+fn full_skim_counts_as_the_direct_run_does() {
     on_bench(3, |bench| {
         let (data, work) = generate(bench, 36)?;
         bench.up()?;
@@ -122,7 +122,7 @@ fn skim_survives_a_desktop_that_loses_its_power() {
 
 #[test]
 #[ignore = "needs GAGGLE_DATA"]
-fn skim_reads_real_files() {
+fn full_skim_reads_real_files() {
     let data = std::env::var_os("GAGGLE_DATA").map_or_else(|| root().join("../shared/data"), PathBuf::from);
     let data = data.join("root");
     assert!(data.is_dir(), "{} not found: set GAGGLE_DATA", data.display());

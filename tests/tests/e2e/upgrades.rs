@@ -74,7 +74,7 @@ fn a_flock_is_upgraded_desktop_by_desktop_under_its_pods() {
 }
 
 #[test]
-fn versions_that_do_not_know_each_other_say_so_on_both_sides_and_harm_nothing() {
+fn full_versions_that_do_not_know_each_other_say_so_on_both_sides_and_harm_nothing() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         start(one, THIS)?;

@@ -425,7 +425,7 @@ fn lay_out(desktop: &Desktop) -> Result<PathBuf> {
 }
 
 #[test]
-fn every_verb_does_what_its_help_says() {
+fn full_every_verb_does_what_its_help_says() {
     on_bench(2, |bench| {
         bench.up()?;
         let desktop = bench.desktop(1);
