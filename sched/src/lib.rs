@@ -14,5 +14,6 @@ pub mod raft;
 pub mod runner;
 pub mod scheduler;
 pub mod state;
+pub mod storage;
 
 pub use formats::Formats;

@@ -6,6 +6,7 @@ mod facts;
 mod leave;
 mod notes;
 mod revocations;
+mod storage;
 
 use crate::agent::{Agent, AgentConfig, ApiPlace};
 use crate::api::{self, ApiState};
@@ -145,6 +146,7 @@ struct Daemon {
     view: View,
     flock: Flock,
     agent: Agent,
+    storage: storage::Service,
     owner: watch::Receiver<OwnerState>,
     offer: watch::Sender<Offer>,
     certificate: Arc<ServerCertificate>,
@@ -197,7 +199,7 @@ impl Daemon {
         })?;
         report(Milestone::Step(format!("node {name} ({}), cluster {}", transport.local(), key.cluster_id())));
         let seed = key.derive("data port authority");
-        let _data_port = DataPort::start(transport.clone(), &seed, options.listen.ip(), data_port).await?;
+        let data_port = DataPort::start(transport.clone(), &seed, options.listen.ip(), data_port).await?;
         let membership = Membership::start(transport.clone(), started_ms, MembershipConfig::lan()).await?;
 
         let me = transport.local().to_string();
@@ -218,7 +220,7 @@ impl Daemon {
             started_ms,
             autonomy: options.autonomy.map(|autonomy| autonomy.0),
             voters: options.voters.0,
-            notes: notes_tx,
+            notes: notes_tx.clone(),
         };
         let (net, gossip) = (transport.clone(), membership.clone());
         let flock = Flock::start(flock_config, net, gossip, view.clone(), intent.clone()).await?;
@@ -240,14 +242,16 @@ impl Daemon {
             dns_search: Vec::new(),
             api: Some(ApiPlace { listens: listener.local_addr()?, authority_pem: authority_pem.clone() }),
         };
-        let agent = Agent::start(
+        let nodes = storage::Nodes::new(&view, &membership, &flock, &data_port);
+        let (store, mounts) = storage::start(nodes, &flock, (&name, &me), &dir, notes_tx)?;
+        let agent = Agent::start_with_storage(
             agent_config,
             view.clone(),
-            derived(flock.status.clone(), |status| status.current),
-            guard.pass_on(flock.led.clone()).await,
+            (derived(flock.status.clone(), |status| status.current), guard.pass_on(flock.led.clone()).await),
             flock.propose.clone(),
             images,
             tokens.clone(),
+            Some(mounts.clone()),
         );
 
         let (keeper, exchange) = flock::exchange(transport.clone(), intent.clone());
@@ -265,6 +269,7 @@ impl Daemon {
             transport: transport.clone(),
             membership: membership.clone(),
         });
+        let storage = storage::Service::new(store, mounts, pods.clone());
         let (leave_tx, leave) = mpsc::channel(1);
         let own = control::routes(ControlState {
             cluster: key.cluster_id(),
@@ -277,13 +282,14 @@ impl Daemon {
             leave: leave_tx,
             recover: flock.clone(),
         });
+        let own = own.merge(gaggle_storage::routes(storage.store.clone()));
         let state = ApiState {
             view: view.clone(),
             kinds: api::kinds::Kinds::new(view.clone()),
             propose: flock.propose.clone(),
             documents,
             usages: pods.clone(),
-            pods,
+            pods: storage.logs.clone(),
             tokens,
             node: name.clone(),
             quorum: lasting_quorum(flock.status.clone()),
@@ -325,6 +331,9 @@ impl Daemon {
         ));
 
         let offer = watch::Sender::new(Offer::new(&options, started_ms, api_port));
+        offer.send_modify(|offer| {
+            offer.labels.extend([storage::label(|problem| report(Milestone::Problem(problem)))])
+        });
         Ok(Self {
             options,
             dir,
@@ -334,6 +343,7 @@ impl Daemon {
             view,
             flock,
             agent,
+            storage,
             owner: owner::watch(owner::Sources::default()),
             offer,
             certificate,
@@ -470,10 +480,17 @@ impl Daemon {
                 report(Milestone::Leaving(line));
             }
         };
-        self.offer.send_modify(|offer| offer.leaving = true);
-        self.publish_facts();
+        let leaving = async {
+            self.storage.store_logs().await;
+            if request.is_some() {
+                self.storage.hand_over(&tell).await;
+            }
+            self.offer.send_modify(|offer| offer.leaving = true);
+            self.publish_facts();
+            leave::leave(&self.flock, &self.agent, &self.view, self.options.name.as_str(), &tell).await
+        };
         let left = tokio::select! {
-            left = leave::leave(&self.flock, &self.agent, &self.view, self.options.name.as_str(), &tell) => left,
+            left = leaving => left,
             // A second Ctrl-C: stop at once, as a crash would, which loses nothing.
             _ = tokio::signal::ctrl_c() => leave::Left::Interrupted,
         };
@@ -499,6 +516,7 @@ impl Daemon {
             self.api.abort();
         }
         self.agent.stop().await;
+        self.storage.release_mounts().await;
         if let Some(guard) = self.guard.take() {
             guard.dismiss().await;
         }

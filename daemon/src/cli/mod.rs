@@ -30,6 +30,7 @@ mod target;
 mod terminal;
 mod up;
 mod version;
+mod volume;
 mod wait;
 
 use anyhow::Context;
@@ -90,6 +91,11 @@ enum Command {
     Up(up::UpArgs),
     #[command(hide = true)]
     Guard(guard::GuardArgs),
+    /// Serves the mounts of shared volumes; started by the daemon
+    #[command(hide = true)]
+    Mounts {
+        dir: PathBuf,
+    },
     #[command(flatten)]
     Client(ClientCommand),
 }
@@ -103,6 +109,7 @@ enum ClientCommand {
     Recover(recover::RecoverArgs),
     Kubeconfig(kubeconfig::KubeconfigArgs),
     Image(image::ImageArgs),
+    Volume(volume::VolumeArgs),
     Apply(apply::ApplyArgs),
     Get(get::GetArgs),
     Describe(describe::DescribeArgs),
@@ -149,6 +156,10 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
             lines.finish();
             ended
         }
+        Command::Mounts { dir } => {
+            log_to(std::io::stderr, "warn,fuser=error");
+            Ok(gaggle_storage::mount::run(&dir)?)
+        }
         Command::Client(command) => {
             log_to(std::io::stderr, "warn");
             tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(ask(&place, command))
@@ -175,6 +186,7 @@ async fn ask(place: &Place, command: ClientCommand) -> anyhow::Result<()> {
         ClientCommand::Recover(args) => recover::run(place, args).await,
         ClientCommand::Kubeconfig(args) => kubeconfig::run(place, args).await,
         ClientCommand::Image(args) => image::run(place, args).await,
+        ClientCommand::Volume(args) => volume::run(place, args).await,
         ClientCommand::Apply(args) => apply::run(place, args).await,
         ClientCommand::Get(args) => get::run(place, args).await,
         ClientCommand::Describe(args) => describe::run(place, args).await,

@@ -4,6 +4,7 @@ use super::Place;
 use super::connection::{Connection, JSON};
 use super::output::{OutputFormat, write_object};
 use super::table::Columns;
+use super::volume::{fetch_health, storage_problems};
 use clap::ValueEnum;
 use serde::Deserialize;
 use std::io::Write;
@@ -48,6 +49,7 @@ struct ClusterStatus {
     nodes: Vec<NodeStatus>,
     /// Sentences of the daemon about what is wrong.
     problems: Vec<String>,
+    storage: gaggle_storage::Health,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -76,7 +78,11 @@ impl NodeStatus {
 }
 
 pub async fn run(place: &Place, args: StatusArgs) -> anyhow::Result<()> {
-    let answer = Connection::open(place).await?.get("/gaggle/v1/status", JSON).await?;
+    let connection = Connection::open(place).await?;
+    let mut answer = connection.get("/gaggle/v1/status", JSON).await?;
+    if let (Some(fields), Some(health)) = (answer.as_object_mut(), fetch_health(&connection).await?) {
+        fields.insert("storage".into(), serde_json::to_value(health)?);
+    }
     let mut out = std::io::stdout().lock();
     match args.output {
         Some(StatusFormat::Json) => write_object(&mut out, &answer, &OutputFormat::Json)?,
@@ -120,7 +126,7 @@ fn show(out: &mut impl Write, status: &ClusterStatus) -> std::io::Result<()> {
         rows.push(row);
     }
     Columns::default().print(out, &rows)?;
-    let problems = problems(status);
+    let problems = [problems(status), storage_problems(&status.storage)].concat();
     if !problems.is_empty() {
         writeln!(out)?;
     }

@@ -101,6 +101,18 @@ impl<V: Clone> ByKey<V> {
         })
     }
 
+    /// The names and values of one resource and namespace, from `first` on.
+    pub fn starting_at<'a>(&'a self, first: &Key) -> impl Iterator<Item = (&'a str, &'a V)> + use<'a, V> {
+        let names = self.0.get(&first.resource).and_then(|namespaces| namespaces.get(&first.namespace));
+        let range = names.map(|names| names.range(Arc::<str>::from(first.name.as_str())..));
+        range.into_iter().flatten().map(|(name, value)| (&**name, value))
+    }
+
+    /// The namespaces in which a resource has values.
+    pub fn namespaces(&self, resource: &Resource) -> impl Iterator<Item = &str> + use<'_, V> {
+        self.0.get(resource).into_iter().flat_map(BTreeMap::keys).map(String::as_str)
+    }
+
     /// How many there are of a resource. Nothing is looked through for it.
     pub fn count(&self, resource: &Resource) -> usize {
         self.0.get(resource).map_or(0, |namespaces| namespaces.values().map(OrdMap::len).sum())

@@ -21,6 +21,11 @@ impl Resource {
         }))
     }
 
+    /// Whether this resource holds internal records rather than API objects. No API resource has such a name.
+    pub fn is_record(&self) -> bool {
+        self.0.starts_with('_')
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -9,6 +9,7 @@ mod gaps;
 mod key;
 mod object;
 mod ordered;
+mod record_history;
 mod store;
 mod txn;
 mod view;

@@ -16,7 +16,7 @@ pub struct Object {
 }
 
 impl Object {
-    pub(super) fn new(revision: Revision, mut value: Value) -> Self {
+    pub(crate) fn new(revision: Revision, mut value: Value) -> Self {
         if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
             metadata.insert("resourceVersion".into(), Value::String(revision.to_string()));
         }

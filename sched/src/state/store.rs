@@ -1,6 +1,7 @@
 //! The store itself: objects by key, their indexes, and the recent history that watches read.
 
 use super::ordered::Ordered;
+use super::record_history::RecordHistory;
 use super::{
     Adopted, Applied, ByKey, Expect, Gaps, Heads, Key, Object, Place, Refused, Resource, Revision, Seen, Txn,
     TxnId, Write, resource_of,
@@ -98,6 +99,7 @@ pub struct Store {
     ordered: Ordered,
     gaps: Gaps,
     history: VecDeque<Arc<Change>>,
+    record_history: RecordHistory,
 }
 
 /// What a key held.
@@ -246,7 +248,13 @@ impl Store {
         self.compacted = self.revision;
         self.term = 0;
         self.history.clear();
+        self.record_history = RecordHistory::default();
         self.lineage = Some(lineage);
+    }
+
+    /// All objects and records. A clone is a cheap snapshot.
+    pub fn objects(&self) -> &ByKey<Arc<Object>> {
+        &self.objects
     }
 
     pub fn get(&self, key: &Key) -> Option<&Arc<Object>> {
@@ -282,9 +290,9 @@ impl Store {
         self.objects.count(resource)
     }
 
-    /// Every resource that has objects.
+    /// Every resource that has objects, not counting internal records.
     pub fn resources(&self) -> impl Iterator<Item = &Resource> {
-        self.objects.resources()
+        self.objects.resources().filter(|resource| !resource.is_record())
     }
 
     /// Keys of the objects that name `owner`, which has this uid, as one of theirs. What is in a namespace owns nothing in
@@ -338,6 +346,14 @@ impl Store {
         Ok(self.history.range(start..).cloned().collect())
     }
 
+    /// As [`Store::changes_after`], including the changes of internal records: what a replica needs.
+    pub fn all_changes_after(&self, revision: Revision) -> Result<Vec<Arc<Change>>, Expired> {
+        let mut changes = self.changes_after(revision)?;
+        changes.extend(self.record_history.after(revision)?.cloned());
+        changes.sort_by_key(|change| change.revision);
+        Ok(changes)
+    }
+
     /// Applies a transaction: all of it, or, when an expectation does not hold, nothing. One that was applied before,
     /// by its id, is answered as it was then.
     pub fn apply(&mut self, txn: &Txn) -> Result<Applied, Refused> {
@@ -355,6 +371,7 @@ impl Store {
             if let Err(refused) = self.write(write) {
                 undo.into_iter().rev().for_each(|before| self.undo(before));
                 self.history.truncate(mark);
+                self.record_history.roll_back_to(first);
                 self.revision = first;
                 return Err(refused);
             }
@@ -486,7 +503,10 @@ impl Store {
         let previous = self.set(key, object.clone());
         self.index_gone(key);
         let change = Change { revision: self.revision, key: key.clone(), object, previous, intent };
-        self.history.push_back(Arc::new(change));
+        match key.resource.is_record() {
+            true => self.record_history.push(change),
+            false => self.history.push_back(Arc::new(change)),
+        }
     }
 
     /// Puts `object` under `key`, keeps the indexes true, and returns what was there.
@@ -495,6 +515,9 @@ impl Store {
             Some(object) => self.objects.insert(key, object.clone()),
             None => self.objects.remove(key),
         };
+        if key.resource.is_record() {
+            return previous;
+        }
         if let Some(previous) = &previous {
             for owner in previous.owner_uids() {
                 unindex(&mut self.by_owner, owner, key);
@@ -521,6 +544,7 @@ impl Store {
     }
 
     fn trim(&mut self) {
+        self.record_history.trim();
         while self.history.len() > HISTORY_LIMIT {
             if let Some(change) = self.history.pop_front() {
                 self.compacted = change.revision;

@@ -255,8 +255,17 @@ static ROLES: &[Role] = &[
         name: "gaggle:aggregate-to-view",
         part_of: &["view"],
         allows: Content::Rules(&[Paths {
-            paths: &["/gaggle/v1/images", "/gaggle/v1/status"],
+            paths: &["/gaggle/v1/images", "/gaggle/v1/status", "/gaggle/v1/storage"],
             verbs: &["get"],
+        }]),
+    },
+    Role {
+        name: "gaggle:volume-files",
+        part_of: &["edit"],
+        allows: Content::Rules(&[Objects {
+            group: "",
+            resources: &["persistentvolumeclaims/files"],
+            verbs: &["delete", "get", "update"],
         }]),
     },
     Role {

@@ -135,7 +135,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Served<S> {
             if self.revision > store.revision() {
                 return Some(Next::Wait);
             }
-            Some(match store.changes_after(self.revision) {
+            Some(match store.all_changes_after(self.revision) {
                 Ok(changes) => Next::Changes(store.term(), changes),
                 Err(Expired { .. }) => Next::Snapshot(lineage.clone()),
             })

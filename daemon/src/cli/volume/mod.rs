@@ -1,0 +1,118 @@
+//! `gaggle volume`: shared volumes, and files into and out of them.
+
+mod claims;
+mod get;
+mod health;
+mod ls;
+mod progress;
+mod put;
+mod remote;
+
+pub use health::{fetch_health, storage_problems};
+
+use super::Place;
+use super::connection::Connection;
+use super::failure::Usage;
+use super::target::NamespaceArgs;
+use axum::http::Method;
+use remote::Remote;
+use std::ffi::OsString;
+use std::io::Write;
+use std::path::PathBuf;
+
+/// Files that are transferred at once.
+const PARALLEL: usize = 4;
+
+/// Create shared volumes and copy files into and out of them
+///
+/// A volume is a PersistentVolumeClaim of the class "shared". Pods on any node can mount it.
+#[derive(clap::Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub struct VolumeArgs {
+    #[command(subcommand)]
+    verb: Verb,
+    /// The namespace [default: the kubeconfig's, "default"]
+    #[arg(short, long, global = true, value_name = "NAME")]
+    namespace: Option<String>,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  gaggle volume create data --size 500Gi
+  gaggle volume put run2012/*.root data:input/
+  gaggle volume ls data:input
+  gaggle volume get data:results .      creates ./results
+  gaggle volume get data:results/ .     a trailing slash means the directory's contents, as in rsync
+  gaggle volume rm -r data:input
+
+put and get skip files whose content is already there, so repeat an interrupted one.";
+
+#[derive(clap::Subcommand, Debug)]
+enum Verb {
+    /// Create a volume
+    Create {
+        name: String,
+        /// The most that it may hold. Disk space is taken only as files are written
+        #[arg(long, value_name = "QUANTITY", default_value = "100Gi")]
+        size: String,
+    },
+    /// List the volumes, or the files at a path
+    Ls(ls::LsArgs),
+    /// Copy local files and directories into a volume
+    Put {
+        #[arg(required = true, value_name = "SOURCE")]
+        sources: Vec<PathBuf>,
+        #[arg(value_name = "VOLUME[:PATH]")]
+        target: OsString,
+    },
+    /// Copy a file or directory out of a volume
+    Get {
+        #[arg(value_name = "VOLUME[:PATH]")]
+        source: OsString,
+        /// A local path, or - for standard output
+        #[arg(default_value = ".")]
+        target: PathBuf,
+    },
+    /// Remove files, or a whole volume
+    Rm {
+        #[arg(required = true, value_name = "VOLUME[:PATH]")]
+        targets: Vec<OsString>,
+        /// Remove a directory or volume with all its files
+        #[arg(short, long)]
+        recursive: bool,
+    },
+}
+
+pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
+    let connection = Connection::open(place).await?;
+    let namespace = NamespaceArgs { namespace: args.namespace }.resolve(&connection)?;
+    let remote = |text: &OsString| Remote::parse(&connection, &namespace, text);
+    match args.verb {
+        Verb::Create { name, size } => claims::create(&connection, &namespace, &name, &size).await,
+        Verb::Ls(args) => match &args.path {
+            Some(path) => ls::files(&remote(path)?, &args).await,
+            None => ls::volumes(&connection, &namespace, &args).await,
+        },
+        Verb::Put { sources, target } => put::run(&sources, &remote(&target)?).await,
+        Verb::Get { source, target } => get::run(&remote(&source)?, &target).await,
+        Verb::Rm { targets, recursive } => {
+            for text in &targets {
+                let target = remote(text)?;
+                if text.as_encoded_bytes().contains(&b':') {
+                    let query = target.query().with("recursive", recursive.to_string());
+                    target.change(Method::DELETE, query).await?;
+                    writeln!(std::io::stdout(), "{target} removed")?;
+                } else if recursive || target.list(1).await?.len() == 1 {
+                    claims::delete(&connection, &namespace, &target.volume).await?;
+                } else {
+                    let why = format!(
+                        "volume {} is not empty; pass --recursive to delete it with its files",
+                        target.volume
+                    );
+                    return Err(Usage(why).into());
+                }
+            }
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The progress bar and the summary of a transfer.
+
+use indicatif::{HumanBytes, ProgressBar, ProgressFinish, ProgressStyle};
+use std::cell::Cell;
+use std::io::{self, Write};
+
+pub struct Progress {
+    /// Shown only on a terminal.
+    pub bar: ProgressBar,
+    /// Files and bytes.
+    copied: Cell<(u64, u64)>,
+    skipped: Cell<u64>,
+}
+
+impl Progress {
+    pub fn new(total_bytes: u64) -> Self {
+        let bar = ProgressBar::new(total_bytes).with_finish(ProgressFinish::AndClear);
+        if let Ok(style) =
+            ProgressStyle::with_template("{bar:32} {bytes}/{total_bytes} {bytes_per_sec} {eta} {wide_msg}")
+        {
+            bar.set_style(style);
+        }
+        Self { bar, copied: Cell::default(), skipped: Cell::default() }
+    }
+
+    /// The bar has moved on with the bytes.
+    pub fn copied(&self, size: u64) {
+        self.copied.update(|(files, bytes)| (files + 1, bytes + size));
+    }
+
+    pub fn skipped(&self, size: u64) {
+        self.skipped.update(|files| files + 1);
+        self.bar.inc(size);
+    }
+
+    pub fn unsupported(&self, name: &dyn std::fmt::Display) {
+        self.bar
+            .suspend(|| eprintln!("Warning: skipped {name}: it is not a file, directory or symbolic link"));
+    }
+
+    pub fn finish(self) -> io::Result<()> {
+        self.bar.finish_and_clear();
+        let (files, bytes) = self.copied.get();
+        writeln!(io::stdout(), "{files} copied ({}), {} already there", HumanBytes(bytes), self.skipped.get())
+    }
+}

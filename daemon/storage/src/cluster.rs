@@ -1,0 +1,37 @@
+//! The interface to the rest of the cluster.
+
+use gaggle_base::pods::Connection;
+use gaggle_sched::storage::NodeId;
+use std::io;
+use std::time::Duration;
+
+/// A node that belongs to the cluster and runs the blob store, whether it is switched on or not.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    pub id: NodeId,
+    pub name: String,
+    /// How long this node has been unable to reach it; `None` while it can.
+    pub away: Option<Duration>,
+    /// It is reachable or still reported Ready, and not shutting down. A write waits for a copy on such a node
+    /// rather than settle for a single copy.
+    pub takes_copies: bool,
+    pub on_battery: bool,
+}
+
+impl Peer {
+    pub fn is_reachable(&self) -> bool {
+        self.away.is_none()
+    }
+}
+
+#[async_trait::async_trait]
+pub trait Cluster: Send + Sync + 'static {
+    /// Includes this node.
+    fn peers(&self) -> Vec<Peer>;
+
+    /// The Raft leader, if it has quorum and the local replica follows it.
+    fn leader(&self) -> Option<NodeId>;
+
+    /// An authenticated connection that the other node passes to [`crate::Storage::serve`].
+    async fn connect(&self, node: NodeId) -> io::Result<Box<dyn Connection>>;
+}

@@ -1,0 +1,66 @@
+//! The storage part of `gaggle status`.
+
+use crate::Storage;
+use crate::storage::blocking;
+use gaggle_sched::storage::{Error, LOGS, Records, Survey};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Health {
+    pub volumes: Vec<VolumeHealth>,
+    /// The stored logs of finished pods.
+    pub logs: VolumeHealth,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeHealth {
+    /// The volume handle.
+    pub volume: String,
+    /// `namespace/name`; empty without a claim.
+    pub claim: String,
+    pub bytes: u64,
+    pub files: u64,
+    /// Data that exactly one reachable node holds.
+    pub single_copy_bytes: u64,
+    /// Data that no reachable node holds.
+    pub unavailable_bytes: u64,
+    /// Unreachable nodes with copies of such data.
+    pub absent_holders: BTreeSet<String>,
+}
+
+impl Storage {
+    pub async fn health(&self) -> Result<Health, Error> {
+        let (snapshot, peers) = (self.snapshot(), self.config.cluster.peers());
+        blocking(move || {
+            let records = Records(&snapshot);
+            let survey = Survey::of(records)?;
+            let of = |volume: String, claim: String| {
+                let (usage, pieces) = (records.tree(&volume).usage(), survey.0.get(&volume));
+                let (bytes, files) = (usage.bytes.max(0) as u64, usage.files.max(0) as u64);
+                let mut health = VolumeHealth { volume, claim, bytes, files, ..VolumeHealth::default() };
+                for (hash, size) in pieces.into_iter().flatten() {
+                    let ids = records.holders(*hash).unwrap_or_default();
+                    let holders = || peers.iter().filter(|peer| ids.contains(&peer.id));
+                    match holders().filter(|peer| peer.is_reachable()).count() {
+                        0 => health.unavailable_bytes += u64::from(*size),
+                        1 => health.single_copy_bytes += u64::from(*size),
+                        _ => continue,
+                    }
+                    health
+                        .absent_holders
+                        .extend(holders().filter(|peer| !peer.is_reachable()).map(|peer| peer.name.clone()));
+                }
+                health
+            };
+            let volumes = records.volumes().map(|volume| {
+                let claim = volume.claim.map(|claim| format!("{}/{}", claim.namespace, claim.name));
+                of(volume.handle, claim.unwrap_or_default())
+            });
+            Ok(Health { volumes: volumes.collect(), logs: of(LOGS.into(), String::new()) })
+        })
+        .await
+    }
+}

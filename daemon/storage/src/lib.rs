@@ -1,0 +1,24 @@
+//! Shared data: the blob store, shared volumes with their FUSE mounts, and the logs of finished pods.
+//!
+//! The metadata and its rules are in `gaggle_sched::storage`. This crate moves the bytes, in this order: pieces are
+//! fsynced on two nodes, then the operation that refers to them is committed, then the writer is answered.
+
+mod blobs;
+mod cluster;
+mod commit;
+mod disk;
+mod files;
+mod health;
+pub mod listing;
+mod logs;
+pub mod mount;
+mod peers;
+mod routes;
+mod storage;
+mod upkeep;
+
+pub use cluster::{Cluster, Peer};
+pub use health::{Health, VolumeHealth};
+pub use logs::PodLogs;
+pub use routes::routes;
+pub use storage::{Config, DEFAULT_GRACE, Storage};

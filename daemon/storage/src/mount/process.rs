@@ -1,0 +1,180 @@
+//! The life of `gaggle mounts`. It runs while it has mounts, whether the daemon does or not.
+
+use super::client::Client;
+use super::protocol::{Command, DAEMON_SOCKET, MOUNTS, MOUNTS_SOCKET, SCRATCH, pod_dir};
+use super::socket::{Socket, Stream};
+use super::volume::Volume;
+use super::{fuse, system};
+use crate::disk::empty_directory;
+use crate::peers::FRAME_BYTES;
+use crate::storage::{blocking, locked};
+use fuser::BackgroundSession;
+use gaggle_base::pods::PodRef;
+use gaggle_base::wire::{read_frame, write_frame};
+use gaggle_sched::storage::Error;
+use std::collections::HashMap;
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// They also read and write local files.
+const THREADS: usize = 4;
+const EXIT_WHEN_IDLE_FOR: Duration = Duration::from_secs(5);
+/// At a shutdown every process gets SIGTERM at once, and pods need their volumes for their grace period.
+const EXIT_AFTER_SIGTERM: Duration = Duration::from_secs(45);
+const INTERRUPTED: &str = "the node's mount process ended while the pod was using a shared volume";
+
+enum Mount {
+    Live(Arc<Volume>, BackgroundSession),
+    /// Left by a process that died. The pod's containers still have the dead mount.
+    Dead,
+    /// Left from before a reboot. The pod may start again, but what it had not committed is lost.
+    Gone,
+}
+
+struct Process {
+    dir: PathBuf,
+    daemon: Arc<Socket>,
+    /// By pod uid and volume. Held while mounting and unmounting.
+    mounts: tokio::sync::Mutex<HashMap<(String, String), Mount>>,
+    last_command: Mutex<Instant>,
+}
+
+/// Runs the mount process on a storage directory.
+pub fn run(dir: &Path) -> io::Result<()> {
+    // Out of reach of the daemon's terminal. It fails only for a process that is a group leader already.
+    let _ = nix::unistd::setsid();
+    let lock = File::create(dir.join("mounts.lock"))?;
+    match lock.try_lock() {
+        Err(TryLockError::WouldBlock) => return Ok(()),
+        locked => locked?,
+    }
+    empty_directory(&dir.join(SCRATCH))?;
+    let mut mounts = HashMap::new();
+    for uid in system::names_in(&dir.join(MOUNTS))? {
+        for volume in system::names_in(&pod_dir(dir, &uid))? {
+            let is_dead = system::is_dead_mount(&pod_dir(dir, &uid).join(&volume));
+            mounts.insert((uid.clone(), volume), if is_dead { Mount::Dead } else { Mount::Gone });
+        }
+    }
+    let daemon = Arc::new(Socket::new(dir, DAEMON_SOCKET)?);
+    let process =
+        Process { dir: dir.to_owned(), daemon, mounts: mounts.into(), last_command: Instant::now().into() };
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(THREADS).enable_all().build()?;
+    runtime.block_on(Arc::new(process).run())
+}
+
+impl Process {
+    async fn run(self: Arc<Self>) -> io::Result<()> {
+        let (mut terminate, served) = (signal(SignalKind::terminate())?, self.clone());
+        Socket::new(&self.dir, MOUNTS_SOCKET)?.listen(move |stream| served.clone().serve(stream))?;
+        let mut terminated: Option<Instant> = None;
+        loop {
+            if tokio::time::timeout(Duration::from_secs(1), terminate.recv()).await.is_ok() {
+                terminated.get_or_insert_with(Instant::now);
+            }
+            let mounts = self.mounts.lock().await;
+            let unused = !mounts.values().any(|mount| matches!(mount, Mount::Live(..)));
+            let idle = locked(&self.last_command).elapsed() > EXIT_WHEN_IDLE_FOR;
+            if (unused && idle) || terminated.is_some_and(|at| unused || at.elapsed() > EXIT_AFTER_SIGTERM) {
+                // With the lock held, so that nothing is mounted meanwhile, and without unmounting, so that the next
+                // process sees which pods have lost their mounts.
+                std::process::exit(0);
+            }
+        }
+    }
+
+    async fn serve(self: Arc<Self>, mut stream: Stream) -> io::Result<()> {
+        loop {
+            let command = read_frame(&mut stream, FRAME_BYTES).await?;
+            *locked(&self.last_command) = Instant::now();
+            match command {
+                Command::Mount { pod, volume, commit_every } => {
+                    write_frame(&mut stream, &self.mount(pod, volume, commit_every).await).await
+                }
+                Command::Drain { uid } => write_frame(&mut stream, &self.drain(&uid).await).await,
+                Command::Unmount { uid } => write_frame(&mut stream, &self.unmount(&uid).await).await,
+                Command::Broken => write_frame(&mut stream, &Ok::<_, Error>(self.broken().await)).await,
+            }?;
+        }
+    }
+
+    async fn mount(&self, pod: PodRef, handle: String, commit_every: Duration) -> Result<(), Error> {
+        let (mut mounts, key) = (self.mounts.lock().await, (pod.uid.clone(), handle.clone()));
+        let point = pod_dir(&self.dir, &pod.uid).join(&handle);
+        match mounts.get(&key) {
+            // Otherwise the container would write to the bare directory.
+            Some(Mount::Live(volume, _))
+                if !fs::read_to_string("/proc/self/mounts")?.contains(&volume.client.source()) =>
+            {
+                return Err(volume
+                    .client
+                    .fail(Error::Disrupted("the pod's shared volume was unmounted".into())));
+            }
+            Some(Mount::Live(..)) => return Ok(()),
+            Some(Mount::Dead) => return Err(Error::Disrupted(INTERRUPTED.into())),
+            Some(Mount::Gone) | None => {}
+        }
+        let volume = Volume::start(
+            Client::new(self.daemon.clone(), self.dir.join(SCRATCH), pod, handle),
+            commit_every,
+        );
+        let served = volume.clone();
+        let session = blocking(move || {
+            fs::create_dir_all(&point)?;
+            // After a power cut, the directory is what shows that the pod may have lost writes.
+            point.ancestors().skip(1).take(3).try_for_each(|dir| File::open(dir)?.sync_all())?;
+            fuse::mount(served, &point)
+        });
+        mounts.insert(key, Mount::Live(volume, session.await?));
+        Ok(())
+    }
+
+    async fn drain(&self, uid: &str) -> Result<(), Error> {
+        let mut volumes = Vec::new();
+        for (_, mount) in self.mounts.lock().await.iter().filter(|(key, _)| key.0 == uid) {
+            let Mount::Live(volume, _) = mount else { return Err(Error::Disrupted(INTERRUPTED.into())) };
+            volumes.push(volume.clone());
+        }
+        for volume in volumes {
+            volume.drain().await?;
+        }
+        Ok(())
+    }
+
+    async fn unmount(&self, uid: &str) -> Result<(), Error> {
+        let (mut mounts, dir) = (self.mounts.lock().await, pod_dir(&self.dir, uid));
+        let removed = blocking(move || {
+            system::names_in(&dir)?
+                .iter()
+                .try_for_each(|volume| system::remove_mount_point(&dir.join(volume)))?;
+            if dir.exists() { fs::remove_dir(&dir) } else { Ok(()) }
+        });
+        removed.await?;
+        for (_, mount) in mounts.extract_if(|key, _| key.0 == uid) {
+            if let Mount::Live(volume, session) = mount {
+                volume.client.fail(Error::Disrupted("the pod has ended".into()));
+                // The session ends when the last container lets go of the detached mount.
+                tokio::task::spawn_blocking(move || session.join());
+            }
+        }
+        Ok(())
+    }
+
+    async fn broken(&self) -> HashMap<String, String> {
+        let why = |mount: &Mount| match mount {
+            Mount::Live(volume, _) => volume.client.check_usable().err().map(|error| error.to_string()),
+            Mount::Dead => Some(INTERRUPTED.to_owned()),
+            Mount::Gone => None,
+        };
+        self.mounts
+            .lock()
+            .await
+            .iter()
+            .filter_map(|(key, mount)| Some((key.0.clone(), why(mount)?)))
+            .collect()
+    }
+}

@@ -1,0 +1,79 @@
+//! Messages and files shared by the daemon and the mount process.
+//!
+//! A mount process outlives an upgrade of the daemon. Add variants freely; for any other change, serve a socket with
+//! the next number beside the old one.
+
+use gaggle_base::pods::PodRef;
+use gaggle_sched::state::Key;
+use gaggle_sched::storage::{FileOp, Hash, Ino, Name, Session};
+use k8s_openapi::api::core::v1::Pod;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub const DAEMON_SOCKET: &str = "daemon-1.sock";
+pub const MOUNTS_SOCKET: &str = "mounts-1.sock";
+/// The directory of mount points, `<pod uid>/<volume handle>`.
+pub const MOUNTS: &str = "mounts";
+/// The directory of uncommitted data.
+pub const SCRATCH: &str = "scratch";
+/// Directory entries per answer.
+pub const PAGE: usize = 4096;
+
+pub fn pod_dir(dir: &Path, uid: &str) -> PathBuf {
+    dir.join(MOUNTS).join(uid)
+}
+
+pub fn pod_key(pod: &PodRef) -> Key {
+    Key::of::<Pod>(&pod.namespace, &pod.name)
+}
+
+/// From the daemon to the mount process. Every answer is a `Result<_, Error>`.
+#[derive(Serialize, Deserialize)]
+pub enum Command {
+    Mount {
+        pod: PodRef,
+        volume: String,
+        /// How often files that stay open are committed.
+        commit_every: Duration,
+    },
+    /// Commits all that the pod has written, and fails if any commit of its mounts has failed.
+    Drain {
+        uid: String,
+    },
+    Unmount {
+        uid: String,
+    },
+    /// Answered with the uids of the pods whose mounts are broken, and why.
+    Broken,
+}
+
+/// From a mount to the daemon. Every call may be repeated, and is answered with a `Result<_, Error>`.
+#[derive(Serialize, Deserialize)]
+pub struct Call {
+    pub pod: Key,
+    pub volume: String,
+    pub query: Query,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum Query {
+    /// Answered with the inode, its content replaced by zeros of the same size.
+    Lookup(Ino, Name),
+    /// Answered like `Lookup`.
+    Stat(Ino),
+    /// Answered with the whole inode as the leader has it.
+    Open(Ino),
+    /// Answered with a page of the entries after the name.
+    List(Ino, Name),
+    /// Answered with the capacity, the free bytes and the cluster's number of files.
+    Usage,
+    /// Checks that the volume has room for so many more bytes and the disk for a piece. Answered with the free bytes.
+    Room(u64),
+    /// Answered with the path of a local copy.
+    Fetch(Hash),
+    /// Stores the scratch file of this name as a piece. Answered with its hash.
+    Store(String),
+    /// Answered with the inode that the operation changed, if it still exists.
+    Commit { session: Session, op: Box<FileOp>, new: Vec<Hash> },
+}

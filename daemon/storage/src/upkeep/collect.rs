@@ -1,0 +1,110 @@
+//! Garbage collection. The leader deletes unused records; each node deletes the files that no record assigns to it.
+//! Both wait a grace period first.
+
+use super::repair::Policy;
+use crate::Storage;
+use gaggle_sched::state::{Expect, Write};
+use gaggle_sched::storage::{
+    CONFLICTS_PREFIX, Clock, Error, FileOp, Garbage, Hash, Ino, LOGS, ROOT, Records, Request,
+};
+use std::collections::{HashMap, HashSet};
+use std::fs;
+use std::io;
+use std::time::{Duration, Instant};
+
+const RECORDS_PER_TRANSACTION: usize = 512;
+/// How long a node spares its unrecorded pieces while commits that it has seen are missing from the cluster's state.
+const AWAIT_MERGE: Duration = Duration::from_hours(14 * 24);
+
+#[derive(Default)]
+pub struct Collector {
+    since: HashMap<Garbage, Instant>,
+    announced_conflicts: HashSet<(String, Ino)>,
+}
+
+impl Collector {
+    /// Deletes what has been garbage for the grace period. Whatever fails is found again by the next scan.
+    pub async fn collect(&mut self, storage: &Storage, garbage: Vec<Garbage>) {
+        let since = |item| (self.since.get(&item).copied().unwrap_or_else(Instant::now), item);
+        let garbage: Vec<(Instant, Garbage)> = garbage.into_iter().map(since).collect();
+        let mut deletions = Vec::new();
+        for (_, item) in garbage.iter().filter(|(since, _)| since.elapsed() > storage.config.grace) {
+            match item.clone() {
+                Garbage::Record(key, revision) => {
+                    deletions.push(Write::Delete { key, expect: Expect::Revision(revision), intent: None });
+                }
+                Garbage::Log(name) => {
+                    let op = FileOp::Remove { parent: ROOT, name, directory: false };
+                    let (volume, placed) = (LOGS.into(), Vec::new());
+                    storage.try_commit(Request::Files { volume, session: None, op, placed, now_ns: 0 }).await;
+                }
+            }
+        }
+        for writes in deletions.chunks(RECORDS_PER_TRANSACTION) {
+            if !storage.is_leader() || storage.config.propose.propose(writes.to_vec().into()).await.is_err() {
+                break;
+            }
+        }
+        self.since = garbage.into_iter().map(|(since, item)| (item, since)).collect();
+        if storage.is_leader() {
+            storage.read(|records| self.announce_conflicts(storage, records));
+        }
+    }
+
+    fn announce_conflicts(&mut self, storage: &Storage, records: Records) {
+        let prefix = CONFLICTS_PREFIX.as_bytes();
+        for volume in records.volumes() {
+            let entries = records.tree(&volume.handle).entries(ROOT, prefix);
+            for (name, ino, _) in entries.take_while(|(name, ..)| name.starts_with(prefix)) {
+                if let Some(claim) = &volume.claim
+                    && self.announced_conflicts.insert((volume.handle.clone(), ino))
+                {
+                    let message = format!(
+                        "two parts of the cluster changed the same files; the other versions are in {}/",
+                        String::from_utf8_lossy(&name)
+                    );
+                    storage.warn(claim, "VolumeMergeConflict", message);
+                }
+            }
+        }
+    }
+}
+
+pub fn sweep_disk(
+    storage: &Storage,
+    records: Records,
+    mut local: HashSet<Hash>,
+    policy: &Policy,
+) -> Result<(), Error> {
+    let complete = local.is_empty() || has_all_seen_commits(storage, &records.clock());
+    local.retain(|hash| match records.holders(*hash) {
+        Some(holders) => !holders.contains(&policy.me) && policy.reachable(&holders).count() >= 2,
+        None => complete,
+    });
+    storage.disk.sweep(&local, storage.config.grace)
+}
+
+/// Whether the state has every commit that this node has seen before. If it does not, pieces without a record may
+/// belong to files that a merge has yet to bring back.
+fn has_all_seen_commits(storage: &Storage, clock: &Clock) -> bool {
+    let file = storage.config.dir.join("seen.json");
+    let seen: Clock =
+        fs::read(&file).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
+    let age = || fs::metadata(&file).ok()?.modified().ok()?.elapsed().ok();
+    if !clock.contains_all(&seen) && age().is_none_or(|age| age < AWAIT_MERGE) {
+        return false;
+    }
+    let save = || {
+        let mut new = tempfile::NamedTempFile::new_in(&storage.config.dir)?;
+        serde_json::to_writer(&mut new, clock)?;
+        new.as_file().sync_data()?;
+        io::Result::Ok(new.persist(&file)?)
+    };
+    // The sweep goes on after a failure: it is what frees a full disk.
+    if (*clock != seen || age().is_none_or(|age| age > AWAIT_MERGE / 14))
+        && let Err(error) = save()
+    {
+        tracing::warn!(%error, file = %file.display(), "cannot write a file");
+    }
+    true
+}

@@ -1,0 +1,226 @@
+//! The stored form of volume metadata.
+//!
+//! A record's value is one string: the format version `1`, then positional MessagePack in base64. That takes a
+//! fraction of the memory of a JSON tree. Changing a field here is a format change.
+
+use super::PIECE_BYTES;
+use crate::state::{Key, Object, Resource};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// (volume, inode number) to [`Inode`].
+pub(super) const INODES: Resource = Resource::fixed("_inodes.storage.gaggle.dev");
+/// (volume, parent, name) to inode number and [`Kind`].
+pub(super) const ENTRIES: Resource = Resource::fixed("_entries.storage.gaggle.dev");
+/// (volume, shard) to [`Usage`].
+pub(super) const USAGE: Resource = Resource::fixed("_usage.storage.gaggle.dev");
+/// Hash to the nodes that hold the piece.
+pub(super) const PIECES: Resource = Resource::fixed("_pieces.storage.gaggle.dev");
+/// (pod uid, mount) to the number of the mount's last operation.
+pub(super) const SESSIONS: Resource = Resource::fixed("_sessions.storage.gaggle.dev");
+/// Writer to its newest [`Version`].
+pub(super) const CLOCKS: Resource = Resource::fixed("_clocks.storage.gaggle.dev");
+
+const FORMAT: char = '1';
+/// More small extents than this at the end of a file are joined.
+const MAX_SMALL_EXTENTS: usize = 64;
+
+pub type Ino = u64;
+pub const ROOT: Ino = 1;
+/// A file name. It need not be UTF-8.
+pub type Name = ByteBuf;
+
+/// The BLAKE3 hash of a piece.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Hash(#[serde(with = "serde_bytes")] pub [u8; 32]);
+
+impl Hash {
+    pub fn from_hex(text: &str) -> Option<Self> {
+        let mut bytes = [0; 32];
+        for (index, byte) in bytes.iter_mut().enumerate() {
+            *byte = u8::from_str_radix(text.get(2 * index..2 * index + 2)?, 16).ok()?;
+        }
+        (text.len() == 64).then_some(Self(bytes))
+    }
+}
+
+impl fmt::Display for Hash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+/// A short form of a node's peer id. A node that lost its disk returns under a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct NodeId(pub u64);
+
+impl NodeId {
+    pub fn of(peer: &str) -> Self {
+        Self(digest(peer.as_bytes()))
+    }
+}
+
+pub(super) fn digest(bytes: &[u8]) -> u64 {
+    Sha256::digest(bytes).iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+}
+
+/// A part of a file's content, at most [`PIECE_BYTES`] long.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Extent {
+    Inline(ByteBuf),
+    Piece(Hash, u32),
+    Zeros(u32),
+}
+
+impl Extent {
+    pub fn size(&self) -> u64 {
+        match self {
+            Self::Inline(bytes) => bytes.len() as u64,
+            Self::Piece(_, size) | Self::Zeros(size) => u64::from(*size),
+        }
+    }
+}
+
+/// The hashes and sizes of the pieces among these extents.
+pub fn pieces_of(extents: &[Extent]) -> impl Iterator<Item = (Hash, u32)> {
+    extents.iter().filter_map(|extent| match extent {
+        Extent::Piece(hash, size) => Some((*hash, *size)),
+        Extent::Inline(_) | Extent::Zeros(_) => None,
+    })
+}
+
+/// The index from which a file's extents should be joined into one piece, if appends have left too many small ones.
+/// An extent larger than all later ones together is left out, so that no byte is rewritten at every join.
+pub fn joinable_tail(extents: &[Extent]) -> Option<usize> {
+    let (mut count, mut bytes, mut small) = (0, 0, None);
+    for extent in extents.iter().rev() {
+        if bytes + extent.size() > u64::from(PIECE_BYTES) {
+            break;
+        }
+        if count >= MAX_SMALL_EXTENTS / 2 && extent.size() > bytes {
+            small.get_or_insert(count);
+        }
+        (count, bytes) = (count + 1, bytes + extent.size());
+    }
+    (count > MAX_SMALL_EXTENTS).then(|| extents.len() - small.unwrap_or(count))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    File,
+    Directory,
+    /// Its target is one inline extent.
+    Symlink,
+    Fifo,
+    Socket,
+}
+
+/// One operation: the Raft group and epoch that committed it, and its number there.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    pub writer: u64,
+    pub number: u64,
+}
+
+/// A version vector: the operations that a replica contains.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Clock(pub(super) BTreeMap<u64, u64>);
+
+impl Clock {
+    pub fn contains(&self, version: Version) -> bool {
+        self.0.get(&version.writer).copied().unwrap_or(0) >= version.number
+    }
+
+    pub fn contains_all(&self, other: &Self) -> bool {
+        other.versions().all(|version| self.contains(version))
+    }
+
+    pub(super) fn versions(&self) -> impl Iterator<Item = Version> {
+        self.0.iter().map(|(&writer, &number)| Version { writer, number })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inode {
+    pub ino: Ino,
+    pub parent: Ino,
+    pub kind: Kind,
+    pub mode: u16,
+    pub uid: u32,
+    pub gid: u32,
+    pub mtime_ns: i64,
+    /// The last change of a file, or the creation or last move of a directory.
+    pub version: Version,
+    pub extents: Vec<Extent>,
+}
+
+impl Inode {
+    /// An empty inode owned by root. It gets its parent and version when it is linked into a directory.
+    pub fn new(ino: Ino, kind: Kind, mode: u16, mtime_ns: i64) -> Self {
+        let (version, extents) = (Version::default(), Vec::new());
+        Self { ino, parent: ROOT, kind, mode, uid: 0, gid: 0, mtime_ns, version, extents }
+    }
+
+    pub fn size(&self) -> u64 {
+        self.extents.iter().map(Extent::size).sum()
+    }
+
+    pub fn is_directory(&self) -> bool {
+        self.kind == Kind::Directory
+    }
+
+    pub fn link_target(&self) -> Option<&[u8]> {
+        match (self.kind, self.extents.first()) {
+            (Kind::Symlink, Some(Extent::Inline(target))) => Some(target),
+            _ => None,
+        }
+    }
+}
+
+/// The space that a volume takes. One shard alone may be negative.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    pub bytes: i64,
+    pub files: i64,
+}
+
+pub(super) fn encode(record: &impl Serialize) -> Value {
+    let bytes = rmp_serde::to_vec(record).expect("records are plain data");
+    Value::String(format!("{FORMAT}{}", STANDARD_NO_PAD.encode(bytes)))
+}
+
+pub(super) fn decode<T: DeserializeOwned>(object: &Object) -> Option<T> {
+    let bytes = STANDARD_NO_PAD.decode(object.value().as_str()?.strip_prefix(FORMAT)?).ok()?;
+    rmp_serde::from_slice(&bytes).ok()
+}
+
+/// The key namespace of a volume's records. No Kubernetes namespace has this name, so none takes them along when it
+/// is deleted.
+pub(super) fn scope(volume: &str) -> String {
+    format!("@{volume}")
+}
+
+pub(super) fn inode_key(volume: &str, ino: Ino) -> Key {
+    Key::new(INODES, scope(volume), format!("{ino:x}"))
+}
+
+/// Each byte of the name becomes one character, which keeps any name and the order of names.
+pub(super) fn entry_key(volume: &str, parent: Ino, name: &[u8]) -> Key {
+    let name: String = name.iter().copied().map(char::from).collect();
+    Key::new(ENTRIES, scope(volume), format!("{parent:x}/{name}"))
+}
+
+pub(super) fn piece_key(hash: Hash) -> Key {
+    Key::new(PIECES, "", hash.to_string())
+}
+
+pub(super) fn clock_key(writer: u64) -> Key {
+    Key::new(CLOCKS, "", format!("{writer:x}"))
+}

@@ -1,0 +1,70 @@
+//! A scan of all metadata: the pieces in use, and the garbage.
+
+use super::record::{ENTRIES, INODES, PIECES, SESSIONS, USAGE, decode, digest, scope};
+use super::tree::unreadable;
+use super::{Error, Hash, Inode, LOGS, Name, NodeId, ROOT, Records, pieces_of};
+use crate::state::{Key, Resource, Revision};
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+/// The name of a container's log in the [`LOGS`] volume.
+pub fn log_name(pod_uid: &str, container: &str) -> Name {
+    Name::from(format!("{pod_uid}_{container}"))
+}
+
+/// The rendezvous hash that orders the nodes for a piece. Lower comes first.
+pub fn rank(hash: Hash, node: NodeId) -> u64 {
+    digest(&[&hash.0[..], &node.0.to_be_bytes()].concat())
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Garbage {
+    /// A record that nothing refers to, at its present revision.
+    Record(Key, Revision),
+    /// The log of a pod that has been deleted.
+    Log(Name),
+}
+
+/// The pieces that files refer to, with their sizes, by volume.
+pub struct Survey(pub BTreeMap<String, HashMap<Hash, u32>>);
+
+impl Survey {
+    /// Fails if an inode cannot be read: its pieces must not be taken for garbage.
+    pub fn of(records: Records) -> Result<Self, Error> {
+        let mut volumes = BTreeMap::new();
+        for handle in records.handles() {
+            let mut pieces = HashMap::new();
+            for (_, object) in records.0.of(&INODES, Some(&scope(handle))) {
+                pieces.extend(pieces_of(&decode::<Inode>(object).ok_or_else(unreadable)?.extents));
+            }
+            volumes.insert(handle.to_owned(), pieces);
+        }
+        Ok(Self(volumes))
+    }
+
+    pub fn pieces(&self) -> HashSet<Hash> {
+        self.0.values().flat_map(HashMap::keys).copied().collect()
+    }
+
+    pub fn garbage(&self, records: Records) -> Vec<Garbage> {
+        let pods: HashSet<&str> =
+            records.0.of(&Resource::fixed("pods"), None).map(|(_, pod)| pod.uid()).collect();
+        let volumes: HashSet<String> =
+            records.volumes().map(|volume| scope(&volume.handle)).chain([scope(LOGS)]).collect();
+        let used = self.pieces();
+        let files = [ENTRIES, INODES, USAGE].into_iter().flat_map(|resource| records.0.of(&resource, None));
+        let files = files.filter(|(key, _)| !volumes.contains(key.namespace));
+        let pieces = records.0.of(&PIECES, None);
+        let pieces =
+            pieces.filter(|(key, _)| Hash::from_hex(key.name).is_some_and(|hash| !used.contains(&hash)));
+        let is_of_no_pod =
+            |name: &str, mark| name.rsplit_once(mark).is_some_and(|(uid, _)| !pods.contains(uid));
+        let sessions = records.0.of(&SESSIONS, None).filter(|(key, _)| is_of_no_pod(key.name, '/'));
+        let logs = records.tree(LOGS).entries(ROOT, b"").map(|(name, ..)| name);
+        let logs = logs.filter(|name| is_of_no_pod(&String::from_utf8_lossy(name), '_'));
+        let unused = files.chain(pieces).chain(sessions);
+        unused
+            .map(|(key, object)| Garbage::Record(key.key(), object.revision()))
+            .chain(logs.map(Garbage::Log))
+            .collect()
+    }
+}

@@ -1,0 +1,223 @@
+//! Read access to volume metadata.
+
+use super::record::{CLOCKS, INODES, PIECES, USAGE, decode, entry_key, inode_key, piece_key, scope};
+use super::{Clock, Error, Hash, Ino, Inode, Kind, LOGS, Name, NodeId, ROOT, Usage, Version};
+use crate::claims::SHARED_DRIVER;
+use crate::scheduler::quantity;
+use crate::state::{ByKey, Key, Object, Resource};
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+
+const VOLUMES: Resource = Resource::fixed("persistentvolumes");
+const CLAIMS: Resource = Resource::fixed("persistentvolumeclaims");
+
+/// The content of a store at one revision.
+pub type Snapshot = ByKey<Arc<Object>>;
+
+/// Whether a PersistentVolume may use this `volumeHandle`. Handles become directory names.
+pub fn is_valid_handle(handle: &str) -> bool {
+    handle.len() <= 253
+        && handle.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && handle.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
+}
+
+/// A PersistentVolume of the `shared` class.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Volume {
+    pub handle: String,
+    pub capacity: u64,
+    pub claim: Option<Key>,
+}
+
+impl Volume {
+    fn of(object: &Object) -> Option<Self> {
+        let spec = &object.value()["spec"];
+        let handle =
+            spec["csi"]["volumeHandle"].as_str().filter(|_| spec["csi"]["driver"] == SHARED_DRIVER)?;
+        let capacity = spec["capacity"]["storage"].as_str().and_then(|text| quantity::units(text).ok());
+        let claim = spec["claimRef"]["namespace"].as_str().zip(spec["claimRef"]["name"].as_str());
+        is_valid_handle(handle).then(|| Self {
+            handle: handle.to_owned(),
+            capacity: capacity.map_or(0, |bytes| bytes.clamp(0, i64::MAX.into()) as u64),
+            claim: claim.map(|(namespace, name)| Key::new(CLAIMS, namespace, name)),
+        })
+    }
+}
+
+/// The metadata of all volumes.
+#[derive(Clone, Copy)]
+pub struct Records<'a>(pub &'a Snapshot);
+
+impl<'a> Records<'a> {
+    pub(super) fn get<T: DeserializeOwned>(self, key: &Key) -> Option<T> {
+        decode(self.0.get(key)?)
+    }
+
+    pub fn tree(self, volume: &'a str) -> Tree<'a> {
+        Tree { records: self, volume }
+    }
+
+    pub fn volumes(self) -> impl Iterator<Item = Volume> {
+        self.0.of(&VOLUMES, None).filter_map(|(_, object)| Volume::of(object))
+    }
+
+    pub fn volume(self, handle: &str) -> Option<Volume> {
+        if handle == LOGS {
+            return Some(Volume { handle: LOGS.into(), capacity: i64::MAX as u64, claim: None });
+        }
+        // A provisioned volume is named after its handle.
+        self.named(handle).into_iter().chain(self.volumes()).find(|volume| volume.handle == handle)
+    }
+
+    fn named(self, name: &str) -> Option<Volume> {
+        Volume::of(self.0.get(&Key::new(VOLUMES, "", name))?)
+    }
+
+    /// The shared volume that a claim is bound to. Naming a volume in a claim is not enough: the volume must name
+    /// this very claim too.
+    pub fn volume_of_claim(self, key: &Key) -> Option<Volume> {
+        let claim = self.0.get(key)?;
+        let object = self.0.get(&Key::new(VOLUMES, "", claim.value()["spec"]["volumeName"].as_str()?))?;
+        let same_uid = object.value()["spec"]["claimRef"]["uid"] == claim.uid();
+        Volume::of(object).filter(|volume| same_uid && volume.claim.as_ref() == Some(key))
+    }
+
+    /// The handles of all volumes that have files, whether a PersistentVolume names them or not.
+    pub fn handles(self) -> impl Iterator<Item = &'a str> {
+        self.0.namespaces(&INODES).filter_map(|scope| scope.strip_prefix('@'))
+    }
+
+    pub fn holders(self, hash: Hash) -> Option<Vec<NodeId>> {
+        self.get(&piece_key(hash))
+    }
+
+    pub fn clock(self) -> Clock {
+        let versions = self.0.of(&CLOCKS, None).filter_map(|(_, object)| decode::<Version>(object));
+        Clock(versions.map(|version| (version.writer, version.number)).collect())
+    }
+
+    pub fn file_count(self) -> usize {
+        self.0.count(&INODES)
+    }
+
+    pub fn piece_count(self) -> usize {
+        self.0.count(&PIECES)
+    }
+}
+
+/// The files of one volume.
+#[derive(Clone, Copy)]
+pub struct Tree<'a> {
+    records: Records<'a>,
+    volume: &'a str,
+}
+
+impl<'a> Tree<'a> {
+    pub fn inode(self, ino: Ino) -> Result<Inode, Error> {
+        match self.records.0.get(&inode_key(self.volume, ino)) {
+            Some(object) => decode(object).ok_or_else(unreadable),
+            // The root has no record until it changes, so a new volume needs no set-up.
+            None if ino == ROOT => Ok(Inode::new(ROOT, Kind::Directory, 0o777, 0)),
+            None => Err(Error::Stale),
+        }
+    }
+
+    pub fn directory(self, ino: Ino) -> Result<Inode, Error> {
+        Some(self.inode(ino)?).filter(Inode::is_directory).ok_or(Error::NotDirectory)
+    }
+
+    pub fn lookup(self, parent: Ino, name: &[u8]) -> Result<Inode, Error> {
+        match self.records.get::<(Ino, Kind)>(&entry_key(self.volume, parent, name)) {
+            Some((ino, _)) => self.inode(ino),
+            None => self.directory(parent).and(Err(Error::NotFound)),
+        }
+    }
+
+    /// As [`Tree::lookup`], where a missing name is no error.
+    pub(super) fn find(self, parent: Ino, name: &[u8]) -> Result<Option<Inode>, Error> {
+        match self.lookup(parent, name) {
+            Err(Error::NotFound) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Follows no symbolic links.
+    pub fn resolve(self, path: &[Name]) -> Result<Inode, Error> {
+        path.iter().try_fold(self.inode(ROOT)?, |parent, name| self.lookup(parent.ino, name))
+    }
+
+    /// The entries of a directory whose names sort after `after`, in order.
+    pub fn entries(self, parent: Ino, after: &[u8]) -> impl Iterator<Item = (Name, Ino, Kind)> + use<'a> {
+        let prefix = entry_key(self.volume, parent, b"").name;
+        let first = entry_key(self.volume, parent, &[after, b"\0"].concat());
+        self.records.0.starting_at(&first).map_while(move |(key, object)| {
+            let name: Vec<u8> = key.strip_prefix(&prefix)?.chars().map(|byte| byte as u8).collect();
+            let (ino, kind) = decode(object)?;
+            Some((name.into(), ino, kind))
+        })
+    }
+
+    pub fn usage(self) -> Usage {
+        let scope = scope(self.volume);
+        let shards =
+            self.records.0.of(&USAGE, Some(&scope)).filter_map(|(_, object)| decode::<Usage>(object));
+        shards.fold(Usage::default(), |sum, shard| Usage {
+            bytes: sum.bytes + shard.bytes,
+            files: sum.files + shard.files,
+        })
+    }
+
+    /// The volume's capacity and its free bytes, or an error if fewer than `needed` are free.
+    pub fn room(self, needed: u64) -> Result<(u64, u64), Error> {
+        let deleted = || Error::Io(format!("the volume {} has been deleted", self.volume));
+        let capacity = self.records.volume(self.volume).ok_or_else(deleted)?.capacity;
+        match capacity.saturating_sub(self.usage().bytes.max(0) as u64) {
+            free if free >= needed => Ok((capacity, free)),
+            _ => Err(Error::NoSpace(format!(
+                "the volume holds at most {}; remove files or raise the claim's storage request",
+                quantity::written(i128::from(capacity) * 1_000_000_000, quantity::Format::of("1Ki"))
+            ))),
+        }
+    }
+}
+
+pub(super) fn unreadable() -> Error {
+    Error::Io("a volume record has an unknown format: upgrade gaggle on this node".into())
+}
+
+/// Everything below a directory with its relative path, parents first.
+pub struct Walk {
+    snapshot: Snapshot,
+    volume: String,
+    max_depth: usize,
+    /// The open directories, each with the name last visited in it.
+    stack: Vec<(Ino, Name)>,
+}
+
+impl Walk {
+    pub fn new(snapshot: Snapshot, volume: &str, directory: Ino, max_depth: usize) -> Self {
+        Self { snapshot, volume: volume.to_owned(), max_depth, stack: vec![(directory, Name::new())] }
+    }
+}
+
+impl Iterator for Walk {
+    type Item = (Vec<Name>, Inode);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let tree = Records(&self.snapshot).tree(&self.volume);
+        loop {
+            let (directory, last) = self.stack.last_mut()?;
+            let Some((name, ino, _)) = tree.entries(*directory, last).next() else {
+                self.stack.pop();
+                continue;
+            };
+            *last = name;
+            let Ok(inode) = tree.inode(ino) else { continue };
+            let path = self.stack.iter().map(|(_, name)| name.clone()).collect();
+            if inode.is_directory() && self.stack.len() < self.max_depth {
+                self.stack.push((ino, Name::new()));
+            }
+            return Some((path, inode));
+        }
+    }
+}
