@@ -15,3 +15,4 @@ pub mod kube;
 pub mod nemesis;
 pub mod script;
 pub mod seed;
+pub mod shared_volume;

@@ -74,7 +74,7 @@ impl Desktop {
         self.dir().join("address")
     }
 
-    /// Where its disk, logs and sockets are; every desktop sees the machine's files, so the path holds on all.
+    /// Where its disk, logs and sockets are. Other nodes see its logs and sockets, but not its disk.
     #[must_use]
     pub fn dir(&self) -> PathBuf {
         self.layout.desktop(self.index)
@@ -133,6 +133,7 @@ impl Desktop {
         let init =
             init.with_context(|| format!("{} ended at its start: {}", self.name(), self.init_log()))?;
         std::fs::write(self.dir().join("init.pid"), init.to_string()).context("noting the first process")?;
+        self.hide_foreign_files()?;
         self.put_disk_back()
     }
 

@@ -49,7 +49,7 @@ impl Layout {
         let layout = Self { name, dir, desktops, binary, engines, subnet: Subnet::pick(pid, counter) };
         for index in 1..=layout.desktops {
             let desktop = layout.desktop(index);
-            for part in ["docker", "home", "data"] {
+            for part in super::private::DISK {
                 std::fs::create_dir_all(desktop.join(part))
                     .with_context(|| format!("making {}", desktop.join(part).display()))?;
             }

@@ -13,6 +13,7 @@ mod harness;
 mod image;
 mod layout;
 mod outcome;
+mod private;
 mod process;
 mod reaper;
 mod registry;

@@ -97,6 +97,17 @@ pub fn slow_gateway(layout: &Layout, kilobits: u32) -> Result<()> {
     ip(&format!("netns exec {} tc {line}", layout.switch()))
 }
 
+/// Limits a node's link in both directions.
+pub fn shape(layout: &Layout, index: usize, megabits: u32) -> Result<()> {
+    for (namespace, device) in
+        [(layout.switch(), Layout::port(index)), (layout.namespace(index), "eth0".into())]
+    {
+        let queue = format!("tbf rate {megabits}mbit burst 256k latency 10ms");
+        ip(&format!("netns exec {namespace} tc qdisc replace dev {device} root {queue}"))?;
+    }
+    Ok(())
+}
+
 fn add_bridge(layout: &Layout, bridge: &str) -> Result<()> {
     let switch = layout.switch();
     // Without snooping no querier is needed for multicast, and without the delay a port forwards at once.

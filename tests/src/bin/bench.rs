@@ -40,6 +40,8 @@ enum Verb {
     Crash { desktop: usize },
     /// A desktop falls silent and all its processes die.
     PowerCut { desktop: usize },
+    /// A node loses its power, and its disk for good.
+    LoseDisk { desktop: usize },
     /// Switch a desktop on again, with its daemon.
     On { desktop: usize },
     /// Close a desktop's lid.
@@ -78,6 +80,9 @@ struct UpArguments {
     /// Engines only, no daemons.
     #[arg(long)]
     engines_only: bool,
+    /// Make a directory of this machine look empty on the nodes.
+    #[arg(long, value_name = "DIR")]
+    hide: Vec<PathBuf>,
     /// Run this shell line on the bench's network, then take everything away and exit as it did.
     #[arg(long, value_name = "COMMAND")]
     run: Option<String>,
@@ -100,9 +105,15 @@ fn act_on(verb: Verb) -> Result<ExitCode> {
         }
         Verb::Crash { desktop } => act(desktop, Desktop::crash),
         Verb::PowerCut { desktop } => act(desktop, Desktop::power_cut),
+        Verb::LoseDisk { desktop } => act(desktop, Desktop::lose_disk),
         Verb::On { desktop } => act(desktop, |desktop| {
             desktop.on()?;
-            desktop.restart_daemon()
+            match desktop.data_dir().join("cluster.key").exists() {
+                true => desktop.restart_daemon(),
+                false => {
+                    desktop.start_daemon(&Up::phrase(&std::fs::read_to_string(desktop.dir().join("phrase"))?))
+                }
+            }
         }),
         Verb::Suspend { desktop } => act(desktop, Desktop::suspend),
         Verb::Resume { desktop } => act(desktop, Desktop::resume),
@@ -160,6 +171,11 @@ fn up(arguments: UpArguments) -> Result<ExitCode> {
     };
     let bench =
         Bench::new(BenchConfig { binary: arguments.binary, ..BenchConfig::desktops(arguments.desktops) })?;
+    for dir in &arguments.hide {
+        if let Err(error) = bench.hide(dir) {
+            eprintln!("bench: the nodes can see {}: {error:#}", dir.display());
+        }
+    }
     let image = bench.image(&Image::busybox())?;
     bench.each(|desktop| desktop.load(&image))?;
     if !arguments.engines_only {

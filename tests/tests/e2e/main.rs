@@ -27,6 +27,7 @@ mod rust;
 mod scenario;
 mod schemas;
 mod skim;
+mod storage;
 mod streams;
 mod top;
 mod upgrades;

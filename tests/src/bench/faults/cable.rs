@@ -13,6 +13,11 @@ impl Bench {
         })
     }
 
+    /// Limits every node's link to this rate.
+    pub fn shape_links(&self, megabits: u32) -> Result<()> {
+        self.each(|desktop| switch::shape(&self.layout, desktop.index(), megabits))
+    }
+
     /// Good cables again.
     pub fn heal_cables(&self) -> Result<()> {
         self.each(|desktop| switch::filter(&self.layout, desktop.index(), "-F INPUT"))

@@ -1,0 +1,170 @@
+//! Volumes and logs through lost disks, corruption, partitions and shutdowns.
+
+use super::{at_home, contains, eventually_says};
+use anyhow::{Context, Result, ensure};
+use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_tests::kube::SOON;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::fs;
+use std::path::PathBuf;
+
+fn pieces(node: &Desktop) -> Result<Vec<PathBuf>> {
+    fs::read_dir(node.data_dir().join("storage/pieces"))?.map(|entry| Ok(entry?.path())).collect()
+}
+
+fn await_copies(bench: &Bench, wanted: usize) -> Result<()> {
+    bench.wait_until(SOON, &format!("{wanted} copies of pieces"), || {
+        let found: Vec<_> = bench.desktops().iter().flat_map(pieces).flatten().collect();
+        ensure!(found.len() == wanted, "{found:?}");
+        Ok(Some(()))
+    })
+}
+
+/// Writes random bytes to a file of the volume and returns their checksum.
+fn put(node: &Desktop, name: &str) -> Result<String> {
+    at_home(
+        node,
+        &format!("head -c 100000 /dev/urandom > f; gaggle volume put f data:{name} >&2; md5sum < f"),
+    )?
+    .ok()
+}
+
+fn checksum(node: &Desktop, name: &str) -> Result<String> {
+    at_home(node, &format!("gaggle volume get data:{name} - > f; md5sum < f"))?.ok()
+}
+
+#[test]
+fn files_and_logs_survive_corruption_and_a_lost_disk() {
+    on_bench(3, |bench| {
+        let up = Up { environment: vec![("GAGGLE_STORAGE_GRACE".into(), "10".into())], ..Up::default() };
+        bench.each(|node| node.start_daemon(&up))?;
+        bench.assembled(&[1, 2, 3])?;
+        let (first, lost) = (bench.desktop(1), bench.desktop(3));
+        first.gaggle("volume create data")?.ok()?;
+
+        let sum = put(first, "rots")?;
+        fs::write(&pieces(first)?[0], vec![0; 100_000])?;
+        ensure!(checksum(first, "rots")? == sum, "a corrupt piece was served");
+        await_copies(bench, 2)?;
+        first.gaggle("volume rm data:rots")?.ok()?;
+
+        first.mount_volume("orphan", "data")?;
+        kill(Pid::from_raw(first.mount_process().context("no mount process")? as i32), Signal::SIGKILL)?;
+        contains(first.pod_in("orphan", &["Failed"])?["status"].to_string(), "DisruptionTarget")?;
+
+        lost.start_on_volume("talker", "data", "seq 500; printf '%040000d\nlast' 1")?;
+        let log =
+            (1..=500).map(|line| format!("{line}\n")).collect::<String>() + &format!("{:040000}\nlast", 1);
+        ensure!(first.log_of_succeeded("talker")? == log);
+        poll(SOON, "the log to be stored", || {
+            Ok((first.gaggle("status -o json")?.json()?["storage"]["logs"]["bytes"].as_u64() > Some(40_000))
+                .then_some(()))
+        })?;
+        lost.docker("container prune --force")?.ok()?;
+        ensure!(lost.kubectl("logs talker")?.ok()? == log, "the log went with its container");
+
+        lost.start_on_volume(
+            "writer",
+            "data",
+            "dd if=/dev/urandom of=/f bs=1000000 count=20; dd if=/f of=result bs=1M; md5sum < /f > sum",
+        )?;
+        first.pod_in("writer", &["Succeeded"])?;
+        lost.lose_disk()?;
+        eventually_says(first, "status", "volume default/data: 19.07 MiB lacks a second copy; switch on d3")?;
+        ensure!(checksum(first, "result")? == first.gaggle("volume get data:sum -")?.ok()?);
+        ensure!(first.kubectl("logs talker")?.ok()? == log, "the log went with its node");
+        ensure!(first.kubectl("logs talker --tail 1")?.ok()? == "last");
+
+        // Three pieces of the result and one of the log are repaired, and the removed file is collected.
+        poll(SOON, "the repair", || {
+            Ok((!first.gaggle("status")?.ok()?.contains("second copy")).then_some(()))
+        })?;
+        await_copies(bench, 8)
+    });
+}
+
+#[test]
+fn files_survive_a_split_cluster_and_a_night() {
+    on_bench(3, |bench| {
+        bench.up()?;
+        let [first, second, apart] = [1, 2, 3].map(|index| bench.desktop(index));
+        first.gaggle("volume create data")?.ok()?;
+        let mut files = vec![("before".to_owned(), put(first, "before")?)];
+        let mount = apart.mount_volume("idle", "data")?;
+
+        bench.cut(&[&[1, 2], &[3]])?;
+        poll(SOON, "d3 to lose quorum", || Ok((!apart.status()?.quorum).then_some(())))?;
+        let waiting = format!("timeout --foreground -s KILL 1 mkdir '{}/waits'; echo $?", mount.display());
+        ensure!(apart.exec(&waiting)?.ok()? == "137\n", "without quorum a write waits, and can be killed");
+        poll(SOON, "d3 to recover", || apart.gaggle("recover --yes")?.ok().map(Some))?;
+        let mut versions = Vec::new();
+        for node in [first, apart] {
+            files.push((node.name(), put(node, &node.name())?));
+            versions.push(put(node, "both")?);
+        }
+        bench.heal()?;
+        bench.assembled(&[1, 2, 3])?;
+        eventually_says(second, "describe pvc data", "VolumeMergeConflict")?;
+        let merged = at_home(
+            second,
+            "gaggle volume get data: all >&2; md5sum < all/both; cat all/.merged-*/both | md5sum",
+        )?
+        .ok()?;
+        ensure!(versions.iter().all(|sum| merged.contains(sum)), "a version is lost: {versions:?}, {merged}");
+
+        first.stop_daemon()?;
+        second.stop_daemon()?;
+        files.push(("late".to_owned(), put(apart, "late")?));
+        apart.stop_daemon()?;
+        bench.each_of(&[1, 2], Desktop::restart_daemon)?;
+        poll(SOON, "two nodes to resume", || Ok(first.status()?.quorum.then_some(())))?;
+        files.push(("early".to_owned(), put(first, "early")?));
+        apart.restart_daemon()?;
+        eventually_says(first, "volume ls data", "late")?;
+        for (name, sum) in files {
+            ensure!(checksum(first, &name)? == sum, "{name} differs");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_leaving_node_hands_over_its_last_copies_and_a_full_disk_is_reported() {
+    on_bench(2, |bench| {
+        let (leaves, stays) = (bench.desktop(1), bench.desktop(2));
+        stays.small_disk(80)?;
+        leaves.start_daemon(&Up::default())?;
+        bench.assembled(&[1])?;
+        leaves.gaggle("volume create data")?.ok()?;
+        let sum = put(leaves, "only")?;
+        contains(leaves.gaggle("status")?.ok()?, "lacks a second copy")?;
+        stays.start_daemon(&Up::default())?;
+        bench.assembled(&[1, 2])?;
+        leaves.down()?;
+        ensure!(checksum(stays, "only")? == sum && pieces(leaves)?.len() == 1);
+
+        stays.start_on_volume("filler", "data", "! dd if=/dev/urandom of=f bs=1M count=100")?;
+        contains(stays.log_of_succeeded("filler")?, "No space left on device")?;
+        eventually_says(stays, "describe pod filler", "the disk of node d2 is nearly full")
+    });
+}
+
+#[test]
+fn full_deleted_volumes_and_logs_are_collected() {
+    on_bench(1, |bench| {
+        let node = bench.desktop(1);
+        node.start_daemon(&Up {
+            environment: vec![("GAGGLE_STORAGE_GRACE".into(), "4".into())],
+            ..Up::default()
+        })?;
+        bench.assembled(&[1])?;
+        node.gaggle("volume create data")?.ok()?;
+        node.start_on_volume("writer", "data", "seq 1000 | tee f")?;
+        node.log_of_succeeded("writer")?;
+        await_copies(bench, 2)?;
+        at_home(node, "gaggle delete pod writer; gaggle volume rm -r data")?.ok()?;
+        await_copies(bench, 0)?;
+        poll(SOON, "the idle mount process to exit", || Ok(node.mount_process().is_none().then_some(())))
+    });
+}

@@ -1,0 +1,46 @@
+//! Shared volumes and stored logs, on nodes with private disks.
+
+mod faults;
+mod model;
+mod mounts;
+mod transfer;
+
+use anyhow::{Result, ensure};
+use gaggle_tests::bench::{Bench, Desktop, Outcome, on_bench, poll};
+use gaggle_tests::kube::SOON;
+
+#[test]
+fn volumes_serve_pods_and_the_command_line() {
+    on_bench(3, |bench| {
+        bench.up()?;
+        disks_are_private(bench)?;
+        bench.desktop(1).gaggle("volume create data")?.ok()?;
+        transfer::a_tree_goes_in_and_comes_out(bench)?;
+        transfer::no_path_leads_outside(bench)?;
+        transfer::access_follows_rbac(bench)?;
+        mounts::ordinary_programs_work(bench)?;
+        mounts::parallel_appends_lose_no_line(bench)?;
+        mounts::a_full_volume_stops_the_writer(bench)
+    });
+}
+
+fn disks_are_private(bench: &Bench) -> Result<()> {
+    let look = format!("ls -A '{}'", bench.desktop(1).data_dir().display());
+    ensure!(bench.desktop(1).exec(&look)?.ok()?.contains("node.key"));
+    ensure!(bench.desktop(2).exec(&look)?.ok()?.is_empty(), "d2 sees the disk of d1");
+    Ok(())
+}
+
+/// Runs a script in a node's home directory, where `gaggle` talks to that node's daemon.
+fn at_home(node: &Desktop, script: &str) -> Result<Outcome> {
+    node.exec(&format!("set -e; cd; export GAGGLE_DATA_DIR='{}'\n{script}", node.data_dir().display()))
+}
+
+fn contains(text: String, wanted: &str) -> Result<()> {
+    ensure!(text.contains(wanted), "expected {wanted:?} in: {text}");
+    Ok(())
+}
+
+fn eventually_says(node: &Desktop, command: &str, wanted: &str) -> Result<()> {
+    poll(SOON, &format!("`gaggle {command}`"), || contains(node.gaggle(command)?.ok()?, wanted).map(Some))
+}

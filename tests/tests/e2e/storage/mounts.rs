@@ -1,0 +1,85 @@
+//! Programs in pods on a mounted volume.
+
+use super::{at_home, contains, eventually_says};
+use anyhow::{Context, Result, ensure};
+use gaggle_tests::bench::{Bench, Desktop};
+use gaggle_tests::shared_volume::volume_pod;
+use serde_json::json;
+
+const FIO: &str = "fio --verify=crc32c --verify_fatal=1 --verify_state_save=0 --thread --minimal --size=10m";
+const FIO_JOBS: &str =
+    "--name=random --rw=randwrite --bs=16k --name=mapped --rw=write --bs=1m --ioengine=mmap";
+
+/// Runs a script as an ordinary user, with the machine's programs.
+fn run_with_tools(node: &Desktop, name: &str, script: &str) -> Result<String> {
+    let mut pod = volume_pod(name, node, "data", &format!("set -e; mkdir -p tools; cd tools\n{script}"))?;
+    let spec = &mut pod["spec"];
+    spec["securityContext"] = json!({"runAsUser": 1000, "runAsGroup": 1000});
+    for dir in ["/usr", "/lib", "/lib64"].into_iter().filter(|dir| std::path::Path::new(dir).exists()) {
+        spec["volumes"]
+            .as_array_mut()
+            .context("volumes")?
+            .push(json!({"name": dir[1..], "hostPath": {"path": dir}}));
+        let mounts = spec["containers"][0]["volumeMounts"].as_array_mut().context("mounts")?;
+        mounts.push(json!({"name": dir[1..], "mountPath": dir, "readOnly": true}));
+    }
+    node.apply(&pod.to_string())?;
+    node.log_of_succeeded(name)
+}
+
+/// One node writes and another checks, so that no cache can hide a fault.
+pub fn ordinary_programs_work(bench: &Bench) -> Result<()> {
+    let fio = format!("{FIO} {FIO_JOBS} > /dev/null");
+    let tar_and_git = "
+        mkdir -p src/a; seq 50000 > src/a/long; echo short > src/b; ln -s a/long src/c; chmod -R g+w src
+        /usr/bin/tar cf src.tar src; mkdir repo; /usr/bin/tar xpf src.tar -C repo; cd repo; git init -q --template=
+        git add .; git -c user.name=test -c user.email=test@example.invalid commit -qm one; git repack -adq";
+    let sqlite = r#"
+        sqlite3 db 'create table t(x)' 'insert into t select value from generate_series(1, 20000)'
+        sqlite3 db 'pragma journal_mode=wal'
+        for x in 1 2 3; do sqlite3 db '.timeout 50000' "insert into t values ($x)" & done; wait"#;
+    for (name, script) in [("fio", &*fio), ("git", tar_and_git), ("sqlite", sqlite)] {
+        run_with_tools(bench.desktop(2), name, script)?;
+    }
+    let check = format!(
+        "{FIO} --verify_only {FIO_JOBS} > /dev/null; /usr/bin/tar df src.tar -C repo
+        git -C repo fsck --strict; git -C repo status --short; git -C repo log --format=%s; stat -c %u:%g db
+        sqlite3 db 'pragma integrity_check' 'select count(*) from t'"
+    );
+    let log = run_with_tools(bench.desktop(3), "check", &check)?;
+    ensure!(log == "one\n1000:1000\nok\n20003\n", "{log}");
+    Ok(())
+}
+
+/// The lines are long and many enough for their extents to be joined.
+pub fn parallel_appends_lose_no_line(bench: &Bench) -> Result<()> {
+    let script = "touch ready-$HOSTNAME; until [ $(ls ready-* | wc -l) = 3 ]; do sleep 0.1; done
+                  for i in $(seq 40); do printf '%s %0300d\n' $HOSTNAME $i >> lines; done";
+    bench.each(|node| node.start_on_volume(&node.name(), "data", script))?;
+    bench.each(|node| node.log_of_succeeded(&node.name()).map(drop))?;
+    let text = bench.desktop(1).gaggle("volume get data:lines -")?.ok()?;
+    for name in ["d1", "d2", "d3"] {
+        let expected = (1..=40).map(|number| format!("{name} {number:0300}"));
+        ensure!(text.lines().filter(|line| line.starts_with(name)).eq(expected), "lines of {name} are lost");
+    }
+    let listed = bench.desktop(1).gaggle("volume ls data:lines -o json")?.json()?;
+    ensure!(listed[0]["parts"].as_array().is_some_and(|parts| parts.len() <= 64), "not joined: {listed}");
+    Ok(())
+}
+
+pub fn a_full_volume_stops_the_writer(bench: &Bench) -> Result<()> {
+    let node = bench.desktop(1);
+    node.gaggle("volume create small --size 1Mi")?.ok()?;
+    contains(at_home(node, "gaggle volume put in/big small:")?.refused()?, "holds at most 1Mi")?;
+    node.start_on_volume("full", "small", "dd if=/dev/zero of=f bs=64k count=32; rm f")?;
+    contains(node.log_of_succeeded("full")?, "No space left on device")?;
+    eventually_says(node, "describe pod full", "VolumeFull")?;
+
+    // Each write fits, but the second close does not, and awk ignores that.
+    let careless =
+        r#"awk 'BEGIN { printf "%700000s", "a" > "a"; printf "%700000s", "b" > "b"; fflush("") }'; exit 0"#;
+    node.start_on_volume("careless", "small", careless)?;
+    let status = node.pod_in("careless", &["Succeeded", "Failed"])?["status"].take();
+    ensure!(status["phase"] == "Failed", "a lost write went unnoticed: {status}");
+    contains(status.to_string(), "could not be saved")
+}
