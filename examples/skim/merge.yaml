@@ -1,4 +1,4 @@
-# All parts into one table and one plot. NAME, IMAGE and WORK are filled in by `submit`.
+# All parts into one table and one plot. NAME, IMAGE and VOLUME are filled in by `submit`.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -20,6 +20,6 @@ spec:
             requests: {cpu: 250m, memory: 256Mi}
             limits: {memory: 1Gi}
           volumeMounts:
-            - {name: work, mountPath: /work}
+            - {name: shared, subPath: work, mountPath: /work}
       volumes:
-        - {name: work, hostPath: {path: WORK, type: Directory}}
+        - {name: shared, persistentVolumeClaim: {claimName: VOLUME}}

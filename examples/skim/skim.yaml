@@ -1,5 +1,5 @@
 # One container per file: each takes the line of the list that its index names.
-# NAME, IMAGE, FILES, PARALLEL, WORK and DATA are filled in by `submit`.
+# NAME, IMAGE, FILES, PARALLEL and VOLUME are filled in by `submit`.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -25,9 +25,7 @@ spec:
             requests: {cpu: 250m, memory: 256Mi}
             limits: {memory: 1Gi}
           volumeMounts:
-            - {name: work, mountPath: /work}
-            - {name: data, mountPath: /data, readOnly: true}
+            - {name: shared, subPath: work, mountPath: /work}
+            - {name: shared, subPath: data, mountPath: /data, readOnly: true}
       volumes:
-        # The same directories on every desktop: on a lab's shared disk, or on one machine.
-        - {name: work, hostPath: {path: WORK, type: Directory}}
-        - {name: data, hostPath: {path: DATA, type: Directory}}
+        - {name: shared, persistentVolumeClaim: {claimName: VOLUME}}

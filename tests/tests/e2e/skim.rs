@@ -1,7 +1,8 @@
-//! The analysis that gaggle is for: the same counts as run directly, also when a desktop loses its power half-way.
+//! The analysis that gaggle is for: the same counts as run directly, also when a desktop is lost with its disk half-way.
 
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Running, on_bench, poll};
+use gaggle_tests::shared_volume::volume_pod;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -38,18 +39,25 @@ fn prepare() -> Result<()> {
     Ok(())
 }
 
-/// Starts the example's own `submit` against the first desktop.
+/// Starts the example's own `submit` outside the cluster. The nodes see neither its input nor its output.
 fn submit(bench: &Bench, data: &Path, work: &Path) -> Result<Running> {
-    let mut command = Command::new(root().join("examples/skim/submit"));
+    bench.hide(data)?;
+    bench.hide(work)?;
+    let first = bench.desktop(1);
+    first.make_kubeconfig()?;
+    let mut command = bench.visitor(r#"exec "$0" "$@""#)?;
     command
+        .arg(root().join("examples/skim/submit"))
         .args([Path::new("--data"), data, Path::new("--work"), work])
         .arg("--image")
         .arg(scratch().join("image.tar"))
         .arg("--gaggle")
-        .arg(format!("'{}' exec 1 -- '{}'", env!("CARGO_BIN_EXE_bench"), bench.layout().binary.display()))
-        .arg("--data-dir")
-        .arg(bench.desktop(1).data_dir())
-        .env("GAGGLE_BENCH", &bench.layout().dir);
+        .arg(format!(
+            "'{}' --kubeconfig '{}'",
+            bench.layout().binary.display(),
+            first.kubeconfig_file().display()
+        ))
+        .args(["--name", "skim"]);
     Running::start(command)
 }
 
@@ -79,12 +87,27 @@ fn generate(bench: &Bench, files: usize) -> Result<(PathBuf, PathBuf)> {
     Ok((data, work))
 }
 
-fn parts(work: &Path) -> usize {
-    std::fs::read_dir(work.join("out/parts")).into_iter().flatten().flatten().filter(is_part).count()
+fn parts(bench: &Bench) -> Result<usize> {
+    Ok(bench.desktop(1).gaggle("volume ls skim:work/out/parts")?.ok()?.matches(".json").count())
 }
 
-fn is_part(entry: &std::fs::DirEntry) -> bool {
-    entry.path().extension().is_some_and(|extension| extension == "json")
+/// uproot seeks back to rewrite headers as the file grows.
+fn uproot_writes_to_a_volume(bench: &Bench) -> Result<()> {
+    let first = bench.desktop(1);
+    first.gaggle("volume create data")?.ok()?;
+    let write = "f = uproot.recreate('/data/a.root'); f.mktree('t', {'x': 'f8'}); \
+                 [f['t'].extend({'x': x}) for x in data]; f.close()";
+    let read = "assert (uproot.open('/data/a.root')['t']['x'].array(library='np') == data.ravel()).all()";
+    for (name, code) in [("write", write), ("read", read)] {
+        let code =
+            format!("import uproot, numpy; data = numpy.random.default_rng(1).random((12, 100000)); {code}");
+        let mut pod = volume_pod(name, first, "data", "")?;
+        pod["spec"]["containers"][0]["image"] = "gaggle-skim:1".into();
+        pod["spec"]["containers"][0]["command"] = serde_json::json!(["python3", "-c", code]);
+        first.apply(&pod.to_string())?;
+        first.log_of_succeeded(name)?;
+    }
+    Ok(())
 }
 
 #[test]
@@ -97,7 +120,7 @@ fn full_skim_counts_as_the_direct_run_does() {
         ensure!(counts.lines().count() == 38, "a heading, 36 files, a total: {counts}");
         let left = bench.desktop(2).kubectl("get jobs,pods -o name")?.ok()?;
         ensure!(left.trim().is_empty(), "it cleans up after itself: {left}");
-        Ok(())
+        bench.desktop(2).gone("pvc", "")
     });
 }
 
@@ -110,13 +133,14 @@ fn skim_survives_a_desktop_that_loses_its_power() {
         let victim = if flock.leader.as_deref() == Some("d2") { 2 } else { 3 };
         let skim = submit(bench, &data, &work)?;
         poll(SKIMMED_WITHIN, "a third of the files to be done", || {
-            ensure!(parts(&work) >= 12, "{} parts; it says {}", parts(&work), skim.stderr());
+            let parts = parts(bench).with_context(|| skim.stderr())?;
+            ensure!(parts >= 12, "{parts} parts; it says {}", skim.stderr());
             Ok(Some(()))
         })?;
-        bench.desktop(victim).power_cut()?;
+        bench.desktop(victim).lose_disk()?;
         skim.wait(SKIMMED_WITHIN)?.context("the skim took too long")?.ok()?;
         same_as_direct(&data, &work)?;
-        Ok(())
+        uproot_writes_to_a_volume(bench)
     });
 }
 
