@@ -1,0 +1,142 @@
+//! `transfer`: the speed of shared volumes and image transfers, each beside a baseline from the same run.
+
+use anyhow::{Context, Result};
+use clap::Parser;
+use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Running, poll};
+use gaggle_tests::kube::{SOON, pod_on};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+const LINK_MEGABITS: u32 = 1000;
+const SMALL_FILES: usize = 2000;
+const DEADLINE: Duration = Duration::from_secs(900);
+
+/// Measures transfers between three test nodes on links of 1 Gbit/s.
+#[derive(Parser)]
+struct Arguments {
+    /// The gaggle binary; by default the one built beside this program.
+    #[arg(long)]
+    binary: Option<PathBuf>,
+    /// The size of the large file.
+    #[arg(long, default_value_t = 2000)]
+    file_mb: u32,
+    /// The size of the image; 0 leaves it out.
+    #[arg(long, default_value_t = 3000)]
+    image_mb: u32,
+}
+
+fn main() -> Result<()> {
+    let Arguments { binary, file_mb, image_mb } = Arguments::parse();
+    let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(3) })?;
+    let busybox = bench.image(&Image::busybox())?;
+    bench.each(|node| node.load(&busybox))?;
+    bench.shape_links(LINK_MEGABITS)?;
+    bench.up()?;
+    let idle: Vec<u64> = bench.desktops().iter().map(memory).collect();
+    std::thread::scope(|scope| {
+        let work = scope.spawn(|| {
+            volumes(&bench, file_mb)?;
+            if image_mb > 0 { image(&bench, image_mb) } else { Ok(()) }
+        });
+        let mut extra = 0;
+        while !work.is_finished() {
+            let nodes = bench.desktops().iter().zip(&idle);
+            extra = nodes.map(|(node, idle)| memory(node).saturating_sub(*idle)).fold(extra, u64::max);
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        println!("extra memory of daemon and mount process, peak on any node: {} MB", extra / 1_000_000);
+        work.join().ok().context("the measurement panicked")?
+    })
+}
+
+/// Resident bytes.
+fn memory(node: &Desktop) -> u64 {
+    let resident = |pid: u32| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    [node.daemon().pid(), node.mount_process()].into_iter().flatten().filter_map(resident).sum::<u64>() * 1024
+}
+
+/// Runs a script in a node's home directory and returns the seconds that it took.
+fn time(node: &Desktop, script: &str) -> Result<f64> {
+    let began = Instant::now();
+    node.start(&format!("set -e; cd; {script}"))?.wait(DEADLINE)?.context("it took too long")?.ok()?;
+    Ok(began.elapsed().as_secs_f64())
+}
+
+fn report(what: &str, seconds: f64, baseline: &str, baseline_seconds: f64) {
+    let speed = baseline_seconds / seconds;
+    println!("{what}: {seconds:.2} s; {baseline}: {baseline_seconds:.2} s; relative speed {speed:.2}");
+}
+
+fn listen(node: &Desktop, port: u16, script: &str) -> Result<Running> {
+    let server = node.start(&format!("cd; {script}"))?;
+    poll(SOON, "the server", || node.exec(&format!("ss -Hltn sport = {port} | grep ."))?.ok().map(Some))?;
+    Ok(server)
+}
+
+fn volumes(bench: &Bench, megabytes: u32) -> Result<()> {
+    let [writer, holder, reader] = [1, 2, 3].map(|index| bench.desktop(index));
+    // The reader is off during the write, so that it gets no copy.
+    reader.stop_daemon()?;
+    writer.gaggle("volume create data")?.ok()?;
+    let written = writer.mount_volume("writer", "data")?;
+    time(writer, &format!("head -c {megabytes}MB /dev/urandom > big; sync -f ."))?;
+    let _sink = listen(holder, 9000, "socat -b 262144 -u TCP-LISTEN:9000 /dev/null")?;
+    let tcp = time(writer, &format!("socat -b 262144 -u OPEN:big TCP:{}:9000", holder.address()))?;
+    let write = time(writer, &format!("dd if=big of='{}/big' bs=1M", written.display()))?;
+    report("write with its second copy", write, "plain TCP", tcp);
+
+    reader.restart_daemon()?;
+    bench.assembled(&[1, 2, 3])?;
+    let read = |dir: PathBuf| format!("dd if='{}/big' of=/dev/null bs=1M", dir.display());
+    let first = read(reader.mount_volume("reader", "data")?);
+    report("cold read", time(reader, &first)?, "plain TCP", tcp);
+    let local = time(writer, &read(".".into()))?;
+    report("cached read, same pod", time(reader, &first)?, "local file in the page cache", local);
+    let second = read(reader.mount_volume("second-reader", "data")?);
+    report("cached read, new pod", time(reader, &second)?, "local file in the page cache", local);
+
+    let bytes = SMALL_FILES * 4000;
+    time(
+        writer,
+        &format!(
+            "mkdir small ssh; head -c {bytes} /dev/urandom | split -b 4000 - small/; tar cf small.tar small"
+        ),
+    )?;
+    let _sftp =
+        listen(holder, 9001, "socat TCP-LISTEN:9001,nodelay EXEC:/usr/lib/openssh/sftp-server,nofork")?;
+    time(writer, &format!("sshfs -o directport=9001 {}: ssh", holder.address()))?;
+    let sshfs = time(writer, "tar xf small.tar -C ssh; umount ssh")?;
+    let unpack = time(writer, &format!("tar xf small.tar -C '{}'", written.display()))?;
+    report(&format!("unpacking {SMALL_FILES} small files"), unpack, "sshfs without encryption", sshfs);
+    Ok(())
+}
+
+fn image(bench: &Bench, megabytes: u32) -> Result<()> {
+    let (source, targets) = (bench.desktop(1), [2, 3]);
+    let fill = format!("dd if=/dev/urandom of=/big bs=1000000 count={megabytes}");
+    time(
+        source,
+        &format!("docker run --name big busybox {fill}; docker commit big big:1; docker rm big; sync -f ."),
+    )?;
+
+    let began = Instant::now();
+    bench.each_of(&targets, |node| {
+        let load = listen(node, 9002, "socat -b 262144 -u TCP-LISTEN:9002 - | docker load")?;
+        time(source, &format!("docker save big:1 | socat -b 262144 -u - TCP:{}:9002", node.address()))?;
+        load.wait(DEADLINE)?.context("it took too long")?.ok().map(drop)
+    })?;
+    let piped = began.elapsed().as_secs_f64();
+    bench.each_of(&targets, |node| time(node, "docker rmi big:1; sync -f .").map(drop))?;
+
+    let began = Instant::now();
+    bench.each_of(&targets, |node| {
+        node.apply(&pod_on(&node.name(), Some(&node.name()), "big:1", "exec sleep 3600"))?;
+        time(node, &format!("kubectl wait --for=condition=Ready --timeout=900s pod/{}", node.name()))
+            .map(drop)
+    })?;
+    report("an image to two nodes", began.elapsed().as_secs_f64(), "docker save into docker load", piped);
+    Ok(())
+}
