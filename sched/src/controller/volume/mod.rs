@@ -4,6 +4,8 @@ mod binder;
 mod classes;
 mod ephemeral;
 mod reclaim;
+#[cfg(test)]
+mod tests;
 
 pub(super) use binder::ClaimBinder;
 pub(super) use classes::StorageClassController;

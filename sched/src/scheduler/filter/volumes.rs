@@ -6,7 +6,9 @@
 use super::{Rejection, affinity};
 use crate::claims::binding::{self, Claim, Volume};
 use crate::claims::{self, SHARED_DRIVER, SHARED_VOLUMES_LABEL, provision};
+use crate::controller::pods;
 use crate::scheduler::cluster::{Cluster, Machine};
+use crate::scheduler::demand::Demand;
 use crate::state::{Key, Store, Write};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -53,7 +55,8 @@ impl PodClaims {
             }
             match claims::bound_volume(store, &claim) {
                 Some(volume) => found.bound.push(volume),
-                None if binding::waits_for_consumer(store, &claim) => {
+                // A pod with `nodeName` may already use the claim. The binder then binds it for that node.
+                None if binding::waits_for_consumer(store, &claim) && !has_pinned_user(cluster, &claim) => {
                     cluster.compared(store.count(&claims::VOLUMES));
                     found.unbound.push(Unbound::new(store, claim)?);
                 }
@@ -115,13 +118,19 @@ impl Unbound {
     }
 }
 
+fn users<'a>(cluster: &'a Cluster, claim: &Claim) -> impl Iterator<Item = &'a Arc<Demand>> {
+    let placed = cluster.machines.iter().flat_map(|machine| &machine.pods).inspect(|_| cluster.compared(1));
+    placed.filter(|placed| claims::claim_keys(&placed.pod).any(|key| key == claim.key))
+}
+
+fn has_pinned_user(cluster: &Cluster, claim: &Claim) -> bool {
+    users(cluster, claim).any(|user| pods::node_of(&user.pod).is_some())
+}
+
 /// The pod that holds a ReadWriteOncePod claim.
 fn exclusive_user<'a>(cluster: &'a Cluster, claim: &Claim) -> Option<&'a str> {
     claim.spec.as_ref()?.access_modes.iter().flatten().find(|mode| *mode == "ReadWriteOncePod")?;
-    let mut placed =
-        cluster.machines.iter().flat_map(|machine| &machine.pods).inspect(|_| cluster.compared(1));
-    let user = placed.find(|placed| claims::claim_keys(&placed.pod).any(|key| key == claim.key))?;
-    Some(&user.key.name)
+    users(cluster, claim).next().map(|user| user.key.name.as_str())
 }
 
 pub(in crate::scheduler) fn can_mount(volume: &PersistentVolume, machine: &Machine) -> Result<(), Rejection> {
