@@ -10,6 +10,7 @@ pub mod claims;
 pub mod controller;
 pub mod electorate;
 mod formats;
+pub mod images;
 pub mod raft;
 pub mod runner;
 pub mod scheduler;

@@ -10,6 +10,7 @@ mod files;
 pub mod hold;
 mod identities;
 pub mod identity;
+mod images;
 mod logs;
 mod mounts;
 pub mod offer;
@@ -24,6 +25,7 @@ use engine::{Docker, Engine, Facts};
 pub use gaggle_base::accounts::PodTokens;
 pub use hold::noted;
 pub use identities::Identities;
+pub use images::{ImageArchive, ImageOffer, ImageRequest};
 pub use spec::{ApiPlace, TokenWish};
 
 use futures::{FutureExt, StreamExt};
@@ -114,6 +116,20 @@ impl EngineState {
 pub trait ImagePeers: Send + Sync + 'static {
     /// A `docker save` archive of `image` (with its tag) from a desktop that has it; `None` if none has.
     async fn fetch(&self, image: &str) -> Result<Option<ByteStream>, String>;
+
+    /// An archive that satisfies `request`, from a node that is not among `tried`; `None` if no such node has
+    /// an image of that name. The default knows no builds and asks [`Self::fetch`] once.
+    async fn fetch_build(
+        &self,
+        request: &ImageRequest,
+        tried: &[String],
+    ) -> Result<Option<ImageArchive>, String> {
+        if !tried.is_empty() {
+            return Ok(None);
+        }
+        let archive = |bytes| ImageArchive { node: "a peer".to_owned(), offer: ImageOffer::default(), bytes };
+        Ok(self.fetch(&request.name).await?.map(archive))
+    }
 }
 
 /// The handle on the agent; its loop runs until `stop`.
@@ -122,6 +138,7 @@ pub struct Agent {
     engine_state: watch::Receiver<EngineState>,
     images: watch::Receiver<Vec<String>>,
     engine: watch::Receiver<Option<Arc<dyn Engine>>>,
+    builds: Arc<images::Builds>,
     questions: mpsc::Sender<Question>,
     pods: watch::Receiver<usize>,
     notes: Arc<Mutex<Option<mpsc::Receiver<Note>>>>,
@@ -194,7 +211,9 @@ impl Agent {
         // Docker takes absolute paths only.
         let dir = std::path::absolute(&config.dir).unwrap_or(config.dir);
         mounts::nfs::detach_leftovers(&dir);
+        let builds = Arc::new(images::Builds::open(owner.node.clone(), &dir, view.clone(), propose.clone()));
         let inputs = Inputs {
+            builds: builds.clone(),
             hold,
             owner: owner.clone(),
             mounter: Arc::new(mounts::Mounter {
@@ -226,6 +245,7 @@ impl Agent {
             engine_state,
             images,
             engine,
+            builds,
             questions,
             pods,
             notes: Arc::new(Mutex::new(Some(notes))),
@@ -262,10 +282,14 @@ impl Agent {
         self.engine.borrow().clone().ok_or_else(problem)
     }
 
-    /// Loads a `docker save` archive and returns the names in it.
+    /// Loads a `docker save` archive and returns the names in it. New pods on every node then run these images.
     pub async fn load_image(&self, archive: ByteStream) -> Result<Vec<String>, StreamError> {
         let engine = self.engine_now()?;
-        engine.load(archive).await.map_err(|error| match error {
+        let loaded = async {
+            let names = engine.load(archive).await?;
+            self.builds.loaded(&*engine, &names).await.map(|()| names)
+        };
+        loaded.await.map_err(|error| match error {
             EngineError::Unreachable { .. } => StreamError::Unavailable(error.to_string()),
             error => StreamError::BadRequest(format!("Docker does not take the archive: {error}")),
         })

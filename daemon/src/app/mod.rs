@@ -19,7 +19,7 @@ use crate::options::{UpOptions, WeakPhrase, admin_kubeconfig};
 use crate::owner::{self, OwnerState};
 use crate::pki::{Authority, ServerCertificate};
 use crate::remote::data_port::DataPort;
-use crate::remote::{self, FlockImages, FlockPods};
+use crate::remote::{self, ClusterImages, FlockPods};
 use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
 use anyhow::Context;
 use facts::Offer;
@@ -232,7 +232,11 @@ impl Daemon {
         let tokens = Arc::new(TokenKeeper::new(admin.known(), signing, view.clone(), revoked.clone()));
         let signer: Arc<dyn SignTokens> = tokens.clone();
         let authority_pem: Arc<str> = certificate.authority().certificate_pem().into();
-        let images = Arc::new(FlockImages { transport: transport.clone(), membership: membership.clone() });
+        let images = ClusterImages {
+            transport: transport.clone(),
+            membership: membership.clone(),
+            data_port: data_port.clone(),
+        };
         let agent_config = AgentConfig {
             node: name.clone(),
             cluster: key.cluster_id(),
@@ -249,7 +253,7 @@ impl Daemon {
             view.clone(),
             (derived(flock.status.clone(), |status| status.current), guard.pass_on(flock.led.clone()).await),
             flock.propose.clone(),
-            images,
+            Arc::new(images.clone()),
             tokens.clone(),
             Some(mounts.clone()),
         );
@@ -283,6 +287,8 @@ impl Daemon {
             recover: flock.clone(),
         });
         let own = own.merge(gaggle_storage::routes(storage.store.clone()));
+        images.serve(agent.clone())?;
+        let own = own.layer(axum::Extension(images));
         let state = ApiState {
             view: view.clone(),
             kinds: api::kinds::Kinds::new(view.clone()),

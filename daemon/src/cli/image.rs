@@ -140,15 +140,22 @@ async fn list(place: &Place, output: Option<ListFormat>) -> anyhow::Result<()> {
         write_object(&mut out, &answer, &OutputFormat::Json)?;
         return Ok(());
     }
-    let mut rows = vec![["IMAGE", "NODES"].map(str::to_owned).to_vec()];
+    let mut rows = vec![["IMAGE", "NODES", "ID", "ARCH", "STATUS"].map(str::to_owned).to_vec()];
     let listed = &answer["images"];
-    rows.extend(listed.as_array().into_iter().flatten().map(image_row));
+    rows.extend(listed.as_array().into_iter().flatten().flat_map(image_rows));
     Columns::default().print(&mut out, &rows)?;
     Ok(())
 }
 
-/// One image as the daemon lists it: `{"name","nodes":[NAME]}`.
-fn image_row(image: &Value) -> Vec<String> {
-    let nodes: Vec<String> = image["nodes"].as_array().into_iter().flatten().map(text).collect();
-    vec![text(&image["name"]), nodes.join(",")]
+/// One row per build of an image. An older daemon lists no builds.
+fn image_rows(image: &Value) -> impl Iterator<Item = Vec<String>> {
+    const SHORT_ID: usize = 12;
+    let builds = image["builds"].as_array().map_or(std::slice::from_ref(image), Vec::as_slice);
+    builds.iter().map(|build| {
+        let nodes: Vec<String> = build["nodes"].as_array().into_iter().flatten().map(text).collect();
+        let field = |name: &str| build[name].as_str().unwrap_or("-");
+        let id = field("id").trim_start_matches("sha256:").chars().take(SHORT_ID).collect();
+        let status = build["outdated"].as_bool().map_or("-", |old| if old { "outdated" } else { "current" });
+        vec![text(&image["name"]), nodes.join(","), id, field("architecture").into(), status.into()]
+    })
 }

@@ -1,6 +1,7 @@
 //! What a daemon answers about itself, beside the Kubernetes API and behind the same door: `/gaggle/v1`.
 
 mod evict;
+mod images;
 mod metrics;
 mod status;
 
@@ -8,7 +9,7 @@ pub use metrics::measure;
 pub use status::{NodeStatus, StatusReport};
 
 use crate::agent::Agent;
-use crate::flock::{Flock, FlockStatus, images_by_node};
+use crate::flock::{Flock, FlockStatus};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -19,7 +20,6 @@ use futures::{StreamExt, TryStreamExt};
 use gaggle_gossip::membership::Member;
 use gaggle_sched::state::{Propose, View};
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -56,7 +56,7 @@ pub fn routes(state: ControlState) -> Router {
         .route("/gaggle/v1/leave", post(leave))
         .route("/gaggle/v1/evict", post(evict::evict))
         .route("/gaggle/v1/recover", post(recover))
-        .route("/gaggle/v1/images", get(images).post(load_image))
+        .route("/gaggle/v1/images", get(images::list).post(load_image))
         .with_state(state)
 }
 
@@ -81,18 +81,6 @@ async fn recover(State(state): State<ControlState>) -> Response {
         Ok(done) => Json(json!({"done": done})).into_response(),
         Err(why) => (StatusCode::CONFLICT, why).into_response(),
     }
-}
-
-/// Which desktops hold which images, as their gossip says.
-async fn images(State(state): State<ControlState>) -> Response {
-    let mut holders: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (node, images) in images_by_node(&state.members.borrow()) {
-        for image in images {
-            holders.entry(image).or_default().push(node.clone());
-        }
-    }
-    let images = holders.into_iter().map(|(name, nodes)| json!({"name": name, "nodes": nodes}));
-    Json(json!({"images": images.collect::<Vec<_>>()})).into_response()
 }
 
 async fn load_image(State(state): State<ControlState>, body: Body) -> Response {

@@ -7,13 +7,14 @@ mod pods;
 mod streams;
 mod usage;
 
+pub(crate) use images::ClusterImages;
 pub use images::{FlockImages, serve_images};
 pub use logs::serve_logs;
 pub use pods::FlockPods;
 pub use streams::serve_streams;
 pub use usage::serve_usage;
 
-use crate::pods::ByteStream;
+use crate::pods::{ByteStream, Connection};
 use crate::wire::read_frame;
 use futures::StreamExt;
 use gaggle_gossip::PeerId;
@@ -63,7 +64,7 @@ where
 }
 
 /// What a stream was opened for.
-async fn request<T: DeserializeOwned>(stream: &mut Stream) -> io::Result<T> {
+async fn request<T: DeserializeOwned>(stream: &mut impl Connection) -> io::Result<T> {
     let request = tokio::time::timeout(REQUEST_WITHIN, read_frame(stream, HEAD_LIMIT)).await;
     request.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }

@@ -260,7 +260,8 @@ fn quotas_of(plan: &Plan) -> BTreeSet<Key> {
 
 fn concerns_placement(change: &Change) -> bool {
     matches!(change.key.resource.as_str(), "pods" | "nodes")
-        || [claims::CLAIMS, claims::VOLUMES, claims::CLASSES].contains(&change.key.resource)
+        || [claims::CLAIMS, claims::VOLUMES, claims::CLASSES, crate::images::BUILDS]
+            .contains(&change.key.resource)
 }
 
 #[cfg(test)]

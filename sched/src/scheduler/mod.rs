@@ -24,7 +24,7 @@ use crate::controller::{Note, Plan, pods};
 use crate::state::{Resource, Store};
 use cluster::Cluster;
 use demand::Demand;
-use filter::{PodClaims, Rejection, Topology, Wishes};
+use filter::{Architectures, PodClaims, Rejection, Topology, Wishes};
 use host_paths::HostPaths;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -129,7 +129,7 @@ fn place(
     let Some(typed) = pod.object.typed::<Pod>() else { return false };
     let demand = Arc::new(Demand::new(pod.key.clone(), typed));
     let chosen = match PodClaims::of(store, cluster, pod) {
-        Ok(claims) => choose(&demand, &claims, host_paths, cluster)
+        Ok(claims) => choose(store, &demand, &claims, host_paths, cluster)
             .map(|best| (best, claims.bind(store, &cluster.machines[best], now)))
             .map_err(|rejections| explain::explain(&rejections)),
         Err(why) => Err(format!("0/{} nodes are available: {why}.", cluster.machines.len())),
@@ -156,6 +156,7 @@ fn place(
 
 /// The node (by index) where the pod belongs, or why each of them cannot have it.
 fn choose(
+    store: &Store,
     demand: &Demand,
     claims: &PodClaims,
     host_paths: &HostPaths,
@@ -163,8 +164,10 @@ fn choose(
 ) -> Result<usize, Vec<Rejection>> {
     let (mut candidates, mut rejections) = (Vec::new(), Vec::new());
     cluster.compared(cluster.machines.len());
+    let architectures = Architectures::of(store, cluster, demand);
     for (index, machine) in cluster.machines.iter().enumerate() {
-        match filter::check(demand, machine).and_then(|()| claims.check(machine)) {
+        let fits = filter::check(demand, machine).and_then(|()| claims.check(machine));
+        match fits.and_then(|()| architectures.check(machine)) {
             Ok(()) => candidates.push(index),
             Err(rejection) => rejections.push(rejection),
         }

@@ -314,7 +314,8 @@ fn wishes_take_no_time_where_there_is_no_choice_and_no_more_for_many_replicas_th
         let new: Pod = serde_json::from_value(value).unwrap();
         let demand = Demand::new(Key::of::<Pod>("default", "new"), Arc::new(new));
         let cluster = Cluster::new(&world.store, &BTreeMap::new());
-        assert_eq!(choose(&demand, &cluster).is_ok(), finds_a_node);
+        let (claims, host_paths) = (PodClaims::default(), HostPaths::new(&world.store));
+        assert_eq!(choose(&world.store, &demand, &claims, &host_paths, &cluster).is_ok(), finds_a_node);
         cluster.comparisons()
     };
     let with = |mut spec: Value, field: &str, value: Value| {
@@ -459,4 +460,22 @@ proptest! {
             prop_assert!(why(&world, &key).starts_with(&start));
         }
     }
+}
+
+#[test]
+fn a_locally_built_image_runs_only_on_its_architecture_unless_the_pod_insists() {
+    let mut world = World::new(1);
+    for (name, cpu, arch) in [("pc", "1", "x86_64"), ("pi", "8", "arm64")] {
+        node(&mut world, name, cpu, |node| node["metadata"]["labels"]["kubernetes.io/arch"] = json!(arch));
+    }
+    let build =
+        crate::images::Build { id: "1".into(), architecture: "amd64".into(), version: 1, required: true };
+    world.txn(crate::images::publish(&world.store, "pc", &[("web:latest", &build)].into()).into());
+    let mut pinned = asking("1");
+    pinned["nodeSelector"] = json!({"kubernetes.io/arch": "arm64"});
+    let [a, b, c] = [("a", asking("1")), ("b", asking("1")), ("c", pinned)]
+        .map(|(name, spec)| pod(&mut world, name, spec));
+    run(&mut world, &[]);
+    assert_eq!((place_of(&world, &a).as_deref(), place_of(&world, &c).as_deref()), (Some("pc"), Some("pi")));
+    assert!(why(&world, &b).contains("1 node(s) didn't match the architecture of image web:latest"));
 }

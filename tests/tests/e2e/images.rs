@@ -1,7 +1,7 @@
 //! Images: loaded on one desktop or pulled from a registry, run on any.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, Image, LOGIN, on_bench, poll};
+use gaggle_tests::bench::{Bench, Desktop, Image, LOGIN, on_bench, poll};
 use gaggle_tests::kube::{SOON, pod_on};
 use serde_json::Value;
 
@@ -21,12 +21,79 @@ fn an_image_that_one_desktop_has_runs_on_all() {
         let id = |desktop: &Desktop| desktop.docker("image inspect -f '{{.Id}}' lab/special:1")?.ok();
         ensure!(id(one)? == id(two)?, "another image of the same name");
 
+        a_rebuilt_or_loaded_tag_runs_everywhere(bench)?;
+
         // Whoever has it can pass it on, under the names that it was asked for by.
         one.apply(&pod_on("other-name", Some("d2"), "untagged", "echo ran"))?;
         two.pod_in("other-name", &["Succeeded"])?;
         one.power_cut()?;
         three.apply(&pod_on("second", Some("d3"), "untagged", "echo ran"))?;
         three.pod_in("second", &["Succeeded"])?;
+        Ok(())
+    });
+}
+
+/// The first node's data port is blocked, so its images travel over libp2p.
+fn a_rebuilt_or_loaded_tag_runs_everywhere(bench: &Bench) -> Result<()> {
+    let (one, two) = (bench.desktop(1), bench.desktop(2));
+    let fell_back = |desktop: &Desktop| desktop.daemon_log().contains("cannot reach a node's data port");
+    ensure!(!fell_back(two), "the data port was not used");
+    one.exec("iptables -w -I INPUT -p tcp --dport 7475 -j DROP")?.ok()?;
+    let build = |desktop: &Desktop, version: &str| {
+        desktop.docker(&format!("create --name {version} busybox"))?.ok()?;
+        desktop.docker(&format!("commit -c 'ENV VERSION={version}' {version} ana:1"))?.ok()
+    };
+    let runs_everywhere = |round: &str, version: &str| {
+        bench.each(|desktop| {
+            let (node, check) = (desktop.name(), format!("test $VERSION = {version}"));
+            let name = format!("{round}-{node}");
+            desktop.apply(&pod_on(&name, Some(&node), "ana:1", &check))?;
+            desktop.pod_in(&name, &["Succeeded"]).map(drop)
+        })
+    };
+    build(one, "old")?;
+    runs_everywhere("built", "old")?;
+    ensure!(fell_back(two), "a blocked data port is not reported");
+    let saved = one.dir().join("old.tar");
+    one.docker(&format!("save -o '{}' ana:1", saved.display()))?.ok()?;
+
+    let id = build(two, "new")?;
+    poll(SOON, "both builds to be listed", || {
+        let listed = one.gaggle("image ls")?.ok()?;
+        let has_row =
+            |cells: [&str; 3]| listed.lines().any(|row| cells.iter().all(|cell| row.contains(cell)));
+        ensure!(
+            has_row([" d2 ", &id[7..19], "current"]) && has_row(["ana:1", "d1,d3", "outdated"]),
+            "{listed}"
+        );
+        Ok(Some(()))
+    })?;
+    runs_everywhere("rebuilt", "new")?;
+    one.gaggle(&format!("image load '{}'", saved.display()))?.ok()?;
+    runs_everywhere("loaded", "old")
+}
+
+#[test]
+fn full_a_busy_holder_is_waited_for() {
+    on_bench(3, |bench| {
+        bench.up()?;
+        let one = bench.desktop(1);
+        let names = ["a:1", "b:1", "c:1"];
+        one.gaggle(&format!("image load '{}'", bench.image(&Image::named(&names))?.display()))?.ok()?;
+        // Six transfers, more than a node sends at once, each lasting several seconds.
+        one.exec("tc qdisc add dev eth0 root tbf rate 4mbit burst 16kb latency 50ms")?.ok()?;
+        let pods: Vec<_> = names
+            .iter()
+            .flat_map(|image| ["d2", "d3"].map(|node| (format!("{}-{node}", &image[..1]), node, image)))
+            .collect();
+        for (name, node, image) in &pods {
+            one.apply(&pod_on(name, Some(node), image, "true"))?;
+        }
+        for (name, ..) in &pods {
+            one.pod_in(name, &["Succeeded"])?;
+            let told = events(one, name)?;
+            ensure!(!told.iter().any(|(reason, _)| reason == "Failed"), "{told:?}");
+        }
         Ok(())
     });
 }
@@ -73,6 +140,11 @@ fn a_registry_is_asked_first_and_the_flock_when_it_is_gone() {
             told.iter().any(|(reason, message)| reason == "Pulled" && message.contains("another desktop")),
             "{told:?}"
         );
+
+        // An image pinned by digest comes from a peer too, although Docker exports it without a name.
+        let pinned = two.docker(&format!("image inspect -f '{{{{index .RepoDigests 0}}}}' {name}"))?.ok()?;
+        one.apply(&pod_on("pinned", Some("d3"), pinned.trim(), "true"))?;
+        one.pod_in("pinned", &["Succeeded"])?;
 
         // The registry is back, and asks for a password, which the namespace's ServiceAccount has.
         bench.slow_gateway(1_000_000)?;

@@ -14,6 +14,8 @@ pub struct State {
     pub images: BTreeMap<String, Image>,
     /// What registries have.
     pub registry: Vec<String>,
+    /// How long registries take to answer.
+    pub registry_delay: Duration,
     /// Images that registries give only to who knows a password.
     pub passwords: BTreeMap<String, String>,
     /// Whom images want to run as.
@@ -67,8 +69,12 @@ impl FakeEngine {
     }
 
     pub fn add_image(&self, name: &str) {
-        let image =
-            Image { id: format!("sha256:{name}"), names: vec![name.into()], digests: vec![], bytes: 1 };
+        self.add_build(name, name);
+    }
+
+    /// An id that ends in `arm64` is an image of that architecture.
+    pub fn add_build(&self, name: &str, id: &str) {
+        let image = Image { id: format!("sha256:{id}"), names: vec![name.into()], digests: vec![], bytes: 1 };
         self.state().images.insert(name.into(), image);
         let _ = self.events.send(Ok(EngineEvent::ImagesChanged));
     }
@@ -295,6 +301,24 @@ impl Engine for FakeEngine {
         Ok(self.here()?.users.get(image).cloned().unwrap_or_default())
     }
 
+    async fn image_details(&self, image: &str) -> Result<ImageDetails, EngineError> {
+        let id =
+            self.here()?.images.get(image).ok_or_else(|| EngineError::NotFound(image.into()))?.id.clone();
+        let architecture = if id.ends_with("arm64") { "arm64" } else { "amd64" }.into();
+        Ok(ImageDetails { id, architecture, ..ImageDetails::default() })
+    }
+
+    async fn tag_image(&self, image: &str, name: &str) -> Result<(), EngineError> {
+        self.add_build(name, self.image_details(image).await?.id.trim_start_matches("sha256:"));
+        Ok(())
+    }
+
+    async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
+        self.here()?.images.remove(name);
+        let _ = self.events.send(Ok(EngineEvent::ImagesChanged));
+        Ok(())
+    }
+
     fn pull(
         &self,
         image: &str,
@@ -320,13 +344,15 @@ impl Engine for FakeEngine {
             return futures::stream::iter([Ok(working)]).chain(futures::stream::pending()).boxed();
         }
         let known = state.registry.iter().any(|known| known == image);
+        let delay = state.registry_delay;
         drop(state);
         if !known {
             let error = EngineError::Refused("dial tcp: lookup registry: no such host".into());
             return futures::stream::iter([Err(error)]).boxed();
         }
-        self.add_image(image);
-        futures::stream::empty().boxed()
+        let (engine, image) = (self.clone(), image.to_owned());
+        let pulled = futures::stream::once(tokio::time::sleep(delay)).map(move |()| engine.add_image(&image));
+        pulled.filter_map(async |()| None).boxed()
     }
 
     fn export(&self, image: &str) -> ByteStream {
@@ -339,8 +365,10 @@ impl Engine for FakeEngine {
             name.extend(part.map_err(|error| EngineError::Refused(error.to_string()))?);
         }
         let name = String::from_utf8_lossy(&name).into_owned();
-        self.add_image(&name);
-        Ok(vec![name])
+        // An archive is a name, or `name=id`.
+        let (name, id) = name.split_once('=').unwrap_or((&name, &name));
+        self.add_build(name, id);
+        Ok(vec![name.to_owned()])
     }
 
     async fn import(&self, image: &str, _: Vec<u8>, _: &str) -> Result<(), EngineError> {

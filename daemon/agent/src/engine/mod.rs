@@ -127,6 +127,20 @@ pub struct Image {
     pub bytes: u64,
 }
 
+/// The result of inspecting an image.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ImageDetails {
+    pub id: String,
+    /// As Go spells it: `amd64`. Empty if the image does not say.
+    pub architecture: String,
+    pub digests: Vec<String>,
+    pub bytes: u64,
+    pub created: Option<Timestamp>,
+    /// When it was last tagged on this engine.
+    pub tagged: Option<Timestamp>,
+}
+
 /// What a registry is shown by who pulls from it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Credentials {
@@ -311,6 +325,17 @@ pub trait Engine: Send + Sync + 'static {
     /// Whom an image's containers run as where nobody says otherwise, as the image has it (`USER`): `1000`, `web:web`, or
     /// nothing for root.
     async fn image_user(&self, image: &str) -> Result<String, EngineError>;
+    async fn image_details(&self, image: &str) -> Result<ImageDetails, EngineError> {
+        Err(EngineError::Refused(format!("this engine cannot inspect {image}")))
+    }
+    /// Gives an image a further name.
+    async fn tag_image(&self, image: &str, name: &str) -> Result<(), EngineError> {
+        Err(EngineError::Refused(format!("this engine cannot tag {image} as {name}")))
+    }
+    /// Removes a name, and the image with its last name.
+    async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
+        Err(EngineError::Refused(format!("this engine cannot remove {name}")))
+    }
     /// `credentials`: what the registry is shown; `None`: it is asked as by anybody.
     fn pull(
         &self,

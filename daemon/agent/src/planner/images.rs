@@ -3,10 +3,12 @@
 use super::backoff::{after, delay};
 use super::{Action, Draft, Input, PullState, Waiting};
 use crate::engine::Image;
+use crate::images::{Catalog, digest_alias};
 use crate::spec::ImageWish;
 use gaggle_sched::scheduler::familiar;
 use k8s_openapi::api::core::v1::Container;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The images on this desktop.
@@ -16,6 +18,7 @@ pub struct ImageIndex {
     ids: BTreeMap<String, String>,
     /// What a registry has them as (`nginx@sha256:...`), by content id.
     digests: BTreeMap<String, String>,
+    pub(crate) catalog: Arc<Catalog>,
 }
 
 impl ImageIndex {
@@ -28,12 +31,19 @@ impl ImageIndex {
         Self {
             ids: images.iter().flat_map(named).collect(),
             digests: images.iter().filter_map(digest).collect(),
+            catalog: Arc::default(),
         }
     }
 
     /// The content id of an image as a pod names it.
     pub fn find(&self, image: &str) -> Option<&str> {
-        self.ids.get(&familiar(image)).map(String::as_str)
+        self.ids.get(&self.alias(image).unwrap_or_else(|| familiar(image))).map(String::as_str)
+    }
+
+    /// The name to create containers with, if the engine does not know the image by its digest.
+    pub(super) fn alias(&self, image: &str) -> Option<String> {
+        let name = familiar(image);
+        digest_alias(&name).filter(|_| !self.ids.contains_key(&name))
     }
 
     /// An image as statuses name it, by its content id: what it can be pulled as, if a registry has it. (Kubernetes on
@@ -52,7 +62,7 @@ impl ImageIndex {
 }
 
 /// Kubernetes' default: `Always` for `:latest` and untagged names.
-fn policy(container: &Container) -> &str {
+pub fn pull_policy(container: &Container) -> &str {
     match container.image_pull_policy.as_deref() {
         Some(policy) if !policy.is_empty() => policy,
         _ if familiar(container.image.as_deref().unwrap_or_default()).ends_with(":latest") => "Always",
@@ -76,7 +86,12 @@ pub fn ready(
         let message = format!("couldn't parse image name \"{image}\": invalid reference format");
         return Err(Waiting::new("InvalidImageName", message));
     }
-    let present = input.images.find(image).is_some();
+    let id = input.images.find(image);
+    let present = id.is_some();
+    // A restart does not wait for a newer build.
+    let current = present
+        && (restart_count > 0
+            || input.images.catalog.missing(input.context.store, &familiar(image), id).is_none());
     let pull = |draft: &mut Draft| {
         let (wish, unusable_secrets) = ImageWish::of(&input.context, image);
         let container = container.name.clone();
@@ -84,13 +99,12 @@ pub fn ready(
     };
     let known = input.memory.pulls.get(&(container.name.clone(), restart_count));
     let Some(known) = known else {
-        return match policy(container) {
-            "Never" if present => Ok(()),
-            "Never" => Err(Waiting::new(
+        return match pull_policy(container) {
+            "Never" if !present => Err(Waiting::new(
                 "ErrImageNeverPull",
                 format!("Container image \"{image}\" is not present with pull policy of Never"),
             )),
-            "IfNotPresent" if present => Ok(()),
+            "Never" | "IfNotPresent" if current => Ok(()),
             _ => {
                 pull(draft);
                 Err(creating())
@@ -106,7 +120,7 @@ pub fn ready(
         }
         (PullState::Pending, None) => Err(creating()),
         // Somebody else has put it there.
-        (PullState::Failed, _) if present && policy(container) != "Always" => Ok(()),
+        (PullState::Failed, _) if current && pull_policy(container) != "Always" => Ok(()),
         (PullState::Failed, None) => {
             pull(draft);
             Err(creating())

@@ -18,6 +18,7 @@ mod waiting;
 mod writes;
 
 pub use images::ImageIndex;
+pub(crate) use images::pull_policy;
 use memory::PullState;
 pub use memory::{Health, Hook, Memory, PostStart};
 pub use notes::{PodNote, notes_between};

@@ -304,6 +304,7 @@ impl Starts<'_, '_> {
                 self.wait(standing, Waiting::new("ContainerCreating", message));
             }
             Ok((mut spec, needs)) => {
+                spec.image = self.input.images.alias(&spec.image).unwrap_or(spec.image);
                 match self.process_namespace(&container.name) {
                     Ok(namespace) => spec.pid = namespace.or(spec.pid),
                     Err(waiting) => return self.wait(standing, waiting),

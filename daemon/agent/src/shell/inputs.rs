@@ -52,7 +52,8 @@ impl Shell {
         self.end_hooks_without_container();
         self.inputs.engine.send_replace(Some(engine.clone()));
         let events = engine.events(facts.clock);
-        let pulls = Arc::new(Pulls::new(engine.clone(), self.inputs.peers.clone()));
+        let pulls =
+            Arc::new(Pulls::new(engine.clone(), self.inputs.peers.clone(), self.inputs.builds.clone()));
         let pulse = self.tasks.spawn(pulse::watch(engine.clone(), self.reports.clone()));
         self.linked = Some(Linked { engine, events, pulls, pulse });
         self.know_images(&images);
@@ -385,8 +386,10 @@ impl Shell {
     }
 
     fn know_images(&mut self, images: &[Image]) {
-        let index = ImageIndex::new(images);
+        let mut index = ImageIndex::new(images);
+        index.catalog = self.images.catalog.clone();
         if index != self.images {
+            self.inputs.builds.request_sync();
             self.images = index;
             self.inputs.images.send_replace(self.images.names());
             self.dirty.extend(self.entries.keys().cloned());
@@ -423,6 +426,14 @@ impl Shell {
             Ok(Source::Present(why)) => vec![PodNote::normal(
                 "Pulled",
                 format!("Container image \"{image}\" already present on machine. Its registry: {why}"),
+            )],
+            Ok(Source::Outdated(current)) => vec![PodNote::warning(
+                "ImageOutdated",
+                format!(
+                    "Running an older build of image \"{image}\": the newest, {}, could not be fetched from \
+                     node {} or a registry. `gaggle image ls` lists the builds.",
+                    current.build.id, current.node
+                ),
             )],
             Err(why) => vec![
                 PodNote::warning("Failed", format!("Failed to pull image \"{image}\": {why}")),

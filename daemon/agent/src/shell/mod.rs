@@ -29,6 +29,7 @@ pub use reports::Report;
 use super::engine::{Engine, EngineEvent};
 use super::hold::Hold;
 use super::identity::{Observed, Owner};
+use super::images::Builds;
 use super::mounts::{Mounter, local};
 use super::planner::ImageIndex;
 use super::spec::{ApiPlace, Desktop, ImageWish};
@@ -76,6 +77,7 @@ pub struct Inputs {
     pub hold: Hold,
     pub propose: Arc<dyn Propose>,
     pub peers: Arc<dyn ImagePeers>,
+    pub builds: Arc<Builds>,
     pub connector: Connector,
     pub notes: mpsc::Sender<Note>,
     pub questions: mpsc::Receiver<Question>,
@@ -154,6 +156,7 @@ impl Shell {
             propose.clone(),
             notes.clone(),
         ));
+        shell.tasks.spawn(shell.inputs.builds.clone().run(shell.inputs.engine.subscribe(), current.clone()));
         shell.link();
         shell.follow();
         loop {

@@ -35,6 +35,7 @@ impl Shell {
             return;
         }
         let now = Timestamp::now();
+        self.images.catalog = self.inputs.builds.catalog();
         for uid in std::mem::take(&mut self.dirty) {
             let Some(entry) = self.entries.get(&uid) else { continue };
             match entry.wanted.clone() {
@@ -322,6 +323,8 @@ impl Shell {
         unusable_secrets: &[String],
     ) {
         let Some(entry) = self.entries.get_mut(uid) else { return };
+        let policy = entry.pod().and_then(|pod| spec::find_container(pod.spec.as_ref()?, &container));
+        let policy = policy.map(|container| planner::pull_policy(&container).to_owned()).unwrap_or_default();
         entry.memory.pull_begun(&container, restart_count);
         let mut notes = vec![PodNote::normal("Pulling", format!("Pulling image \"{}\"", wish.image))];
         if !unusable_secrets.is_empty() {
@@ -339,8 +342,7 @@ impl Shell {
             return;
         }
         let Some(linked) = &self.linked else { return };
-        let present = self.images.find(&wish.image).is_some();
-        self.tasks.spawn(linked.pulls.clone().get(wish.clone(), present, self.reports.clone()));
+        self.tasks.spawn(linked.pulls.clone().get(wish.clone(), policy, self.reports.clone()));
         self.awaited.insert(wish, vec![waiter]);
     }
 

@@ -3,6 +3,7 @@
 //! One file per concern. The words of the reasons are Kubernetes' own: people search the web for them.
 
 mod affinity;
+mod architecture;
 mod fit;
 mod spread;
 mod taints;
@@ -12,6 +13,7 @@ mod volumes;
 mod wishes;
 
 pub(super) use affinity::preference;
+pub(super) use architecture::Architectures;
 pub(crate) use taints::tolerates;
 pub(super) use taints::{intolerable_preferences, strongest_objection};
 pub(super) use topology::Topology;

@@ -1,5 +1,6 @@
 //! The engine trait over Docker's HTTP API: the only place that knows bollard.
 
+mod archives;
 mod hijack;
 mod inside;
 mod multiplex;
@@ -8,15 +9,15 @@ mod translate;
 
 use super::{
     Attachment, ContainerSpec, Counters, Credentials, Engine, EngineError, EngineEvent, ExecResult, Facts,
-    Found, Image, LogQuery, PullProgress, Running,
+    Found, Image, ImageDetails, LogQuery, PullProgress, Running,
 };
 use bollard::container::LogOutput;
 use bollard::exec::{StartExecOptions, StartExecResults};
 use bollard::models::ContainerSummary;
 use bollard::query_parameters::{
-    CreateContainerOptions, CreateImageOptions, EventsOptions, ImportImageOptions, InspectContainerOptions,
-    ListContainersOptions, ListImagesOptions, LogsOptions, RemoveContainerOptions, RemoveVolumeOptions,
-    StartContainerOptions, StatsOptions, StopContainerOptions,
+    CreateContainerOptions, CreateImageOptions, EventsOptions, InspectContainerOptions,
+    ListContainersOptions, ListImagesOptions, LogsOptions, RemoveContainerOptions, RemoveImageOptions,
+    RemoveVolumeOptions, StartContainerOptions, StatsOptions, StopContainerOptions, TagImageOptions,
 };
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use gaggle_base::pods::{ByteStream, Process, Stdio};
@@ -81,6 +82,8 @@ impl Docker {
         let negotiated = client.map_err(unreachable)?.negotiate_version();
         let client = tokio::time::timeout(ANSWER_TIMEOUT, negotiated).await;
         let client = client.map_err(|_| stuck(&host))?.map_err(unreachable)?;
+        let version = client.client_version();
+        let client = client.with_request_modifier(move |request| translate::versioned(request, version));
         Ok(Self { host, client })
     }
 
@@ -277,6 +280,24 @@ impl Engine for Docker {
         Ok(inspected.config.and_then(|config| config.user).unwrap_or_default())
     }
 
+    async fn image_details(&self, image: &str) -> Result<ImageDetails, EngineError> {
+        self.client.inspect_image(image).await.map(translate::image_details).map_err(self.error_of())
+    }
+
+    async fn tag_image(&self, image: &str, name: &str) -> Result<(), EngineError> {
+        let (repo, tag) = name.rsplit_once(':').unwrap_or((name, "latest"));
+        let options = TagImageOptions { repo: Some(repo.to_owned()), tag: Some(tag.to_owned()) };
+        self.client.tag_image(image, Some(options)).await.map_err(self.error_of())
+    }
+
+    async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
+        self.client
+            .remove_image(name, None::<RemoveImageOptions>, None)
+            .await
+            .map(drop)
+            .map_err(self.error_of())
+    }
+
     fn pull(
         &self,
         image: &str,
@@ -285,9 +306,10 @@ impl Engine for Docker {
         let options = CreateImageOptions { from_image: Some(image.to_owned()), ..Default::default() };
         let mut client = self.client.clone();
         if let Some(shown) = credentials.and_then(translate::registry_auth) {
+            let version = client.client_version();
             client = client.with_request_modifier(move |mut request| {
                 request.headers_mut().insert(translate::REGISTRY_AUTH, shown.clone());
-                request
+                translate::versioned(request, version)
             });
         }
         let pull = client.create_image(Some(options), None, None);
@@ -295,20 +317,11 @@ impl Engine for Docker {
     }
 
     fn export(&self, image: &str) -> ByteStream {
-        // By query parameter: a name with slashes is not one path segment.
-        let export = self.client.export_images(&[image]);
-        export.map_ok(|part| part.to_vec()).map_err(std::io::Error::other).boxed()
+        archives::export(self, image)
     }
 
     async fn load(&self, archive: ByteStream) -> Result<Vec<String>, EngineError> {
-        let options = ImportImageOptions { quiet: true, ..Default::default() };
-        let mut answer = self.client.import_image_stream(options, archive.map_ok(Bytes::from), None);
-        let mut names = Vec::new();
-        while let Some(line) = answer.next().await {
-            let line = line.map_err(|error| self.error(error))?;
-            names.extend(line.stream.as_deref().and_then(translate::loaded_name));
-        }
-        Ok(names)
+        archives::load(self, archive).await
     }
 
     async fn import(&self, image: &str, layer: Vec<u8>, entrypoint: &str) -> Result<(), EngineError> {

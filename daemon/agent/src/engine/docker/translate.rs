@@ -1,8 +1,8 @@
 //! Between the agent's words and Docker's: pure functions, no calls.
 
 use super::super::{
-    ContainerSpec, Counters, Credentials, EngineError, EngineEvent, Exit, Facts, Found, Image, Mount,
-    Network, PullProgress, RunState, Running,
+    ContainerSpec, Counters, Credentials, EngineError, EngineEvent, Exit, Facts, Found, Image, ImageDetails,
+    Mount, Network, PullProgress, RunState, Running,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
@@ -10,10 +10,11 @@ use bollard::errors::Error;
 use bollard::models::{
     ContainerCreateBody, ContainerInspectResponse, ContainerState, ContainerStateStatusEnum,
     ContainerStatsResponse, ContainerSummary, CreateImageInfo, EventMessage, EventMessageTypeEnum,
-    HostConfig, HostConfigLogConfig, ImageSummary, Mount as DockerMount, MountBindOptions,
+    HostConfig, HostConfigLogConfig, ImageInspect, ImageSummary, Mount as DockerMount, MountBindOptions,
     MountBindOptionsPropagationEnum, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
     NetworkInspect, PortBinding, SystemInfo,
 };
+use bollard::{BollardRequest, ClientVersion};
 use hyper::header::{HeaderName, HeaderValue};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
@@ -164,6 +165,30 @@ pub fn image(image: ImageSummary) -> Image {
     let named = |names: Vec<String>| names.into_iter().filter(|name| !name.contains("<none>")).collect();
     let bytes = u64::try_from(image.size).unwrap_or_default();
     Image { id: image.id, names: named(image.repo_tags), digests: named(image.repo_digests), bytes }
+}
+
+pub fn image_details(image: ImageInspect) -> ImageDetails {
+    ImageDetails {
+        id: image.id.unwrap_or_default(),
+        architecture: image.architecture.unwrap_or_default(),
+        digests: image.repo_digests.unwrap_or_default(),
+        bytes: image.size.and_then(|size| u64::try_from(size).ok()).unwrap_or_default(),
+        created: time(image.created.as_deref()),
+        tagged: time(image.metadata.and_then(|metadata| metadata.last_tag_time).as_deref()),
+    }
+}
+
+/// Puts the negotiated API version before the path. bollard loses it, and the engine would then answer in
+/// its newest format.
+pub fn versioned(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
+    let mut parts = request.uri().clone().into_parts();
+    let ClientVersion { major_version, minor_version } = version;
+    parts.path_and_query =
+        parts.path_and_query.and_then(|path| format!("/v{major_version}.{minor_version}{path}").parse().ok());
+    if let Ok(uri) = hyper::Uri::from_parts(parts) {
+        *request.uri_mut() = uri;
+    }
+    request
 }
 
 /// Where Docker looks for what it is to show a registry.

@@ -2,6 +2,7 @@
 
 mod hooks;
 mod identities;
+mod images;
 mod pods;
 mod starts;
 mod volumes;

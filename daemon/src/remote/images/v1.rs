@@ -1,8 +1,9 @@
-//! Images from the desktops that have them, when no registry can be reached.
+//! Version 1 of image transfer, for nodes of the first release: a name, a head, and a raw archive over libp2p.
 
-use super::{HEAD_LIMIT, IMAGES, request, rest};
-use crate::agent::{Agent, ImagePeers};
+use super::Refusal;
+use crate::agent::{Agent, ImagePeers, ImageRequest};
 use crate::pods::ByteStream;
+use crate::remote::{HEAD_LIMIT, IMAGES, request, rest};
 use crate::wire::{read_frame, write_frame};
 use futures::StreamExt;
 use gaggle_gossip::PeerId;
@@ -15,8 +16,9 @@ use tokio::sync::Semaphore;
 
 /// Images sent at once by one desktop: its disk and its uplink are the limit; others are asked meanwhile.
 const SENT_AT_ONCE: usize = 3;
-/// How long a desktop may take to begin sending.
-const HEAD_WITHIN: Duration = Duration::from_secs(20);
+/// An older node is silent until Docker has prepared the whole archive. A dead one breaks the stream sooner.
+const HEAD_WITHIN: Duration = Duration::from_secs(3600);
+const BUSY: &str = "busy sending images to others";
 
 type Head = Result<(), String>;
 
@@ -36,6 +38,14 @@ impl FlockImages {
             reached.partition(|member| member.images.iter().any(|held| held == image));
         let peers = |members: Vec<&Member>| members.into_iter().map(|member| member.peer).collect();
         (peers(holders), peers(others))
+    }
+
+    pub(super) async fn receive(&self, peer: PeerId, image: &str) -> Result<ByteStream, Refusal> {
+        self.ask(peer, image).await.map_err(|why| match why.as_str() {
+            _ if !self.holders(image).0.contains(&peer) => Refusal::Absent,
+            BUSY => Refusal::Busy,
+            _ => Refusal::Failed(why),
+        })
     }
 
     async fn ask(&self, peer: PeerId, image: &str) -> Result<ByteStream, String> {
@@ -95,18 +105,20 @@ pub async fn serve_images(transport: Transport, agent: Agent) {
 async fn serve_one(mut stream: Stream, agent: &Agent, places: &Semaphore) -> std::io::Result<()> {
     let image: String = request(&mut stream).await?;
     let Ok(_place) = places.try_acquire() else {
-        return write_frame(&mut stream, &Head::Err("busy sending images to others".into())).await;
+        return write_frame(&mut stream, &Head::Err(BUSY.into())).await;
     };
-    let mut bytes = agent.export_image(&image);
-    // The first bytes say whether the engine has it.
-    match bytes.next().await {
-        Some(Ok(chunk)) => {
-            write_frame(&mut stream, &Head::Ok(())).await?;
-            stream.write_all(&chunk).await?;
-        }
-        Some(Err(error)) => return write_frame(&mut stream, &Head::Err(error.to_string())).await,
-        None => return write_frame(&mut stream, &Head::Err("the engine sent nothing".into())).await,
+    let request = ImageRequest { name: image.clone(), architecture: String::new(), build: None };
+    // The receiver waits only 20 s for the head, so it does not wait for the export.
+    let head: Head = match agent.offer_image(&request).await {
+        Ok(Some(offer)) if offer.name == image => Ok(()),
+        Ok(_) => Err(format!("no such image: {image}")),
+        Err(why) => Err(why),
+    };
+    write_frame(&mut stream, &head).await?;
+    if head.is_err() {
+        return Ok(());
     }
+    let mut bytes = agent.export_image(&image);
     while let Some(chunk) = bytes.next().await {
         stream.write_all(&chunk?).await?;
     }

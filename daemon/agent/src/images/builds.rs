@@ -1,0 +1,206 @@
+//! Keeps the [`Catalog`] in step with the engine, on disk, and published in the store.
+
+use super::catalog::{Arrival, Catalog, is_tracked};
+use crate::engine::{Engine, EngineError, Image};
+use gaggle_sched::images::{self, Published, architecture};
+use gaggle_sched::scheduler::familiar;
+use gaggle_sched::state::{Propose, View};
+use k8s_openapi::jiff::Timestamp;
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+
+/// The catalog's file in the agent's directory.
+const FILE: &str = "images.json";
+/// How often the store's records are compared with the catalog.
+const PUBLISH_EVERY: Duration = Duration::from_secs(2);
+const MAX_WRITES: usize = 256;
+/// Transactions per attempt to publish; conflicts with other nodes use them up.
+const MAX_ROUNDS: usize = 8;
+
+pub struct Builds {
+    node: String,
+    file: PathBuf,
+    view: View,
+    propose: Arc<dyn Propose>,
+    catalog: watch::Sender<Arc<Catalog>>,
+    /// Held while the catalog is updated. Holds what a change found by the next sync means.
+    updating: tokio::sync::Mutex<Arrival>,
+    /// Tags that the agent itself is replacing, once per transfer. Their changes are not a user's.
+    transfers: Mutex<Vec<String>>,
+    stale: Notify,
+}
+
+/// Marks a tag as being replaced by the agent, until dropped.
+pub struct Transfer<'a>(&'a Builds, &'a str);
+
+impl Drop for Transfer<'_> {
+    fn drop(&mut self) {
+        self.0.transfers().extract_if(.., |tag| tag == self.1).next();
+        self.0.request_sync();
+    }
+}
+
+impl Builds {
+    pub fn open(node: String, agent_dir: &Path, view: View, propose: Arc<dyn Propose>) -> Self {
+        let file = agent_dir.join(FILE);
+        let saved = std::fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        let (catalog, arrival) = match saved {
+            Ok(catalog) => (catalog, Arrival::ChangedEarlier),
+            Err(error) => {
+                if error.kind() != io::ErrorKind::NotFound {
+                    tracing::warn!(%error, file = %file.display(), "cannot read the image catalog; rebuilding it");
+                }
+                (Catalog::default(), Arrival::Found)
+            }
+        };
+        let (catalog, updating) = (watch::Sender::new(Arc::new(catalog)), arrival.into());
+        Self {
+            node,
+            file,
+            view,
+            propose,
+            catalog,
+            updating,
+            transfers: Mutex::default(),
+            stale: Notify::new(),
+        }
+    }
+
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.borrow().clone()
+    }
+
+    /// See [`Catalog::missing`].
+    pub fn missing(&self, tag: &str, id: Option<&str>) -> Option<Published> {
+        self.view.read(|store| self.catalog().missing(store, tag, id))
+    }
+
+    pub fn request_sync(&self) {
+        self.stale.notify_one();
+    }
+
+    pub fn transfer<'a>(&'a self, tag: &'a str) -> Transfer<'a> {
+        self.transfers().push(tag.to_owned());
+        Transfer(self, tag)
+    }
+
+    fn transfers(&self) -> MutexGuard<'_, Vec<String>> {
+        self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Syncs on request, and publishes while the view is `current`.
+    pub async fn run(
+        self: Arc<Self>,
+        engine: watch::Receiver<Option<Arc<dyn Engine>>>,
+        current: watch::Receiver<bool>,
+    ) {
+        let mut is_stale = true;
+        loop {
+            is_stale |= tokio::time::timeout(PUBLISH_EVERY, self.stale.notified()).await.is_ok();
+            let Some(engine) = engine.borrow().clone() else { continue };
+            if is_stale && let Err(error) = self.sync(&*engine).await {
+                tracing::warn!(%error, "failed to list images; will retry");
+                continue;
+            }
+            is_stale = false;
+            if *current.borrow() {
+                self.publish().await;
+            }
+        }
+    }
+
+    /// Records the changes that users made with Docker, and returns the engine's images.
+    pub async fn sync(&self, engine: &dyn Engine) -> Result<Vec<Image>, EngineError> {
+        let mut arrival = self.updating.lock().await;
+        let mut catalog = Catalog::clone(&self.catalog());
+        if *arrival != Arrival::Changed {
+            catalog.architecture = architecture(&engine.facts().await?.arch).to_owned();
+        }
+        let images = engine.images().await?;
+        let named =
+            images.iter().flat_map(|image| image.names.iter().map(|name| (familiar(name), &image.id)));
+        let ids: BTreeMap<_, _> = named.filter(|(tag, _)| is_tracked(tag)).collect();
+        catalog.tags.retain(|tag, _| ids.contains_key(tag));
+        for (tag, id) in ids {
+            if catalog.build(&tag, id).is_some() || self.transfers().contains(&tag) {
+                continue;
+            }
+            match engine.image_details(&tag).await {
+                Ok(image) => self
+                    .view
+                    .read(|store| catalog.record(store, &tag, &image, arrival.clone(), Timestamp::now())),
+                Err(error) if error.is_unreachable() => return Err(error),
+                Err(error) => tracing::warn!(%error, tag, "cannot inspect an image"),
+            }
+        }
+        *arrival = Arrival::Changed;
+        self.replace(catalog).await;
+        Ok(images)
+    }
+
+    /// Records a change that the agent made, and returns the image's id.
+    pub async fn record(
+        &self,
+        engine: &dyn Engine,
+        name: &str,
+        arrival: Arrival,
+    ) -> Result<String, EngineError> {
+        let _updating = self.updating.lock().await;
+        let image = engine.image_details(name).await?;
+        let mut catalog = Catalog::clone(&self.catalog());
+        let is_known =
+            catalog.build(name, &image.id).is_some() && self.missing(name, Some(&image.id)).is_none();
+        if is_tracked(name) && (arrival == Arrival::Loaded || !is_known) {
+            self.view.read(|store| catalog.record(store, name, &image, arrival, Timestamp::now()));
+            self.replace(catalog).await;
+        }
+        Ok(image.id)
+    }
+
+    /// Makes loaded images the current builds of their tags. With a quorum, they are when this returns.
+    pub async fn loaded(&self, engine: &dyn Engine, names: &[String]) -> Result<(), EngineError> {
+        self.sync(engine).await?;
+        for name in names {
+            self.record(engine, &familiar(name), Arrival::Loaded).await?;
+        }
+        self.publish().await;
+        Ok(())
+    }
+
+    /// A failure is not reported: [`Self::run`] tries again.
+    async fn publish(&self) {
+        for _ in 0..MAX_ROUNDS {
+            let mut writes = self.view.read(|store| {
+                let catalog = self.catalog();
+                let own = catalog.tags.iter().map(|(tag, entry)| (tag.as_str(), &entry.build)).collect();
+                images::publish(store, &self.node, &own)
+            });
+            writes.truncate(MAX_WRITES);
+            if writes.is_empty() || self.propose.propose(writes.into()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn replace(&self, catalog: Catalog) {
+        let (catalog, file) = (Arc::new(catalog), self.file.clone());
+        if self.catalog.send_replace(catalog.clone()) != catalog
+            && let Ok(Err(error)) = tokio::task::spawn_blocking(move || save(&file, &catalog)).await
+        {
+            tracing::warn!(%error, file = %self.file.display(), "failed to save the image catalog");
+        }
+    }
+}
+
+fn save(file: &Path, catalog: &Catalog) -> io::Result<()> {
+    file.parent().map(std::fs::create_dir_all).transpose()?;
+    let part = file.with_extension("part");
+    let mut out = std::fs::File::create(&part)?;
+    out.write_all(&serde_json::to_vec(catalog)?)?;
+    out.sync_all()?;
+    std::fs::rename(part, file)
+}

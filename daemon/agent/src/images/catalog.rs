@@ -1,0 +1,146 @@
+//! The builds behind this node's tags, and the version that a changed tag gets. Pure.
+
+use crate::engine::{ImageDetails, PAUSE_IMAGE};
+use gaggle_sched::images::{self, Build, Published, architecture};
+use gaggle_sched::state::Store;
+use k8s_openapi::jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Catalog {
+    /// The node's; empty until the engine's images have been listed for the first time.
+    pub architecture: String,
+    pub tags: BTreeMap<String, Entry>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The image id on this node.
+    pub id: String,
+    pub build: Build,
+}
+
+/// How a tag came to name an image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Arrival {
+    /// It did before the node first started, or came from an older node.
+    Found,
+    /// A user changed it with Docker while the daemon was not running.
+    ChangedEarlier,
+    /// A user changed it with Docker just now.
+    Changed,
+    /// `gaggle image load`.
+    Loaded,
+    /// From its registry.
+    Pulled,
+    /// From its registry, in the hope that this has the required build.
+    Substituted,
+    /// From a peer.
+    Copied(Build),
+}
+
+/// Whether a name can change its image. The sandbox image is made on each node and left out.
+pub fn is_tracked(name: &str) -> bool {
+    name != PAUSE_IMAGE && !name.contains("sha256:") && !name.contains(":sha256-")
+}
+
+impl Catalog {
+    /// The build of a tag, unless the tag has moved since it was recorded.
+    pub fn build(&self, tag: &str, id: &str) -> Option<&Build> {
+        self.tags.get(tag).filter(|entry| entry.id == id).map(|entry| &entry.build)
+    }
+
+    /// Whether the image `id` under `tag` is the wanted build or a newer one.
+    pub fn satisfies(&self, tag: &str, id: &str, wanted: &Build) -> bool {
+        id == wanted.id || self.build(tag, id).is_some_and(|own| !wanted.supersedes(own))
+    }
+
+    /// The current build of a tag, if this node lacks it. `id`: the tag's image here.
+    pub fn missing(&self, store: &Store, tag: &str, id: Option<&str>) -> Option<Published> {
+        let current = images::current(store, tag, &self.architecture)?;
+        id.is_none_or(|id| !self.satisfies(tag, id, &current.build)).then_some(current)
+    }
+
+    pub fn record(
+        &mut self,
+        store: &Store,
+        tag: &str,
+        image: &ImageDetails,
+        arrival: Arrival,
+        now: Timestamp,
+    ) {
+        let built_for = if image.architecture.is_empty() { &self.architecture } else { &image.architecture };
+        let built_for = architecture(built_for);
+        let current = images::current(store, tag, built_for).map(|published| published.build);
+        let millis = |time: Timestamp| u64::try_from(time.min(now).as_millisecond()).unwrap_or_default();
+        let after = |build: &Build| build.version.saturating_add(1);
+        let after_own = self.tags.get(tag).map_or(0, |entry| after(&entry.build));
+        // Later than every known build, whatever this node's clock says.
+        let newest = millis(now).max(after_own).max(current.as_ref().map_or(0, after));
+        let new = |version, required| Build {
+            id: image.id.clone(),
+            architecture: built_for.into(),
+            version,
+            required,
+        };
+        let build = match (arrival, current) {
+            (Arrival::Copied(build), _) => build,
+            (Arrival::Loaded, _) => new(newest, true),
+            (_, Some(current)) if current.id == image.id => current,
+            (Arrival::Found, _) => new(image.created.map_or(0, millis), false),
+            (Arrival::ChangedEarlier, _) => {
+                new(image.tagged.map_or(newest, millis).max(after_own), !is_from_registry(tag, image))
+            }
+            (Arrival::Changed, _) => new(newest, !is_from_registry(tag, image)),
+            (Arrival::Pulled, _) => new(newest, false),
+            (Arrival::Substituted, _) => new(0, false),
+        };
+        self.tags.insert(tag.to_owned(), Entry { id: image.id.clone(), build });
+    }
+}
+
+/// Whether the tag's registry is known to have the image. The containerd store lists every image's id as a
+/// digest, which says nothing.
+fn is_from_registry(tag: &str, image: &ImageDetails) -> bool {
+    let repository = tag.rsplit_once(':').map_or(tag, |(repository, _)| repository);
+    let mut digests = image.digests.iter().filter_map(|digest| digest.split_once('@'));
+    digests.any(|(of, digest)| of == repository && digest != image.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_later_change_supersedes_the_current_build() {
+        let at = |ms| Timestamp::from_millisecond(ms).unwrap();
+        let current =
+            Build { id: "theirs".into(), architecture: "amd64".into(), version: 500, required: true };
+        let mut store = Store::default();
+        store.apply(&images::publish(&store, "other", &[("app:1", &current)].into()).into()).unwrap();
+        for (arrival, tagged, now, is_up_to_date) in [
+            (Arrival::Changed, 100, 100, true),
+            (Arrival::Loaded, 100, 100, true),
+            (Arrival::Copied(current.clone()), 100, 100, true),
+            (Arrival::ChangedEarlier, 600, 900, true),
+            (Arrival::ChangedEarlier, 400, 900, false),
+            (Arrival::Found, 600, 900, false),
+            (Arrival::Substituted, 900, 900, false),
+        ] {
+            let mut catalog = Catalog { architecture: "amd64".into(), ..Catalog::default() };
+            let image = ImageDetails {
+                id: "ours".into(),
+                created: Some(at(50)),
+                tagged: Some(at(tagged)),
+                ..Default::default()
+            };
+            catalog.record(&store, "app:1", &image, arrival.clone(), at(now));
+            assert_eq!(
+                catalog.missing(&store, "app:1", Some("ours")).is_none(),
+                is_up_to_date,
+                "{arrival:?}"
+            );
+        }
+    }
+}

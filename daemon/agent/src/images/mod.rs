@@ -1,0 +1,89 @@
+//! Images as nodes exchange them: which build a tag names here, and what peers ask of each other.
+
+mod builds;
+mod catalog;
+
+pub(crate) use builds::Builds;
+pub(crate) use catalog::{Arrival, Catalog};
+
+use crate::{Agent, EngineError};
+use gaggle_base::pods::ByteStream;
+use gaggle_sched::images::{Build, architecture};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// An image that a node needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageRequest {
+    pub name: String,
+    /// Of the asking node; empty accepts any.
+    pub architecture: String,
+    /// The oldest acceptable build; `None` accepts any.
+    pub build: Option<Build>,
+}
+
+/// An image that satisfies a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageOffer {
+    /// The name under which its holder exports it.
+    pub name: String,
+    /// `None` for an image named by digest, or held by an older node.
+    pub build: Option<Build>,
+    /// About the size of the archive; 0 if unknown.
+    pub bytes: u64,
+}
+
+/// A `docker save` archive on its way from a peer.
+pub struct ImageArchive {
+    /// The sending node's name.
+    pub node: String,
+    pub offer: ImageOffer,
+    pub bytes: ByteStream,
+}
+
+/// The tag that stands in for `repository@sha256:...`. Docker exports such an image without a name, and only
+/// a registry pull can give it its digest back.
+pub(crate) fn digest_alias(name: &str) -> Option<String> {
+    let (repository, digest) = name.split_once('@')?;
+    Some(format!("{repository}:{}", digest.replace(':', "-")))
+}
+
+/// Checks that an image built for `built` runs on `node`. An unknown architecture passes.
+pub(crate) fn check_architecture(built: &str, node: &str) -> Result<(), String> {
+    if built.is_empty() || node.is_empty() || architecture(built) == architecture(node) {
+        return Ok(());
+    }
+    Err(format!("its image is built for {built}, not {node}"))
+}
+
+impl Agent {
+    /// This node's image for a peer's request; `None` if it has none of that name.
+    ///
+    /// # Errors
+    /// The image here is an older build or for another architecture, or Docker does not answer.
+    pub async fn offer_image(&self, request: &ImageRequest) -> Result<Option<ImageOffer>, String> {
+        let engine = self.engine_now().map_err(|error| error.to_string())?;
+        for name in [request.name.clone()].into_iter().chain(digest_alias(&request.name)) {
+            let details = match engine.image_details(&name).await {
+                Err(EngineError::NotFound(_)) => continue,
+                details => details.map_err(|error| error.to_string())?,
+            };
+            check_architecture(&details.architecture, &request.architecture)?;
+            if self.builds.catalog().build(&name, &details.id).is_none() {
+                self.builds.sync(&*engine).await.map_err(|error| error.to_string())?;
+            }
+            let catalog = self.builds.catalog();
+            if request.build.as_ref().is_some_and(|wanted| !catalog.satisfies(&name, &details.id, wanted)) {
+                return Err("it has an older build".to_owned());
+            }
+            let build = catalog.build(&name, &details.id).cloned();
+            return Ok(Some(ImageOffer { name, build, bytes: details.bytes }));
+        }
+        Ok(None)
+    }
+
+    /// The build behind each tag on this node.
+    pub fn image_builds(&self) -> BTreeMap<String, Build> {
+        self.builds.catalog().tags.iter().map(|(tag, entry)| (tag.clone(), entry.build.clone())).collect()
+    }
+}

@@ -1,0 +1,187 @@
+//! The order in which the sources of an image are tried.
+//!
+//! 1. Peers, if a user built or loaded the tag's current build and the pull policy is not Always.
+//! 2. The registry, briefly, unless the policy is Never.
+//! 3. The image on this node, if it is the current build.
+//! 4. Peers that have the current build.
+//! 5. Any build on this node or a peer, unless the current one is required.
+//! 6. The registry again, patiently, if it was only slow.
+
+mod peers;
+mod registry;
+
+use super::Report;
+use crate::ImagePeers;
+use crate::engine::Engine;
+use crate::images::{Arrival, Builds};
+use crate::planner::ImageIndex;
+use crate::spec::{ImageWish, place_of};
+use gaggle_sched::images::Published;
+use gaggle_sched::scheduler::familiar;
+use registry::{NO_ANSWER, REGISTRY_SILENCE};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::Instant;
+
+/// How many images are fetched at once: they share the node's link and disk.
+const PULLS_AT_ONCE: usize = 3;
+
+/// How long a registry has to answer before other sources are tried. Firewalls often drop packets silently.
+const REGISTRY_ANSWER: Duration = Duration::from_secs(6);
+
+/// At most one Event about a pull's progress in this time.
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+
+/// Where an image came from, for the Events.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    Registry,
+    /// It was here. Holds why it did not come from the registry.
+    Present(String),
+    /// Another node had it. Holds why it did not come from the registry.
+    Peer(String),
+    /// An older build stands in for this one.
+    Outdated(Published),
+}
+
+/// Shared by all pulls.
+pub struct Pulls {
+    pub engine: Arc<dyn Engine>,
+    peers: Arc<dyn ImagePeers>,
+    builds: Arc<Builds>,
+    at_once: Semaphore,
+    /// Registries that did not answer, and until when they are left alone.
+    silent: Mutex<BTreeMap<String, Instant>>,
+}
+
+/// One attempt to get an image.
+struct Pull<'a> {
+    pulls: &'a Pulls,
+    wish: &'a ImageWish,
+    /// As the engine lists it.
+    name: &'a str,
+    /// `imagePullPolicy`.
+    policy: &'a str,
+    /// This node has some image of the name.
+    present: bool,
+    /// The current build, if this node lacks it.
+    missing: Option<Published>,
+    reports: &'a mpsc::Sender<Report>,
+}
+
+impl Pulls {
+    pub fn new(engine: Arc<dyn Engine>, peers: Arc<dyn ImagePeers>, builds: Arc<Builds>) -> Self {
+        Self { engine, peers, builds, at_once: Semaphore::new(PULLS_AT_ONCE), silent: Mutex::default() }
+    }
+
+    /// Gets an image, and reports how that went.
+    pub async fn get(self: Arc<Self>, wish: ImageWish, policy: String, reports: mpsc::Sender<Report>) {
+        let waited = Instant::now();
+        let Ok(_permit) = self.at_once.acquire().await else { return };
+        let begun = Instant::now();
+        let result = self.find(&wish, &policy, &reports).await;
+        let images = if result.is_ok() { self.engine.images().await.ok() } else { None };
+        let (took, with_waiting) = (begun.elapsed(), waited.elapsed());
+        let _ = reports.send(Report::PullEnded { wish, result, images, took, with_waiting }).await;
+    }
+
+    async fn find(
+        &self,
+        wish: &ImageWish,
+        policy: &str,
+        reports: &mpsc::Sender<Report>,
+    ) -> Result<Source, String> {
+        let name = &familiar(&wish.image);
+        let mut done: Option<(Source, Option<Published>)> = None;
+        // The tag may be rebuilt during a long transfer, and pods created since then share this pull.
+        loop {
+            let images =
+                ImageIndex::new(&self.builds.sync(&*self.engine).await.map_err(|error| error.to_string())?);
+            let id = images.find(name);
+            let missing = self.builds.missing(name, id);
+            if let Some((source, _)) = done.filter(|(_, tried)| missing.is_none() || missing == *tried) {
+                return Ok(source);
+            }
+            let _transfer = self.builds.transfer(name);
+            let pull = Pull { pulls: self, wish, name, policy, present: id.is_some(), missing, reports };
+            done = Some((pull.run().await?, pull.missing));
+        }
+    }
+}
+
+impl Pull<'_> {
+    async fn run(&self) -> Result<Source, String> {
+        let is_current = self.present && self.missing.is_none();
+        let wanted = self.missing.as_ref().map(|published| &published.build);
+        if is_current && self.policy != "Always" {
+            return Ok(Source::Present("not asked".to_owned()));
+        }
+        let mut copied = None;
+        if self.required().is_some()
+            && self.policy != "Always"
+            && copied.insert(self.copy(wanted).await).is_ok()
+        {
+            return Ok(Source::Peer(
+                "not asked, since the image was built or loaded in the cluster".to_owned(),
+            ));
+        }
+        let Err(mut refused) = self.download(REGISTRY_ANSWER).await else { return Ok(Source::Registry) };
+        if is_current {
+            return Ok(Source::Present(refused));
+        }
+        let copied = match copied {
+            Some(failed) => failed,
+            None => self.copy(wanted).await,
+        };
+        let Err(peers) = copied else { return Ok(Source::Peer(refused)) };
+        if let Some(current) = self.missing.as_ref().filter(|current| !current.build.required)
+            && (self.present || self.copy(None).await.is_ok())
+        {
+            return Ok(Source::Outdated(current.clone()));
+        }
+        if refused.contains(NO_ANSWER) {
+            let Err(why) = self.download(REGISTRY_SILENCE).await else { return Ok(Source::Registry) };
+            refused = why;
+        }
+        let remedy = match self.required() {
+            Some(Published { build, node }) => format!(
+                "Its current build {} is on node {node}: start that node, or make another build current with \
+                 `gaggle image load FILE`",
+                build.id
+            ),
+            None => "`gaggle image load FILE` adds an image without a registry".to_owned(),
+        };
+        let image = &self.wish.image;
+        Err(format!(
+            "failed to pull image \"{image}\": the registry: {refused}; the other nodes: {peers}. {remedy}"
+        ))
+    }
+
+    fn required(&self) -> Option<&Published> {
+        self.missing.as_ref().filter(|current| current.build.required)
+    }
+
+    /// Pulls the image from its registry.
+    async fn download(&self, answer_within: Duration) -> Result<(), String> {
+        let (registry, _) = place_of(&self.wish.image);
+        if self.policy == "Never" {
+            return Err("not asked, since imagePullPolicy is Never".to_owned());
+        }
+        if self.present && self.required().is_none() && self.pulls.is_silent(&registry) {
+            return Err(format!("registry {registry} did not answer a short time ago"));
+        }
+        self.pulls.ask_with_each(self.wish, &registry, answer_within, self.reports).await?;
+        match self.required().filter(|_| self.policy != "Always") {
+            None => self.record(Arrival::Pulled).await.map(drop),
+            Some(current) if self.record(Arrival::Substituted).await? == current.build.id => Ok(()),
+            Some(_) => Err("it has a different build".to_owned()),
+        }
+    }
+
+    async fn record(&self, arrival: Arrival) -> Result<String, String> {
+        let Pulls { builds, engine, .. } = self.pulls;
+        builds.record(&**engine, self.name, arrival).await.map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,69 @@
+//! Copies of images from other nodes: each holder is tried until one's archive loads and can run here.
+
+use super::{PROGRESS_EVERY, Pull, Report};
+use crate::images::{Arrival, ImageArchive, ImageRequest, check_architecture, digest_alias};
+use futures::{StreamExt, TryStreamExt};
+use gaggle_base::pods::ByteStream;
+use gaggle_sched::images::Build;
+use gaggle_sched::scheduler::familiar;
+use tokio::time::Instant;
+
+/// Bounds the traffic when the fault is on this node, such as a full disk.
+const MAX_HOLDERS: usize = 3;
+
+impl Pull<'_> {
+    pub(super) async fn copy(&self, build: Option<&Build>) -> Result<(), String> {
+        let architecture = self.pulls.builds.catalog().architecture.clone();
+        let request = ImageRequest { name: self.name.to_owned(), architecture, build: build.cloned() };
+        let (mut tried, mut problems) = (Vec::new(), Vec::new());
+        while tried.len() < MAX_HOLDERS {
+            let found = self.pulls.peers.fetch_build(&request, &tried).await;
+            let Ok(Some(archive)) = found.map_err(|why| problems.push(why)) else { break };
+            let node = archive.node.clone();
+            let Err(why) = self.load(archive, &request.architecture).await else { return Ok(()) };
+            tracing::warn!(image = self.name, node, why, "failed to copy an image");
+            problems.push(format!("{node}: {why}"));
+            tried.push(node);
+        }
+        Err(if problems.is_empty() { "none has it".to_owned() } else { problems.join("; ") })
+    }
+
+    async fn load(&self, archive: ImageArchive, architecture: &str) -> Result<(), String> {
+        let engine = &self.pulls.engine;
+        let bytes = self.with_progress(archive.bytes, archive.offer.bytes);
+        let names = engine.load(bytes).await.map_err(|error| error.to_string())?;
+        let alias = digest_alias(self.name);
+        let loaded = names.iter().find(|name| alias.is_some() || familiar(name) == self.name);
+        let loaded = loaded.ok_or("its archive does not contain the image")?;
+        let details = engine.image_details(loaded).await.map_err(|error| error.to_string())?;
+        // Older nodes send an image of any architecture.
+        if let Err(why) = check_architecture(&details.architecture, architecture) {
+            engine
+                .remove_image(loaded)
+                .await
+                .map_err(|error| format!("{why}, and removing it failed: {error}"))?;
+            return Err(why);
+        }
+        match alias {
+            Some(alias) => engine.tag_image(loaded, &alias).await.map_err(|error| error.to_string()),
+            None => self.record(archive.offer.build.map_or(Arrival::Found, Arrival::Copied)).await.map(drop),
+        }
+    }
+
+    fn with_progress(&self, bytes: ByteStream, total: u64) -> ByteStream {
+        let (wish, reports) = (self.wish.clone(), self.reports.clone());
+        let (mut current, mut reported) = (0, Instant::now());
+        let counted = bytes.inspect_ok(move |part| {
+            current += part.len() as u64;
+            if reported.elapsed() >= PROGRESS_EVERY {
+                reported = Instant::now();
+                let _ = reports.try_send(Report::PullProgress {
+                    wish: wish.clone(),
+                    current,
+                    total: total.max(current),
+                });
+            }
+        });
+        counted.boxed()
+    }
+}

@@ -1,0 +1,142 @@
+//! Pulls from registries, and the memory of those that do not answer.
+
+use super::{PROGRESS_EVERY, Pulls, Report};
+use crate::engine::{Credentials, EngineError};
+use crate::spec::ImageWish;
+use futures::StreamExt;
+use gaggle_sched::scheduler::familiar;
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+/// How long a pull may be silent. Docker may report nothing while it unpacks a large layer.
+pub(super) const REGISTRY_SILENCE: Duration = Duration::from_secs(600);
+
+/// Part of the error of a pull that was abandoned for its silence.
+pub(super) const NO_ANSWER: &str = "did not answer within";
+
+/// For how long a registry that did not answer is not asked for an image that is here already.
+const REGISTRY_REST: Duration = Duration::from_secs(60);
+
+/// How many registries are remembered as silent.
+const REGISTRIES: usize = 64;
+
+impl Pulls {
+    /// Shows the registry one credential after the other until it gives the image.
+    pub(super) async fn ask_with_each(
+        &self,
+        wish: &ImageWish,
+        registry: &str,
+        answer_within: Duration,
+        reports: &mpsc::Sender<Report>,
+    ) -> Result<(), String> {
+        let Some((first, others)) = wish.credentials.split_first() else {
+            return self.ask_registry(wish, None, registry, answer_within, reports).await;
+        };
+        let mut refused = match self.ask_registry(wish, Some(first), registry, answer_within, reports).await {
+            Ok(()) => return Ok(()),
+            Err(why) => vec![why],
+        };
+        for credentials in others {
+            // One that does not answer will not do so for somebody else.
+            if self.is_silent(registry) {
+                break;
+            }
+            match self.ask_registry(wish, Some(credentials), registry, answer_within, reports).await {
+                Ok(()) => return Ok(()),
+                Err(why) if refused.contains(&why) => {}
+                Err(why) => refused.push(why),
+            }
+        }
+        Err(refused.join("; "))
+    }
+
+    async fn ask_registry(
+        &self,
+        wish: &ImageWish,
+        credentials: Option<&Credentials>,
+        registry: &str,
+        answer_within: Duration,
+        reports: &mpsc::Sender<Report>,
+    ) -> Result<(), String> {
+        let mut pull = self.engine.pull(&familiar(&wish.image), credentials);
+        let mut layers: BTreeMap<String, (u64, u64)> = BTreeMap::new();
+        let (mut patience, mut noted) = (answer_within, Instant::now());
+        loop {
+            let line = match tokio::time::timeout(patience, pull.next()).await {
+                Ok(Some(line)) => line,
+                Ok(None) => return Ok(()),
+                Err(_) => {
+                    self.keep_silent(registry);
+                    return Err(format!("{registry} {NO_ANSWER} {} s", patience.as_secs()));
+                }
+            };
+            match line {
+                Ok(progress) => {
+                    patience = REGISTRY_SILENCE;
+                    if let (Some(current), Some(total)) = (progress.current_bytes, progress.total_bytes)
+                        && progress.status == "Downloading"
+                    {
+                        layers.insert(progress.layer, (current, total));
+                    } else if progress.status == "Download complete"
+                        && let Some((current, total)) = layers.get_mut(&progress.layer)
+                    {
+                        // Docker does not tell of a layer's last bytes.
+                        *current = *total;
+                    }
+                    if noted.elapsed() >= PROGRESS_EVERY && !layers.is_empty() {
+                        noted = Instant::now();
+                        let (current, total) =
+                            layers.values().fold((0, 0), |sum, layer| (sum.0 + layer.0, sum.1 + layer.1));
+                        let wish = wish.clone();
+                        let _ = reports.send(Report::PullProgress { wish, current, total }).await;
+                    }
+                }
+                Err(error) => {
+                    if is_network(&error) {
+                        self.keep_silent(registry);
+                    } else {
+                        self.has_spoken(registry);
+                    }
+                    return Err(error.to_string());
+                }
+            }
+        }
+    }
+
+    pub(super) fn is_silent(&self, registry: &str) -> bool {
+        let silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
+        silent.get(registry).is_some_and(|until| Instant::now() < *until)
+    }
+
+    fn has_spoken(&self, registry: &str) {
+        self.silent.lock().unwrap_or_else(PoisonError::into_inner).remove(registry);
+    }
+
+    fn keep_silent(&self, registry: &str) {
+        let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        silent.retain(|_, until| now < *until);
+        if silent.len() < REGISTRIES {
+            silent.insert(registry.to_owned(), now + REGISTRY_REST);
+        }
+    }
+}
+
+/// Whether a pull failed for want of a way to the registry, as far as Docker's words tell.
+fn is_network(error: &EngineError) -> bool {
+    const SIGNS: [&str; 8] = [
+        "dial tcp",
+        "lookup ",
+        "i/o timeout",
+        "no such host",
+        "connection refused",
+        "network is unreachable",
+        "Client.Timeout",
+        "TLS handshake timeout",
+    ];
+    let text = error.to_string();
+    SIGNS.iter().any(|sign| text.contains(sign))
+}

@@ -1,0 +1,138 @@
+//! Which build of a tag runs, and where it comes from.
+
+use super::*;
+use crate::{ImageArchive, ImageOffer, ImageRequest};
+use futures::StreamExt;
+use gaggle_base::pods::ByteStream;
+use gaggle_sched::images::{self, Build};
+use std::time::Duration;
+
+/// Nodes that each send one archive, whatever they are asked for.
+struct Holders(&'static [&'static str]);
+
+fn archive(text: &str) -> ByteStream {
+    futures::stream::iter([Ok(text.into())]).boxed()
+}
+
+#[async_trait::async_trait]
+impl ImagePeers for Holders {
+    async fn fetch(&self, _: &str) -> Result<Option<ByteStream>, String> {
+        unreachable!()
+    }
+
+    async fn fetch_build(
+        &self,
+        request: &ImageRequest,
+        tried: &[String],
+    ) -> Result<Option<ImageArchive>, String> {
+        let offer = ImageOffer { build: request.build.clone(), ..ImageOffer::default() };
+        Ok(self.0.get(tried.len()).map(|text| ImageArchive {
+            node: "bob".into(),
+            offer,
+            bytes: archive(text),
+        }))
+    }
+}
+
+impl Bench {
+    async fn until_current(&self, id: &str, node: &str) {
+        let current = || self.group.view.read(|store| images::current(store, "app:1", "amd64"));
+        self.until_engine(id, |_| {
+            current().is_some_and(|now| now.build.id.ends_with(id) && now.node == node)
+        })
+        .await;
+    }
+
+    /// Another node, whose clock is far ahead, publishes a new build of `app:1`.
+    async fn rebuilt_elsewhere(&self, required: bool) {
+        self.until_current("app:1", NODE).await;
+        let build =
+            Build { id: "sha256:new".into(), architecture: "amd64".into(), version: 1 << 60, required };
+        let own = [("app:1", &build)].into();
+        self.group.view.write(|store| store.apply(&images::publish(store, "bob", &own).into())).unwrap();
+    }
+
+    async fn image_id_of(&self, pod: &str) -> String {
+        self.group.until_phase(pod, "Running").await;
+        let id = self.engine.ids(pod, "main").remove(0);
+        self.engine.state().containers[&id].image_id.clone()
+    }
+
+    async fn pull_error(&self, pod: &str) -> String {
+        self.group.until(pod, "failing to pull", |status| reason(status) == "ErrImagePull").await.to_string()
+    }
+}
+
+#[tokio::test]
+async fn a_tag_rebuilt_elsewhere_is_fetched_under_every_policy() {
+    for policy in ["IfNotPresent", "Always", "Never"] {
+        let bench = bench_with(Arc::new(Holders(&["app:1=new"])));
+        bench.rebuilt_elsewhere(true).await;
+        let mut spec = one("app:1");
+        spec["containers"][0]["imagePullPolicy"] = json!(policy);
+        bench.group.pod("job", spec);
+        assert_eq!(bench.image_id_of("job").await, "sha256:new", "{policy}");
+        bench.until_current("new", "bob").await;
+        bench.engine.add_build("app:1", "newer");
+        bench.until_current("newer", NODE).await;
+    }
+}
+
+#[tokio::test]
+async fn nothing_runs_in_place_of_a_required_build_until_another_is_loaded() {
+    let mut bench = bench();
+    bench.engine.state().registry.push("app:1".into());
+    bench.rebuilt_elsewhere(true).await;
+    bench.agent.stop().await;
+    bench.restart();
+    bench.group.pod("job", one("app:1"));
+    let error = bench.pull_error("job").await;
+    assert!(error.contains("is on node bob") && error.contains("a different build"), "{error}");
+    bench.agent.load_image(archive("app:1")).await.unwrap();
+    assert_eq!(bench.image_id_of("job").await, "sha256:app:1");
+}
+
+#[tokio::test]
+async fn an_older_registry_image_runs_with_a_warning_when_the_newer_is_out_of_reach() {
+    let bench = bench();
+    let mut notes = bench.agent.take_notes().unwrap();
+    bench.rebuilt_elsewhere(false).await;
+    bench.group.pod("job", one("app:1"));
+    assert_eq!(bench.image_id_of("job").await, "sha256:app:1");
+    assert!(std::iter::from_fn(|| notes.try_recv().ok()).any(|note| note.reason == "ImageOutdated"));
+}
+
+#[tokio::test]
+async fn an_unusable_copy_is_removed_and_the_next_holder_is_asked() {
+    let bench = bench_with(Arc::new(Holders(&["tool:1=arm64"])));
+    bench.group.pod("job", one("tool:1"));
+    assert!(bench.pull_error("job").await.contains("built for arm64, not amd64"));
+    assert!(!bench.engine.state().images.contains_key("tool:1"));
+
+    let bench = bench_with(Arc::new(Holders(&["tool:1=arm64", "other:1", "tool:1=good"])));
+    bench.group.pod("job", one("tool:1"));
+    assert_eq!(bench.image_id_of("job").await, "sha256:good");
+}
+
+#[tokio::test]
+async fn an_image_pinned_by_digest_is_copied_and_passed_on() {
+    let bench = bench_with(Arc::new(Holders(&["sha256:nameless=nameless"])));
+    bench.group.pod("job", one("tool:1@sha256:00"));
+    assert_eq!(bench.image_id_of("job").await, "sha256:nameless");
+    let request = |architecture: &str| ImageRequest {
+        name: "tool@sha256:00".into(),
+        architecture: architecture.into(),
+        build: None,
+    };
+    assert_eq!(bench.agent.offer_image(&request("amd64")).await.unwrap().unwrap().name, "tool:sha256-00");
+    assert!(bench.agent.offer_image(&request("arm64")).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_registry_is_waited_for_when_no_node_has_the_image() {
+    let bench = bench();
+    bench.engine.state().registry.push("tool:1".into());
+    bench.engine.state().registry_delay = Duration::from_secs(20);
+    bench.group.pod("job", one("tool:1"));
+    bench.group.until_phase("job", "Running").await;
+}

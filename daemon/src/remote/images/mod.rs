@@ -1,0 +1,170 @@
+//! Image transfer between nodes, over the data port.
+//!
+//! 1. The node that needs an image asks all peers whether they have it (`Request::Offer`).
+//! 2. It asks those that do to send it (`Request::Send`), in the order of their answers.
+//! 3. If all are busy it starts over, so nodes that have received the image meanwhile serve the rest.
+
+mod frames;
+mod serve;
+mod v1;
+
+pub use v1::{FlockImages, serve_images};
+
+use super::HEAD_LIMIT;
+use super::data_port::DataPort;
+use crate::agent::{ImageArchive, ImageOffer, ImagePeers, ImageRequest};
+use crate::pods::{ByteStream, Connection};
+use crate::wire::{read_frame, write_frame};
+use frames::SILENCE;
+use gaggle_gossip::PeerId;
+use gaggle_gossip::membership::Membership;
+use gaggle_gossip::transport::{OpenError, Transport};
+use gaggle_sched::images::Build;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+const PROTOCOL: &str = "/gaggle/images/2";
+/// The pause before busy holders are asked again. It doubles up to the longest.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_LIST_BYTES: usize = 4 << 20;
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    /// Answered with an [`Answer`].
+    Offer(ImageRequest),
+    /// Answered with an [`Answer`]; the archive's frames follow an offer.
+    Send(ImageRequest),
+    /// Answered with the node's builds by tag.
+    List,
+}
+
+type Answer = Result<ImageOffer, Refusal>;
+
+#[derive(Serialize, Deserialize)]
+enum Refusal {
+    Absent,
+    Busy,
+    Failed(String),
+}
+
+impl From<io::Error> for Refusal {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+/// The other nodes as a source of images.
+#[derive(Clone)]
+pub(crate) struct ClusterImages {
+    pub transport: Transport,
+    pub membership: Membership,
+    pub data_port: DataPort,
+}
+
+impl ClusterImages {
+    /// The connected peers and their node names.
+    fn peers(&self) -> Vec<(PeerId, String)> {
+        let members = self.membership.members().borrow().clone();
+        let others =
+            members.iter().filter(|member| member.connected && member.peer != self.transport.local());
+        others.filter_map(|member| Some((member.peer, member.node.as_ref()?.name.clone()))).collect()
+    }
+
+    /// The builds of the peers that answer, by node and tag.
+    pub async fn builds(&self) -> BTreeMap<String, BTreeMap<String, Build>> {
+        let lists = self.peers().into_iter().map(|(peer, node)| async move {
+            let mut stream = self.transport.open(peer, PROTOCOL).await.ok()?;
+            let list = timeout(LIST_TIMEOUT, call(&mut stream, &Request::List, MAX_LIST_BYTES)).await;
+            Some((node, list.ok()?.ok()?))
+        });
+        futures::future::join_all(lists).await.into_iter().flatten().collect()
+    }
+
+    /// `None` if the peer speaks only version 1.
+    async fn probe(&self, peer: PeerId, request: ImageRequest) -> io::Result<Option<Answer>> {
+        match self.transport.open(peer, PROTOCOL).await {
+            Ok(mut stream) => call(&mut stream, &Request::Offer(request), HEAD_LIMIT).await.map(Some),
+            Err(OpenError::Unsupported { .. }) => Ok(None),
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+
+    async fn receive(
+        &self,
+        peer: PeerId,
+        request: &ImageRequest,
+        probed: io::Result<Option<Answer>>,
+    ) -> Result<(ImageOffer, ByteStream), Refusal> {
+        match probed?.transpose()? {
+            Some(_) => {
+                let mut connection = self.data_port.open(peer, PROTOCOL).await?;
+                let answer: Answer =
+                    call(&mut connection, &Request::Send(request.clone()), HEAD_LIMIT).await?;
+                Ok((answer?, frames::receive(connection)))
+            }
+            // An older node cannot say which build it has.
+            None if request.build.is_some() => Err(Refusal::Absent),
+            None => Ok((ImageOffer::default(), self.v1().receive(peer, &request.name).await?)),
+        }
+    }
+
+    fn v1(&self) -> FlockImages {
+        FlockImages { transport: self.transport.clone(), membership: self.membership.clone() }
+    }
+}
+
+#[async_trait::async_trait]
+impl ImagePeers for ClusterImages {
+    async fn fetch(&self, image: &str) -> Result<Option<ByteStream>, String> {
+        self.v1().fetch(image).await
+    }
+
+    async fn fetch_build(
+        &self,
+        request: &ImageRequest,
+        tried: &[String],
+    ) -> Result<Option<ImageArchive>, String> {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let mut probes = JoinSet::new();
+            for (peer, node) in self.peers().into_iter().filter(|(_, node)| !tried.contains(node)) {
+                let (this, request) = (self.clone(), request.clone());
+                probes.spawn(async move { (peer, node, this.probe(peer, request).await) });
+            }
+            let (mut is_busy, mut problems) = (false, Vec::new());
+            while let Some(Ok((peer, node, probed))) = probes.join_next().await {
+                match self.receive(peer, request, probed).await {
+                    Ok((offer, bytes)) => {
+                        tracing::info!(node, image = request.name, "fetching an image from another node");
+                        return Ok(Some(ImageArchive { node, offer, bytes }));
+                    }
+                    Err(Refusal::Absent) => {}
+                    Err(Refusal::Busy) => is_busy = true,
+                    Err(Refusal::Failed(why)) => problems.push(format!("{node}: {why}")),
+                }
+            }
+            if !is_busy {
+                problems.sort();
+                return if problems.is_empty() { Ok(None) } else { Err(problems.join("; ")) };
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+}
+
+async fn call<T: DeserializeOwned>(
+    peer: &mut impl Connection,
+    request: &Request,
+    limit: usize,
+) -> io::Result<T> {
+    write_frame(peer, request).await?;
+    timeout(SILENCE, read_frame(peer, limit)).await?
+}

@@ -1,0 +1,71 @@
+//! The sending side of image transfer.
+
+use super::{Answer, ClusterImages, PROTOCOL, Refusal, Request, frames};
+use crate::agent::{Agent, ImageRequest};
+use crate::pods::Connection;
+use crate::remote::{SERVED, request};
+use crate::wire::write_frame;
+use std::io;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// Large images sent at once. A low limit gets the first copies finished, which then serve others.
+const LARGE_AT_ONCE: usize = 2;
+/// Small images have their own slots, so that they never wait for large ones.
+const SMALL_AT_ONCE: usize = 4;
+const MAX_SMALL_BYTES: u64 = 128 << 20;
+
+struct Server {
+    agent: Agent,
+    large: Semaphore,
+    small: Semaphore,
+}
+
+impl ClusterImages {
+    /// Serves this node's images until the transport shuts down.
+    pub fn serve(&self, agent: Agent) -> io::Result<()> {
+        let mut incoming = self.data_port.accept(PROTOCOL, SERVED)?;
+        let server = Arc::new(Server {
+            agent,
+            large: Semaphore::new(LARGE_AT_ONCE),
+            small: Semaphore::new(SMALL_AT_ONCE),
+        });
+        let requests = Arc::new(Semaphore::new(SERVED));
+        tokio::spawn(async move {
+            while let Ok(permit) = requests.clone().acquire_owned().await
+                && let Some((peer, connection)) = incoming.next().await
+            {
+                let server = server.clone();
+                tokio::spawn(async move {
+                    if let Err(error) = server.answer(connection).await {
+                        tracing::debug!(%peer, %error, "an image request ended early");
+                    }
+                    drop(permit);
+                });
+            }
+        });
+        Ok(())
+    }
+}
+
+impl Server {
+    async fn answer(&self, mut peer: Box<dyn Connection>) -> io::Result<()> {
+        let wanted = match request(&mut peer).await? {
+            Request::List => return write_frame(&mut peer, &self.agent.image_builds()).await,
+            Request::Offer(wanted) => return write_frame(&mut peer, &self.offer(&wanted).await).await,
+            Request::Send(wanted) => wanted,
+        };
+        let answer = self.offer(&wanted).await;
+        let Ok(offer) = &answer else { return write_frame(&mut peer, &answer).await };
+        let slots = if offer.bytes > MAX_SMALL_BYTES { &self.large } else { &self.small };
+        let Ok(_slot) = slots.try_acquire() else {
+            return write_frame(&mut peer, &Answer::Err(Refusal::Busy)).await;
+        };
+        write_frame(&mut peer, &answer).await?;
+        frames::send(peer, self.agent.export_image(&offer.name)).await
+    }
+
+    async fn offer(&self, wanted: &ImageRequest) -> Answer {
+        self.agent.offer_image(wanted).await.map_err(Refusal::Failed)?.ok_or(Refusal::Absent)
+    }
+}

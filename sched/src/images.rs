@@ -1,0 +1,115 @@
+//! The current build of each image tag, as nodes publish it in the store. Pure.
+//!
+//! Without a registry nothing else says which of two images with one tag is newer. Each node keeps its own
+//! builds on disk and publishes any that is newer than the record, so lost records are simply written again.
+
+use crate::state::{Expect, Key, Resource, Store, Write};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Hidden objects, one per tag.
+pub const BUILDS: Resource = Resource::fixed("imagebuilds");
+
+/// One image that a tag has named. Copies on other nodes keep the same `Build`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Build {
+    /// The image id on the node where it first appeared. Docker's two image stores compute different ids.
+    pub id: String,
+    /// See [`architecture`].
+    pub architecture: String,
+    /// Orders the builds of a tag: milliseconds since 1970, raised above the previous build's if needed.
+    pub version: u64,
+    /// A user built, tagged or loaded it, so no other build may run in its place.
+    pub required: bool,
+}
+
+impl Build {
+    pub fn supersedes(&self, other: &Self) -> bool {
+        self.id != other.id && (self.version > other.version || self.architecture != other.architecture)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Published {
+    pub build: Build,
+    /// A node that has the build.
+    pub node: String,
+}
+
+/// The current builds of one tag, by architecture.
+type Record = BTreeMap<String, Published>;
+
+/// The family of an architecture, however `uname` or an image spells it. Nodes run images of their family.
+pub fn architecture(name: &str) -> &str {
+    match name {
+        "x86_64" | "386" | "i386" | "i686" => "amd64",
+        "aarch64" | "arm" | "armv7l" => "arm64",
+        other => other,
+    }
+}
+
+pub(crate) fn record(store: &Store, tag: &str) -> Option<Arc<Record>> {
+    store.get(&Key::new(BUILDS, "", tag))?.typed()
+}
+
+/// The build that new pods run on nodes of an architecture.
+pub fn current(store: &Store, tag: &str, architecture: &str) -> Option<Published> {
+    record(store, tag)?.get(architecture).cloned()
+}
+
+/// The writes that publish a node's newer builds, and withdraw those that it no longer has.
+pub fn publish(store: &Store, node: &str, own: &BTreeMap<&str, &Build>) -> Vec<Write> {
+    let recorded = store.list(&BUILDS, None).map(|(key, _)| key.name);
+    let tags: BTreeSet<String> = recorded.chain(own.keys().map(|tag| (*tag).to_owned())).collect();
+    let writes = tags.into_iter().filter_map(|tag| {
+        let before = record(store, &tag).unwrap_or_default();
+        let mut after = Record::clone(&before);
+        after.retain(|_, published| published.node != node);
+        if let Some(&build) = own.get(tag.as_str())
+            && after.get(&build.architecture).is_none_or(|other| build.version > other.build.version)
+        {
+            after.insert(
+                build.architecture.clone(),
+                Published { build: build.clone(), node: node.to_owned() },
+            );
+        }
+        let key = Key::new(BUILDS, "", tag);
+        let expect = store.get(&key).map_or(Expect::Absent, |object| Expect::Revision(object.revision()));
+        (after != *before).then(|| match after.is_empty() {
+            true => Write::Delete { key, expect, intent: None },
+            false => Write::Put { key, value: serde_json::json!(after), expect, intent: None },
+        })
+    });
+    writes.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_build_of_each_architecture_is_current_until_it_is_removed() {
+        let mut store = Store::default();
+        let mut holder_after = |node: &str, has: Option<(u64, &str)>| {
+            let build = has.map(|(version, architecture)| Build {
+                id: version.to_string(),
+                architecture: architecture.into(),
+                version,
+                required: true,
+            });
+            let own = build.iter().map(|build| ("app:1", build)).collect();
+            store.apply(&publish(&store, node, &own).into()).unwrap();
+            assert_eq!(publish(&store, node, &own), []);
+            current(&store, "app:1", "amd64").map(|published| published.node).unwrap_or_default()
+        };
+        assert_eq!(holder_after("a", Some((1, "amd64"))), "a");
+        assert_eq!(holder_after("b", Some((2, "amd64"))), "b");
+        assert_eq!(holder_after("a", Some((1, "amd64"))), "b");
+        assert_eq!(holder_after("a", Some((2, "amd64"))), "b");
+        assert_eq!(holder_after("c", Some((3, "arm64"))), "b");
+        assert_eq!(holder_after("b", None), "");
+        holder_after("c", None);
+        assert_eq!(store.count(&BUILDS), 0);
+    }
+}
