@@ -6,6 +6,7 @@ mod access;
 mod assembly;
 mod badinput;
 mod bench;
+mod claims;
 mod corpus;
 mod definitions;
 mod desktops;

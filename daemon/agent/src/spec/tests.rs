@@ -270,7 +270,7 @@ fn paths_do_not_lead_out_of_a_volume() {
 #[test]
 fn an_unknown_kind_of_volume_is_named() {
     let mut spec = main(json!({}));
-    spec["volumes"] = json!([{"name": "data", "nfs": {"server": "s", "path": "/"}}]);
+    spec["volumes"] = json!([{"name": "data", "gcePersistentDisk": {"pdName": "disk"}}]);
     let error = Setting::new(spec, json!([])).container().unwrap_err().to_string();
     assert!(error.contains("\"data\""), "{error}");
 }
