@@ -24,6 +24,7 @@ mod nodeloss;
 mod partitions;
 mod pods;
 mod python;
+mod released;
 mod rust;
 mod scenario;
 mod schemas;

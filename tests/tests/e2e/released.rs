@@ -1,0 +1,75 @@
+//! Data directories written by release e7928d8 open in this build.
+//!
+//! The fixtures are those of a voter (d1) and a non-voting replica (d2), both killed. Their keys belong to
+//! the test cluster's public passphrase. [`write_fixtures`] made them, with a build of that commit:
+//!
+//! ```text
+//! GAGGLE_BINARY=/path/to/old/gaggle cargo test --workspace --test e2e released::write_fixtures -- --ignored
+//! ```
+
+use anyhow::{Result, ensure};
+use gaggle_tests::bench::{Desktop, Up, on_bench};
+use gaggle_tests::kube::{RECOVERS, SOON, deployment};
+use gaggle_tests::runs::{counted_job, counted_pod};
+use std::process::Command;
+
+/// Runs `tar` between a node's data directory and its fixture.
+fn tar(desktop: &Desktop, arguments: &[&str]) -> Result<()> {
+    let fixture = format!("{}/fixtures/e7928d8-{}.tar.gz", env!("CARGO_MANIFEST_DIR"), desktop.name());
+    std::fs::create_dir_all(desktop.data_dir())?;
+    let status = Command::new("tar")
+        .current_dir(desktop.data_dir())
+        .args(["-zf", &fixture])
+        .args(arguments)
+        .status()?;
+    ensure!(status.success(), "tar failed on {fixture}");
+    Ok(())
+}
+
+#[test]
+fn data_directories_of_the_release_open() {
+    on_bench(2, |bench| {
+        let (one, two) = (bench.desktop(1), bench.desktop(2));
+        bench.each(|desktop| tar(desktop, &["-x"]))?;
+        two.restart_daemon()?;
+        // Alone, it can only know this from its saved replica.
+        two.job_succeeded("done", 2)?;
+        one.restart_daemon()?;
+        bench.assembled(&[1, 2])?;
+        ensure!(one.get("configmap", "kept")?["data"]["a"] == "kept");
+        ensure!(one.get("node", "d2")?["metadata"]["labels"]["room"] == "12");
+        two.kubectl("scale deployment web --replicas=2")?.ok()?;
+        one.replicas("web", 2, RECOVERS)?;
+        ensure!(one.succeeded_pods()?.len() == 3, "finished pods are missing");
+        for log in [one.daemon_log(), two.daemon_log()] {
+            ensure!(!log.contains("damaged") && !log.contains("unreadable"), "{log}");
+        }
+        bench.expect_runs("")
+    });
+}
+
+#[test]
+#[ignore = "overwrites the fixtures"]
+fn write_fixtures() {
+    assert!(std::env::var_os("GAGGLE_BINARY").is_some(), "set GAGGLE_BINARY to the released build");
+    on_bench(2, |bench| {
+        let (one, two) = (bench.desktop(1), bench.desktop(2));
+        one.start_daemon(&Up::default())?;
+        bench.assembled(&[1])?;
+        two.start_daemon(&Up::default())?;
+        bench.assembled(&[1, 2])?;
+        one.write("kept")?;
+        one.kubectl("label node d2 room=12")?.ok()?;
+        for manifest in [deployment("web", 1), counted_job("done", 2, 2), counted_pod("once")] {
+            one.apply(&manifest)?;
+        }
+        two.replicas("web", 1, SOON)?;
+        two.job_succeeded("done", 2)?;
+        two.pod_in("once", &["Succeeded"])?;
+        // The replica is saved every 5 s, peers every 10 s.
+        std::thread::sleep(std::time::Duration::from_secs(11));
+        bench.each(Desktop::kill_daemon)?;
+        // Both hold tokens, and are written again at the start.
+        bench.each(|desktop| tar(desktop, &["-c", "--exclude=admin.kubeconfig", "--exclude=pods", "."]))
+    });
+}
