@@ -12,6 +12,7 @@ pub mod electorate;
 mod formats;
 pub mod images;
 pub mod raft;
+pub mod results;
 pub mod runner;
 pub mod scheduler;
 pub mod state;

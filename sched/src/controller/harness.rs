@@ -82,6 +82,16 @@ impl World {
         world
     }
 
+    /// The same nodes and time with another store, as a new leader finds it.
+    pub fn with_store(&self, store: Store) -> Self {
+        let (now, reports) = (self.now.clone(), self.reports.clone());
+        let mut world = Self { seen: store.revision(), store, now, reports, ..Self::new(self.dice.0) };
+        for (index, controller) in world.controllers.iter().enumerate() {
+            world.queue.extend(controller.all(&world.store).into_iter().map(|key| (index, key)));
+        }
+        world
+    }
+
     pub fn join(&mut self, name: &str) {
         let report = NodeReport {
             name: name.into(),

@@ -21,7 +21,7 @@ mod garbage;
 mod history;
 pub mod identity;
 mod instant;
-mod job;
+pub(crate) mod job;
 pub(crate) mod loaded;
 pub mod names;
 pub mod namespace;

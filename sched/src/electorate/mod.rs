@@ -7,6 +7,7 @@ pub mod assembly;
 pub mod attempts;
 pub mod founding;
 pub mod presence;
+pub mod resume;
 pub mod roster;
 mod steadiness;
 mod tenure;

@@ -50,7 +50,17 @@ pub struct Inputs {
 }
 
 /// Runs until the senders of its inputs are gone.
-pub async fn run(view: View, propose: Arc<dyn Propose>, mut inputs: Inputs) {
+pub async fn run(view: View, propose: Arc<dyn Propose>, inputs: Inputs) {
+    run_pausable(view, propose, inputs, watch::channel(false).1).await;
+}
+
+/// As [`run`], but only the node controller runs while `paused` is true.
+pub async fn run_pausable(
+    view: View,
+    propose: Arc<dyn Propose>,
+    mut inputs: Inputs,
+    paused: watch::Receiver<bool>,
+) {
     loop {
         let lead = match inputs.lead.wait_for(Option::is_some).await {
             Ok(lead) => lead.clone(),
@@ -61,7 +71,7 @@ pub async fn run(view: View, propose: Arc<dyn Propose>, mut inputs: Inputs) {
         let mut turn = Acting::new(&view, &propose, &inputs, &lead);
         let mut ends = inputs.lead.clone();
         tokio::select! {
-            () = turn.run() => return,
+            () = turn.run(paused.clone()) => return,
             _ = ends.wait_for(|now| now.as_ref() != Some(&lead)) => {
                 tracing::info!(term = lead.term, "no longer acting");
             }
@@ -84,7 +94,7 @@ impl<'a> Acting<'a> {
         Self { view, propose, inputs: inputs.clone(), turn, began: Instant::now() }
     }
 
-    async fn run(&mut self) {
+    async fn run(&mut self, mut paused: watch::Receiver<bool>) {
         // A write of this term tells that everything of the terms before is in the view.
         if let Err(error) = self.propose.propose(Txn::default()).await {
             tracing::debug!(%error, "the first write of the term did not happen");
@@ -95,6 +105,14 @@ impl<'a> Acting<'a> {
             changed.mark_unchanged();
             self.view.read(|store| self.turn.take_changes(store, self.began.elapsed()));
             self.nodes().await;
+            if *paused.borrow_and_update() {
+                tokio::select! {
+                    Ok(()) = paused.changed() => {}
+                    Ok(()) = self.inputs.nodes.changed() => self.turn.nodes_changed(self.began.elapsed()),
+                    () = tokio::time::sleep(turn::NODES_EVERY) => {}
+                }
+                continue;
+            }
             self.reconcile().await;
             self.place().await;
             if self.turn.has_ready(self.began.elapsed()) {

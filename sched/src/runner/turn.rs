@@ -23,7 +23,7 @@ const WRITES_PER_ROUND: usize = 1000;
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Node reports carry times that pass without any event: look at least this often.
-const NODES_EVERY: Duration = Duration::from_millis(500);
+pub(super) const NODES_EVERY: Duration = Duration::from_millis(500);
 /// Unschedulable pods are looked at again when something changed, and at least this often.
 const PENDING_EVERY: Duration = Duration::from_secs(30);
 

@@ -20,7 +20,7 @@ pub use image::familiar;
 pub use round::Round;
 
 use crate::controller::loaded::{Loaded, set, to_json};
-use crate::controller::{Note, Plan, pods};
+use crate::controller::{Note, Plan, identity, node, pods};
 use crate::state::{Resource, Store};
 use cluster::Cluster;
 use demand::Demand;
@@ -78,6 +78,7 @@ pub fn schedule(
             _ => {}
         }
     }
+    hold_at_most_once(store, &mut pending, now, &mut plan);
     if pending.is_empty() {
         round.tried.clear();
         return plan;
@@ -102,6 +103,23 @@ pub fn schedule(
     }
     round.tried.clear();
     plan
+}
+
+/// Takes at-most-once pods out of `pending` while a node that may be running them is awaited.
+fn hold_at_most_once(store: &Store, pending: &mut Vec<Loaded<Pod>>, now: &Time, plan: &mut Plan) {
+    let awaited = node::awaited(store).join(", ");
+    if awaited.is_empty() {
+        return;
+    }
+    let message = format!(
+        "the cluster resumed without {awaited}, where this at-most-once pod may still run: start gaggle there, \
+         or run `gaggle recover`"
+    );
+    for pod in pending.extract_if(.., |pod| identity::is_single(pod)) {
+        if refuse(&pod, "Unschedulable", &message, now, plan) {
+            plan.events.push(Note::warning(&pod.key, NAME, "FailedScheduling", message.clone()));
+        }
+    }
 }
 
 /// Whether no other scheduler was asked for.

@@ -29,10 +29,18 @@ pub struct Gaps {
 impl Gaps {
     /// The order was begun anew: its first revision follows `after` at once.
     pub(super) fn note(&mut self, after: Revision, up_to: Revision) {
+        if up_to == after.next() {
+            return;
+        }
         self.list.push(Gap { after, up_to });
         if self.list.len() > LIMIT {
             self.forgotten = self.list.remove(0).up_to;
         }
+    }
+
+    /// The last revision before each gap.
+    pub(super) fn starts(&self) -> impl Iterator<Item = Revision> {
+        self.list.iter().map(|gap| gap.after)
     }
 
     /// Whether somebody may have been shown this revision by those who were left behind.

@@ -181,6 +181,11 @@ impl Store {
         self.gaps.contain(revision)
     }
 
+    /// The last revision that this store holds of each earlier epoch.
+    pub(crate) fn epoch_ends(&self) -> impl Iterator<Item = Revision> {
+        self.gaps.starts()
+    }
+
     /// Raft's term of the last entry: of two copies of one lineage, the one of the later term has seen more.
     pub fn term(&self) -> u64 {
         self.term

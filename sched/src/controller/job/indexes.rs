@@ -36,6 +36,10 @@ impl Indexes {
         self.0.intersection(&others.0).count()
     }
 
+    pub(super) fn without(&self, others: &Self) -> Self {
+        Self(&self.0 - &others.0)
+    }
+
     pub(super) fn len(&self) -> i32 {
         i32::try_from(self.0.len()).unwrap_or(i32::MAX)
     }

@@ -11,6 +11,7 @@ mod failure;
 mod finish;
 mod indexes;
 mod memory;
+mod merge;
 mod sync;
 mod tally;
 
@@ -27,6 +28,7 @@ use std::borrow::Cow;
 
 pub(super) use failure::finished_at;
 pub(super) use memory::remembered;
+pub(crate) use merge::merge;
 
 const NAME: &str = "job-controller";
 const PODS: Resource = Resource::fixed("pods");

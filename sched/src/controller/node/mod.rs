@@ -9,9 +9,15 @@
 mod eviction;
 mod lease;
 mod object;
+mod settings;
+mod shutdown;
 mod taints;
 
 pub(super) use object::is_ready;
+pub(crate) use settings::merge;
+pub use shutdown::{
+    SWITCHED_OFF, active_peers, awaited, is_switched_off, recently_seen, start_awaiting, stop_awaiting,
+};
 pub use taints::TaintEvictionController;
 
 use super::identity::{self, IDENTITY_FREED_AFTER};
@@ -104,7 +110,14 @@ pub fn reconcile_nodes(store: &Store, reports: &[NodeReport], now: &Time, config
     let evicted = Roster::of(store).map(|(roster, _)| roster.evicted).unwrap_or_default();
     let belongs = |report: &&NodeReport| is_valid_name(&report.name) && !evicted.contains_key(&report.peer);
     for report in reports.iter().filter(belongs) {
-        by_name.entry(&report.name).or_default().push(report);
+        let key = Key::new(NODES, "", &report.name);
+        // A node that is switched off keeps its name.
+        match store.get(&key).filter(|node| is_switched_off(node)).and_then(|node| node.annotation(PEER)) {
+            Some(holder) if holder != report.peer => {
+                plan.events.extend(report.alive.then(|| name_taken(&key, holder, &report.peer)));
+            }
+            _ => by_name.entry(&report.name).or_default().push(report),
+        }
     }
     let known: BTreeSet<String> = store.list(&NODES, None).map(|(key, _)| key.name).collect();
     let mut beats = Vec::new();
@@ -113,11 +126,7 @@ pub fn reconcile_nodes(store: &Store, reports: &[NodeReport], now: &Time, config
         let node = Loaded::<Node>::get(store, &key);
         let Some(holder) = holder(node.as_ref(), claimants) else { continue };
         for other in claimants.iter().filter(|other| other.alive && other.peer != holder.peer) {
-            let message = format!(
-                "the name {name} belongs to peer {}; peer {} must take another one (gaggle up --name)",
-                holder.peer, other.peer
-            );
-            plan.events.push(Note::warning(&key, NAME, "NodeNameTaken", message));
+            plan.events.push(name_taken(&key, &holder.peer, &other.peer));
         }
         let needs = reconcile(store, &key, node.as_ref(), holder, claimants, now, config);
         if let Some(node) = node.filter(|_| holder.alive && needs.writes.is_empty()) {
@@ -129,18 +138,42 @@ pub fn reconcile_nodes(store: &Store, reports: &[NodeReport], now: &Time, config
     for name in known.iter().filter(|name| !by_name.contains_key(name.as_str())) {
         let Some(node) = Loaded::<Node>::get(store, &Key::new(NODES, "", name.clone())) else { continue };
         let is_evicted = node.object.annotation(PEER).is_some_and(|peer| evicted.contains_key(peer));
-        plan.merge(unreported(store, &node, is_evicted, now, config));
+        let is_its = |report: &NodeReport| report.alive && node.object.annotation(PEER) == Some(&report.peer);
+        plan.merge(if is_evicted || !is_switched_off(&node.object) {
+            unreported(store, &node, is_evicted, now, config)
+        } else if reports.iter().any(is_its) {
+            remove(
+                store,
+                &node,
+                "returned under another name",
+                object::not_ready_for(&node, now),
+                now,
+                config,
+            )
+        } else {
+            switched_off(store, &node, object::not_ready_for(&node, now), now, config)
+        });
     }
     plan.merge(collect_pods_of_no_node(store, &known, &by_name, now, config));
     plan.transaction(beats);
+    plan.transaction(settings::record(store));
     plan
+}
+
+fn name_taken(key: &Key, holder: &str, other: &str) -> Note {
+    let name = &key.name;
+    let message = format!(
+        "the name {name} belongs to peer {holder}; peer {other} must take another one (gaggle up --name)"
+    );
+    Note::warning(key, NAME, "NodeNameTaken", message)
 }
 
 /// Who has the name: whoever had it, while it lives; otherwise whoever lives longest.
 fn holder<'a>(node: Option<&Loaded<Node>>, claimants: &[&'a NodeReport]) -> Option<&'a NodeReport> {
     let had = node.and_then(|node| node.object.annotation(PEER)).unwrap_or_default();
     let rank = |report: &&&NodeReport| {
-        let present = report.alive && !report.leaving;
+        let returns = report.peer == had && shutdown::is_switching_off(report);
+        let present = (report.alive && !report.leaving) || returns;
         (present, report.peer == had, report.alive, report.since, std::cmp::Reverse(report.peer.clone()))
     };
     claimants.iter().max_by_key(rank).copied()
@@ -169,6 +202,13 @@ fn reconcile(
     };
     // One that is leaving waits to be taken off the list, which is when its last pod has ended.
     let left = report.leaving && !runs_pods(store, &report.name);
+    let is_off = match shutdown::is_switching_off(report) {
+        true => gone || left || is_switched_off(&node.object),
+        false => !report.alive && !report.leaving && is_switched_off(&node.object),
+    };
+    if is_off {
+        return switched_off(store, node, silence(report), now, config);
+    }
     if gone || left {
         let why = if report.leaving { "left the cluster" } else { "has been dead for too long" };
         return remove(store, node, why, silence(report), now, config);
@@ -221,6 +261,27 @@ fn unreported(store: &Store, node: &Loaded<Node>, is_evicted: bool, now: &Time, 
     }
     plan.merge(Eviction::dead(dead_for, config).run(store, node, now));
     plan.requeue(SWEEP_INTERVAL);
+    plan
+}
+
+/// Keeps the Node of a desktop that is switched off. Pods that it did not stop are treated as on a dead node.
+fn switched_off(
+    store: &Store,
+    node: &Loaded<Node>,
+    silent_for: Duration,
+    now: &Time,
+    config: &NodeConfig,
+) -> Plan {
+    let mut plan = Plan::default();
+    let updated = object::switched_off(node, now);
+    if updated != *node.object.value() {
+        plan.write(node.edit(|value| *value = updated));
+    }
+    if !is_switched_off(&node.object) {
+        let message = format!("Node {} is switched off", node.key.name);
+        plan.events.push(Note::normal(&node.key, NAME, shutdown::REASON, message));
+    }
+    plan.merge(Eviction::dead(silent_for, config).run(store, node, now));
     plan
 }
 

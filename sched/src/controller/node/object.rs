@@ -1,9 +1,10 @@
 //! The Node object of a report: labels, taints, capacity, addresses, conditions.
 
+use super::super::identity::IDENTITY_FREED_AFTER;
 use super::super::instant::elapsed;
 use super::super::loaded::{Loaded, edit_object, set, to_json, unset};
 use super::super::names::Origin;
-use super::{NodeReport, PEER};
+use super::{NodeReport, PEER, shutdown};
 use crate::scheduler::EPHEMERAL_STORAGE;
 use crate::state::{Store, Write};
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeSpec, NodeStatus, Taint};
@@ -70,6 +71,13 @@ pub(super) fn unreachable(node: &Loaded<Node>, now: &Time) -> Value {
     value
 }
 
+/// The Node of a desktop that is switched off.
+pub(super) fn switched_off(node: &Loaded<Node>, now: &Time) -> Value {
+    let mut value = node.object.value().clone();
+    apply_health(&mut value, node, &Health::NotReady(shutdown::REASON, "the node is switched off"), now);
+    value
+}
+
 /// Says when a living desktop was last heard, if the last time that its Node did is long ago: whoever monitors nodes takes
 /// such a one for dead. All that lies between stays out of the log.
 pub(super) fn heard(node: &Loaded<Node>, now: &Time) -> Option<Write> {
@@ -101,12 +109,16 @@ pub(super) fn not_ready_for(node: &Node, now: &Time) -> Duration {
     since.and_then(|ready| ready.last_transition_time.as_ref()).map_or(Duration::ZERO, |at| elapsed(now, at))
 }
 
-fn ready_condition(node: &Node) -> Option<&NodeCondition> {
+pub(super) fn ready_condition(node: &Node) -> Option<&NodeCondition> {
     node.status.as_ref()?.conditions.iter().flatten().find(|condition| condition.type_ == "Ready")
 }
 
 fn apply(value: &mut Value, node: &Node, report: &NodeReport, now: &Time) {
     apply_labels(value, node, report);
+    // By then it has stopped the at-most-once pods of its previous group.
+    if report.since >= IDENTITY_FREED_AFTER {
+        unset(value, &["metadata", "annotations", shutdown::AWAITED]);
+    }
     set(value, &["metadata", "annotations", PEER], json!(report.peer));
     for (name, amount) in [
         ("cpu", Some(cpu(report.cpu_millis))),
@@ -167,12 +179,7 @@ fn apply_labels(value: &mut Value, node: &Node, report: &NodeReport) {
     labels.insert("kubernetes.io/hostname".into(), report.name.clone());
     labels.insert("kubernetes.io/os".into(), "linux".into());
     labels.insert("kubernetes.io/arch".into(), clip(&report.arch).into());
-    let before: BTreeMap<String, String> = node
-        .metadata
-        .annotations
-        .as_ref()
-        .and_then(|annotations| serde_json::from_str(annotations.get(REPORTED_LABELS)?).ok())
-        .unwrap_or_default();
+    let before = reported_labels(node);
     // Only what the desktop says anew is applied: a user's change of the same label outlives the next report.
     for name in before.keys().filter(|name| !labels.contains_key(*name)) {
         unset(value, &["metadata", "labels", name]);
@@ -181,6 +188,16 @@ fn apply_labels(value: &mut Value, node: &Node, report: &NodeReport) {
         set(value, &["metadata", "labels", name], json!(text));
     }
     set(value, &["metadata", "annotations", REPORTED_LABELS], json!(json!(labels).to_string()));
+}
+
+pub(super) fn reported_labels(node: &Node) -> BTreeMap<String, String> {
+    let annotations = node.metadata.annotations.as_ref();
+    annotations.and_then(|all| serde_json::from_str(all.get(REPORTED_LABELS)?).ok()).unwrap_or_default()
+}
+
+/// Whether this controller sets and removes the taint.
+pub(super) fn is_managed(taint: &Taint) -> bool {
+    [NOT_READY, UNREACHABLE, UNSCHEDULABLE].contains(&taint.key.as_str())
 }
 
 enum Health<'a> {
@@ -252,8 +269,7 @@ fn apply_taints(value: &mut Value, node: &Node, health: &Health<'_>, now: &Time)
     if spec.and_then(|spec| spec.unschedulable) == Some(true) {
         wanted.push((UNSCHEDULABLE, "NoSchedule"));
     }
-    let managed = |taint: &Taint| [NOT_READY, UNREACHABLE, UNSCHEDULABLE].contains(&taint.key.as_str());
-    let mut taints: Vec<Taint> = old.iter().filter(|taint| !managed(taint)).cloned().collect();
+    let mut taints: Vec<Taint> = old.iter().filter(|taint| !is_managed(taint)).cloned().collect();
     // A pod may tolerate one for a while, which begins now: whoever taints a node by hand does not say when.
     for taint in taints.iter_mut().filter(|taint| taint.effect == "NoExecute") {
         taint.time_added.get_or_insert_with(|| now.clone());

@@ -31,6 +31,23 @@ pub enum FollowError {
 /// See [`FollowError`]. What was received until then is in the view.
 pub async fn follow<S>(
     view: View,
+    stream: S,
+    on_status: impl FnMut(Status) + Send,
+) -> Result<Infallible, FollowError>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send,
+{
+    follow_lineage(view, None, stream, on_status).await
+}
+
+/// As [`follow`], but refuses the state of any lineage other than `expected`, which would replace the view
+/// before the caller has saved its results.
+///
+/// # Errors
+/// See [`FollowError`].
+pub async fn follow_lineage<S>(
+    view: View,
+    expected: Option<Lineage>,
     mut stream: S,
     mut on_status: impl FnMut(Status) + Send,
 ) -> Result<Infallible, FollowError>
@@ -44,6 +61,10 @@ where
     loop {
         match frame::read(&mut stream, SILENCE).await? {
             Message::Snapshot { lineage, bytes } => {
+                if expected.as_ref().is_some_and(|expected| *expected != lineage) {
+                    let Lineage { group, epoch } = lineage;
+                    return Err(FollowError::Refused(format!("it is in epoch {epoch} of group {group}")));
+                }
                 let store = receive(&mut stream, bytes, &mut on_status).await?;
                 replace(&view, claim, store, lineage)?;
             }

@@ -8,7 +8,7 @@ mod follower;
 mod frame;
 mod server;
 
-pub use follower::{FollowError, follow};
+pub use follower::{FollowError, follow, follow_lineage};
 pub use server::{ServeError, serve};
 
 use std::time::Duration;
