@@ -1,9 +1,11 @@
 //! What this desktop says of itself.
 
+use super::leave::Departure;
 use crate::agent::EngineState;
 use crate::options::UpOptions;
 use crate::owner::OwnerState;
 use gaggle_gossip::membership::NodeFacts;
+use gaggle_sched::controller::node;
 use gaggle_sched::state::{Key, Resource, Store};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,7 +20,7 @@ pub struct Offer {
     pub pods: u32,
     pub started_ms: u64,
     pub api_port: u16,
-    pub leaving: bool,
+    pub leaving: Option<Departure>,
 }
 
 impl Offer {
@@ -31,7 +33,7 @@ impl Offer {
             pods: options.max_pods,
             started_ms,
             api_port,
-            leaving: false,
+            leaving: None,
         }
     }
 
@@ -49,9 +51,12 @@ impl Offer {
             storage_bytes: engine.storage_bytes,
             pods: self.pods,
             engine: engine.version.clone(),
-            problem: engine.problem.clone().unwrap_or_default(),
+            problem: match self.leaving {
+                Some(Departure::SwitchOff) => node::SWITCHED_OFF.to_owned(),
+                _ => engine.problem.clone().unwrap_or_default(),
+            },
             ready: engine.problem.is_none() && !engine.version.is_empty(),
-            leaving: self.leaving,
+            leaving: self.leaving.is_some(),
             kernel: engine.kernel.clone(),
             os_image: engine.os.clone(),
             arch: engine.arch.clone(),

@@ -15,10 +15,19 @@ const PODS_WITHIN: Duration = Duration::from_secs(45);
 /// The membership has no event for "the others have seen it": look again this often.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
+/// Why the daemon stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Departure {
+    /// A signal: the cluster keeps the Node and expects it back.
+    SwitchOff,
+    /// `gaggle down`: the cluster forgets the Node.
+    Down,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Left {
-    /// The group goes on without this node, and nothing of it stays here.
-    Gone,
+    /// The group goes on without this node.
+    Gone(Departure),
     /// This was the only node: its state stays on this disk.
     Last,
     /// The group did not let it go in time.
@@ -29,7 +38,8 @@ pub enum Left {
 impl fmt::Display for Left {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Gone => "left the cluster; `gaggle up` rejoins it",
+            Self::Gone(Departure::SwitchOff) => "switched off; the cluster remembers this node, and `gaggle up` brings it back",
+            Self::Gone(Departure::Down) => "left the cluster; `gaggle up` rejoins it",
             Self::Last => "stopped; this was the last desktop, its state stays here and `gaggle up` goes on with it",
             Self::TimedOut => "stopped without having left: the others did not let it go in time, and will see this desktop as gone",
             Self::Interrupted => "stopped at once; nothing is lost, but the others will see this desktop as gone",
@@ -38,7 +48,14 @@ impl fmt::Display for Left {
 }
 
 /// Waits for the group to let this node go; its facts already say that it is leaving.
-pub async fn leave(flock: &Flock, agent: &Agent, view: &View, node: &str, tell: &impl Fn(String)) -> Left {
+pub async fn leave(
+    flock: &Flock,
+    agent: &Agent,
+    view: &View,
+    node: &str,
+    departure: Departure,
+    tell: &impl Fn(String),
+) -> Left {
     let mut deadline = Instant::now() + LET_GO_WITHIN;
     let mut status = flock.status.clone();
     let mut revisions = view.subscribe();
@@ -67,7 +84,20 @@ pub async fn leave(flock: &Flock, agent: &Agent, view: &View, node: &str, tell: 
         }
     }
     clear(agent, tell).await;
-    Left::Gone
+    Left::Gone(departure)
+}
+
+/// Gives a merge that is under way time to finish. Otherwise it continues at the next start.
+pub async fn finish_merge(flock: &Flock, tell: &impl Fn(String)) {
+    let deadline = Instant::now() + LET_GO_WITHIN;
+    while flock.has_unmerged_results() {
+        if !flock.status.borrow().quorum || Instant::now() > deadline {
+            return tell(
+                "this node holds results that the cluster may lack; the next `gaggle up` merges them".into(),
+            );
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
 }
 
 /// Removes all containers of pods, within a time.

@@ -6,6 +6,7 @@ mod facts;
 mod leave;
 mod notes;
 mod revocations;
+mod signals;
 mod storage;
 
 use crate::agent::{Agent, AgentConfig, ApiPlace};
@@ -33,6 +34,7 @@ use gaggle_sched::controller::node::NodeConfig;
 use gaggle_sched::controller::token::SignTokens;
 use gaggle_sched::runner;
 use gaggle_sched::state::View;
+use leave::Departure;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -73,7 +75,7 @@ pub enum Milestone {
     Stopped,
 }
 
-/// Runs the daemon until it is told to leave (`gaggle down`, SIGINT, SIGTERM).
+/// Runs the daemon until it is told to leave (`gaggle down`) or switched off (SIGINT, SIGTERM, SIGHUP).
 pub async fn run(
     options: UpOptions,
     report: impl Fn(Milestone) + Send + Sync + 'static,
@@ -326,14 +328,21 @@ impl Daemon {
         tokio::spawn(flock::apply_forever(view.clone(), intent.clone(), hurry));
         tokio::spawn(flock::compact_forever(intent.clone()));
         tokio::spawn(revocations::heed_forever(intent.clone(), revoked));
-        tokio::spawn(flock::adopt_forever(view.clone(), intent, flock.propose.clone(), flock.lead.clone()));
+        tokio::spawn(flock::adopt_pausable(
+            view.clone(),
+            intent,
+            flock.propose.clone(),
+            flock.lead.clone(),
+            flock.paused.clone(),
+        ));
         for notes in agent.take_notes().into_iter().chain([flock_notes]) {
             tokio::spawn(notes::store_forever(view.clone(), flock.propose.clone(), notes, name.clone()));
         }
-        tokio::spawn(runner::run(
+        tokio::spawn(runner::run_pausable(
             view.clone(),
             flock.propose.clone(),
             runner_inputs(&flock, &membership, Settings { authority_pem, signer: Some(signer) }),
+            flock.paused.clone(),
         ));
 
         let offer = watch::Sender::new(Offer::new(&options, started_ms, api_port));
@@ -369,7 +378,7 @@ impl Daemon {
         let mut refusals = self.transport.refusals();
         let mut revisions = self.view.subscribe();
         let mut remember = tokio::time::interval(REMEMBER_EVERY);
-        let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+        let mut signals = signals::StopSignals::listen()?;
         let mut ready = false;
         let mut last_step = String::new();
         // That Docker is being looked for is no news at the start.
@@ -398,8 +407,7 @@ impl Daemon {
                 _ = revisions.changed(), if !ready => {}
                 _ = remember.tick() => self.remember(),
                 Some(request) = self.leave.recv() => break Some(request),
-                _ = tokio::signal::ctrl_c() => break None,
-                _ = terminate.recv() => break None,
+                () = signals.recv() => break None,
             }
             let now = status.borrow_and_update().clone();
             // Not marked as seen: that is for the branch above, which tells the others.
@@ -486,22 +494,30 @@ impl Daemon {
                 report(Milestone::Leaving(line));
             }
         };
+        let departure = if request.is_some() { Departure::Down } else { Departure::SwitchOff };
         let leaving = async {
+            leave::finish_merge(&self.flock, &tell).await;
             self.storage.store_logs().await;
-            if request.is_some() {
+            if departure == Departure::Down {
                 self.storage.hand_over(&tell).await;
             }
-            self.offer.send_modify(|offer| offer.leaving = true);
-            self.publish_facts();
-            leave::leave(&self.flock, &self.agent, &self.view, self.options.name.as_str(), &tell).await
+            self.announce(departure);
+            leave::leave(&self.flock, &self.agent, &self.view, self.options.name.as_str(), departure, &tell)
+                .await
         };
         let left = tokio::select! {
             left = leaving => left,
             // A second Ctrl-C: stop at once, as a crash would, which loses nothing.
-            _ = tokio::signal::ctrl_c() => leave::Left::Interrupted,
+            _ = tokio::signal::ctrl_c() => {
+                self.announce(Departure::SwitchOff);
+                leave::Left::Interrupted
+            }
         };
         self.remember();
-        self.flock.stop(left == leave::Left::Gone).await;
+        match left {
+            leave::Left::Gone(_) => self.flock.retire().await,
+            _ => self.flock.stop(false).await,
+        }
         match &request {
             // Whoever asked is to know that it did not go as they wanted.
             Some(request) if left == leave::Left::TimedOut => {
@@ -513,6 +529,12 @@ impl Daemon {
         drop((request, tell));
         self.end().await;
         Ok(())
+    }
+
+    /// Tells the other nodes why this one stops. The first reason counts.
+    fn announce(&self, departure: Departure) {
+        self.offer.send_modify(|offer| offer.leaving = offer.leaving.or(Some(departure)));
+        self.publish_facts();
     }
 
     /// Ends all that runs.

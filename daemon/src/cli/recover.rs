@@ -15,6 +15,9 @@ use std::io::{BufRead, IsTerminal, Write};
 /// The risk: if the others still run, cut off from here, they may go on as well, and pods may run on both sides. When
 /// both meet again they become one cluster by themselves: what people wrote on either side is kept, and pods that
 /// ran twice are reduced to what was asked for.
+///
+/// If the cluster resumed without the nodes that stopped last, this command releases the at-most-once pods
+/// that wait for them.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct RecoverArgs {
@@ -52,7 +55,11 @@ pub async fn run(place: &Place, args: RecoverArgs) -> anyhow::Result<()> {
 
 fn risk(status: &Value) -> String {
     let count = |field: &str| status[field].as_u64().unwrap_or_default();
-    let missing = status["nodes"].as_array().into_iter().flatten().filter(|node| node["role"] == "gone");
+    let missing = status["nodes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|node| node["role"] == "gone" || node["role"] == "off");
     let missing: Vec<&str> = missing.filter_map(|node| node["name"].as_str()).collect();
     let missing = if missing.is_empty() { "the others".to_owned() } else { missing.join(", ") };
     format!(

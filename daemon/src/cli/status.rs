@@ -156,9 +156,15 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
             "{why}; meanwhile pods keep running, writes are kept and take effect when the cluster acts again, and \
              nothing new is scheduled"
         ));
+    } else if !status.waiting.is_empty() {
+        problems.push(status.waiting.clone());
     }
-    let absent: Vec<&str> =
-        status.nodes.iter().filter(|node| !node.ready).map(|node| node.name.as_str()).collect();
+    let absent: Vec<&str> = status
+        .nodes
+        .iter()
+        .filter(|node| !node.ready && node.role.as_deref() != Some("off"))
+        .map(|node| node.name.as_str())
+        .collect();
     if !absent.is_empty() {
         problems.push(format!("not ready: {} (gaggle describe node NAME says why)", absent.join(", ")));
     }

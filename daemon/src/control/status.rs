@@ -3,9 +3,12 @@
 use crate::flock::FlockStatus;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Role};
+use gaggle_sched::controller::node;
 use gaggle_sched::state::{Resource, Store};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+const OFF: &str = "off";
 
 /// Where the cluster stands, as this desktop sees it. Scripts may rely on these fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -40,7 +43,7 @@ pub struct NodeStatus {
     pub id: String,
     pub addresses: Vec<String>,
     pub ready: bool,
-    /// `leader`, `voter`, `follower`, or `gone` for a node of the roster that nobody hears.
+    /// `leader`, `voter`, `follower`, `off` for a node that is switched off, or `gone` for an unreachable member.
     pub role: String,
     pub revision: u64,
     #[serde(default)]
@@ -66,6 +69,8 @@ pub(super) fn report(cluster: &str, flock: &FlockStatus, members: &[Member], sto
         let id = object.annotation("gaggle.dev/peer").unwrap_or_default().to_owned();
         let addresses = object.value().pointer("/status/addresses").and_then(|all| all.as_array());
         let addresses = addresses.into_iter().flatten().filter(|address| address["type"] == "InternalIP");
+        let (role, problem) =
+            if node::is_switched_off(object) { (OFF, node::SWITCHED_OFF) } else { ("gone", "not heard of") };
         nodes.insert(
             key.name.clone(),
             NodeStatus {
@@ -76,9 +81,9 @@ pub(super) fn report(cluster: &str, flock: &FlockStatus, members: &[Member], sto
                     .filter_map(|address| Some(address["address"].as_str()?.to_owned()))
                     .collect(),
                 ready: false,
-                role: "gone".into(),
+                role: role.into(),
                 revision: 0,
-                problem: "not heard of".into(),
+                problem: problem.into(),
                 on_battery: None,
                 owner_active: None,
             },
@@ -91,7 +96,7 @@ pub(super) fn report(cluster: &str, flock: &FlockStatus, members: &[Member], sto
         let taken = nodes
             .get(&facts.name)
             .is_some_and(|node| !node.id.is_empty() && node.id != member.peer.to_string());
-        if !member.alive && (taken || !nodes.contains_key(&facts.name)) {
+        if !member.alive && (taken || nodes.get(&facts.name).is_none_or(|node| node.role == OFF)) {
             continue;
         }
         let shown = if taken { format!("{} ({})", facts.name, member.peer) } else { facts.name.clone() };

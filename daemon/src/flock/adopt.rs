@@ -223,7 +223,18 @@ pub async fn adopt_forever(
     view: View,
     intent: Intent,
     propose: Arc<dyn Propose>,
+    lead: watch::Receiver<Option<Lead>>,
+) {
+    adopt_pausable(view, intent, propose, lead, watch::channel(false).1).await;
+}
+
+/// As [`adopt_forever`], but unknown pods wait while `paused` is true: they may have finished elsewhere.
+pub(crate) async fn adopt_pausable(
+    view: View,
+    intent: Intent,
+    propose: Arc<dyn Propose>,
     mut lead: watch::Receiver<Option<Lead>>,
+    paused: watch::Receiver<bool>,
 ) {
     let mut changed = intent.changed();
     let mut strangers: BTreeMap<Key, Instant> = BTreeMap::new();
@@ -263,6 +274,9 @@ pub async fn adopt_forever(
             let Some(key) = object_key(doc) else { continue };
             if view.read(|store| may_run_already(store, &key)) {
                 let seen = strangers.entry(key.clone()).or_insert_with(Instant::now);
+                if seen.elapsed() >= RUNNER_SPEAKS_WITHIN && *paused.borrow() && found.adopted.is_none() {
+                    *seen = Instant::now();
+                }
                 let left = RUNNER_SPEAKS_WITHIN.saturating_sub(seen.elapsed());
                 if !left.is_zero() {
                     next_look = next_look.min(left);

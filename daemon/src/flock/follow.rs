@@ -4,7 +4,7 @@ use super::FOLLOW;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::Transport;
 use gaggle_sched::raft::{self, Group};
-use gaggle_sched::state::View;
+use gaggle_sched::state::{Lineage, View};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -22,6 +22,7 @@ pub(super) async fn follow_peer(
     transport: Transport,
     from: PeerId,
     view: View,
+    expected: Option<Lineage>,
     heard: mpsc::Sender<Heard>,
 ) -> String {
     let stream = match transport.open(from, FOLLOW).await {
@@ -32,7 +33,7 @@ pub(super) async fn follow_peer(
         // A full channel only delays: the newest status comes with the next heartbeat.
         let _ = heard.try_send(Heard { from, status });
     };
-    match raft::follow::follow(view, stream, told).await {
+    match raft::follow::follow_lineage(view, expected, stream, told).await {
         Ok(never) => match never {},
         // With its causes, which say what the other side said.
         Err(error) => format!("{:#}", anyhow::Error::from(error)),

@@ -1,5 +1,6 @@
 //! The flock as the rest of the daemon holds it.
 
+use super::carry_over::{CarryOver, Merger};
 use super::presence::{Leader, Leading, Promises, serve_presence};
 use super::raft_net::{RaftNetwork, serve_group};
 use super::shell::{Inlets, Outlets, Shell, Surroundings};
@@ -8,11 +9,11 @@ use super::{FlockStatus, Part, ToLeader, follow};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::{Member, Membership};
 use gaggle_gossip::transport::Transport;
-use gaggle_sched::controller::Note;
+use gaggle_sched::controller::{Note, node};
 use gaggle_sched::electorate::roster::Roster;
 use gaggle_sched::raft;
 use gaggle_sched::runner::Lead;
-use gaggle_sched::state::{Lineage, Resource, View};
+use gaggle_sched::state::{Key, Lineage, Object, Propose, Resource, View};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ const ERRANDS: usize = 64;
 pub struct FlockConfig {
     /// Where the Raft log and snapshots are kept.
     pub raft: PathBuf,
-    /// Where a follower keeps what it has seen.
+    /// Where a follower keeps what it has seen. Unmerged replicas are kept in the same directory.
     pub view: PathBuf,
     /// Where this node writes down what it promised.
     pub word: PathBuf,
@@ -59,6 +60,10 @@ pub struct Flock {
     pub lead: watch::Receiver<Option<Lead>>,
     /// See `Promises::led`: when a leader that acts, and counts on this node, was heard last.
     pub led: watch::Receiver<u64>,
+    /// True while this node leads and waits for results from other nodes. Nothing may be started or
+    /// garbage-collected then.
+    pub paused: watch::Receiver<bool>,
+    carry_over: CarryOver,
     leading: watch::Receiver<Leading>,
     pub propose: Arc<ToLeader>,
     view: View,
@@ -72,9 +77,17 @@ pub(super) struct RecoverOrder {
     pub answer: oneshot::Sender<Result<String, String>>,
 }
 
+/// What stays on disk when the node stops.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Keep {
+    Everything,
+    /// The replica, without the Raft log.
+    Replica,
+    Nothing,
+}
+
 pub(super) struct Stop {
-    /// Nothing of the group is to be left on this disk.
-    pub forget: bool,
+    pub keep: Keep,
     pub done: oneshot::Sender<()>,
 }
 
@@ -99,7 +112,9 @@ impl Flock {
             Leader::new(transport.clone(), view.clone(), membership.clone(), tell.clone(), config.voters);
         let (of_tx, of) = watch::channel(view.read(|store| store.lineage().cloned()));
         let (status_tx, status) = watch::channel(FlockStatus::default());
-        let promises = Promises::open(config.word.clone(), view.clone(), of, status.clone());
+        let carry_over = CarryOver::open(config.view.with_file_name("."))?;
+        let promises =
+            Promises::open(config.word.clone(), view.clone(), of, status.clone(), carry_over.clone());
 
         // A node that has promised not to go on with its part's epoch keeps the part's files for whoever founds the next.
         let aside = match raft::salvage(&config.raft).await {
@@ -121,7 +136,9 @@ impl Flock {
             // The group of a desktop that has always been alone, and that it has no log of any more, nobody else
             // can go on with: another is founded on what the view still shows.
             (None, None) => view.read(|store| {
-                let alone = store.list(&Resource::fixed("nodes"), None).count() <= 1;
+                let me = transport.local().to_string();
+                let mut nodes = store.list(&Resource::fixed("nodes"), None);
+                let alone = nodes.all(|(_, object)| object.annotation(node::PEER) == Some(&me));
                 store.lineage().filter(|_| !alone).cloned()
             }),
         };
@@ -144,8 +161,18 @@ impl Flock {
         });
         tokio::spawn(follow::serve_followers(transport.clone(), view.clone(), part.clone()));
         tokio::spawn(serve_presence(transport.clone(), promises.clone(), errands_tx));
+        let paused = leader.paused();
         tokio::spawn(leader.run(promises.clone(), part.clone()));
         let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), part));
+        let merger = Merger {
+            carry_over: carry_over.clone(),
+            view: view.clone(),
+            intent: intent.clone(),
+            propose: propose.clone(),
+            status: status.clone(),
+            of: of_tx.subscribe(),
+        };
+        tokio::spawn(merger.run());
         let outlets = Outlets { part: part_tx, of: of_tx, status: status_tx, lead: lead_tx };
         let inlets = Inlets { invitations, errands, recover, stop };
         let surroundings =
@@ -153,7 +180,25 @@ impl Flock {
         let (led, leading) = (promises.led(), leases.leading());
         let shell = Shell::new(config, surroundings, intent, promises, leases, outlets, aside);
         tokio::spawn(shell.run(inlets));
-        Ok(Self { status, lead, led, leading, propose, view, membership, stop: stop_tx, recover: recover_tx })
+        Ok(Self {
+            status,
+            lead,
+            led,
+            paused,
+            carry_over,
+            leading,
+            propose,
+            view,
+            membership,
+            stop: stop_tx,
+            recover: recover_tx,
+        })
+    }
+
+    /// Whether this node holds results that the view may lack. Local data that the view does not refer to
+    /// must not be deleted then.
+    pub fn has_unmerged_results(&self) -> bool {
+        self.carry_over.is_pending()
     }
 
     /// The peers that stand behind this node while it leads.
@@ -166,6 +211,14 @@ impl Flock {
     /// # Errors
     /// In words: why not, and what to do.
     pub async fn recover(&self) -> Result<String, String> {
+        let (awaited, release) =
+            self.view.read(|store| (node::awaited(store).join(", "), node::stop_awaiting(store)));
+        if !awaited.is_empty() && self.status.borrow().quorum {
+            let failed = |why: String| format!("cannot stop waiting for {awaited}: {why}. Try again");
+            let outcome = self.propose.propose(release).await.map_err(|error| failed(error.to_string()))?;
+            outcome.map_err(|refused| failed(refused.to_string()))?;
+            return Ok(format!("at-most-once pods no longer wait for {awaited}"));
+        }
         let (answer, answered) = oneshot::channel();
         let order = RecoverOrder { answer };
         if self.recover.try_send(order).is_err() {
@@ -189,9 +242,15 @@ impl Flock {
             return LeaveProgress::Voting;
         }
         let (nodes, me) = (Resource::fixed("nodes"), self.propose.me().to_string());
+        let mut own =
+            members.iter().filter(|member| self.is_me(member)).filter_map(|member| member.node.as_ref());
+        let returns = own.any(|facts| facts.problem == node::SWITCHED_OFF);
+        let is_settled = |object: &Object| {
+            object.annotation(node::PEER) != Some(&me) || (returns && node::is_switched_off(object))
+        };
         let listed = self.view.read(|store| {
             let counts = Roster::of(store).is_some_and(|(roster, _)| roster.names(&me));
-            counts || store.list(&nodes, None).any(|(key, _)| key.name == node)
+            counts || store.get(&Key::new(nodes, "", node)).is_some_and(|object| !is_settled(object))
         });
         if listed { LeaveProgress::InRoster } else { LeaveProgress::Left }
     }
@@ -202,8 +261,18 @@ impl Flock {
 
     /// Ends this node's part; with `forget`, also on disk (it has left, or yields to another cluster).
     pub async fn stop(&self, forget: bool) {
+        self.stop_keeping(if forget { Keep::Nothing } else { Keep::Everything }).await;
+    }
+
+    /// Stops a node that no longer counts toward quorum. It keeps its replica, so that it never starts
+    /// an empty group when it returns.
+    pub async fn retire(&self) {
+        self.stop_keeping(Keep::Replica).await;
+    }
+
+    async fn stop_keeping(&self, keep: Keep) {
         let (done, finished) = oneshot::channel();
-        if self.stop.send(Stop { forget, done }).await.is_ok() {
+        if self.stop.send(Stop { keep, done }).await.is_ok() {
             let _ = finished.await;
         }
     }

@@ -7,6 +7,7 @@
 
 mod adopt;
 pub mod adoption;
+mod carry_over;
 mod evicted;
 pub mod eviction;
 mod follow;
@@ -23,6 +24,7 @@ mod shell;
 mod sync;
 mod tell;
 
+pub(crate) use adopt::adopt_pausable;
 pub use adopt::{FlockDocuments, adopt_forever, apply_forever, compact_forever};
 pub use evicted::{bring_forever, refuse_forever, until_evicted};
 pub use handle::{Flock, FlockConfig, LeaveProgress};
@@ -67,7 +69,8 @@ pub struct FlockStatus {
     /// More than half of those who belong are connected and of this group, if perhaps held up: while no leader acts, one soon
     /// will.
     pub gathered: bool,
-    /// The view is following the group now; while it is not, what it shows may be old.
+    /// The view is following the group now, and this node's earlier results are merged into it. Otherwise
+    /// what it shows may be old.
     pub current: bool,
     /// What this node is doing or waiting for, for people.
     pub why: String,

@@ -3,7 +3,7 @@
 use gaggle_sched::controller::node;
 use gaggle_sched::electorate::presence::Leases;
 use gaggle_sched::electorate::roster::Roster;
-use gaggle_sched::state::{Expect, Resource, Revision, Store, Txn, Write};
+use gaggle_sched::state::{Expect, Revision, Store, Txn, Write};
 use std::collections::BTreeSet;
 
 /// A change of the roster that is due.
@@ -13,14 +13,13 @@ pub(super) struct Step {
 }
 
 /// The next step towards the nodes that belong: those with a Node object that are not leaving (peer ids in `leaving`)
-/// and were not removed for good. `None` also while the leader with these leases could not act by the new roster.
+/// and were neither switched off nor removed for good.
+/// `None` also while the leader with these leases could not act by the new roster.
 pub(super) fn step(store: &Store, leaving: &BTreeSet<String>, leases: &Leases, now_ms: u64) -> Option<Step> {
     let found = Roster::of(store);
     let expect = found.as_ref().map_or(Expect::Absent, |(_, revision)| Expect::Revision(*revision));
     let (roster, revision) = found.unwrap_or((Roster::default(), Revision::default()));
-    let nodes = store.list(&Resource::fixed("nodes"), None);
-    let peers = nodes.filter_map(|(_, object)| object.annotation(node::PEER).map(str::to_owned));
-    let mut wanted: BTreeSet<String> = peers.collect();
+    let mut wanted = node::active_peers(store);
     wanted.retain(|peer| !leaving.contains(peer) && !roster.evicted.contains_key(peer));
     if wanted.is_empty() {
         // The last one to leave keeps what there is.
@@ -41,6 +40,7 @@ pub(super) fn step(store: &Store, leaving: &BTreeSet<String>, leases: &Leases, n
 #[cfg(test)]
 mod tests {
     use super::*;
+    use gaggle_sched::state::Resource;
     use gaggle_sched::state::{Key, Lineage};
     use serde_json::json;
 

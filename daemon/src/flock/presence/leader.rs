@@ -1,6 +1,7 @@
 //! The leader's side: it asks everybody, counts leases, and says whether it may act. The roster, by which it counts, is
 //! its own to change.
 
+use super::arrivals::Arrivals;
 use super::{Answer, LeaseAsk, PRESENCE, Promises, Request, ask};
 use crate::boottime::boottime_ms;
 use crate::flock::roster;
@@ -8,11 +9,11 @@ use crate::flock::rpc::Rpc;
 use crate::flock::tell::Tell;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Membership};
-use gaggle_gossip::transport::Transport;
+use gaggle_gossip::transport::{ConnectedPeers, Transport};
 use gaggle_sched::electorate::presence::{self, ASK_EVERY_MS, LEASE_MS, NoLease, STEP_ASIDE_MS, Standing};
 use gaggle_sched::electorate::roster::{Count, Roster};
 use gaggle_sched::raft::{self, Gate, Group, Role};
-use gaggle_sched::state::{Lineage, Revision, View};
+use gaggle_sched::state::{Lineage, Resource, Revision, View};
 use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -33,6 +34,8 @@ const CHANGE_AGAIN: Duration = Duration::from_millis(100);
 /// What is ordered is committed within this, or at least before anybody else may act: nothing is begun in the last moment
 /// of a lease. Beyond it there is what a node holds still longer than a lease lasts.
 const COMMIT_MARGIN_MS: u64 = 500;
+/// How long it takes to find a running node and see it alive in gossip.
+const DISCOVERY: Duration = Duration::from_secs(4);
 /// Far beyond anything that still matters; the timer for it is never due.
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -98,6 +101,10 @@ pub(in crate::flock) struct Leader {
     /// Until then ([`boottime_ms`]) nobody is asked, so that the group can be founded anew with everybody.
     aside_until_ms: Option<u64>,
     resigns_for: Duration,
+    connected: watch::Receiver<ConnectedPeers>,
+    arrivals: Arrivals,
+    started: Instant,
+    paused: watch::Sender<bool>,
 }
 
 /// What a peer answered to a question of this lead.
@@ -122,6 +129,10 @@ impl Leader {
         let leases = Leases { until: Arc::clone(&until), leading: watching };
         let leader = Self {
             me: transport.local(),
+            connected: transport.connected(),
+            arrivals: Arrivals::default(),
+            started: Instant::now(),
+            paused: watch::Sender::new(false),
             rpc: Rpc::new(transport, PRESENCE, super::FRAME_LIMIT),
             view,
             membership,
@@ -145,6 +156,11 @@ impl Leader {
             resigns_for: RESIGN_MIN,
         };
         (leader, leases)
+    }
+
+    /// Whether this node leads and its controllers wait for results; see [`Arrivals`].
+    pub fn paused(&self) -> watch::Receiver<bool> {
+        self.paused.subscribe()
     }
 
     /// Runs until this node's part in the electorate has no owner any more.
@@ -177,6 +193,7 @@ impl Leader {
                     }
                     self.read_roster();
                 }
+                Ok(()) = self.connected.changed() => {}
                 () = tokio::time::sleep_until(expiry) => {}
             }
             let group = part.borrow().clone();
@@ -187,6 +204,8 @@ impl Leader {
                 ask_now = true;
             }
             self.step_aside();
+            let paused = self.lead.is_some() && self.awaits_results();
+            self.paused.send_if_modified(|last| std::mem::replace(last, paused) != paused);
             self.recompute();
             if self.lead.is_some() && self.aside_until_ms.is_none() && ask_now {
                 self.ask_all();
@@ -201,6 +220,7 @@ impl Leader {
     /// Another lead: what was given for the last one does not count.
     fn begin(&mut self, lead: Option<(Lineage, u64)>) {
         self.lead = lead;
+        self.arrivals = Arrivals::default();
         (self.lead_since, self.orders) = (Instant::now(), false);
         self.leases = presence::Leases::default();
         self.waits_since = None;
@@ -224,6 +244,20 @@ impl Leader {
             }
             _ => {}
         }
+    }
+
+    fn awaits_results(&mut self) -> bool {
+        let (members, connected) =
+            (self.membership.members().borrow().clone(), self.connected.borrow().clone());
+        let alive =
+            members.iter().filter(|member| member.alive && member.connected).map(|member| member.peer);
+        let new =
+            connected.iter().filter(|(_, link)| link.since.elapsed() < DISCOVERY).map(|(peer, _)| *peer);
+        let arriving = self.arrivals.update(&alive.chain(new).collect(), boottime_ms());
+        // Nodes that were switched off before this one may have resumed without it.
+        let nodes = || self.view.read(|store| store.count(&Resource::fixed("nodes")));
+        let members = self.roster.0.members.len();
+        arriving || (self.started.elapsed() < DISCOVERY && members > 0 && nodes() > members)
     }
 
     /// Counts by the roster that is in force now.
@@ -327,7 +361,12 @@ impl Leader {
         }
         let peer = heard.peer.to_string();
         match heard.answer {
-            Ok(Answer::Lease { noted }) => self.leases.granted(&peer, heard.asked_ms, noted),
+            Ok(Answer::Lease { merging, .. }) => self.arrivals.granted(heard.peer, merging),
+            Ok(Answer::NoLease(_)) => self.arrivals.refused(heard.peer, boottime_ms()),
+            _ => {}
+        }
+        match heard.answer {
+            Ok(Answer::Lease { noted, .. }) => self.leases.granted(&peer, heard.asked_ms, noted),
             Ok(Answer::NoLease(NoLease::Passed(epoch))) => {
                 tracing::debug!(%peer, epoch, "no lease: it has gone beyond this epoch");
                 self.leases.passed(&peer, heard.asked_ms);

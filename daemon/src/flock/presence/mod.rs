@@ -4,6 +4,7 @@
 //! The rules are `sched::electorate`'s. Here are what desktops say to each other ([`Request`], [`Answer`]), a node's own
 //! promises ([`Promises`]), and the leader's collecting of leases ([`Leader`]).
 
+mod arrivals;
 mod leader;
 mod promises;
 mod server;
@@ -71,6 +72,9 @@ pub(super) enum Request {
 pub(super) enum Answer {
     Lease {
         noted: Revision,
+        /// The node holds results that it has yet to merge.
+        #[serde(default)]
+        merging: bool,
     },
     NoLease(NoLease),
     /// The asker is neither the leader nor a voter of the group, as far as this node knows.

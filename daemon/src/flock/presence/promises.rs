@@ -3,7 +3,9 @@
 use super::{Answer, LeaseAsk, position_in};
 use crate::boottime::boottime_ms;
 use crate::flock::FlockStatus;
+use crate::flock::carry_over::CarryOver;
 use gaggle_gossip::PeerId;
+use gaggle_sched::controller::node;
 use gaggle_sched::electorate::founding::{self, Ask, NoPledge, Position};
 use gaggle_sched::electorate::presence::{Grants, LEASE_MS};
 use gaggle_sched::electorate::roster::{Count, Roster};
@@ -47,6 +49,7 @@ struct Shared {
     /// See [`Promises::led`].
     led: watch::Sender<u64>,
     kept: Mutex<Kept>,
+    carry_over: CarryOver,
 }
 
 struct Kept {
@@ -71,6 +74,7 @@ impl Promises {
         view: View,
         of: watch::Receiver<Option<Lineage>>,
         status: watch::Receiver<FlockStatus>,
+        carry_over: CarryOver,
     ) -> Self {
         let now = boottime_ms();
         let grants = match raft::load_word(&file) {
@@ -87,7 +91,12 @@ impl Promises {
         let kept = Mutex::new(Kept { grants, given_ms: now });
         let heard = watch::Sender::new(None);
         let led = watch::Sender::new(0);
-        Self { shared: Arc::new(Shared { file, view, of, status, heard, led, kept }) }
+        Self { shared: Arc::new(Shared { file, view, of, status, heard, led, kept, carry_over }) }
+    }
+
+    /// The pending merges, which every lease reports.
+    pub fn carry_over(&self) -> &CarryOver {
+        &self.shared.carry_over
     }
 
     /// The leader of this node's group that asked last.
@@ -121,10 +130,19 @@ impl Promises {
             return Answer::Unable(why);
         }
         kept.given_ms = boottime_ms();
-        if ask.acting && ask.holds {
+        if ask.acting && ask.holds && !self.may_await_nodes(&ask.lineage) {
             self.shared.led.send_replace(boottime_ms());
         }
-        Answer::Lease { noted }
+        Answer::Lease { noted, merging: self.shared.carry_over.is_blocking() }
+    }
+
+    /// A group that resumed without some members cannot fence them, so its leases run no at-most-once pods.
+    /// The view cannot rule that out while it holds another group's state.
+    fn may_await_nodes(&self, lineage: &Lineage) -> bool {
+        self.shared.view.read(|store| {
+            store.lineage().is_some_and(|held| held.group != lineage.group)
+                || !node::awaited(store).is_empty()
+        })
     }
 
     /// Whether this node would pledge itself, as far as can be said without looking into its log.
@@ -255,7 +273,7 @@ mod tests {
 
         fn start(&self) -> Promises {
             let (of, status) = (self.of.subscribe(), self.status.subscribe());
-            Promises::open(self.file(), self.view.clone(), of, status)
+            Promises::open(self.file(), self.view.clone(), of, status, CarryOver::default())
         }
     }
 

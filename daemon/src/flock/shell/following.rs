@@ -101,8 +101,11 @@ impl Shell {
         let best = best.map(|(_, peer)| peer).or(self.told_by);
         let Some(from) = best.filter(|from| *from != self.me) else { return };
         // While our own part holds the view we only listen: it may have been voted out without being told.
-        let view = if self.view.read(Store::is_owned) { View::default() } else { self.view.clone() };
-        let task = follow::follow_peer(self.transport.clone(), from, view, self.heard_tx.clone());
+        let (view, expected) = match self.view.read(Store::is_owned) {
+            true => (View::default(), None),
+            false => (self.view.clone(), self.of.borrow().clone()),
+        };
+        let task = follow::follow_peer(self.transport.clone(), from, view, expected, self.heard_tx.clone());
         self.following = Some(Following { from, task: tokio::spawn(task), leaderless: None });
     }
 

@@ -5,13 +5,14 @@ mod founding;
 mod part;
 mod publish;
 mod recover;
+mod resume;
 mod voters;
 
 pub(super) use part::take_up;
 
 use super::FlockStatus;
 use super::follow::Heard;
-use super::handle::{FlockConfig, RecoverOrder, Stop};
+use super::handle::{FlockConfig, Keep, RecoverOrder, Stop};
 use super::presence::{Errand, Leases, PRESENCE, Promises};
 use super::raft_net::{Invitation, RaftNetwork};
 use super::rpc::Rpc;
@@ -67,6 +68,8 @@ pub(super) struct Shell {
     /// What the files of a part hold that this node has given up for a founding, and still keeps.
     aside: Option<Salvaged>,
     founding: Founding,
+    /// Which nodes are waited for after a shutdown, for users.
+    absent: Option<String>,
     tell: Tell,
     /// What this node has begun and not told of yet.
     begun: Option<Begun>,
@@ -169,6 +172,7 @@ impl Shell {
             part: outlets.part,
             aside,
             founding: Founding::default(),
+            absent: None,
             tell,
             begun: None,
             of: outlets.of,
@@ -241,7 +245,7 @@ impl Shell {
                     let _ = invitation.answer.send(group);
                 }
                 Some(order) = stop.recv() => {
-                    self.end(order.forget).await;
+                    self.end(order.keep).await;
                     let _ = order.done.send(());
                     break;
                 }
@@ -257,10 +261,14 @@ impl Shell {
             Decision::Stay => self.why.clear(),
             Decision::Wait { why } => self.why = why,
             Decision::Found { why } => self.found(why).await,
-            Decision::Follow { lineage, why, .. } => self.turn_to(lineage, why),
+            Decision::Follow { lineage, why, .. } => {
+                self.promises.carry_over().save(self.view.clone()).await;
+                self.turn_to(lineage, why);
+            }
             Decision::Yield { to, why } => self.yield_to(to, why).await,
         }
         self.tend_founding(members).await;
+        self.tend_resuming(members).await;
         self.note_passed();
         self.keep_following(members).await;
         self.tell_part();
@@ -397,13 +405,19 @@ impl Shell {
     /// Gives up the present group for another. What its log holds for people is kept as their intent.
     async fn yield_to(&mut self, to: Lineage, why: String) {
         tracing::warn!(group = to.group, epoch = to.epoch, why, "this group yields to another");
+        self.stop_following();
+        // Until the next tick the old group must not look current, or its replica would be merged into itself.
+        self.status.send_modify(|status| (status.quorum, status.current) = (false, false));
         self.give_up_part().await;
         self.turn_to(to, why);
     }
 
-    async fn end(&mut self, forget: bool) {
+    async fn end(&mut self, keep: Keep) {
         self.stop_following();
-        if forget {
+        if keep == Keep::Replica {
+            return self.drop_part().await;
+        }
+        if keep == Keep::Nothing {
             self.drop_part().await;
             // Its word stays: a leader may count on this node for a moment yet, also when it is soon back.
             // What is not there is as forgotten as what is removed.

@@ -1,12 +1,14 @@
 //! This node's part in the electorate: founding, being invited, being voted out, failing.
 
 use super::{STALE, Shell, millis};
+use crate::flock::presence::position_in;
 use crate::flock::raft_net::RaftNetwork;
 use crate::flock::{FlockConfig, orphans};
 use gaggle_gossip::PeerId;
 use gaggle_sched::electorate::{Own, Tenure, TenureRules, Theirs};
 use gaggle_sched::raft::{
-    self, FileSystem, Gate, Group, GroupConfig, GroupError, GroupId, Retention, SetAside, Storage, Timings,
+    self, FileSystem, Gate, Group, GroupConfig, GroupError, GroupId, Retention, Salvaged, SetAside, Storage,
+    Timings,
 };
 use gaggle_sched::state::{Lineage, Resource, View};
 use rand::Rng;
@@ -122,13 +124,25 @@ impl Shell {
         }
     }
 
-    /// Ends this node's part in the electorate, also on disk, but for what people wrote.
+    /// Ends this node's part in the electorate, also on disk, but for what people wrote and its results.
     pub(super) async fn give_up_part(&mut self) {
         self.set_aside().await;
         orphans::keep_intent_of_view(&self.view, &self.intent).await;
         if let Some(left) = &self.aside {
             orphans::keep_intent(&left.store, &self.intent).await;
         }
+        let is_newer = |left: &Salvaged| {
+            left.position() > self.view.read(|store| position_in(&left.lineage.group, store))
+        };
+        let newest = self.aside.take().filter(is_newer).map_or_else(
+            || self.view.clone(),
+            |left| {
+                let view = View::default();
+                view.write(|store| store.replace(left.store, left.lineage));
+                view
+            },
+        );
+        self.promises.carry_over().save(newest).await;
         self.drop_part().await;
     }
 

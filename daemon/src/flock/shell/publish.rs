@@ -68,13 +68,19 @@ impl Shell {
         heard.map(|heard| heard.count).or(self.founding.here)
     }
 
-    /// What is waited for, for people; empty while the group acts.
+    /// What is waited for, for people; normally empty while the group acts.
     fn waits_for(&self, known: Option<&raft::Status>, count: Option<Count>, acts: bool) -> String {
         if let Some(failed) = known.and_then(|known| known.failed.as_ref()) {
             return format!("this node's part in the group failed: {failed}");
         }
-        if acts || !self.why.is_empty() {
+        if !self.why.is_empty() {
             return self.why.clone();
+        }
+        if acts {
+            return self.caveat();
+        }
+        if let Some(absent) = &self.absent {
+            return absent.clone();
         }
         if !self.founding.why.is_empty() {
             return self.founding.why.clone();
@@ -121,7 +127,9 @@ impl Shell {
                 there,
                 roster,
                 gathered: self.gathered,
-                current: known.leader.is_some() && self.view.read(|store| store.lineage() == Some(of)),
+                current: known.leader.is_some()
+                    && !self.promises.carry_over().is_blocking()
+                    && self.view.read(|store| store.lineage() == Some(of)),
                 why,
             },
             (Some(of), None) => FlockStatus {
@@ -132,8 +140,10 @@ impl Shell {
                 roster,
                 gathered: self.gathered,
                 why: match &self.unfollowed {
-                    Some(why) => format!("no voter of group {} can be followed: {why}", of.group),
-                    None => why,
+                    Some(why) if self.absent.is_none() => {
+                        format!("no voter of group {} can be followed: {why}", of.group)
+                    }
+                    _ => why,
                 },
                 ..FlockStatus::default()
             },

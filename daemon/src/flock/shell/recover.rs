@@ -10,6 +10,7 @@ use crate::flock::presence::{Answer, MAX_EPOCH, Request, ask};
 use crate::flock::tell::Begun;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Member;
+use gaggle_sched::controller::node;
 use gaggle_sched::electorate::founding::Position;
 use gaggle_sched::electorate::roster::{Count, Roster};
 use gaggle_sched::raft::GroupId;
@@ -26,8 +27,18 @@ const BEGINS_WITHIN: Duration = Duration::from_secs(15);
 const CALLS: u32 = 5;
 const CALL_WITHIN: Duration = Duration::from_secs(10);
 const CALL_AGAIN: Duration = Duration::from_millis(300);
-/// What people give on any of the desktops.
-const COMMAND: &str = "gaggle recover";
+/// How far the new group's epoch lies above the old one. The lower bound leaves room for new epochs of the
+/// old group; the width makes it unlikely that two sides that both recover draw the same.
+const EPOCH_STEP: std::ops::Range<u64> = 64..2048;
+
+/// Why a new group is started.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    Command,
+    Autonomy,
+    /// See `sched::electorate::resume`.
+    Resume,
+}
 
 impl Shell {
     /// The command was given on this desktop; the one with the newest view carries it out.
@@ -41,7 +52,7 @@ impl Shell {
             }
         };
         if best == self.me {
-            let _ = order.answer.send(self.recover(&members, COMMAND).await);
+            let _ = order.answer.send(self.recover(&members, Cause::Command).await);
             return;
         }
         let group = self.of.borrow().as_ref().map(|of| of.group.clone()).unwrap_or_default();
@@ -64,12 +75,12 @@ impl Shell {
             return Answer::Done(Err("it has turned to another group meanwhile".into()));
         }
         let members = self.membership.members().borrow().clone();
-        Answer::Done(self.recover(&members, COMMAND).await)
+        Answer::Done(self.recover(&members, Cause::Command).await)
     }
 
     /// Their owners wish it so, after this long.
     pub(super) async fn go_on_alone(&mut self, members: &[Member]) {
-        match self.recover(members, "--autonomy").await {
+        match self.recover(members, Cause::Autonomy).await {
             Ok(done) => {
                 tracing::warn!(done, "going on with less than half of the desktops, as --autonomy says")
             }
@@ -77,8 +88,8 @@ impl Shell {
         }
     }
 
-    /// Begins a group of its own with those who are here, because of what people said.
-    async fn recover(&mut self, members: &[Member], said: &str) -> Result<String, String> {
+    /// Begins a group of its own with those who are here.
+    pub(super) async fn recover(&mut self, members: &[Member], cause: Cause) -> Result<String, String> {
         self.few_are_here(members)?;
         let old = self.of.borrow().clone().ok_or("this desktop is in no group")?;
         self.settle_on_best().await?;
@@ -87,25 +98,43 @@ impl Shell {
         let others: BTreeSet<PeerId> =
             here.iter().filter_map(|peer| peer.parse().ok()).filter(|peer| *peer != self.me).collect();
         let me = self.me.to_string();
-        here.retain(|peer| *peer == me || known.roster.names(peer));
+        let recent = self.view.read(node::recently_seen);
+        here.retain(|peer| *peer == me || known.roster.names(peer) || recent.contains_key(peer));
+        let after_shutdown = cause == Cause::Resume || !known.roster.names(&me);
         let missing = known.roster.members.difference(&here).cloned().collect();
-        let count = Count { there: here.len(), of: known.roster.members.len() };
+        let count = Count { there: here.len(), of: known.roster.members.union(&here).count() };
         let roster = Roster { members: here, before: None, evicted: known.roster.evicted };
         let write =
             Write::Put { key: Roster::key(), value: roster.object(), expect: Expect::Any, intent: None };
-        // Nobody else writes this view: nobody is followed, and this node takes no part in any group.
-        self.view.write(|store| store.apply(&write.into())).map_err(|refused| refused.to_string())?;
         let (id, epoch) = {
             let mut random = rand::rng();
             // Above what is kept, so that no revision of those who are left behind is taken for one of this group.
-            let least = (known.position.revision.epoch() + 1).min(MAX_EPOCH / 2);
-            (GroupId::from_random(random.random()), random.random_range(least..=MAX_EPOCH / 2))
+            let epoch = known.position.revision.epoch() + random.random_range(EPOCH_STEP);
+            (GroupId::from_random(random.random()), epoch.min(MAX_EPOCH - EPOCH_STEP.end))
         };
-        tracing::warn!(group = %id, epoch, there = count.there, of = count.of, "going on with less than half of the desktops in a group of its own");
+        tracing::warn!(group = %id, epoch, there = count.there, of = count.of, "starting a new group without the missing members");
         let to = Lineage { group: id.to_string(), epoch };
+        // Nobody else writes this view: nobody is followed, and this node takes no part in any group.
+        let prepared = self.view.write(|store| {
+            // First, so that these writes take no revision that the old group may have given to others.
+            store.found(to.clone());
+            if after_shutdown {
+                store.apply(&node::start_awaiting(store, &missing, &crate::app::now()))?;
+            }
+            if cause != Cause::Resume {
+                store.apply(&node::stop_awaiting(store))?;
+            }
+            store.apply(&write.into())
+        });
+        prepared.map_err(|refused| refused.to_string())?;
         if !self.begin_group(id, epoch).await {
             return Err("the group could not be begun: the daemon's log says why".into());
         }
+        let said = match cause {
+            Cause::Command => "gaggle recover",
+            Cause::Autonomy => "--autonomy",
+            Cause::Resume => "the nodes that stopped last are not back",
+        };
         let why = format!("{} of {} desktops go on by themselves ({said})", count.there, count.of);
         self.begun = Some(Begun { of: to.clone(), reason: "GroupFoundedApart", why, missing });
         for peer in others {
@@ -157,7 +186,7 @@ impl Shell {
         if self.acting().is_some() {
             return Answer::Done(Err("this desktop's group acts".into()));
         }
-        self.yield_to(to, "people decided that it goes on with those who are here".into()).await;
+        self.yield_to(to, "the cluster continues with the nodes present".into()).await;
         self.told_by = Some(from);
         Answer::Done(Ok(String::new()))
     }

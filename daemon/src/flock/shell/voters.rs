@@ -5,7 +5,6 @@ use gaggle_gossip::membership::{Member, NodeFacts};
 use gaggle_sched::controller::node;
 use gaggle_sched::electorate::{self, Candidate, Need, Steadiness, SteadinessRules, VoterRules};
 use gaggle_sched::raft::{self, Role};
-use gaggle_sched::state::{Object, Resource};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -107,10 +106,7 @@ impl Shell {
 
     /// The peers of the nodes that belong, alive or not.
     pub(super) fn roster_peers(&self) -> BTreeSet<String> {
-        let peer = |object: &Object| object.annotation(node::PEER).map(str::to_owned);
-        self.view.read(|store| {
-            store.list(&Resource::fixed("nodes"), None).filter_map(|(_, object)| peer(object)).collect()
-        })
+        self.view.read(node::active_peers)
     }
 }
 
