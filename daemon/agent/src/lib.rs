@@ -143,6 +143,7 @@ pub struct Agent {
     pods: watch::Receiver<usize>,
     notes: Arc<Mutex<Option<mpsc::Receiver<Note>>>>,
     left: CancellationToken,
+    peer: Arc<std::sync::OnceLock<String>>,
     owner: Arc<identity::Owner>,
     meter: Arc<usage::Meter>,
     stop: CancellationToken,
@@ -212,6 +213,7 @@ impl Agent {
         let dir = std::path::absolute(&config.dir).unwrap_or(config.dir);
         mounts::nfs::detach_leftovers(&dir);
         let builds = Arc::new(images::Builds::open(owner.node.clone(), &dir, view.clone(), propose.clone()));
+        let peer = Arc::default();
         let inputs = Inputs {
             builds: builds.clone(),
             hold,
@@ -234,6 +236,7 @@ impl Agent {
             notes: note_sender,
             questions: asked,
             left: left.clone(),
+            peer: Arc::clone(&peer),
             stop: stop.clone(),
             engine_state: engine_state_sender,
             images: images_sender,
@@ -250,6 +253,7 @@ impl Agent {
             pods,
             notes: Arc::new(Mutex::new(Some(notes))),
             left,
+            peer,
             owner: Arc::new(owner),
             meter: Arc::default(),
             stop,
@@ -374,6 +378,12 @@ impl Agent {
         let stopped = || StreamError::Unavailable("the daemon on this desktop is stopping".to_owned());
         self.questions.send(question).await.map_err(|_| stopped())?;
         answered.await.map_err(|_| stopped())?
+    }
+
+    /// Tells the agent its peer id, so that it runs no pods while its Node belongs to another peer with the
+    /// same name. The first call counts.
+    pub fn identify(&self, peer: String) {
+        self.peer.get_or_init(|| peer);
     }
 
     /// The cluster goes on without this desktop: every pod here is cleared away, also what was kept for its logs.

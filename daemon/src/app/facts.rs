@@ -71,8 +71,9 @@ pub fn nodes() -> Resource {
 }
 
 /// Whether the group has this node as Ready, or at least in its roster with a problem that is its own.
-pub fn node_is_ready(store: &Store, name: &str) -> bool {
-    let Some(node) = store.get(&Key::new(nodes(), "", name)) else { return false };
+pub fn node_is_ready(store: &Store, name: &str, peer: &str) -> bool {
+    let node = store.get(&Key::new(nodes(), "", name));
+    let Some(node) = node.filter(|node| node.annotation(node::PEER) == Some(peer)) else { return false };
     let conditions = node.value().pointer("/status/conditions").and_then(|all| all.as_array());
     conditions
         .into_iter()

@@ -4,10 +4,14 @@ mod addresses;
 mod descriptors;
 mod facts;
 mod leave;
+mod name;
 mod notes;
 mod revocations;
 mod signals;
 mod storage;
+
+pub(crate) use name::NAME_FILE;
+pub use name::Renamed;
 
 use crate::agent::{Agent, AgentConfig, ApiPlace};
 use crate::api::{self, ApiState};
@@ -76,6 +80,9 @@ pub enum Milestone {
 }
 
 /// Runs the daemon until it is told to leave (`gaggle down`) or switched off (SIGINT, SIGTERM, SIGHUP).
+///
+/// # Errors
+/// [`Renamed`] asks the caller to start the process again.
 pub async fn run(
     options: UpOptions,
     report: impl Fn(Milestone) + Send + Sync + 'static,
@@ -85,7 +92,7 @@ pub async fn run(
 
 /// As [`run`], with the port of `--data-port`.
 pub async fn run_with_data_port(
-    options: UpOptions,
+    mut options: UpOptions,
     data_port: Option<u16>,
     report: impl Fn(Milestone) + Send + Sync + 'static,
 ) -> anyhow::Result<()> {
@@ -95,6 +102,7 @@ pub async fn run_with_data_port(
     let phrase = given_phrase(&options)?;
     let dir = DataDir::open(&options.data_dir)?;
     let key = cluster_key(&dir, phrase, &*report)?;
+    options.name = name::substitute(&options)?.unwrap_or(options.name);
     // Before anything that takes its time: containers of the daemon before this one may run on.
     let guard = Guard::start(GuardConfig {
         data_dir: options.data_dir.clone(),
@@ -259,6 +267,7 @@ impl Daemon {
             tokens.clone(),
             Some(mounts.clone()),
         );
+        agent.identify(me.clone());
 
         let (keeper, exchange) = flock::exchange(transport.clone(), intent.clone());
         let hurry = Arc::new(Notify::new());
@@ -385,6 +394,13 @@ impl Daemon {
         let mut last_problem = engine.borrow().problem.clone().unwrap_or_default();
         let (view, transport) = (self.view.clone(), self.transport.clone());
         let mut evicted = Box::pin(flock::until_evicted(view, transport, status.clone()));
+        let (name, me, members) =
+            (self.options.name.clone(), self.transport.local(), self.membership.members());
+        let mut name_taken =
+            Box::pin(name::until_taken(name, me, self.view.clone(), members, status.clone()));
+        let (started_ms, file) = (self.offer.borrow().started_ms, self.dir.path("addresses"));
+        let mut cloned =
+            Box::pin(flock::until_cloned(self.transport.clone(), started_ms, file, addresses::reachable));
         self.publish_facts();
         self.membership.publish_images(images.borrow_and_update().clone());
         let request = loop {
@@ -404,6 +420,14 @@ impl Daemon {
                 }
                 changed = owner.changed() => { changed.context("the owner's watch ended")?; self.publish_facts(); }
                 why = &mut evicted => return self.stop_evicted(why, &*report).await,
+                () = &mut name_taken => {
+                    self.stop_duplicate(&*report).await;
+                    return Err(name::rename(&self.options, me)?.into());
+                }
+                others = &mut cloned => {
+                    self.stop_duplicate(&*report).await;
+                    return Err(cloned_key(&self.options, &others));
+                }
                 _ = revisions.changed(), if !ready => {}
                 _ = remember.tick() => self.remember(),
                 Some(request) = self.leave.recv() => break Some(request),
@@ -437,7 +461,9 @@ impl Daemon {
     fn is_ready(&self, status: &FlockStatus) -> bool {
         status.current
             && status.quorum
-            && self.view.read(|store| facts::node_is_ready(store, self.options.name.as_str()))
+            && self.view.read(|store| {
+                facts::node_is_ready(store, self.options.name.as_str(), &self.transport.local().to_string())
+            })
     }
 
     fn publish_facts(&self) {
@@ -476,6 +502,17 @@ impl Daemon {
              --data-dir, or move that directory away first",
             self.options.data_dir.display()
         )
+    }
+
+    /// Stops a node whose name or key another node uses. It disconnects without announcing a departure,
+    /// which the cluster would take for the other node's.
+    async fn stop_duplicate(&mut self, report: &dyn Fn(Milestone)) {
+        self.agent.clear();
+        self.remember();
+        self.flock.stop(false).await;
+        self.transport.shutdown().await;
+        leave::clear(&self.agent, &|line| report(Milestone::Leaving(line))).await;
+        self.end().await;
     }
 
     async fn finish(
@@ -551,6 +588,15 @@ impl Daemon {
         self.membership.leave().await;
         self.transport.shutdown().await;
     }
+}
+
+fn cloned_key(options: &UpOptions, others: &std::collections::BTreeSet<std::net::IpAddr>) -> anyhow::Error {
+    let at = others.first().map_or_else(|| "on this machine".to_owned(), |address| format!("at {address}"));
+    let dir = options.data_dir.display();
+    anyhow::anyhow!(
+        "this node's key is in use by another daemon {at}: the data directory was copied, perhaps with a disk \
+         image. On the copy, move {dir} away and run `gaggle up PHRASE` to join with a key of its own"
+    )
 }
 
 /// One truth about the flock, as a watch of its own.

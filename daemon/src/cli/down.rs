@@ -11,17 +11,30 @@ use std::io::Write;
 
 /// Leave the cluster and stop the daemon on this desktop
 ///
-/// Its pods move to other desktops. Leaving properly (also by Ctrl-C, SIGTERM or shutting down) takes the
-/// desktop off the roster, so that the rest go on deciding without it.
+/// Its pods move to other desktops. The cluster forgets the node, with its labels, taints and cordon.
+/// To switch a node off and have it remembered, stop `gaggle up` with Ctrl-C or shut the machine down.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct DownArgs {}
+
+const NOT_RUNNING: &str = "\
+no daemon runs on this desktop: nothing to do
+If the cluster still lists this node, run `gaggle up` and then `gaggle down`, or `gaggle evict` on another node.
+List any containers that it left with: docker ps --all --filter label=gaggle.dev/node";
+
+fn has_joined(place: &Place) -> bool {
+    super::up::data_dir(place).is_ok_and(|dir| dir.join("cluster.json").exists())
+}
 
 pub async fn run(place: &Place, _args: DownArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let leaving = connection.stream(Method::POST, "/gaggle/v1/leave", "text/plain").await;
     let mut progress = match leaving {
         Ok(pieces) => lines(pieces),
+        Err(RequestError::Unreachable { .. }) if has_joined(place) => {
+            writeln!(std::io::stdout(), "{NOT_RUNNING}")?;
+            return Ok(());
+        }
         Err(RequestError::Unreachable { .. }) => {
             writeln!(std::io::stdout(), "no daemon runs on this desktop: nothing to do")?;
             return Ok(());

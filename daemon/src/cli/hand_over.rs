@@ -65,18 +65,23 @@ fn replace_process(place: &Place, args: &UpArgs, phrase: &Phrase) -> anyhow::Res
     // A pipe holds far more than a phrase, so that this does not block; unlike std's, its ends are inherited.
     let (reading, writing) = nix::unistd::pipe().context(hidden)?;
     File::from(writing).write_all(phrase.expose().as_bytes()).context(hidden)?;
+    let failed = own_command(place, args).env(PIPE_VARIABLE, reading.as_raw_fd().to_string()).exec();
+    Err(anyhow::Error::new(failed).context(hidden))
+}
+
+/// This program with these arguments, and without the phrase.
+pub fn own_command(place: &Place, args: &UpArgs) -> std::process::Command {
     let program = std::env::current_exe()
         .ok()
         .filter(|path| path.exists())
         .unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
     let mut own_arguments = std::env::args_os();
-    let failed = std::process::Command::new(program)
+    let mut command = std::process::Command::new(program);
+    command
         .arg0(own_arguments.next().unwrap_or_else(|| OsString::from("gaggle")))
         .args(args.without_phrase(place))
-        .env_remove(PHRASE_VARIABLE)
-        .env(PIPE_VARIABLE, reading.as_raw_fd().to_string())
-        .exec();
-    Err(anyhow::Error::new(failed).context(hidden))
+        .env_remove(PHRASE_VARIABLE);
+    command
 }
 
 fn receive(number: &OsString) -> anyhow::Result<Phrase> {

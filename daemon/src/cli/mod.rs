@@ -23,6 +23,7 @@ mod logs;
 mod manifests;
 mod output;
 mod recover;
+mod saved_options;
 mod scale;
 mod status;
 mod table;
@@ -139,15 +140,13 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
             let secret = hand_over::take_phrase(&place, &args)?;
             let lines = Lines::to(std::io::stderr())?;
             log_to(said_by(&lines), args.log_filter());
-            let data_port = args.data_port;
-            let options = args.into_options(&place, secret)?;
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .worker_threads(DAEMON_THREADS)
                 .enable_all()
                 .build()?;
-            let ended = runtime.block_on(crate::app::run_with_data_port(options, data_port, up::tell));
+            let ended = runtime.block_on(up::run(&place, args.clone(), secret));
             lines.finish();
-            ended
+            ended.map_err(|error| up::restart_if_renamed(error, &place, args))
         }
         Command::Guard(args) => {
             let lines = Lines::to(std::io::stderr())?;

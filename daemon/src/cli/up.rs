@@ -1,17 +1,19 @@
 //! `gaggle up`: join the cluster of a phrase, or begin one, and stay until told to leave.
 
-use super::{Place, say};
-use crate::app::Milestone;
+use super::{Place, hand_over, saved_options, say};
+use crate::app::{Milestone, Renamed};
 use crate::options::{
-    Autonomy, CpuMillis, DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, DockerHost, Label, MOST_VOTERS, MemoryBytes,
-    NodeName, PeerAddress, Phrase, Surroundings, UpOptions, Voters, WeakPhrase, collect_labels,
-    parse_api_listen, parse_listen,
+    Autonomy, CpuMillis, DEFAULT_API_PORT, DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, DEFAULT_PEER_PORT,
+    DockerHost, Label, MOST_VOTERS, MemoryBytes, NodeName, PeerAddress, Phrase, Surroundings, UpOptions,
+    Voters, WeakPhrase, collect_labels, parse_api_listen, parse_listen,
 };
 use anyhow::Context;
 use std::ffi::OsString;
 use std::io::Write;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
+use std::sync::Once;
 
 /// Make this desktop part of a cluster, in the foreground
 ///
@@ -22,7 +24,9 @@ use std::path::PathBuf;
 /// Whoever holds the phrase can run anything on every desktop of the cluster. The phrase is taken from the
 /// argument (which is hidden from the process list at once), else --phrase-file, else GAGGLE_PHRASE.
 ///
-/// Ctrl-C or SIGTERM leaves the cluster properly.
+/// Options that describe the node are saved, and apply until they are given again or reset.
+///
+/// Ctrl-C, SIGTERM or SIGHUP switches the node off: its pods stop, and the cluster remembers it.
 #[derive(clap::Args, Clone, Debug, PartialEq)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct UpArgs {
@@ -44,12 +48,12 @@ pub struct UpArgs {
     /// Where Docker listens [default: unix:///var/run/docker.sock]
     #[arg(long, value_name = "URL", env = "DOCKER_HOST")]
     pub docker_host: Option<DockerHost>,
-    /// Where the other desktops reach this one
-    #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:7474", value_parser = parse_listen)]
-    pub listen: SocketAddr,
-    /// Where the Kubernetes API listens
-    #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:6443", value_parser = parse_api_listen)]
-    pub api_listen: SocketAddr,
+    /// Where the other desktops reach this one [default: 0.0.0.0:7474]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_listen)]
+    pub listen: Option<SocketAddr>,
+    /// Where the Kubernetes API listens [default: 0.0.0.0:6443]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_api_listen)]
+    pub api_listen: Option<SocketAddr>,
     /// TCP port for volume and image transfers, on the address of --listen [default: 7475, or a free one]
     #[arg(long, value_name = "PORT")]
     pub data_port: Option<u16>,
@@ -65,19 +69,21 @@ pub struct UpArgs {
     /// The memory that this desktop offers, as in 8Gi [default: all]
     #[arg(long, value_name = "AMOUNT")]
     pub memory: Option<MemoryBytes>,
-    /// How many pods this desktop runs at most
-    #[arg(long, value_name = "N", default_value_t = DEFAULT_MAX_PODS,
-          value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub max_pods: u32,
-    /// How many desktops vote at most: 1, 3, 5 or 7. Give the same on all; the leader's counts
-    #[arg(long, value_name = "N", default_value_t = Voters(MOST_VOTERS))]
-    pub voters: Voters,
+    /// How many pods this desktop runs at most [default: 110]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub max_pods: Option<u32>,
+    /// How many desktops vote at most: 1, 3, 5 or 7. Give the same on all; the leader's counts [default: 7]
+    #[arg(long, value_name = "N")]
+    pub voters: Option<Voters>,
     /// Go on without the others after this long with less than half of the desktops (60s, 5m) [default: never]
     ///
     /// If the others live, they may go on too, and pods may run twice, until the two meet again. Where this is not
     /// wished, `gaggle recover` does the same when a person says so.
     #[arg(long, value_name = "DURATION")]
     pub autonomy: Option<Autonomy>,
+    /// Discard the options saved by earlier starts
+    #[arg(long)]
+    pub reset_options: bool,
     /// Say more of what happens (-vv: everything); GAGGLE_LOG sets filters exactly
     #[arg(short, long, action = clap::ArgAction::Count)]
     pub verbose: u8,
@@ -104,10 +110,7 @@ impl UpArgs {
     pub fn into_options(self, place: &Place, given: Option<Phrase>) -> anyhow::Result<UpOptions> {
         let here = Surroundings::here();
         let phrase = if self.ask { Some(ask_for_phrase()?) } else { given };
-        let data_dir = match &place.data_dir {
-            Some(chosen) => chosen.clone(),
-            None => here.data_dir()?,
-        };
+        let data_dir = data_dir(place)?;
         let options = UpOptions {
             phrase,
             weak_phrase: if self.force_weak_phrase { WeakPhrase::Allow } else { WeakPhrase::Refuse },
@@ -115,14 +118,14 @@ impl UpArgs {
             data_dir: std::path::absolute(&data_dir)
                 .with_context(|| format!("--data-dir {}", data_dir.display()))?,
             docker_host: self.docker_host.map_or_else(|| DEFAULT_DOCKER_HOST.parse(), Ok)?,
-            listen: self.listen,
-            api_listen: self.api_listen,
+            listen: self.listen.unwrap_or((Ipv4Addr::UNSPECIFIED, DEFAULT_PEER_PORT).into()),
+            api_listen: self.api_listen.unwrap_or((Ipv4Addr::UNSPECIFIED, DEFAULT_API_PORT).into()),
             peers: self.peers,
             labels: collect_labels(self.labels)?,
             cpu: self.cpu,
             memory: self.memory,
-            max_pods: self.max_pods,
-            voters: self.voters,
+            max_pods: self.max_pods.unwrap_or(DEFAULT_MAX_PODS),
+            voters: self.voters.unwrap_or(Voters(MOST_VOTERS)),
             autonomy: self.autonomy,
         };
         options.check()?;
@@ -153,8 +156,12 @@ impl UpArgs {
         if let Some(host) = &self.docker_host {
             option("--docker-host", host.to_string().into());
         }
-        option("--listen", self.listen.to_string().into());
-        option("--api-listen", self.api_listen.to_string().into());
+        if let Some(address) = self.listen {
+            option("--listen", address.to_string().into());
+        }
+        if let Some(address) = self.api_listen {
+            option("--api-listen", address.to_string().into());
+        }
         if let Some(port) = self.data_port {
             option("--data-port", port.to_string().into());
         }
@@ -170,16 +177,68 @@ impl UpArgs {
         if let Some(memory) = self.memory {
             option("--memory", memory.to_string().into());
         }
-        option("--max-pods", self.max_pods.to_string().into());
-        option("--voters", self.voters.to_string().into());
+        if let Some(pods) = self.max_pods {
+            option("--max-pods", pods.to_string().into());
+        }
+        if let Some(voters) = self.voters {
+            option("--voters", voters.to_string().into());
+        }
         if let Some(autonomy) = self.autonomy {
             option("--autonomy", autonomy.to_string().into());
         }
-        let flags = [("--ask", self.ask), ("--force-weak-phrase", self.force_weak_phrase)];
+        let flags = [
+            ("--ask", self.ask),
+            ("--force-weak-phrase", self.force_weak_phrase),
+            ("--reset-options", self.reset_options),
+        ];
         line.extend(flags.into_iter().filter(|(_, given)| *given).map(|(flag, _)| flag.into()));
         line.extend((0..self.verbose).map(|_| "--verbose".into()));
         line
     }
+}
+
+pub fn data_dir(place: &Place) -> anyhow::Result<PathBuf> {
+    Ok(place.data_dir.clone().map_or_else(|| Surroundings::here().data_dir(), Ok)?)
+}
+
+/// Runs the daemon with the given options and the saved ones.
+pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow::Result<()> {
+    let dir = data_dir(place)?;
+    let (args, restored) = saved_options::restore(args, &dir)?;
+    if !restored.is_empty() {
+        tell(Milestone::Step(format!(
+            "using saved options: {} (--reset-options discards them)",
+            restored.join(" ")
+        )));
+    }
+    let (options, saved) = (args.clone().into_options(place, phrase)?, Once::new());
+    let data_port = args.data_port;
+    let report = move |milestone| {
+        // By the first step the directory is locked and the ports are bound, so the options work.
+        if matches!(milestone, Milestone::Step(_)) {
+            saved.call_once(|| {
+                if let Err(error) = saved_options::save(&args, &dir) {
+                    tell(Milestone::Problem(format!(
+                        "cannot save the options; give them again next time: {error:#}"
+                    )));
+                }
+            });
+        }
+        tell(milestone);
+    };
+    crate::app::run_with_data_port(options, data_port, report).await
+}
+
+/// Replaces this process if the daemon stopped to take another name. Otherwise returns the error.
+pub fn restart_if_renamed(error: anyhow::Error, place: &Place, args: UpArgs) -> anyhow::Error {
+    if !error.is::<Renamed>() {
+        return error;
+    }
+    tell(Milestone::Problem(error.to_string()));
+    // The data directory holds the cluster's key by now.
+    let args = UpArgs { ask: false, phrase_file: None, reset_options: false, ..args };
+    anyhow::Error::new(hand_over::own_command(place, &args).exec())
+        .context("cannot restart: run `gaggle up` again")
 }
 
 /// Shows how the start goes on: what a person is to type or to read on standard output, the rest on standard error.

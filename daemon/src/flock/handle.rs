@@ -161,6 +161,7 @@ impl Flock {
         });
         tokio::spawn(follow::serve_followers(transport.clone(), view.clone(), part.clone()));
         tokio::spawn(serve_presence(transport.clone(), promises.clone(), errands_tx));
+        tokio::spawn(super::clones::serve_witness(transport.clone()));
         let paused = leader.paused();
         tokio::spawn(leader.run(promises.clone(), part.clone()));
         let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), part));

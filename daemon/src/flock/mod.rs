@@ -8,6 +8,7 @@
 mod adopt;
 pub mod adoption;
 mod carry_over;
+mod clones;
 mod evicted;
 pub mod eviction;
 mod follow;
@@ -26,6 +27,7 @@ mod tell;
 
 pub(crate) use adopt::adopt_pausable;
 pub use adopt::{FlockDocuments, adopt_forever, apply_forever, compact_forever};
+pub(crate) use clones::until_cloned;
 pub use evicted::{bring_forever, refuse_forever, until_evicted};
 pub use handle::{Flock, FlockConfig, LeaveProgress};
 pub use propose::ToLeader;

@@ -40,6 +40,7 @@ pub struct Transport {
     pub(super) connected: watch::Receiver<ConnectedPeers>,
     pub(super) known: watch::Receiver<Arc<Vec<String>>>,
     pub(super) refusals: watch::Receiver<Option<Refusal>>,
+    pub(super) own_key_at: watch::Receiver<BTreeSet<SocketAddr>>,
     pub(super) refused: watch::Sender<Refused>,
     pub(super) evicted: watch::Receiver<Option<PeerId>>,
 }
@@ -101,6 +102,12 @@ impl Transport {
     #[must_use]
     pub fn refusals(&self) -> watch::Receiver<Option<Refusal>> {
         self.refusals.clone()
+    }
+
+    /// Whether a named address answered with this node's own key: it leads here, or to a copy of this node.
+    #[must_use]
+    pub fn found_own_key_at(&self, address: &SocketAddr) -> bool {
+        self.own_key_at.borrow().contains(address)
     }
 
     /// From now on these peers, and no others, are refused: their connections are closed, they get no stream and send

@@ -3,7 +3,7 @@
 //!
 //! The only place that acts on swarm events. Must never decide by itself when to dial: the book and the wishes do.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::future;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,6 +45,8 @@ pub(super) struct Watches {
     pub(super) connected: watch::Sender<ConnectedPeers>,
     pub(super) known: watch::Sender<Arc<Vec<String>>>,
     pub(super) refusals: watch::Sender<Option<Refusal>>,
+    /// Named addresses that answered with this node's own key.
+    pub(super) own_key_at: watch::Sender<BTreeSet<SocketAddr>>,
 }
 
 /// Whom to refuse, and what to tell them by.
@@ -339,6 +341,9 @@ impl Shell {
             && let Some(address) = address::to_socket(address)
         {
             self.book.forget(&peer, address);
+        }
+        if let (Some(Dial::Wish(_)), DialError::LocalPeerId { address }) = (&dial, error) {
+            self.watches.own_key_at.send_modify(|found| found.extend(address::to_socket(address)));
         }
         match dial {
             Some(Dial::Wish(wish)) if matches!(error, DialError::LocalPeerId { .. }) => {

@@ -124,7 +124,9 @@ pub(super) fn start(
     if let Ok(incoming) = control.clone().accept(notice::PROTOCOL) {
         tokio::spawn(notice::listen(incoming, evicted_sender));
     }
+    let (own_key_sender, own_key_at) = watch::channel(Default::default());
     let watches = Watches {
+        own_key_at: own_key_sender,
         listening: listening_sender,
         connected: connected_sender,
         known: known_sender,
@@ -136,7 +138,17 @@ pub(super) fn start(
     let shell = Shell::new(swarm, book, wanted, reach, watches, refusing);
     tokio::spawn(shell.run(requests, refusals));
     let backend = Backend::Swarm { commands, control };
-    Ok(Transport { local, backend, listening, connected, known, refusals: refusals_seen, refused, evicted })
+    Ok(Transport {
+        local,
+        backend,
+        listening,
+        connected,
+        known,
+        refusals: refusals_seen,
+        own_key_at,
+        refused,
+        evicted,
+    })
 }
 
 /// Starts one listener.

@@ -10,6 +10,7 @@ mod claims;
 mod corpus;
 mod definitions;
 mod desktops;
+mod duplicates;
 mod electorate;
 mod faults;
 mod founding;

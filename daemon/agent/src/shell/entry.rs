@@ -9,6 +9,7 @@ use crate::planner::Memory;
 use crate::spec::{Filling, is_volume_of};
 use gaggle_sched::claims;
 use gaggle_sched::controller::identity::is_single;
+use gaggle_sched::controller::node::PEER;
 use gaggle_sched::state::{Key, Object, resource_of};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod, Secret, ServiceAccount};
@@ -186,7 +187,9 @@ impl Shell {
     fn look(&mut self) {
         let node = self.inputs.owner.node.clone();
         let (objects, addresses, group) = self.inputs.view.read(|store| {
-            let bound = store.on_node(&node).filter(|_| !self.inputs.left.is_cancelled());
+            let holder = store.get(&Key::of::<Node>("", &node)).and_then(|node| node.annotation(PEER));
+            let is_ours = holder.zip(self.inputs.peer.get()).is_none_or(|(holder, me)| holder == me);
+            let bound = store.on_node(&node).filter(|_| is_ours && !self.inputs.left.is_cancelled());
             let objects: Vec<_> = bound.filter_map(|key| store.get(key).cloned()).collect();
             let group = store.lineage().map(|lineage| lineage.group.clone());
             (objects, store.get_as::<Node>("", &node).map(|node| internal_ips(&node)), group)

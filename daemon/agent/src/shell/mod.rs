@@ -83,6 +83,8 @@ pub struct Inputs {
     pub questions: mpsc::Receiver<Question>,
     /// This desktop has left the cluster: nothing here is wanted any more.
     pub left: CancellationToken,
+    /// See [`crate::Agent::identify`].
+    pub peer: Arc<std::sync::OnceLock<String>>,
     pub stop: CancellationToken,
     pub engine_state: watch::Sender<EngineState>,
     pub images: watch::Sender<Vec<String>>,
