@@ -29,6 +29,7 @@ mod released;
 mod rust;
 mod scenario;
 mod schemas;
+mod shutdown;
 mod skim;
 mod storage;
 mod streams;

@@ -482,7 +482,8 @@ impl World<'_> {
         }
     }
 
-    /// A node that leaves ends when it belongs no more, or when that takes too long, and forgets everything.
+    /// A node that leaves ends when it belongs no more, or when that takes too long. It keeps its view,
+    /// except that every second one forgets it, as a node of an older version does.
     fn leave_if_due(&mut self, node: usize) {
         let now_ms = self.ms(node);
         let Some(since_ms) = self.process(node).leaving_since_ms else { return };
@@ -494,11 +495,13 @@ impl World<'_> {
         if (named || votes) && now_ms - since_ms < LEAVE_WITHIN_MS {
             return;
         }
-        self.note(node, || "has left, and forgets what it saw".into());
+        let keeps = self.stats.left.is_multiple_of(2) && self.plan.mutation != Mutation::LeaversForget;
+        let views = self.process(node).view.filter(|_| keeps).into_iter().collect();
+        self.note(node, || format!("has left; keeps its view: {keeps}"));
         self.stats.left += 1;
         self.crash(node, false);
         self.work_left(node);
-        // But not what it promised: a leader may still count on it when it is back.
+        // It always keeps what it promised: a leader may still count on it when it is back.
         let (word, word_lost) = match self.plan.mutation {
             Mutation::LeaversForget => Default::default(),
             _ => (self.machines[node].disk.word.clone(), self.machines[node].disk.word_lost),
@@ -506,7 +509,8 @@ impl World<'_> {
         self.drop_part_on_disk(node);
         let disk = std::mem::take(&mut self.machines[node].disk);
         let Disk { gave_up, left_terms, evicted, .. } = disk;
-        self.machines[node].disk = Disk { word, word_lost, gave_up, left_terms, evicted, ..Disk::default() };
+        self.machines[node].disk =
+            Disk { views, word, word_lost, gave_up, left_terms, evicted, ..Disk::default() };
         let incarnation = self.machines[node].incarnation;
         let back = self.random.within(100_000, 5_000_000);
         self.queue.after(back, super::world::Event::Up { node, incarnation });
