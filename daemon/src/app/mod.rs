@@ -207,9 +207,9 @@ impl Daemon {
         .with_context(|| {
             format!("the desktops' network cannot start on {} (choose another with --listen)", options.listen)
         })?;
-        report(Milestone::Step(format!("node {name} ({}), cluster {}", transport.local(), key.cluster_id())));
         let seed = key.derive("data port authority");
         let data_port = DataPort::start(transport.clone(), &seed, options.listen.ip(), data_port).await?;
+        report(Milestone::Step(format!("node {name} ({}), cluster {}", transport.local(), key.cluster_id())));
         let membership = Membership::start(transport.clone(), started_ms, MembershipConfig::lan()).await?;
 
         let me = transport.local().to_string();
