@@ -262,7 +262,7 @@ impl Daemon {
             agent_config,
             view.clone(),
             (derived(flock.status.clone(), |status| status.current), guard.pass_on(flock.led.clone()).await),
-            flock.propose.clone(),
+            flock.propose_for_agent(),
             Arc::new(images.clone()),
             tokens.clone(),
             Some(mounts.clone()),

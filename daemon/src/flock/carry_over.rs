@@ -8,7 +8,9 @@ use super::adoption::doc_key;
 use anyhow::{Context, ensure};
 use futures::StreamExt;
 use gaggle_gossip::intent::Intent;
-use gaggle_sched::state::{Expect, Key, Lineage, Propose, Store, Txn, View, Write};
+use gaggle_sched::state::{
+    Applied, Expect, Key, Lineage, Propose, Refused, Store, Txn, Unavailable, View, Write,
+};
 use gaggle_sched::{raft, results};
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -91,6 +93,22 @@ impl CarryOver {
         if let Err(error) = saved.await {
             tracing::error!(%error, "saving the replica failed");
         }
+    }
+}
+
+/// The agent's way to the leader. Before it starts pods, a new agent confirms its view with an empty
+/// transaction. That fails during a merge, when the view may show finished pods as running.
+pub(super) struct AfterMerge(pub CarryOver, pub Arc<dyn Propose>);
+
+#[async_trait::async_trait]
+impl Propose for AfterMerge {
+    async fn propose(&self, txn: Txn) -> Result<Result<Applied, Refused>, Unavailable> {
+        let confirms = txn.writes.is_empty();
+        let outcome = self.1.propose(txn).await;
+        if confirms && self.0.is_blocking() {
+            return Err(Unavailable::NoQuorum("this node's results are not merged yet".into()));
+        }
+        outcome
     }
 }
 

@@ -1,6 +1,6 @@
 //! The flock as the rest of the daemon holds it.
 
-use super::carry_over::{CarryOver, Merger};
+use super::carry_over::{AfterMerge, CarryOver, Merger};
 use super::presence::{Leader, Leading, Promises, serve_presence};
 use super::raft_net::{RaftNetwork, serve_group};
 use super::shell::{Inlets, Outlets, Shell, Surroundings};
@@ -200,6 +200,11 @@ impl Flock {
     /// must not be deleted then.
     pub fn has_unmerged_results(&self) -> bool {
         self.carry_over.is_pending()
+    }
+
+    /// See [`AfterMerge`].
+    pub(crate) fn propose_for_agent(&self) -> Arc<dyn Propose> {
+        Arc::new(AfterMerge(self.carry_over.clone(), self.propose.clone()))
     }
 
     /// The peers that stand behind this node while it leads.

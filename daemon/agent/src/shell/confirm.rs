@@ -88,10 +88,6 @@ impl Shell {
             return;
         }
         let first = !self.inputs.hold.was_confirmed();
-        if first && !*self.inputs.current.borrow() {
-            // The view may still show pods as running that finished here before the restart.
-            return;
-        }
         self.inputs.hold.confirm(asked_ms);
         self.follow_all();
         if first {
