@@ -70,10 +70,14 @@ pub fn nodes() -> Resource {
     Resource::fixed("nodes")
 }
 
+/// Whether the Node of this name belongs to this peer.
+pub fn holds_name(store: &Store, name: &str, peer: &str) -> bool {
+    store.get(&Key::new(nodes(), "", name)).is_some_and(|node| node.annotation(node::PEER) == Some(peer))
+}
+
 /// Whether the group has this node as Ready, or at least in its roster with a problem that is its own.
-pub fn node_is_ready(store: &Store, name: &str, peer: &str) -> bool {
-    let node = store.get(&Key::new(nodes(), "", name));
-    let Some(node) = node.filter(|node| node.annotation(node::PEER) == Some(peer)) else { return false };
+pub fn node_is_ready(store: &Store, name: &str) -> bool {
+    let Some(node) = store.get(&Key::new(nodes(), "", name)) else { return false };
     let conditions = node.value().pointer("/status/conditions").and_then(|all| all.as_array());
     conditions
         .into_iter()

@@ -462,7 +462,8 @@ impl Daemon {
         status.current
             && status.quorum
             && self.view.read(|store| {
-                facts::node_is_ready(store, self.options.name.as_str(), &self.transport.local().to_string())
+                let (name, peer) = (self.options.name.as_str(), self.transport.local().to_string());
+                facts::holds_name(store, name, &peer) && facts::node_is_ready(store, name)
             })
     }
 
