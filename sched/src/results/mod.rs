@@ -25,7 +25,7 @@ use serde_json::Value;
 ///   round, without their status. Controllers are paused until the last round.
 pub type Merge = fn(old: &Store, current: &Store) -> Vec<Txn>;
 
-const MERGES: &[Merge] = &[node::merge, job::merge, pods::merge];
+const MERGES: &[Merge] = &[node::merge, job::merge, pods::merge, crate::storage::merge];
 
 /// The next round of transactions; empty once `current` has every result of `old`.
 pub fn merge(old: &Store, current: &Store) -> Vec<Txn> {
