@@ -323,6 +323,7 @@ fn on_this_bench(cluster: &Cluster, row: &Row) -> String {
     let scratch = cluster.scratch.display();
     let page = format!("http://{}:{PAGE}", cluster.desktop.address());
     let mut text = row.text.replace("http://info.cern.ch", &page);
+    text = text.replace("path: \"/mnt/data\"", &format!("path: {scratch}/data"));
     // A path may be the last thing in a file.
     text.push('\n');
     if row.file.ends_with("job-success-policy.yaml") {

@@ -15,17 +15,7 @@ struct Known {
 }
 
 /// An entry that holds for no file, or for one that does come out as expected, is an error too.
-const KNOWN: [Known; 2] = [
-    Known {
-        why: "volumes are not bound to claims yet",
-        is: |row| {
-            row.says("Bound")
-                || row.uses("vol.persistentVolumeClaim")
-                || row.uses("StatefulSet.volumeClaimTemplates")
-        },
-    },
-    Known { why: "there is no DNS yet", is: |row| row.says("nslookup") },
-];
+const KNOWN: [Known; 1] = [Known { why: "there is no DNS yet", is: |row| row.says("nslookup") }];
 
 fn known(row: &Row) -> Option<usize> {
     KNOWN.iter().position(|known| (known.is)(row))
