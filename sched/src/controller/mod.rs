@@ -27,7 +27,7 @@ pub mod names;
 pub mod namespace;
 pub mod node;
 pub mod notes;
-mod owners;
+pub(crate) mod owners;
 pub(crate) mod pods;
 mod priority;
 mod quota;

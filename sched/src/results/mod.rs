@@ -6,6 +6,7 @@
 
 mod ancestry;
 pub(crate) mod pods;
+mod volumes;
 
 pub use ancestry::{includes, record_merge};
 
@@ -25,7 +26,7 @@ use serde_json::Value;
 ///   round, without their status. Controllers are paused until the last round.
 pub type Merge = fn(old: &Store, current: &Store) -> Vec<Txn>;
 
-const MERGES: &[Merge] = &[node::merge, job::merge, pods::merge, crate::storage::merge];
+const MERGES: &[Merge] = &[node::merge, job::merge, pods::merge, volumes::merge, crate::storage::merge];
 
 /// The next round of transactions; empty once `current` has every result of `old`.
 pub fn merge(old: &Store, current: &Store) -> Vec<Txn> {
@@ -50,4 +51,4 @@ pub(crate) fn may_restore(current: &Store, key: &Key, object: &Object) -> bool {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

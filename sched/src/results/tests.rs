@@ -8,7 +8,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 /// A new group that starts from this world's state.
-fn fork(world: &World, group: &str, epoch: u64) -> World {
+pub(crate) fn fork(world: &World, group: &str, epoch: u64) -> World {
     let mut store = Store::from_frozen(world.store.freeze());
     store.found(Lineage { group: group.into(), epoch });
     world.with_store(store)
@@ -20,7 +20,7 @@ fn cluster(seed: u64) -> World {
     world
 }
 
-fn carry_over(old: &World, current: &mut World) {
+pub(crate) fn carry_over(old: &World, current: &mut World) {
     for _ in 0..5 {
         let txns = merge(&old.store, &current.store);
         if txns.is_empty() {

@@ -1,6 +1,7 @@
 //! Claims and volumes with all controllers and the scheduler running.
 
 mod binding;
+mod merges;
 mod scheduling;
 mod templates;
 

@@ -2,7 +2,7 @@ use super::*;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::ResourceQuota;
 
-fn stateful_set(world: &mut World, policy: Value) -> Key {
+pub(super) fn stateful_set(world: &mut World, policy: Value) -> Key {
     let spec = json!({"replicas": 3, "selector": {"matchLabels": {"app": "db"}},
         "template": {"metadata": {"labels": {"app": "db"}}, "spec": {"containers": [{"name": "main"}]}},
         "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim_spec(json!({}))}],
