@@ -23,12 +23,22 @@ use k8s_openapi::api::scheduling::v1::PriorityClass;
 /// Fills what a pod has that its template has not, and what the namespace and the priority class say about
 /// one that does not say it itself.
 pub fn complete(store: &Store, pod: &mut Pod) -> Result<(), String> {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    if containers.filter_map(|container| container.image.as_deref()).any(is_argo_controller) {
+        return Err("gaggle runs Argo Workflows itself, so Argo's controller is not needed".into());
+    }
     priority::resolve(store, pod)?;
     // First: a range says only what is still open.
     pod::complete(pod);
     limits::complete(store, pod);
     account::complete(store, pod);
     Ok(())
+}
+
+/// Whether an image is Argo's workflow controller, which would compete with the built-in engine.
+pub fn is_argo_controller(image: &str) -> bool {
+    let tag = image.split_once("argoproj/workflow-controller").map(|(_, tag)| tag);
+    tag.is_some_and(|tag| tag.is_empty() || tag.starts_with([':', '@']))
 }
 
 /// Whether the ServiceAccount that a pod names is there.

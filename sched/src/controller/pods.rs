@@ -74,6 +74,11 @@ pub fn is_of_job(pod: &Pod) -> bool {
     owner.is_some_and(|owner| owner.kind == Job::KIND && owner.api_version == Job::API_VERSION)
 }
 
+/// Whether a Job or a Workflow records how the pod ends, and replaces it if it is disrupted.
+pub fn is_batch(pod: &Pod) -> bool {
+    is_of_job(pod) || owners::controller_of(&pod.metadata).is_some_and(|owner| owner.kind == "Workflow")
+}
+
 /// The uid of the pod's controller.
 pub fn controller_uid(pod: &Pod) -> Option<String> {
     owners::controller_of(&pod.metadata).map(|owner| owner.uid.clone())

@@ -37,7 +37,7 @@ pub fn merge(old: &Store, current: &Store) -> Vec<Txn> {
 }
 
 /// Whether an object that `current` lacks may be created there: neither it nor its owners were deleted.
-pub(crate) fn may_restore(current: &Store, key: &Key, object: &Object) -> bool {
+pub fn may_restore(current: &Store, key: &Key, object: &Object) -> bool {
     let exists = |owner: &Value| {
         let name = owner["name"].as_str().unwrap_or_default();
         let keys = current.resources().flat_map(|resource| {

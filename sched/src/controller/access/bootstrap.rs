@@ -269,6 +269,27 @@ static ROLES: &[Role] = &[
         }]),
     },
     Role {
+        name: "gaggle:workflows-view",
+        part_of: &["view"],
+        allows: Content::Rules(&[Objects {
+            group: "argoproj.io",
+            resources: &["cronworkflows", "workflows", "workflowtemplates"],
+            verbs: READ,
+        }]),
+    },
+    Role {
+        name: "gaggle:workflows-edit",
+        part_of: &["edit"],
+        allows: Content::Rules(&[
+            Objects {
+                group: "argoproj.io",
+                resources: &["cronworkflows", "workflows", "workflowtemplates"],
+                verbs: WRITE,
+            },
+            Objects { group: "argoproj.io", resources: &["workflows/artifacts"], verbs: &["get"] },
+        ]),
+    },
+    Role {
         name: "system:auth-delegator",
         part_of: &[],
         allows: Content::Rules(&[

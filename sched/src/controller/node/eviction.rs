@@ -31,7 +31,8 @@ const OVERDUE: Duration = Duration::from_secs(60);
 const ALONE: Duration = Duration::from_secs(300);
 
 /// Kinds of owners that make a lost pod again.
-const REMADE: [&str; 5] = ["DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"];
+const REMADE: [&str; 6] =
+    ["DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet", "Workflow"];
 
 /// Why pods have to go, and how patiently.
 pub(super) struct Eviction {

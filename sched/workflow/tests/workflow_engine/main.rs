@@ -1,0 +1,9 @@
+//! Tests of the engine with the real store and controllers, simulated pods and virtual time.
+#![cfg(test)]
+
+mod cluster;
+mod control;
+mod data_flow;
+mod expressions;
+mod faults;
+mod validation;
