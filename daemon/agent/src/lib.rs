@@ -19,6 +19,7 @@ mod shell;
 pub mod spec;
 mod talk;
 mod usage;
+pub mod workflow;
 
 pub use engine::EngineError;
 use engine::{Docker, Engine, Facts};

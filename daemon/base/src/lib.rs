@@ -10,6 +10,7 @@ pub mod insecure_tls;
 pub mod pods;
 pub mod storage;
 pub mod usage;
+pub mod web;
 pub mod wire;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

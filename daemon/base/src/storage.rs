@@ -1,6 +1,6 @@
 //! The agent's interface to shared volumes.
 
-use crate::pods::PodRef;
+use crate::pods::{ByteStream, PodRef};
 use std::path::PathBuf;
 
 /// Why a pod's writes are not all committed.
@@ -12,6 +12,30 @@ pub enum DrainError {
     /// Writes were lost through no fault of the pod. It fails as disrupted, so a Job replaces it.
     #[error("{0}")]
     Disrupted(String),
+}
+
+/// Why a workflow's input or output could not be read or stored.
+#[derive(Debug, thiserror::Error)]
+pub enum ArtifactError {
+    #[error("not found")]
+    NotFound,
+    #[error("this node has no blob store")]
+    NoStorage,
+    /// A later attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<std::io::Error> for ArtifactError {
+    fn from(error: std::io::Error) -> Self {
+        if error.kind() == std::io::ErrorKind::NotFound {
+            Self::NotFound
+        } else {
+            Self::Failed(error.to_string())
+        }
+    }
 }
 
 /// Mounts shared volumes for the pods of one node. The agent drops the futures of a pod that is deleted.
@@ -31,4 +55,14 @@ pub trait PodStorage: Send + Sync + 'static {
 
     /// Why a mount of the pod died, if one did. Polled while a container runs, so it must be cheap.
     fn broken(&self, pod: &PodRef) -> Option<String>;
+
+    /// Opens a workflow artifact in the blob store.
+    fn read_artifact(&self, _name: &str) -> Result<ByteStream, ArtifactError> {
+        Err(ArtifactError::NoStorage)
+    }
+
+    /// Stores a workflow artifact, replacing one of the same name. Returns once it is committed.
+    async fn write_artifact(&self, _name: &str, _content: ByteStream) -> Result<(), ArtifactError> {
+        Err(ArtifactError::NoStorage)
+    }
 }

@@ -3,6 +3,7 @@
 //! The metadata and its rules are in `gaggle_sched::storage`. This crate moves the bytes, in this order: pieces are
 //! fsynced on two nodes, then the operation that refers to them is committed, then the writer is answered.
 
+mod artifacts;
 mod blobs;
 mod cluster;
 mod commit;

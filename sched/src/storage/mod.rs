@@ -22,6 +22,8 @@ pub use tree::{Records, Snapshot, Tree, Volume, Walk, is_valid_handle};
 
 /// The internal volume with the logs of finished pods. No PersistentVolume can name it.
 pub const LOGS: &str = "_logs";
+/// The internal volume with the artifacts of workflows.
+pub const ARTIFACTS: &str = "_artifacts";
 
 /// The largest piece of a file's content.
 pub const PIECE_BYTES: u32 = 8 << 20;

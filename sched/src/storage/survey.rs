@@ -2,7 +2,7 @@
 
 use super::record::{ENTRIES, INODES, PIECES, SESSIONS, USAGE, decode, digest, scope};
 use super::tree::unreadable;
-use super::{Error, Hash, Inode, LOGS, Name, NodeId, ROOT, Records, pieces_of};
+use super::{ARTIFACTS, Error, Hash, Inode, LOGS, Name, NodeId, ROOT, Records, pieces_of};
 use crate::state::{Key, Resource, Revision};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -22,6 +22,8 @@ pub enum Garbage {
     Record(Key, Revision),
     /// The log of a pod that has been deleted.
     Log(Name),
+    /// An artifact that no workflow lists.
+    Artifact(Name),
 }
 
 /// The pieces that files refer to, with their sizes, by volume.
@@ -48,8 +50,11 @@ impl Survey {
     pub fn garbage(&self, records: Records) -> Vec<Garbage> {
         let pods: HashSet<&str> =
             records.0.of(&Resource::fixed("pods"), None).map(|(_, pod)| pod.uid()).collect();
-        let volumes: HashSet<String> =
-            records.volumes().map(|volume| scope(&volume.handle)).chain([scope(LOGS)]).collect();
+        let volumes: HashSet<String> = records
+            .volumes()
+            .map(|volume| scope(&volume.handle))
+            .chain([LOGS, ARTIFACTS].map(scope))
+            .collect();
         let used = self.pieces();
         let files = [ENTRIES, INODES, USAGE].into_iter().flat_map(|resource| records.0.of(&resource, None));
         let files = files.filter(|(key, _)| !volumes.contains(key.namespace));
@@ -65,6 +70,16 @@ impl Survey {
         unused
             .map(|(key, object)| Garbage::Record(key.key(), object.revision()))
             .chain(logs.map(Garbage::Log))
+            .chain(unused_artifacts(records))
             .collect()
     }
+}
+
+/// The workflow engine lists the artifacts that it needs in its node records.
+fn unused_artifacts(records: Records) -> Vec<Garbage> {
+    let nodes = records.0.of(&Resource::fixed("workflownodes.gaggle.dev"), None);
+    let listed = nodes.filter_map(|(_, node)| node.value()["artifactFiles"].as_array()).flatten();
+    let listed: HashSet<&[u8]> = listed.filter_map(|name| Some(name.as_str()?.as_bytes())).collect();
+    let names = records.tree(ARTIFACTS).entries(ROOT, b"").map(|(name, ..)| name);
+    names.filter(|name| !listed.contains(&name[..])).map(Garbage::Artifact).collect()
 }

@@ -1,7 +1,7 @@
 //! Read access to volume metadata.
 
 use super::record::{CLOCKS, INODES, PIECES, USAGE, decode, entry_key, inode_key, piece_key, scope};
-use super::{Clock, Error, Hash, Ino, Inode, Kind, LOGS, Name, NodeId, ROOT, Usage, Version};
+use super::{ARTIFACTS, Clock, Error, Hash, Ino, Inode, Kind, LOGS, Name, NodeId, ROOT, Usage, Version};
 use crate::claims::SHARED_DRIVER;
 use crate::scheduler::quantity;
 use crate::state::{ByKey, Key, Object, Resource};
@@ -62,8 +62,8 @@ impl<'a> Records<'a> {
     }
 
     pub fn volume(self, handle: &str) -> Option<Volume> {
-        if handle == LOGS {
-            return Some(Volume { handle: LOGS.into(), capacity: i64::MAX as u64, claim: None });
+        if handle == LOGS || handle == ARTIFACTS {
+            return Some(Volume { handle: handle.into(), capacity: i64::MAX as u64, claim: None });
         }
         // A provisioned volume is named after its handle.
         self.named(handle).into_iter().chain(self.volumes()).find(|volume| volume.handle == handle)

@@ -321,6 +321,22 @@ pub trait Engine: Send + Sync + 'static {
     /// Events from `since` on; ends with an error when the engine goes away.
     fn events(&self, since: Option<Timestamp>) -> BoxStream<'static, Result<EngineEvent, EngineError>>;
     fn logs(&self, id: &str, query: &LogQuery) -> BoxStream<'static, Result<Vec<u8>, EngineError>>;
+    /// All that a container wrote to standard output.
+    fn stdout(&self, _id: &str) -> BoxStream<'static, Result<Vec<u8>, EngineError>> {
+        Box::pin(futures::stream::iter([Err(EngineError::Refused(
+            "this engine cannot separate standard output".into(),
+        ))]))
+    }
+    /// A tar archive of an absolute path in a container, which may have ended.
+    fn archive(&self, _id: &str, _path: &str) -> BoxStream<'static, Result<Vec<u8>, EngineError>> {
+        Box::pin(futures::stream::iter([Err(EngineError::Refused(
+            "this engine cannot read a container's files".into(),
+        ))]))
+    }
+    /// A container's working directory, and the source and target of each of its mounts.
+    async fn layout(&self, _id: &str) -> Result<(String, Vec<(String, String)>), EngineError> {
+        Ok(Default::default())
+    }
     async fn images(&self) -> Result<Vec<Image>, EngineError>;
     /// Whom an image's containers run as where nobody says otherwise, as the image has it (`USER`): `1000`, `web:web`, or
     /// nothing for root.

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The parent of all mount points, in the agent's directory.
-const DIR: &str = "nfs";
+pub const DIR: &str = "nfs";
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A mount point, detached and removed on drop.

@@ -10,7 +10,7 @@ use super::{Input, Verdict};
 use crate::engine::RunState;
 use crate::hold::May;
 use crate::spec::is_sidecar;
-use gaggle_sched::controller::{DISRUPTION_TARGET, is_of_job};
+use gaggle_sched::controller::{DISRUPTION_TARGET, is_batch};
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const AT_ONCE: Duration = Duration::from_secs(10);
 
 /// Why the pod has to fail, if it was interrupted or has to be.
 pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
-    if !is_of_job(input.context.pod) {
+    if !is_batch(input.context.pod) {
         return None;
     }
     let told = input.memory.status.as_ref().or(input.context.pod.status.as_ref()).is_some_and(is_told);

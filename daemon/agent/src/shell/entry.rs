@@ -1,6 +1,7 @@
 //! One pod as the loop keeps it, and how the view's pods become entries.
 
 use super::Shell;
+use super::workflow::TaskState;
 use super::writes::VolumeState;
 use crate::files::Upkeep;
 use crate::identity::{Attempt, Observed, PodId, attempt_of};
@@ -58,6 +59,7 @@ pub struct Entry {
     pub outdated: bool,
     pub upkeep: Arc<Upkeep>,
     pub volumes: VolumeState,
+    pub workflow: TaskState,
 }
 
 impl Entry {
@@ -83,6 +85,7 @@ impl Entry {
             outdated: false,
             upkeep: Arc::default(),
             volumes: VolumeState::default(),
+            workflow: TaskState::default(),
         }
     }
 

@@ -10,7 +10,7 @@ use crate::engine::{EngineError, EngineEvent, Exit, Found, Image, RunState};
 use crate::identity::{Observed, Role};
 use crate::planner::{Hook, ImageIndex, PodNote, note_for};
 use crate::spec::ImageWish;
-use gaggle_sched::controller::is_of_job;
+use gaggle_sched::controller::is_batch;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -181,7 +181,7 @@ impl Shell {
         let exit = Exit { code, oom_killed, started_at, finished_at: at, error: String::new() };
         let observed = observed.clone();
         let is_ours = entry.memory.is_stopping(&id, false) || !matches!(observed.role, Role::Container(_));
-        let is_work = entry.pod().is_some_and(is_of_job);
+        let is_work = entry.pod().is_some_and(is_batch);
         entry.concluding.insert(id.clone());
         let memory_ran_out = (code == KILLED && !oom_killed && !is_ours).then(|| {
             let (told, tells) = oneshot::channel();
@@ -290,6 +290,7 @@ impl Shell {
                     self.dirty.insert(uid);
                 }
             }
+            Report::Workflow { uid, progress } => self.task_progressed(uid, progress),
             Report::Drained { uid, result } => self.drained(uid, result),
             Report::Note { pod, note } => self.note(note_for(&pod, note)),
             Report::ImagesChanged => self.list_images(),

@@ -20,6 +20,7 @@ mod settle;
 mod starts;
 mod subject;
 mod work;
+mod workflow;
 mod writes;
 
 pub use link::Connector;

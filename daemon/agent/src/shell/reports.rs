@@ -67,6 +67,11 @@ pub enum Report {
         uid: String,
         result: Result<(), DrainError>,
     },
+    /// Work on the inputs or outputs of a workflow's pod has ended.
+    Workflow {
+        uid: String,
+        progress: super::workflow::TaskProgress,
+    },
     Note {
         pod: PodId,
         note: PodNote,

@@ -48,7 +48,11 @@ impl Shell {
     }
 
     fn settle_pod(&mut self, uid: &str, wanted: &Wanted, now: Timestamp) {
-        let writes = self.writes(uid, &wanted.pod);
+        let awaits_outputs = self.awaits_outputs(uid, &wanted.pod);
+        let writes = match self.writes(uid, &wanted.pod) {
+            planner::Writes::Committed if awaits_outputs => planner::Writes::Pending,
+            writes => writes,
+        };
         let dir = self.pod_dir(uid);
         let Some(entry) = self.entries.get(uid) else { return };
         // The containers tell of a newer binding than the view: what it wants is not known here yet.
@@ -64,7 +68,7 @@ impl Shell {
         if wanted.pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true)) {
             pod_ips = Some(self.desktop.host_ips.clone());
         }
-        let (plan, drain) = self.inputs.view.read(|store| {
+        let (mut plan, drain) = self.inputs.view.read(|store| {
             let input = Input {
                 context: Context {
                     pod: &wanted.pod,
@@ -86,12 +90,16 @@ impl Shell {
         let notes: Vec<_> =
             notes_between(before, &plan.status).into_iter().map(|note| note_for(&entry.id, note)).collect();
         notes.into_iter().for_each(|note| self.note(note));
+        self.amend_for_workflow(uid, &mut plan);
         let Some(entry) = self.entries.get_mut(uid) else { return };
         entry.memory.status = Some(plan.status);
         entry.memory.ending_since = plan.ending_since;
         entry.wake_at = plan.wake_at;
         self.act(uid, plan.actions, now);
-        if drain {
+        // Outputs come first: they may be files in a shared volume.
+        if drain && awaits_outputs {
+            self.collect_outputs(uid);
+        } else if drain {
             self.drain(uid);
         }
         self.watch_mounts(uid, now);

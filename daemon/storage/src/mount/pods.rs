@@ -7,8 +7,8 @@ use crate::Storage;
 use crate::logs::is_finished;
 use crate::storage::{blocking, locked};
 use gaggle_base::LOG_VARIABLE;
-use gaggle_base::pods::PodRef;
-use gaggle_base::storage::{DrainError, PodStorage};
+use gaggle_base::pods::{ByteStream, PodRef};
+use gaggle_base::storage::{ArtifactError, DrainError, PodStorage};
 use gaggle_sched::storage::{Error, is_valid_handle};
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
@@ -164,6 +164,14 @@ impl PodStorage for PodMounts {
             Error::Disrupted(why) => DrainError::Disrupted(why),
             error => DrainError::Failed(format!("a file could not be saved to a shared volume: {error}")),
         })
+    }
+
+    fn read_artifact(&self, name: &str) -> Result<ByteStream, ArtifactError> {
+        self.storage.read_artifact(name)
+    }
+
+    async fn write_artifact(&self, name: &str, content: ByteStream) -> Result<(), ArtifactError> {
+        self.storage.write_artifact(name, content).await
     }
 
     fn broken(&self, pod: &PodRef) -> Option<String> {

@@ -5,7 +5,7 @@ use super::repair::Policy;
 use crate::Storage;
 use gaggle_sched::state::{Expect, Write};
 use gaggle_sched::storage::{
-    CONFLICTS_PREFIX, Clock, Error, FileOp, Garbage, Hash, Ino, LOGS, ROOT, Records, Request,
+    ARTIFACTS, CONFLICTS_PREFIX, Clock, Error, FileOp, Garbage, Hash, Ino, LOGS, ROOT, Records, Request,
 };
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -33,9 +33,10 @@ impl Collector {
                 Garbage::Record(key, revision) => {
                     deletions.push(Write::Delete { key, expect: Expect::Revision(revision), intent: None });
                 }
-                Garbage::Log(name) => {
+                Garbage::Log(name) | Garbage::Artifact(name) => {
                     let op = FileOp::Remove { parent: ROOT, name, directory: false };
-                    let (volume, placed) = (LOGS.into(), Vec::new());
+                    let volume = if matches!(item, Garbage::Log(_)) { LOGS } else { ARTIFACTS };
+                    let (volume, placed) = (volume.into(), Vec::new());
                     storage.try_commit(Request::Files { volume, session: None, op, placed, now_ns: 0 }).await;
                 }
             }

@@ -270,6 +270,27 @@ impl Engine for Docker {
         logs.map_ok(|part: LogOutput| part.into_bytes().to_vec()).map_err(self.error_of()).boxed()
     }
 
+    fn stdout(&self, id: &str) -> BoxStream<'static, Result<Vec<u8>, EngineError>> {
+        let logs = self.client.logs(id, Some(LogsOptions { stdout: true, ..Default::default() }));
+        logs.map_ok(|part: LogOutput| part.into_bytes().to_vec()).map_err(self.error_of()).boxed()
+    }
+
+    fn archive(&self, id: &str, path: &str) -> BoxStream<'static, Result<Vec<u8>, EngineError>> {
+        let options = bollard::query_parameters::DownloadFromContainerOptions { path: path.to_owned() };
+        self.client
+            .download_from_container(id, Some(options))
+            .map_ok(Vec::from)
+            .map_err(self.error_of())
+            .boxed()
+    }
+
+    async fn layout(&self, id: &str) -> Result<(String, Vec<(String, String)>), EngineError> {
+        let found = self.client.inspect_container(id, None).await.map_err(self.error_of())?;
+        let mounts =
+            found.mounts.into_iter().flatten().filter_map(|mount| mount.source.zip(mount.destination));
+        Ok((found.config.and_then(|config| config.working_dir).unwrap_or_default(), mounts.collect()))
+    }
+
     async fn images(&self) -> Result<Vec<Image>, EngineError> {
         let images = self.client.list_images(None::<ListImagesOptions>).await.map_err(self.error_of())?;
         Ok(images.into_iter().map(translate::image).collect())

@@ -1,0 +1,143 @@
+//! Holds a workflow's pod back: its containers until its inputs are staged, its end until its outputs are read.
+
+use super::{Report, Shell};
+use crate::identity::Role;
+use crate::planner::{Action, Plan, PodNote};
+use crate::workflow::inputs;
+use crate::workflow::outputs::Container;
+use gaggle_base::storage::ArtifactError;
+use gaggle_workflow::record::compact;
+use gaggle_workflow::task::{self, CONDITION, MAIN, PodTask};
+use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use std::sync::Arc;
+use std::time::Duration;
+
+const RETRY_AFTER: Duration = Duration::from_secs(3);
+/// Keeps the report over a restart of the daemon, after which the pod's volumes may be gone.
+const REPORT_FILE: &str = "outputs.json";
+
+#[derive(Default)]
+pub struct TaskState {
+    task: Option<Arc<PodTask>>,
+    is_busy: bool,
+    is_staged: bool,
+    /// The [`task::Report`], as JSON.
+    report: Option<String>,
+}
+
+#[derive(Debug)]
+pub enum TaskProgress {
+    Staged,
+    Reported(String),
+    TryAgain,
+}
+
+impl Shell {
+    /// Whether the pod has outputs that are still to be read.
+    pub(super) fn awaits_outputs(&mut self, uid: &str, pod: &Pod) -> bool {
+        let Some(state) = self.entries.get_mut(uid).map(|entry| &mut entry.workflow) else { return false };
+        let task = state.task.get_or_insert_with(|| PodTask::of(pod).unwrap_or_default().into());
+        task.has_outputs() && state.report.is_none() && pod.metadata.deletion_timestamp.is_none()
+    }
+
+    /// Adds the report to the plan's status, and stages the inputs instead of starting a container without them.
+    pub(super) fn amend_for_workflow(&mut self, uid: &str, plan: &mut Plan) {
+        let (dir, storage) = (self.pod_dir(uid), self.inputs.mounter.shared.clone());
+        let Some(entry) = self.entries.get(uid) else { return };
+        let (state, namespace) = (&entry.workflow, entry.id.namespace.clone());
+        if state.report.is_some() {
+            let conditions = plan.status.conditions.get_or_insert_default();
+            let ours = PodCondition {
+                type_: CONDITION.into(),
+                status: "True".into(),
+                message: state.report.clone(),
+                ..PodCondition::default()
+            };
+            match conditions.iter_mut().find(|condition| condition.type_ == CONDITION) {
+                Some(condition) => *condition = ours,
+                None => conditions.push(ours),
+            }
+        }
+        let Some(task) = state.task.clone().filter(|task| !task.inputs.is_empty() && !state.is_staged) else {
+            return;
+        };
+        let starts =
+            plan.actions.extract_if(.., |action| matches!(action, Action::StartContainer { .. })).count();
+        if starts > 0 && state.report.is_none() {
+            self.work_on_task(uid, async move {
+                inputs::stage(&task.inputs, &namespace, storage.as_deref(), &dir)
+                    .await
+                    .map(|()| TaskProgress::Staged)
+            });
+        }
+    }
+
+    pub(super) fn collect_outputs(&mut self, uid: &str) {
+        let (Some(entry), Some(linked)) = (self.entries.get(uid).filter(|entry| !entry.busy), &self.linked)
+        else {
+            return;
+        };
+        let main = entry.containers.values().filter(|observed| observed.role == Role::Container(MAIN.into()));
+        let main = main.max_by_key(|observed| observed.restart_count).map(|observed| observed.id.clone());
+        let (task, pod) = (entry.workflow.task.clone().unwrap_or_default(), entry.id.clone());
+        let (engine, mounter, file) =
+            (linked.engine.clone(), self.inputs.mounter.clone(), self.pod_dir(uid).join(REPORT_FILE));
+        self.work_on_task(uid, async move {
+            let kept = tokio::fs::read_to_string(&file).await.ok();
+            if let Some(report) = kept.filter(|report| serde_json::from_str::<task::Report>(report).is_ok()) {
+                return Ok(TaskProgress::Reported(report));
+            }
+            let id = main.ok_or_else(|| {
+                ArtifactError::Failed(format!("the pod has no container {MAIN} to read outputs from"))
+            })?;
+            let outputs = Container::open(&*engine, &id, &mounter.dir)
+                .await?
+                .collect(&task, &pod.namespace, mounter.shared.as_deref())
+                .await?;
+            let report = compact(&task::Report { outputs, error: None }).to_string();
+            tokio::fs::write(file, &report).await?;
+            Ok(TaskProgress::Reported(report))
+        });
+    }
+
+    fn work_on_task(
+        &mut self,
+        uid: &str,
+        work: impl Future<Output = Result<TaskProgress, ArtifactError>> + Send + 'static,
+    ) {
+        let (Some(hands), Some(entry)) = (self.hands(), self.entries.get_mut(uid)) else { return };
+        if std::mem::replace(&mut entry.workflow.is_busy, true) {
+            return;
+        }
+        let (pod, cancel) = (entry.id.clone(), entry.volumes.cancel.clone());
+        self.tasks.spawn(async move {
+            let progress = match cancel.run_until_cancelled(work).await {
+                Some(Ok(progress)) => progress,
+                None => TaskProgress::TryAgain,
+                Some(Err(ArtifactError::Unavailable(why))) => {
+                    hands
+                        .note(&pod, PodNote::warning("ArtifactUnavailable", format!("{why}; will retry")))
+                        .await;
+                    tokio::time::sleep(RETRY_AFTER).await;
+                    TaskProgress::TryAgain
+                }
+                Some(Err(error)) => TaskProgress::Reported(
+                    compact(&task::Report { error: Some(error.to_string()), ..task::Report::default() })
+                        .to_string(),
+                ),
+            };
+            hands.report(Report::Workflow { uid: pod.uid, progress }).await;
+        });
+    }
+
+    pub(super) fn task_progressed(&mut self, uid: String, progress: TaskProgress) {
+        let Some(state) = self.entries.get_mut(&uid).map(|entry| &mut entry.workflow) else { return };
+        state.is_busy = false;
+        match progress {
+            TaskProgress::Staged => state.is_staged = true,
+            TaskProgress::Reported(report) => state.report = Some(report),
+            TaskProgress::TryAgain => {}
+        }
+        self.dirty.insert(uid);
+    }
+}

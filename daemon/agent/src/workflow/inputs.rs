@@ -1,0 +1,146 @@
+//! Fills the volume of a pod's input artifacts. The volume appears only when it is complete.
+
+use super::about;
+use super::unpack::{room, too_large, unpack};
+use crate::spec::VOLUMES;
+use flate2::read::MultiGzDecoder;
+use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_base::storage::{ArtifactError, PodStorage};
+use gaggle_base::web;
+use gaggle_workflow::record::Artifact;
+use gaggle_workflow::task::{INPUTS_VOLUME, artifact_file};
+use std::fs::{self, File, Permissions};
+use std::io::{self, BufReader, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use tokio::io::AsyncWriteExt;
+
+pub async fn stage(
+    inputs: &[Artifact],
+    namespace: &str,
+    storage: Option<&dyn PodStorage>,
+    pod_dir: &Path,
+) -> Result<(), ArtifactError> {
+    let (volume, work) = (pod_dir.join(VOLUMES).join(INPUTS_VOLUME), pod_dir.join("staging"));
+    if tokio::fs::try_exists(&volume).await? {
+        return Ok(());
+    }
+    // Left by an attempt that was interrupted.
+    _ = tokio::fs::remove_dir_all(&work).await;
+    let ready = work.join("ready");
+    for dir in [&ready, &pod_dir.join(VOLUMES)] {
+        tokio::fs::DirBuilder::new().recursive(true).mode(0o711).create(dir).await?;
+    }
+    tokio::fs::set_permissions(&work, Permissions::from_mode(0o700)).await?;
+    for (index, input) in inputs.iter().enumerate() {
+        let placed = async {
+            let (file, input, ready) = (work.join(index.to_string()), input.clone(), ready.clone());
+            fetch(&input, namespace, storage, &file).await?;
+            Ok(tokio::task::spawn_blocking(move || place(&input, &file, &ready))
+                .await
+                .map_err(io::Error::from)??)
+        };
+        match placed.await {
+            Err(ArtifactError::NotFound) if input.optional => {}
+            other => other.map_err(|error| about("inputs.artifacts", &input.name, error))?,
+        }
+    }
+    tokio::fs::rename(ready, volume).await?;
+    Ok(tokio::fs::remove_dir_all(work).await?)
+}
+
+async fn fetch(
+    input: &Artifact,
+    namespace: &str,
+    storage: Option<&dyn PodStorage>,
+    to: &Path,
+) -> Result<(), ArtifactError> {
+    let mut content = match input {
+        Artifact { blob: Some(blob), .. } => {
+            storage.ok_or(ArtifactError::NoStorage)?.read_artifact(&artifact_file(namespace, blob))?
+        }
+        Artifact { data: Some(data), .. } => stream::iter([Ok(data.clone().into_bytes())]).boxed(),
+        Artifact { url: Some(url), .. } => web::download(url, &input.headers).await?,
+        _ => return Err(ArtifactError::NotFound),
+    };
+    // The nodes that hold a blob may be switched off for now.
+    let broken = |error: io::Error| {
+        if input.blob.is_some() { ArtifactError::Unavailable(error.to_string()) } else { error.into() }
+    };
+    let mut file = tokio::fs::File::create(to).await?;
+    let mut left = room(to)?;
+    while let Some(part) = content.try_next().await.map_err(broken)? {
+        left = left.checked_sub(part.len() as u64).ok_or_else(too_large)?;
+        file.write_all(&part).await?;
+    }
+    Ok(file.flush().await?)
+}
+
+/// Unpacks the fetched file if it is an archive, and moves the wanted part into `ready`.
+fn place(input: &Artifact, file: &Path, ready: &Path) -> io::Result<()> {
+    // The annotation is the pod author's, who may not be the engine.
+    if Path::new(&input.name).file_name().is_none_or(|name| *name != *input.name) {
+        return Err(io::Error::other("the name is not a file name"));
+    }
+    let file = file.canonicalize()?;
+    let (dir, mut header) = (file.with_extension("d"), [0; 512]);
+    let root = if input.blob.is_some() {
+        unpack(BufReader::new(File::open(&file)?), &dir)?
+    } else if MultiGzDecoder::new(File::open(&file)?).read_exact(&mut header).is_ok()
+        && header[257..].starts_with(b"ustar")
+    {
+        unpack(MultiGzDecoder::new(File::open(&file)?), &dir)?
+    } else {
+        file.clone()
+    };
+    let wanted = input
+        .sub_path
+        .as_ref()
+        .map_or(root.clone(), |below| root.join(below.trim_matches('/')))
+        .canonicalize()?;
+    if !wanted.starts_with(&dir) && wanted != file {
+        // The same answer whether or not the path exists on this machine.
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    let target = ready.join(&input.name);
+    fs::rename(wanted, &target)?;
+    set_modes(input, &target)
+}
+
+/// The container may run as any user, so all users get the owner's permissions unless `mode` says otherwise.
+fn set_modes(input: &Artifact, root: &Path) -> io::Result<()> {
+    let mut next = vec![root.to_owned()];
+    while let Some(path) = next.pop() {
+        let metadata = path.symlink_metadata()?;
+        let given = input.mode.filter(|_| input.recurse_mode || path == root);
+        let mut mode = given.unwrap_or((metadata.permissions().mode() >> 6 & 0o7) * 0o111) & 0o777;
+        if metadata.is_dir() {
+            // The agent must be able to remove it.
+            mode |= 0o700;
+            next.extend(fs::read_dir(&path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?);
+        }
+        if !metadata.is_symlink() {
+            fs::set_permissions(&path, Permissions::from_mode(mode))?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn raw_inputs_are_staged_under_their_names_and_nowhere_else() {
+        let dir = tempfile::tempdir().unwrap();
+        let raw =
+            |name: &str| [Artifact { name: name.into(), data: Some("text".into()), ..Artifact::default() }];
+        let error = stage(&raw("../../out"), "a", None, dir.path()).await.unwrap_err();
+        assert!(error.to_string().contains("not a file name"), "{error}");
+        stage(&raw("in"), "a", None, dir.path()).await.unwrap();
+        assert_eq!(
+            fs::read_to_string(dir.path().join(VOLUMES).join(INPUTS_VOLUME).join("in")).unwrap(),
+            "text"
+        );
+    }
+}

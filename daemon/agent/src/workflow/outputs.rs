@@ -1,0 +1,153 @@
+//! Reads outputs from a stopped container through the engine. No path is ever opened on the host.
+
+use super::about;
+use crate::engine::Engine;
+use crate::mounts::nfs;
+use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_base::pods::ByteStream;
+use gaggle_base::storage::{ArtifactError, PodStorage};
+use gaggle_base::web::read_beyond;
+use gaggle_workflow::limits::{MAX_OUTPUT_BYTES, MAX_VALUE_BYTES};
+use gaggle_workflow::record::Values;
+use gaggle_workflow::task::{PodTask, artifact_file};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+const MAX_LINKS: usize = 8;
+/// Enough for a tar entry's headers.
+const HEADER_BYTES: usize = 32 << 10;
+
+pub struct Container<'a> {
+    engine: &'a dyn Engine,
+    id: &'a str,
+    working_dir: PathBuf,
+    /// The source and target of each NFS mount. The exports were detached from the host after the start, but
+    /// the engine needs every source to exist, so empty directories stand in for them.
+    detached: Vec<(String, String)>,
+    nfs_dir: PathBuf,
+}
+
+impl Drop for Container<'_> {
+    fn drop(&mut self) {
+        for (source, _) in &self.detached {
+            Path::new(source)
+                .ancestors()
+                .take_while(|dir| *dir != self.nfs_dir)
+                .for_each(|dir| _ = std::fs::remove_dir(dir));
+        }
+    }
+}
+
+impl<'a> Container<'a> {
+    pub async fn open(engine: &'a dyn Engine, id: &'a str, agent_dir: &Path) -> Result<Self, ArtifactError> {
+        let ((working_dir, mut detached), nfs_dir) = (engine.layout(id).await?, agent_dir.join(nfs::DIR));
+        detached.retain(|(source, _)| Path::new(source).starts_with(&nfs_dir));
+        for (source, _) in &detached {
+            tokio::fs::create_dir_all(source).await?;
+        }
+        Ok(Self { engine, id, working_dir: Path::new("/").join(working_dir), detached, nfs_dir })
+    }
+
+    pub async fn collect(
+        &self,
+        task: &PodTask,
+        namespace: &str,
+        storage: Option<&dyn PodStorage>,
+    ) -> Result<Values, ArtifactError> {
+        let mut outputs = Values::default();
+        if task.result {
+            outputs.result = Some(self.result().await.map_err(|error| about("outputs", "result", error))?);
+        }
+        for parameter in &task.parameters {
+            match self.text(&parameter.path).await {
+                Ok(text) => _ = outputs.parameters.insert(parameter.name.clone(), text),
+                Err(ArtifactError::NotFound) => {}
+                Err(error) => return Err(about("outputs.parameters", &parameter.name, error)),
+            }
+            if outputs.bytes() > MAX_VALUE_BYTES {
+                return Err(ArtifactError::Failed(format!(
+                    "the outputs exceed the limit of {} MiB: use artifacts",
+                    MAX_VALUE_BYTES >> 20
+                )));
+            }
+        }
+        for artifact in &task.artifacts {
+            let stored = async {
+                let (path, blob) =
+                    artifact.path.as_ref().zip(artifact.blob.as_ref()).ok_or(ArtifactError::NotFound)?;
+                storage
+                    .ok_or(ArtifactError::NoStorage)?
+                    .write_artifact(&artifact_file(namespace, blob), self.archive(path).await?)
+                    .await
+            };
+            match stored.await {
+                Ok(()) => outputs.artifacts.push(artifact.clone()),
+                Err(ArtifactError::NotFound) => {}
+                Err(error) => return Err(about("outputs.artifacts", &artifact.name, error)),
+            }
+        }
+        Ok(outputs)
+    }
+
+    async fn result(&self) -> Result<String, ArtifactError> {
+        let (mut log, mut tail) = (self.engine.stdout(self.id), std::collections::VecDeque::new());
+        while let Some(part) = log.try_next().await? {
+            tail.extend(part);
+            tail.drain(..tail.len().saturating_sub(MAX_OUTPUT_BYTES));
+        }
+        Ok(without_newline(tail.make_contiguous()))
+    }
+
+    async fn text(&self, path: &str) -> Result<String, ArtifactError> {
+        let bytes = read_beyond(&mut self.archive(path).await?, MAX_OUTPUT_BYTES + HEADER_BYTES).await?;
+        let mut archive = tar::Archive::new(&bytes[..]);
+        let mut entry = archive.entries()?.next().ok_or(ArtifactError::NotFound)??;
+        if !entry.header().entry_type().is_file() || entry.size() > MAX_OUTPUT_BYTES as u64 {
+            return Err(ArtifactError::Failed(format!(
+                "{path} is not a file of at most {} KiB: use an artifact",
+                MAX_OUTPUT_BYTES >> 10
+            )));
+        }
+        let mut content = Vec::new();
+        entry.read_to_end(&mut content)?;
+        Ok(without_newline(&content))
+    }
+
+    /// A tar archive of the path. The engine returns a symbolic link as such, so its target is asked for next.
+    async fn archive(&self, path: &str) -> Result<ByteStream, ArtifactError> {
+        let mut path = self.working_dir.join(path).components().collect::<PathBuf>();
+        for _ in 0..MAX_LINKS {
+            if self
+                .detached
+                .iter()
+                .any(|(_, target)| path.starts_with(target) || Path::new(target).starts_with(&path))
+            {
+                return Err(ArtifactError::Failed(
+                    "outputs cannot be read from an NFS volume: write them to /tmp".into(),
+                ));
+            }
+            let (mut rest, mut head) =
+                (self.engine.archive(self.id, &path.to_string_lossy()).fuse(), Vec::new());
+            while head.len() < HEADER_BYTES
+                && let Some(part) = rest.try_next().await?
+            {
+                head.extend(part);
+            }
+            match link_target(&head)? {
+                Some(target) => path = path.parent().unwrap_or(&path).join(target),
+                None => return Ok(stream::iter([Ok(head)]).chain(rest.map_err(io::Error::other)).boxed()),
+            }
+        }
+        Err(ArtifactError::Failed(format!("more than {MAX_LINKS} symbolic links in a row")))
+    }
+}
+
+fn link_target(head: &[u8]) -> io::Result<Option<PathBuf>> {
+    let mut archive = tar::Archive::new(head);
+    let Some(first) = archive.entries()?.next().transpose()? else { return Ok(None) };
+    Ok(first.link_name()?.map(Into::into))
+}
+
+fn without_newline(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes.strip_suffix(b"\n").unwrap_or(bytes)).into_owned()
+}
