@@ -9,6 +9,7 @@ mod notes;
 mod revocations;
 mod signals;
 mod storage;
+mod workflows;
 
 pub(crate) use name::NAME_FILE;
 pub use name::Renamed;
@@ -284,6 +285,7 @@ impl Daemon {
             transport: transport.clone(),
             membership: membership.clone(),
         });
+        let artifacts = gaggle_api::argo::artifact_routes(view.clone(), mounts.clone());
         let storage = storage::Service::new(store, mounts, pods.clone());
         let (leave_tx, leave) = mpsc::channel(1);
         let own = control::routes(ControlState {
@@ -297,7 +299,7 @@ impl Daemon {
             leave: leave_tx,
             recover: flock.clone(),
         });
-        let own = own.merge(gaggle_storage::routes(storage.store.clone()));
+        let own = own.merge(gaggle_storage::routes(storage.store.clone())).merge(artifacts);
         images.serve(agent.clone())?;
         let own = own.layer(axum::Extension(images));
         let state = ApiState {
@@ -313,8 +315,17 @@ impl Daemon {
         };
         let stop_api = CancellationToken::new();
         let group = flock.status.clone();
-        let router = api::router_with(state, own, move |page| control::measure(&group.borrow(), page));
+        let router =
+            api::router_with(state.clone(), own, move |page| control::measure(&group.borrow(), page));
         tokio::task::spawn_blocking(api::schema::warm);
+        tokio::spawn(workflows::serve(
+            state,
+            router.clone(),
+            flock.lead.clone(),
+            options.api_listen.ip(),
+            certificate.tls_config(),
+            stop_api.clone(),
+        ));
         let api = tokio::spawn(api::serve(listener, certificate.tls_config(), router, stop_api.clone()));
 
         let server = format!("https://127.0.0.1:{api_port}");
@@ -352,6 +363,7 @@ impl Daemon {
             flock.propose.clone(),
             runner_inputs(&flock, &membership, Settings { authority_pem, signer: Some(signer) }),
             flock.paused.clone(),
+            workflows::controllers,
         ));
 
         let offer = watch::Sender::new(Offer::new(&options, started_ms, api_port));

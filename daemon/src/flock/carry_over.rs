@@ -214,7 +214,14 @@ impl Merger {
             let mut txns = Vec::new();
             if !done {
                 let (old, view) = (old.clone(), self.view.clone());
-                txns = spawn_blocking(move || results::merge(&old, &copy(&view))).await?;
+                txns = spawn_blocking(move || {
+                    let current = copy(&view);
+                    [results::merge, gaggle_workflow::merge]
+                        .iter()
+                        .flat_map(|merge| merge(&old, &current))
+                        .collect()
+                })
+                .await?;
             }
             ensure!(self.target().as_ref() == Some(lineage), "the group changed or lost quorum");
             if done {

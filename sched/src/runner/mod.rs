@@ -51,15 +51,16 @@ pub struct Inputs {
 
 /// Runs until the senders of its inputs are gone.
 pub async fn run(view: View, propose: Arc<dyn Propose>, inputs: Inputs) {
-    run_pausable(view, propose, inputs, watch::channel(false).1).await;
+    run_pausable(view, propose, inputs, watch::channel(false).1, Vec::new).await;
 }
 
-/// As [`run`], but only the node controller runs while `paused` is true.
+/// As [`run`], with `more` controllers. Only the node controller runs while `paused` is true.
 pub async fn run_pausable(
     view: View,
     propose: Arc<dyn Propose>,
     mut inputs: Inputs,
     paused: watch::Receiver<bool>,
+    more: fn() -> Vec<Box<dyn crate::controller::Controller>>,
 ) {
     loop {
         let lead = match inputs.lead.wait_for(Option::is_some).await {
@@ -69,6 +70,7 @@ pub async fn run_pausable(
         let Some(lead) = lead else { continue };
         tracing::info!(group = lead.group, epoch = lead.epoch, term = lead.term, "acting as the leader");
         let mut turn = Acting::new(&view, &propose, &inputs, &lead);
+        turn.turn.add_controllers(more());
         let mut ends = inputs.lead.clone();
         tokio::select! {
             () = turn.run(paused.clone()) => return,

@@ -85,6 +85,11 @@ impl Turn {
         }
     }
 
+    /// Adds controllers of other crates. Call it before [`Turn::start_over`].
+    pub fn add_controllers(&mut self, controllers: Vec<Box<dyn Controller>>) {
+        self.controllers.extend(controllers);
+    }
+
     /// Every key of every controller: at the start of a term, and when history was lost.
     pub fn start_over(&mut self, store: &Store, now: Duration) {
         self.seen = store.seen();

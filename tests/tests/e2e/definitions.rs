@@ -42,11 +42,11 @@ spec:
 /// Shaped like Argo's in its minimal form: what is in it is its controller's to know.
 const WORKFLOWS: &str = r"apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
-metadata: {name: workflows.argoproj.io}
+metadata: {name: workflows.flows.example.com}
 spec:
-  group: argoproj.io
+  group: flows.example.com
   scope: Namespaced
-  names: {kind: Workflow, listKind: WorkflowList, plural: workflows, shortNames: [wf], singular: workflow}
+  names: {kind: Workflow, listKind: WorkflowList, plural: workflows, shortNames: [flow], singular: workflow}
   versions:
   - name: v1alpha1
     served: true
@@ -87,7 +87,7 @@ fn kinds_that_people_define_are_kinds_like_any_other_on_every_desktop() {
         let (one, two, three) = (bench.desktop(1), bench.desktop(2), bench.desktop(3));
         apply(one, CRONTABS)?;
         apply(one, WORKFLOWS)?;
-        for name in ["crontabs.stable.example.com", "workflows.argoproj.io"] {
+        for name in ["crontabs.stable.example.com", "workflows.flows.example.com"] {
             one.kubectl(&format!("wait --for=condition=established --timeout=30s crd/{name}"))?.ok()?;
         }
         bench.wait_until(SOON, "another desktop to serve it", || {
@@ -152,18 +152,18 @@ fn used_from_another_desktop(two: &Desktop, three: &Desktop) -> Result<()> {
 }
 
 fn workflows_keep_what_nobody_described(desktop: &Desktop) -> Result<()> {
-    let workflow = r#"{"apiVersion": "argoproj.io/v1alpha1", "kind": "Workflow", "metadata": {"generateName": "hello-"},
+    let workflow = r#"{"apiVersion": "flows.example.com/v1alpha1", "kind": "Workflow", "metadata": {"generateName": "hello-"},
         "spec": {"entrypoint": "main", "templates": [{"name": "main", "container": {"image": "busybox"}}]}}"#;
     let made = desktop.kubectl_with("create -f - -o name", workflow)?.ok()?;
     let name = made.trim();
-    ensure!(name.starts_with("workflow.argoproj.io/hello-"), "{name}");
+    ensure!(name.starts_with("workflow.flows.example.com/hello-"), "{name}");
     let image =
         desktop.kubectl(&format!("get {name} -o jsonpath={{.spec.templates[0].container.image}}"))?.ok()?;
     ensure!(image == "busybox", "{image}");
     desktop
         .kubectl(&format!(r#"patch {name} --type=merge -p '{{"status":{{"phase":"Running"}}}}'"#))?
         .ok()?;
-    let table = desktop.kubectl("get wf")?.ok()?;
+    let table = desktop.kubectl("get flow")?.ok()?;
     ensure!(table.contains("STATUS") && table.contains("Running"), "{table}");
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The router and its request handlers.
 
 pub mod account_token;
+pub mod argo;
 pub mod binding;
 pub mod components;
 pub mod credentials;

@@ -7,6 +7,7 @@ use super::contention::Patience;
 use super::read;
 use super::service;
 use super::update;
+use super::workflow;
 use crate::access;
 use crate::http::auth::User;
 use crate::http::body::{self, Decoded};
@@ -112,6 +113,7 @@ async fn attempt(
 ) -> Result<Done, CommitError> {
     let kind = &*target.kind;
     let managers = begin(state, kind, &target.namespace, &mut object, managed)?;
+    workflow::admit(state, kind, &mut object)?;
     certificates::note_requester(kind, user, &mut object);
     apply::write(&mut object, managers);
     let name = text(&object, "/metadata/name").to_owned();

@@ -9,3 +9,4 @@ pub mod delete;
 pub mod read;
 pub mod service;
 pub mod update;
+pub mod workflow;

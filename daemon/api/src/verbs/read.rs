@@ -1,5 +1,6 @@
 //! Reading: one object, and lists page by page from one revision.
 
+use super::workflow::with_nodes;
 use crate::http::negotiate::Form;
 use crate::http::page::Continue;
 use crate::http::query::Query;
@@ -38,7 +39,8 @@ pub async fn get(
     let key = target.kind.key(&target.namespace, &target.name);
     let found = state.view.read(|store| still_valid(store, asked).map(|()| store.get(&key).cloned()))?;
     let object = found.ok_or_else(|| ApiError::not_found(&target.kind, &target.name))?;
-    Ok(json_response(200, &form.object(&target.kind, object.value(), crate::model::now())))
+    let shown = form.object(&target.kind, object.value(), crate::model::now());
+    Ok(json_response(200, &with_nodes(&state.view, &target.kind, form, shown)))
 }
 
 /// The object as this desktop sees it now.
@@ -121,7 +123,8 @@ pub async fn list(
     }
     let written = || {
         let objects = page.iter().map(|(_, object)| object.value());
-        json_response(200, &form.list(&target.kind, objects, metadata, crate::model::now()))
+        let shown = form.list(&target.kind, objects, metadata, crate::model::now());
+        json_response(200, &with_nodes(&state.view, &target.kind, form, shown))
     };
     Ok(if page.len() > LONG { aside(written) } else { written() })
 }

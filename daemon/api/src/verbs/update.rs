@@ -7,6 +7,7 @@ use super::contention::Patience;
 use super::create;
 use super::read;
 use super::service;
+use super::workflow;
 use crate::access::{self, Attributes};
 use crate::http::body::{self, Decoded};
 use crate::http::query::{FieldValidation, Query};
@@ -289,6 +290,8 @@ pub async fn change(
         // With a part of an object a client has no say in who manages it.
         let sent = if part_of(target) == Part::Main { apply::wished(&wished) } else { None };
         let (before, mut object) = prepare(target, &shown, wished)?;
+        let records = workflow::admit_change(state, kind, &key, &before, &mut object)?;
+        let has_action = !records.is_empty();
         let managers = managers.unwrap_or_else(|| {
             let managers = sent.unwrap_or_else(|| apply::read(&before));
             managers_after(target, author, (&before, &object), managers)
@@ -306,7 +309,7 @@ pub async fn change(
         if part_of(target) == Part::Main {
             service::allocate(state, kind, &key, Some(current.value()), &mut object)?;
         }
-        if object == *current.value() {
+        if object == *current.value() && !has_action {
             return Ok((Done { object, warning: None }, warnings));
         }
         match part_of(target) {
@@ -332,12 +335,14 @@ pub async fn change(
             expect: Expect::Revision(current.revision()),
             intent,
             charges: match part_of(target) {
+                Part::Main if has_action => records,
                 Part::Main => admission::admit_change(state, kind, current.value(), &object)?,
                 // Quotas count no ephemeral containers: they have no requests.
                 _ => Vec::new(),
             },
             // Programs that hold a lock in an object take a change that is kept for one that was compared.
-            is_judged: access::is_judged(query.user(), kind)
+            is_judged: has_action
+                || access::is_judged(query.user(), kind)
                 || (compares && access::is_program(query.user())),
             run,
         };

@@ -1,5 +1,6 @@
 //! Which kinds are served now: those of the table, and those that the definitions in the view add to them.
 
+use super::argo;
 use super::{Kind, TABLE, extensions, find, version};
 use crate::model::aside::aside;
 use crate::model::definition::{self, DEFINITIONS};
@@ -34,7 +35,7 @@ impl Catalogue {
         TABLE.iter().chain(&self.defined)
     }
 
-    /// The kinds that people defined.
+    /// The kinds of CRDs, and Argo's.
     pub fn defined(&self) -> impl Iterator<Item = &Arc<Kind>> {
         self.defined.iter()
     }
@@ -69,6 +70,8 @@ impl Catalogue {
         let by_name: BTreeMap<&String, &Vec<Arc<Kind>>> =
             made.iter().map(|(name, (_, kinds))| (name, kinds)).collect();
         let mut defined: Vec<Arc<Kind>> = by_name.into_values().flatten().cloned().collect();
+        defined.retain(|kind| !argo::is_built_in(kind));
+        defined.extend(argo::KINDS.iter().cloned());
         defined
             .sort_by(|a, b| a.group.cmp(&b.group).then_with(|| version::by_priority(&a.version, &b.version)));
         Self { mark, defined, made, documents: OnceLock::new() }
@@ -158,6 +161,6 @@ mod tests {
         others.recv_timeout(Duration::from_secs(60)).expect("the only thread waits");
         assert!(!waiting.is_finished());
         drop(reading);
-        assert_eq!(runtime.block_on(waiting).unwrap(), 0);
+        assert_eq!(runtime.block_on(waiting).unwrap(), argo::KINDS.len());
     }
 }

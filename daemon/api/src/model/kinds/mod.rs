@@ -7,6 +7,7 @@
 mod access;
 mod admission;
 mod apps;
+pub(crate) mod argo;
 mod autoscaling;
 mod batch;
 mod catalogue;

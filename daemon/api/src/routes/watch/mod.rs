@@ -270,6 +270,7 @@ impl Watch {
 
     fn line(&self, kind: &str, object: &Value) -> String {
         let object = self.form.object(&self.kind, object, crate::model::now());
+        let object = crate::verbs::workflow::with_nodes(&self.view, &self.kind, self.form, object);
         format!("{{\"type\":\"{kind}\",\"object\":{object}}}\n")
     }
 

@@ -1,0 +1,12 @@
+//! The parts of Argo Workflows that are clients of the Kubernetes API, and the download of artifacts.
+
+mod artifacts;
+mod client;
+mod executor;
+mod resource;
+mod rest;
+
+pub use crate::verbs::workflow::WorkflowRules;
+pub use artifacts::artifact_routes;
+pub use executor::execute_forever;
+pub use rest::{REST_PORT, rest_router};
