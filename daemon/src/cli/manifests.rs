@@ -13,7 +13,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// The largest known manifest, Argo's install.yaml with its schemas, has 3 MB.
-const MAX_MANIFEST_BYTES: u64 = 32 << 20;
+pub const MAX_MANIFEST_BYTES: u64 = 32 << 20;
 /// As deep as the API reads; a manifest of a person has about ten levels.
 const MAX_DEPTH: usize = 100;
 /// Deeper directories are a loop of links.
@@ -31,6 +31,10 @@ pub struct ManifestArgs {
 }
 
 impl ManifestArgs {
+    pub fn of(file: PathBuf) -> Self {
+        Self { files: vec![file], ..Self::default() }
+    }
+
     pub fn is_given(&self) -> bool {
         !self.files.is_empty()
     }
@@ -89,7 +93,7 @@ impl ManifestArgs {
     }
 }
 
-fn read_text(source: impl Read) -> anyhow::Result<String> {
+pub fn read_text(source: impl Read) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     source.take(MAX_MANIFEST_BYTES + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() as u64 <= MAX_MANIFEST_BYTES, "larger than {} MiB", MAX_MANIFEST_BYTES >> 20);
@@ -164,7 +168,7 @@ pub fn resolve(
         .collect()
 }
 
-fn settle_namespace(manifest: &mut Manifest, asked: Option<&str>, default: &str) -> anyhow::Result<()> {
+pub fn settle_namespace(manifest: &mut Manifest, asked: Option<&str>, default: &str) -> anyhow::Result<()> {
     let own = manifest.object["metadata"]["namespace"].as_str().map(str::to_owned);
     match (own, asked) {
         (Some(own), Some(asked)) if own != asked => bail!(
@@ -180,7 +184,7 @@ fn settle_namespace(manifest: &mut Manifest, asked: Option<&str>, default: &str)
 }
 
 /// Adds the objects of all documents of `text`.
-fn parse(text: &str, source: &str, manifests: &mut Vec<Manifest>) -> anyhow::Result<()> {
+pub fn parse(text: &str, source: &str, manifests: &mut Vec<Manifest>) -> anyhow::Result<()> {
     for (index, document) in serde_yaml_ng::Deserializer::from_str(text).enumerate() {
         let named = format!("{source}, document {}", index + 1);
         // Through YAML's own value, because that refuses a key given twice.

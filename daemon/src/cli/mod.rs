@@ -33,6 +33,7 @@ mod up;
 mod version;
 mod volume;
 mod wait;
+mod workflow;
 
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
@@ -119,12 +120,16 @@ enum ClientCommand {
     Delete(delete::DeleteArgs),
     Scale(scale::ScaleArgs),
     Wait(wait::WaitArgs),
+    Workflow(Box<workflow::WorkflowArgs>),
     Version(version::VersionArgs),
 }
 
 /// The whole process, from arguments to exit code.
 pub fn main() -> ExitCode {
-    let Cli { place, command } = Cli::parse();
+    let Cli { place, command } = match workflow::parse_as_argo() {
+        Some((place, args)) => Cli { place, command: Command::Client(ClientCommand::Workflow(args.into())) },
+        None => Cli::parse(),
+    };
     match run(place, command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => failure::report(&error),
@@ -194,6 +199,7 @@ async fn ask(place: &Place, command: ClientCommand) -> anyhow::Result<()> {
         ClientCommand::Delete(args) => delete::run(place, args).await,
         ClientCommand::Scale(args) => scale::run(place, args).await,
         ClientCommand::Wait(args) => wait::run(place, args).await,
+        ClientCommand::Workflow(args) => workflow::run(place, *args).await,
         ClientCommand::Version(args) => version::run(place, args).await,
     }
 }

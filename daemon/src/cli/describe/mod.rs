@@ -1,6 +1,6 @@
 //! `gaggle describe`: one object in readable sections, with what has happened to it at the end.
 
-mod age;
+pub(super) mod age;
 mod events;
 mod generic;
 mod job;

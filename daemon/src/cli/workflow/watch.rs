@@ -1,0 +1,92 @@
+//! `watch` and `wait`. They poll the summary: a watch would send every node of a large workflow each time.
+
+use super::client::{Client, WORKFLOWS};
+use super::{say, text, tree};
+use anyhow::{Result, ensure};
+use console::Term;
+use serde_json::Value;
+use std::collections::HashMap;
+use std::time::Duration;
+
+pub const POLL: Duration = Duration::from_millis(250);
+
+pub fn is_finished(workflow: &Value) -> bool {
+    matches!(tree::phase(workflow), "Succeeded" | "Failed" | "Error")
+}
+
+pub fn verdict(workflow: &Value) -> Result<()> {
+    let (name, phase) = (text(&workflow["metadata"]["name"]), tree::phase(workflow));
+    ensure!(phase == "Succeeded", "{name} {phase}: {}", printable(text(&workflow["status"]["message"])));
+    Ok(())
+}
+
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+pub async fn until_finished(client: &Client, name: &str) -> Result<Value> {
+    loop {
+        let workflow = client.summary(name).await?;
+        if is_finished(&workflow) {
+            return Ok(workflow);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+pub async fn wait(client: &Client, name: &str) -> Result<()> {
+    let workflow = until_finished(client, name).await?;
+    verdict(&workflow)
+        .and_then(|()| say(format!("{name} Succeeded at {}", text(&workflow["status"]["finishedAt"]))))
+}
+
+/// Redraws the tree on a terminal. In a pipe it prints one line per change.
+pub async fn watch(client: &Client, name: &str) -> Result<()> {
+    let (terminal, mut drawn, mut told) = (Term::buffered_stdout(), 0, HashMap::new());
+    let mut workflow = client.get(WORKFLOWS, name).await?;
+    loop {
+        if terminal.is_term() {
+            terminal.clear_last_lines(drawn)?;
+            drawn = if is_finished(&workflow) { 0 } else { draw(&terminal, &workflow)? };
+            terminal.flush()?;
+        } else {
+            tell_changes(&workflow, &mut told)?;
+        }
+        if is_finished(&workflow) {
+            return tree::show(&workflow, None).and_then(|()| verdict(&workflow));
+        }
+        tokio::time::sleep(POLL).await;
+        if client.summary(name).await?["metadata"]["resourceVersion"]
+            != workflow["metadata"]["resourceVersion"]
+        {
+            workflow = client.get(WORKFLOWS, name).await?;
+        }
+    }
+}
+
+fn draw(terminal: &Term, workflow: &Value) -> Result<usize> {
+    let ((height, width), mut page) = (terminal.size(), Vec::new());
+    let height = usize::from(height).saturating_sub(1);
+    tree::write(&mut page, workflow, height)?;
+    let page = String::from_utf8_lossy(&page);
+    for line in page.lines().take(height) {
+        terminal.write_line(&line.chars().take(width.into()).collect::<String>())?;
+    }
+    Ok(page.lines().take(height).count())
+}
+
+fn tell_changes(workflow: &Value, told: &mut HashMap<String, String>) -> Result<()> {
+    let mut steps: Vec<_> = tree::nodes(workflow)
+        .filter(|node| matches!(text(&node["type"]), "Pod" | "Suspend" | "HTTP" | "Skipped"))
+        .collect();
+    steps.sort_by_key(|node| (text(&node["startedAt"]), text(&node["name"])));
+    for node in steps {
+        let line = printable(
+            ["displayName", "phase", "message"].map(|field| text(&node[field])).join(" ").trim_end(),
+        );
+        if told.insert(text(&node["id"]).into(), line.clone()).as_ref() != Some(&line) {
+            say(format!("[{}] {line}", text(&workflow["status"]["progress"])))?;
+        }
+    }
+    Ok(())
+}
