@@ -149,7 +149,8 @@ pub fn load(bench: &Bench) -> Result<()> {
     bench.each(|desktop| images.iter().try_for_each(|image| desktop.load(image)))
 }
 
-fn lay(over: &Path) -> Result<()> {
+/// Writes the programs, bash and Python into a directory that is laid over busybox.
+pub fn lay(over: &Path) -> Result<()> {
     for (place, program) in PROGRAMS {
         let file = over.join(place);
         std::fs::create_dir_all(file.parent().context("a program has a directory")?)?;

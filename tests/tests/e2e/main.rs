@@ -36,3 +36,4 @@ mod streams;
 mod top;
 mod upgrades;
 mod verbs;
+mod workflows;

@@ -1,0 +1,178 @@
+//! Argo's examples and end-to-end manifests, each in its own namespace, against their expected phases.
+
+use super::{prepare, stand_ins};
+use anyhow::{Context, Result, ensure};
+use gaggle_tests::bench::{Desktop, on_bench};
+use gaggle_tests::corpus;
+use std::path::Path;
+use std::sync::Mutex;
+use std::time::Duration;
+
+const AT_ONCE: usize = 12;
+const SECONDS_PER_CASE: u64 = 400;
+
+/// Files that do not end as they do on Argo, and what gaggle says instead.
+const DIFFERENT: &[(&str, &str)] = &[
+    ("artifact-repository-ref", "spec.artifactRepositoryRef: this field is unknown or not supported"),
+    ("custom-metrics", "spec.metrics: this field is unknown or not supported"),
+    // A resource template has no pod.
+    ("k8s-patch-merge-pod", "failed to resolve {{pod.name}}"),
+    // Argo drops this misplaced field silently.
+    ("TimeoutWithForbidden", "resources: this field is unknown"),
+];
+
+const FIRST_CHILD: &str = "until $argo list -o name | grep -q .; do sleep 5; done";
+
+/// What a user does between creating a file's objects and waiting, and the phases that may follow.
+const STORIES: &[(&str, &str, &str)] = &[
+    ("forever", "sleep 5; $argo terminate @latest", "Failed"),
+    (
+        "intermediate-parameters",
+        "until $argo node set @latest --node-field-selector displayName=approval -p approve=YES; do sleep 2; done; $argo resume @latest",
+        "Succeeded",
+    ),
+    ("cron-backfill", "$argo wait backfill-v1", "Succeeded"),
+    ("cron-w", FIRST_CHILD, "Succeeded"),
+    ("dag-inline-cronworkflow", FIRST_CHILD, "Succeeded"),
+];
+
+const SUPPORT: &str = "
+{apiVersion: v1, kind: ConfigMap, metadata: {name: my-config}, data: {template: '2', workflow: '1'}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: cmref-parameters}, data: {msg: hello, cmref-key: a}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: new-cmref-parameters}, data: {cmref-key: b}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: my-secret}, stringData: {mypassword: secret}}
+---
+{apiVersion: argoproj.io/v1alpha1, kind: WorkflowTemplate, metadata: {name: dag-inline},
+ spec: {entrypoint: main, templates: [{name: main, dag: {tasks: [{name: a, inline: {container: {image: busybox}}}]}}]}}
+";
+
+struct Case {
+    file: String,
+    manifest: String,
+    expected: String,
+}
+
+fn cases(dir: &Path, sub: &str) -> Result<Vec<Case>> {
+    let case = |row: &str| {
+        let mut cells = row.split('\t');
+        let (file, expected) = cells.next().zip(cells.next()).context("a row has two cells")?;
+        // No URL of the corpus is contacted. `%s` is a placeholder of Argo's own test.
+        let manifest = std::fs::read_to_string(dir.join(sub).join(file))?
+            .replace(
+                "https://raw.githubusercontent.com/argoproj/argo-workflows/thisisnotahash",
+                "http://127.0.0.1:8099/missing",
+            )
+            .replace("https://", "http://127.0.0.1:8099/workflow.yaml?")
+            .replace("name: %s", "name: wait")
+            .replace("\n  namespace: argo", "");
+        // These retry a step that fails at random, and may run out of attempts.
+        let expected = if row.contains("\tp=0.9") { "Succeeded|Failed" } else { expected };
+        Ok(Case { file: file.into(), manifest, expected: expected.into() })
+    };
+    std::fs::read_to_string(dir.join("EXPECTED.tsv"))?.lines().skip(1).map(case).collect()
+}
+
+fn run(node: &Desktop, dir: &Path, namespace: &str, case: &Case, support: &str) -> Result<()> {
+    let story = STORIES.iter().find(|(part, ..)| case.file.contains(part));
+    let (story, expected) =
+        story.map_or(("", case.expected.as_str()), |(_, story, expected)| (*story, *expected));
+    // The one case of a ConfigMap that is missing gets none.
+    let needs_support = ["Ref:", "secretName"].iter().any(|word| case.manifest.contains(word))
+        && !case.file.contains("InvalidName");
+    let setup = format!(
+        "{{apiVersion: v1, kind: Namespace, metadata: {{name: {namespace}}}}}\n---\n{}",
+        if needs_support { support } else { "" }
+    );
+    node.gaggle_with(&format!("apply -n {namespace} -f -"), &setup)?.ok()?;
+    std::fs::write(dir.join(namespace), &case.manifest)?;
+    let script = format!(
+        "cd '{}'; argo='./argo -n {namespace}'
+        kubectl create --validate=false -n {namespace} -f {namespace} || exit
+        {story}
+        for i in $(seq {}); do sleep 3; $argo list --running -o name | grep -q . || break; done
+        $argo get $($argo list -o name); $argo logs @latest --tail 3
+        kubectl delete ns {namespace} --wait=false",
+        dir.display(),
+        SECONDS_PER_CASE / 6,
+    );
+    let ran =
+        node.start(&script)?.wait(Duration::from_secs(SECONDS_PER_CASE))?.context("it takes too long")?;
+    let phases: Vec<_> =
+        ran.stdout.lines().filter_map(|line| line.strip_prefix("Status:")).map(str::trim).collect();
+    match DIFFERENT.iter().find(|(part, _)| case.file.contains(part)) {
+        Some((_, said)) => ensure!(ran.stderr.contains(said), "{ran}"),
+        None => ensure!(
+            !phases.is_empty() && phases.iter().all(|phase| expected.contains(phase)),
+            "expected {expected}:\n{}{}",
+            ran.stdout,
+            ran.stderr
+        ),
+    }
+    Ok(())
+}
+
+/// `GAGGLE_ONLY=a,b` runs only the files whose names contain one of the words.
+fn check(mut cases: Vec<Case>) {
+    let only = std::env::var("GAGGLE_ONLY").unwrap_or_default();
+    cases.retain(|case| only.split(',').any(|part| case.file.contains(part)));
+    assert!(!cases.is_empty(), "no case to run");
+    // Schedules take longest.
+    cases.sort_by_key(|case| !case.file.contains("cron"));
+    on_bench(1, |bench| {
+        let read = |file: &str| std::fs::read_to_string(find("argo").join("support").join(file));
+        let support = [
+            SUPPORT.into(),
+            read("workflow-template/templates.yaml")?,
+            read("configmaps/simple-parameters-configmap.yaml")?,
+        ]
+        .join("\n---\n");
+        stand_ins::load(bench, &cases.iter().fold(support.clone(), |all, case| all + "\n" + &case.manifest))?;
+        bench.up()?;
+        let ((dir, _servers), node) = (prepare(bench)?, bench.desktop(1));
+        node.kubectl_with("apply -f -", &read("cluster-workflow-template/clustertemplates.yaml")?)?.ok()?;
+        node.kubectl("create clusterrolebinding editors --clusterrole=edit --group=system:serviceaccounts")?
+            .ok()?;
+        let queue = Mutex::new(cases.iter().enumerate());
+        let work = || {
+            let taken = std::iter::from_fn(|| queue.lock().ok()?.next());
+            let ended = taken
+                .map(|(index, case)| (&case.file, run(node, &dir, &format!("case-{index}"), case, &support)));
+            let ended = ended.inspect(|(file, result)| println!("{file}: {result:?}"));
+            ended.filter(|(_, result)| result.is_err()).map(|(file, _)| file).collect::<Vec<_>>()
+        };
+        let failed: Vec<_> = std::thread::scope(|scope| {
+            [(); AT_ONCE]
+                .map(|()| scope.spawn(work))
+                .into_iter()
+                .flat_map(|worker| worker.join().expect("a worker panicked"))
+                .collect()
+        });
+        ensure!(failed.is_empty(), "{} of {} are not as expected: {failed:?}", failed.len(), cases.len());
+        Ok(())
+    });
+}
+
+fn find(name: &str) -> std::path::PathBuf {
+    corpus::find(name).expect("corpus not found: set GAGGLE_CORPUS")
+}
+
+#[test]
+#[ignore = "needs GAGGLE_CORPUS"]
+fn full_argos_examples_end_as_expected() {
+    check(cases(&find("argo"), "examples").unwrap());
+}
+
+#[test]
+#[ignore = "needs GAGGLE_CORPUS"]
+fn full_argos_own_tests_and_reported_bugs_end_as_expected() {
+    let mut cases = cases(&find("argo-e2e"), "").unwrap();
+    for entry in find("../cases/workflows").read_dir().unwrap().map(Result::unwrap) {
+        let manifest = std::fs::read_to_string(entry.path()).unwrap();
+        let expected = manifest.lines().find_map(|line| line.strip_prefix("# expect: ")).unwrap().into();
+        cases.push(Case { file: entry.file_name().to_string_lossy().into(), manifest, expected });
+    }
+    check(cases);
+}

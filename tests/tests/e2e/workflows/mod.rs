@@ -1,0 +1,161 @@
+//! Argo Workflows on real nodes. The language itself is tested in `sched/workflow`.
+
+mod corpus;
+mod lesson;
+mod stand_ins;
+
+use anyhow::{Context, Result, ensure};
+use gaggle_tests::bench::{Bench, Desktop, Running, on_bench};
+use gaggle_tests::script::{Line, line, play, refused, without};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(180);
+
+const BASICS: &[Line] = &[
+    line("kubectl apply -f install.yaml", &["created"]),
+    line("kubectl get events", &["gaggle runs Argo Workflows itself"]),
+    line(
+        "./argo submit http://127.0.0.1:8099/workflow.yaml -p count=2 --watch",
+        &["[4/4] report Succeeded", "├─✔ square(1:2)"],
+    ),
+    line("./argo logs @latest", &["working on 2", ": the total is 5"]),
+    line("./argo list @latest", &["squares-", "Succeeded"]),
+    line("kubectl get wf -l workflows.argoproj.io/phase=Succeeded", &["STATUS", "squares-"]),
+    line("kubectl get wf -o jsonpath='{.items[0].status.nodes.*.displayName}'", &["square(0:1)"]),
+    line("./argo lint workflow.yaml library.yaml", &["no linting errors"]),
+    refused(
+        "sed 's/depends: list/depends: report/' workflow.yaml | kubectl create -f -",
+        &["spec.templates[0].dag.tasks: dependency cycle"],
+    ),
+    refused(
+        "sed 's/command:/comand:/' workflow.yaml | ./argo lint -",
+        &["spec.templates[1].script.comand: unknown field"],
+    ),
+];
+
+const CONTROL: &[Line] = &[
+    line(
+        "./argo template create library.yaml && ./argo template update library.yaml && ./argo template list",
+        &["updated", "NAME"],
+    ),
+    line("./argo submit --from wftmpl/library --name asks", &["Name:"]),
+    line("kubectl get wf asks -o yaml", &["type: Suspend"]),
+    refused("./argo resume asks", &["'answer' has no value"]),
+    line(
+        "./argo node set asks --node-field-selector displayName=ask -p answer=42 && ./argo resume asks",
+        &["resumed"],
+    ),
+    refused(
+        "./argo watch asks",
+        &["fetch Succeeded", "system:serviceaccount:default:default", "cannot create"],
+    ),
+    line("kubectl create rolebinding editor --clusterrole=edit --serviceaccount=default:default", &[]),
+    line("script -qec './argo retry asks --watch' /dev/null", &["Running", "is 42"]),
+    line("kubectl get configmaps", &["answer-"]),
+    line("./argo submit --from wftmpl/library --name sleeps --entrypoint sleep", &[]),
+    line("kubectl logs sleeps", &["asleep"]),
+    refused("./argo stop sleeps && ./argo wait sleeps", &["Stopped with strategy 'Stop'"]),
+    line("kubectl get pod sleeps -o jsonpath={.status.phase}", &["Failed"]),
+    refused("./argo resubmit sleeps --entrypoint missing-input --wait", &["inputs.artifacts.web: not found"]),
+];
+
+const ARTIFACTS: &[Line] = &[
+    line(
+        "./argo submit artifacts.yaml --log || ./argo get artifacts",
+        &["noted raw apiVersion: argoproj.io/v1alpha1 defaulted"],
+    ),
+    line("./argo wait artifacts && ./argo cp artifacts out --path . && cat out/tree/sub/note", &["noted"]),
+    line("./argo delete --all", &["Workflow 'artifacts' deleted"]),
+    without("kubectl get pods,pvc,configmaps -o name", &[], &["pod/", "persistentvolumeclaim/", "answer-"]),
+];
+
+/// A directory with the manifests and the `argo` link, and a web server for it on each node's loopback.
+fn prepare(bench: &Bench) -> Result<(PathBuf, Vec<Running>)> {
+    let (dir, own) = (bench.layout().dir.join("workflows"), Path::new(env!("CARGO_MANIFEST_DIR")));
+    std::fs::create_dir(&dir)?;
+    for entry in own.join("workflows").read_dir()? {
+        let entry = entry?;
+        std::fs::copy(entry.path(), dir.join(entry.file_name()))?;
+    }
+    std::fs::copy(own.join("../examples/workflow.yaml"), dir.join("workflow.yaml"))?;
+    std::os::unix::fs::symlink(&bench.layout().binary, dir.join("argo"))?;
+    bench.each(Desktop::make_kubeconfig)?;
+    let serve = format!("exec busybox httpd -f -p 127.0.0.1:8099 -h '{}'", dir.display());
+    Ok((dir, bench.desktops().iter().map(|node| node.start(&serve)).collect::<Result<_>>()?))
+}
+
+#[test]
+fn workflows_run_and_survive_the_loss_of_the_leader() {
+    on_bench(3, |bench| {
+        bench.up()?;
+        let (dir, _servers) = prepare(bench)?;
+        play(bench.desktop(3), &dir, &[BASICS, CONTROL, ARTIFACTS].concat())?;
+        only_the_lost_step_runs_again(bench, &dir)
+    });
+}
+
+fn only_the_lost_step_runs_again(bench: &Bench, dir: &Path) -> Result<()> {
+    let (leader, others) = bench.leader_and_others(&bench.desktop(1).status()?)?;
+    let (client, spared) = (others[0], format!("{} {}", others[0].name(), others[1].name()));
+    client.kubectl(&format!("cordon {spared}"))?.ok()?;
+    client
+        .gaggle(&format!("workflow submit '{}/failover.yaml' -p victim={}", dir.display(), leader.name()))?
+        .ok()?;
+    logged(bench, client, "stuck")?;
+    client.kubectl(&format!("uncordon {spared}"))?.ok()?;
+    leader.power_cut()?;
+    ends_without_repeating_the_first_step(bench, client, leader)
+}
+
+fn logged(bench: &Bench, client: &Desktop, text: &str) -> Result<()> {
+    bench.wait_until(PATIENCE, text, || {
+        Ok(client.gaggle("workflow logs failover")?.stdout.contains(text).then_some(()))
+    })
+}
+
+fn ends_without_repeating_the_first_step(bench: &Bench, client: &Desktop, victim: &Desktop) -> Result<()> {
+    logged(bench, client, "made by first")?;
+    client.gaggle("workflow wait failover")?.ok()?;
+    let status = client.gaggle("workflow get failover -o json")?.json()?["status"].take();
+    let mut nodes = status["nodes"].as_object().context("no nodes")?.values();
+    let first = nodes.find(|node| node["displayName"] == "first").context("no first step")?;
+    ensure!(first["hostNodeName"] == victim.name() && status["progress"] == "2/2", "{status:#}");
+    Ok(())
+}
+
+#[test]
+fn full_a_workflow_continues_after_all_nodes_were_switched_off() {
+    on_bench(3, |bench| {
+        bench.up()?;
+        let ((dir, _servers), node) = (prepare(bench)?, bench.desktop(1));
+        let start = [
+            line("kubectl cordon d2 d3 && ./argo submit failover.yaml -p victim=d1", &[]),
+            line("kubectl logs -l workflows.argoproj.io/workflow=failover", &["stuck"]),
+            line("./argo suspend failover && kubectl cordon d1 && kubectl uncordon d2 d3", &[]),
+        ];
+        play(node, &dir, &start)?;
+        bench.desktops().iter().try_for_each(Desktop::stop_daemon)?;
+        bench.each(Desktop::restart_daemon)?;
+        bench.assembled(&[1, 2, 3])?;
+        node.gaggle("workflow resume failover")?.ok()?;
+        ends_without_repeating_the_first_step(bench, node, node)
+    });
+}
+
+#[test]
+fn full_hera_submits_and_waits() {
+    let python = crate::python::python().expect("cannot install the Python clients");
+    on_bench(1, |bench| {
+        bench.up()?;
+        let node = bench.desktop(1);
+        let field = |path: &str| node.kubectl(&format!("config view --raw -o jsonpath={path}"))?.ok();
+        field("{..certificate-authority-data} | base64 -d > ~/ca.pem")?;
+        let script = crate::python::clients().join("hera_client.py");
+        let line =
+            format!("exec '{}' '{}' '{}' ~/ca.pem", python.display(), script.display(), field("{..token}")?);
+        let ran = node.start(&line)?.wait(PATIENCE)?.context("it takes too long")?;
+        ensure!(ran.success() && ran.stdout.trim() == "done", "{ran}");
+        Ok(())
+    });
+}
