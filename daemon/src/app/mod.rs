@@ -6,6 +6,7 @@ mod facts;
 mod leave;
 mod name;
 mod notes;
+mod progress;
 mod revocations;
 mod signals;
 mod storage;
@@ -46,6 +47,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 /// No leader that acts for this long, and too few desktops to have one: then writes are kept as intent without looking for
 /// one.
@@ -210,7 +212,8 @@ impl Daemon {
         })?;
         let seed = key.derive("data port authority");
         let data_port = DataPort::start(transport.clone(), &seed, options.listen.ip(), data_port).await?;
-        report(Milestone::Step(format!("node {name} ({}), cluster {}", transport.local(), key.cluster_id())));
+        tracing::info!(peer = %transport.local(), "node key loaded");
+        report(Milestone::Step(format!("starting node {name} in cluster {}", key.cluster_id())));
         let membership = Membership::start(transport.clone(), started_ms, MembershipConfig::lan()).await?;
 
         let me = transport.local().to_string();
@@ -415,6 +418,12 @@ impl Daemon {
             Box::pin(flock::until_cloned(self.transport.clone(), started_ms, file, addresses::reachable));
         self.publish_facts();
         self.membership.publish_images(images.borrow_and_update().clone());
+        let progress = AbortOnDropHandle::new(tokio::spawn(progress::report_forever(
+            self.view.clone(),
+            status.clone(),
+            self.options.name.to_string(),
+            report.clone(),
+        )));
         let request = loop {
             tokio::select! {
                 changed = status.changed() => changed.context("the flock's task ended")?,
@@ -454,7 +463,7 @@ impl Daemon {
             last_problem = problem;
             if !now.why.is_empty() && now.why != last_step {
                 last_step = now.why.clone();
-                report(Milestone::Step(now.why.clone()));
+                tracing::info!("{last_step}");
             }
             if !ready && self.is_ready(&now) {
                 ready = true;
@@ -466,6 +475,7 @@ impl Daemon {
                 });
             }
         };
+        drop(progress);
         self.finish(request, report).await
     }
 

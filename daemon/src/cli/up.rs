@@ -101,7 +101,7 @@ impl UpArgs {
     pub fn log_filter(&self) -> &'static str {
         // Automerge describes every column that it reads to whoever listens, which costs as much as the reading.
         match self.verbose {
-            0 => "info,automerge=warn,libp2p=warn,chitchat=warn,openraft=off",
+            0 => "error,gaggle=warn,openraft=off",
             1 => "info,automerge=warn,openraft=warn,gaggle=debug,gaggle_gossip=debug,gaggle_sched=debug",
             _ => "debug,gaggle=trace,gaggle_gossip=trace,gaggle_sched=trace",
         }

@@ -11,6 +11,9 @@ use std::time::Duration;
 
 /// Strong enough for gaggle's check, the same for all desktops of a bench unless a test says otherwise.
 pub const PHRASE: &str = "walrus-copper-lantern-meadow-quartz-violin";
+const LOG_VARIABLE: &str = "GAGGLE_LOG";
+/// Tests and failure reports need the protocol steps, which the daemon hides by default.
+const LOG_FILTER: &str = "info,automerge=warn,libp2p=warn,chitchat=warn,openraft=off";
 /// A graceful leave drains first.
 const LEAVES_WITHIN: Duration = Duration::from_secs(60);
 
@@ -86,8 +89,12 @@ impl Desktop {
             program.push(format!("--phrase-file={}", file.display()));
         }
         program.extend(up.arguments.iter().cloned());
-        // An empty one would count as a phrase that was given.
-        self.daemon().start(&program, &up.environment)
+        let mut environment = up.environment.clone();
+        if std::env::var_os(LOG_VARIABLE).is_none() && !up.arguments.iter().any(|word| word.starts_with("-v"))
+        {
+            environment.insert(0, (LOG_VARIABLE.to_owned(), LOG_FILTER.to_owned()));
+        }
+        self.daemon().start(&program, &environment)
     }
 
     /// Starts the daemon again the way a person does whose desktop has been in the flock before.

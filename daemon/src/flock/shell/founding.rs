@@ -294,7 +294,7 @@ impl Shell {
     /// More than half of the roster has given its word.
     async fn found_anew(&mut self, ask: Ask, roster: &Roster, members: &[Member]) {
         let Ok(id) = ask.lineage.group.parse::<GroupId>() else { return };
-        tracing::warn!(group = %id, epoch = ask.lineage.epoch, revision = %ask.position.revision, "founding the group anew: its voters are lost, and more than half of the desktops are here");
+        tracing::info!(group = %id, epoch = ask.lineage.epoch, revision = %ask.position.revision, "founding the group anew: its voters are lost, and more than half of the desktops are here");
         if let Err(why) = self.settle_on_best().await {
             tracing::error!(why, "the group cannot be founded anew");
             return;

@@ -404,7 +404,7 @@ impl Shell {
 
     /// Gives up the present group for another. What its log holds for people is kept as their intent.
     async fn yield_to(&mut self, to: Lineage, why: String) {
-        tracing::warn!(group = to.group, epoch = to.epoch, why, "this group yields to another");
+        tracing::info!(group = to.group, epoch = to.epoch, why, "this group yields to another");
         self.stop_following();
         // Until the next tick the old group must not look current, or its replica would be merged into itself.
         self.status.send_modify(|status| (status.quorum, status.current) = (false, false));

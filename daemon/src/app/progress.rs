@@ -1,0 +1,129 @@
+//! Progress lines of `gaggle up`: nodes that come and go, and changes of quorum.
+
+use super::{Milestone, facts};
+use crate::flock::FlockStatus;
+use gaggle_sched::state::{Store, View};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
+/// Consecutive samples without quorum before that is reported. Startup and elections take fewer.
+const QUORUM_GRACE_SAMPLES: u32 = 4;
+
+/// Whether each node is Ready, by name.
+type Readiness = BTreeMap<String, bool>;
+
+#[derive(Default)]
+struct Progress {
+    /// `None` before the first quorum: the nodes that are there at the start are not news.
+    nodes: Option<Readiness>,
+    samples_without_quorum: u32,
+}
+
+impl Progress {
+    /// The lines that describe the change since the last sample.
+    fn sample(&mut self, status: &FlockStatus, nodes: Readiness) -> Vec<String> {
+        if !status.quorum {
+            self.samples_without_quorum = self.samples_without_quorum.saturating_add(1);
+            let due = self.samples_without_quorum == QUORUM_GRACE_SAMPLES;
+            return Vec::from_iter(due.then(|| no_quorum(status)));
+        }
+        let mut lines = Vec::new();
+        if std::mem::take(&mut self.samples_without_quorum) >= QUORUM_GRACE_SAMPLES {
+            lines.push("the cluster has quorum".to_owned());
+        }
+        if let Some(before) = &self.nodes {
+            lines.extend(nodes.iter().filter_map(|(name, ready)| match (before.get(name), ready) {
+                (None, _) => Some(format!("{name} joined")),
+                (Some(false), true) => Some(format!("{name} is available")),
+                (Some(true), false) => Some(format!("{name} is unavailable")),
+                _ => None,
+            }));
+            lines.extend(
+                before.keys().filter(|name| !nodes.contains_key(*name)).map(|name| format!("{name} left")),
+            );
+        }
+        self.nodes = Some(nodes);
+        lines
+    }
+}
+
+fn no_quorum(status: &FlockStatus) -> String {
+    match status.roster {
+        0 => "still looking for the cluster (see `gaggle status`)".to_owned(),
+        members => format!(
+            "no quorum, with {} of {members} nodes: scheduling is paused (see `gaggle status`)",
+            status.there
+        ),
+    }
+}
+
+fn other_nodes(store: &Store, own_name: &str) -> Readiness {
+    let resource = facts::nodes();
+    let others = store.list(&resource, None).filter(|(key, _)| key.name != own_name);
+    others
+        .map(|(key, node)| {
+            let mut conditions = node.value()["status"]["conditions"].as_array().into_iter().flatten();
+            (
+                key.name,
+                conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True"),
+            )
+        })
+        .collect()
+}
+
+pub async fn report_forever(
+    view: View,
+    status: watch::Receiver<FlockStatus>,
+    own_name: String,
+    report: Arc<impl Fn(Milestone)>,
+) {
+    let mut progress = Progress::default();
+    let mut first_quorum = status.clone();
+    loop {
+        let nodes = view.read(|store| other_nodes(store, &own_name));
+        let now = status.borrow().clone();
+        progress.sample(&now, nodes).into_iter().for_each(|line| report(Milestone::Step(line)));
+        // Take the baseline at once, so that a node which joins right afterwards is reported.
+        let formed = async { first_quorum.wait_for(|status| status.quorum && status.current).await.is_ok() };
+        tokio::select! {
+            () = tokio::time::sleep(SAMPLE_INTERVAL) => {}
+            true = formed, if progress.nodes.is_none() => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(progress: &mut Progress, quorum: bool, nodes: &[(&str, bool)]) -> Vec<String> {
+        let status = FlockStatus { quorum, there: 1, roster: 3, ..FlockStatus::default() };
+        progress.sample(&status, nodes.iter().map(|&(name, ready)| (name.to_owned(), ready)).collect())
+    }
+
+    #[test]
+    fn each_change_of_a_node_is_reported_once() {
+        let progress = &mut Progress::default();
+        assert!(sample(progress, true, &[("a", true), ("b", false), ("c", true)]).is_empty());
+        let after = [("a", false), ("b", true), ("d", true)];
+        assert_eq!(
+            sample(progress, true, &after),
+            ["a is unavailable", "b is available", "d joined", "c left"]
+        );
+        assert!(sample(progress, true, &after).is_empty());
+    }
+
+    #[test]
+    fn only_a_lasting_loss_of_quorum_is_reported() {
+        let progress = &mut Progress::default();
+        for quorum in [true, false, true] {
+            assert!(sample(progress, quorum, &[]).is_empty());
+        }
+        let lines: Vec<_> = (0..20).flat_map(|_| sample(progress, false, &[])).collect();
+        assert_eq!(lines, ["no quorum, with 1 of 3 nodes: scheduling is paused (see `gaggle status`)"]);
+        assert_eq!(sample(progress, true, &[]), ["the cluster has quorum"]);
+    }
+}
