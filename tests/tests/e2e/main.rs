@@ -14,6 +14,7 @@ mod duplicates;
 mod electorate;
 mod faults;
 mod founding;
+mod guide;
 mod history;
 mod images;
 mod intent;
