@@ -185,7 +185,8 @@ pub async fn note_forever(file: PathBuf, mut heard: watch::Receiver<u64>) {
         if let (Ok(Err(error)), false) = (written, told) {
             told = true;
             tracing::warn!(%error, file = %file.display(),
-                "when the flock was heard cannot be noted: identities here stop when this daemon is restarted");
+                "failed to save the time of the last leader contact: at-most-once pods will stop if this \
+                 daemon restarts");
         }
         tokio::time::sleep(NOTE_EVERY).await;
     }

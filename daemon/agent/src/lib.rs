@@ -376,7 +376,7 @@ impl Agent {
         question: Question,
         answered: oneshot::Receiver<Result<T, StreamError>>,
     ) -> Result<T, StreamError> {
-        let stopped = || StreamError::Unavailable("the daemon on this desktop is stopping".to_owned());
+        let stopped = || StreamError::Unavailable("the daemon on this node is stopping".to_owned());
         self.questions.send(question).await.map_err(|_| stopped())?;
         answered.await.map_err(|_| stopped())?
     }

@@ -4,7 +4,7 @@ use gaggle_sched::state::{Adopted, Key};
 use serde_json::Value;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the intent of {key} cannot be kept: {why}")]
+#[error("cannot store {key}: {why}")]
 pub struct DocumentError {
     pub key: Key,
     pub why: String,

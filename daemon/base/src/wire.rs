@@ -12,7 +12,7 @@ const TOGETHER_BYTES: usize = 16 << 10;
 /// The other side writes a version that this one does not read.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the other desktop speaks version {0} of the protocol, this one reads {formats}: update the older one",
+    "the other node speaks version {0} of the protocol, this one reads {formats}: update the older one",
     formats = Formats::current()
 )]
 pub struct OtherVersion(pub u8);

@@ -40,9 +40,9 @@ impl fmt::Display for Left {
         f.write_str(match self {
             Self::Gone(Departure::SwitchOff) => "switched off; the cluster remembers this node, and `gaggle up` brings it back",
             Self::Gone(Departure::Down) => "left the cluster; `gaggle up` rejoins it",
-            Self::Last => "stopped; this was the last desktop, its state stays here and `gaggle up` goes on with it",
-            Self::TimedOut => "stopped without having left: the others did not let it go in time, and will see this desktop as gone",
-            Self::Interrupted => "stopped at once; nothing is lost, but the others will see this desktop as gone",
+            Self::Last => "stopped; this was the last node, and `gaggle up` resumes from its saved state",
+            Self::TimedOut => "stopped without leaving: the cluster did not confirm in time and will treat this node as failed",
+            Self::Interrupted => "stopped immediately; no data is lost, but the cluster will treat this node as failed",
         })
     }
 }
@@ -69,11 +69,11 @@ pub async fn leave(
             LeaveProgress::InRoster if !ending && status.borrow().quorum && *agent.pods().borrow() > 0 => {
                 ending = true;
                 deadline = Instant::now() + PODS_WITHIN;
-                tell("ending the pods here".into());
+                tell("stopping this node's pods".into());
             }
             LeaveProgress::Voting | LeaveProgress::InRoster if told.as_ref() == Some(&progress) => {}
-            LeaveProgress::Voting => tell("handing its vote over".into()),
-            LeaveProgress::InRoster => tell("waiting to be taken out of the roster".into()),
+            LeaveProgress::Voting => tell("transferring this node's vote".into()),
+            LeaveProgress::InRoster => tell("waiting to be removed from the member list".into()),
         }
         told = Some(progress);
         tokio::select! {
@@ -108,7 +108,7 @@ pub async fn clear(agent: &Agent, tell: &impl Fn(String)) {
     if count > 0 {
         tell("removing containers".into());
         if !eventually(&mut pods, Instant::now() + PODS_WITHIN, |pods| *pods == 0).await {
-            tell("some containers could not be removed in time; they are when this desktop rejoins".into());
+            tell("timed out removing containers; the rest will be removed when this node rejoins".into());
         }
     }
 }

@@ -208,7 +208,10 @@ impl Daemon {
             dir.node_key()?,
         )
         .with_context(|| {
-            format!("the desktops' network cannot start on {} (choose another with --listen)", options.listen)
+            format!(
+                "cannot listen for other nodes on {} (choose another address with --listen)",
+                options.listen
+            )
         })?;
         let seed = key.derive("data port authority");
         let data_port = DataPort::start(transport.clone(), &seed, options.listen.ip(), data_port).await?;
@@ -221,8 +224,8 @@ impl Daemon {
         if let Some(aside) = damaged {
             let aside = aside.display();
             report(Milestone::Problem(format!(
-                "the documents of what was asked for were damaged; they are set aside in {aside} and fetched anew from \
-                 the other desktops (what was written on this one alone and reached no other is lost)"
+                "the object database is damaged and was set aside in {aside}; fetching it from the other \
+                 nodes. Writes that reached no other node are lost"
             )));
         }
         let view = View::default();
@@ -496,7 +499,7 @@ impl Daemon {
         let gateway = self.agent.engine().borrow().gateway;
         let named: Vec<_> = addresses.iter().copied().chain(gateway).collect();
         if let Err(error) = self.certificate.set_addresses(&named) {
-            tracing::error!(%error, "the API keeps its old certificate");
+            tracing::error!(%error, "failed to renew the API certificate");
         }
         let reachable = addresses::reachable(&addresses);
         let facts =
@@ -510,7 +513,7 @@ impl Daemon {
             name: self.options.name.to_string(),
         };
         if let Err(error) = self.dir.remember(&remembered) {
-            tracing::warn!(%error, "peers are not remembered");
+            tracing::warn!(%error, "failed to save the peer list");
         }
     }
 

@@ -43,10 +43,10 @@ pub enum RequestError {
     Unreachable { address: String, source: BoxError },
     #[error("the request to {address} failed")]
     Broken { address: String, source: BoxError },
-    #[error("{address} has not answered within {} s; `gaggle status` shows whether the cluster can act",
+    #[error("{address} has not answered within {} s; `gaggle status` shows whether the cluster has quorum",
             ANSWER_TIMEOUT.as_secs())]
     Late { address: String },
-    #[error("{address} answered with something that is no JSON: is it a gaggle daemon?")]
+    #[error("{address} did not answer with JSON: is it a gaggle daemon?")]
     NotJson { address: String, source: serde_json::Error },
 }
 

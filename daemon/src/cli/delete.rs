@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-/// Take objects away
+/// Delete objects
 ///
 /// Pods get their grace period to end; the command waits until the objects are gone.
 #[derive(clap::Args, Debug)]
@@ -33,7 +33,7 @@ pub struct DeleteArgs {
     /// All objects of the type in the namespace
     #[arg(long, conflicts_with = "selector")]
     all: bool,
-    /// What becomes of the objects that these own
+    /// How to delete dependent objects
     #[arg(long, value_enum, value_name = "HOW", default_value_t = Cascade::Background,
           num_args = 0..=1, default_missing_value = "background", require_equals = true)]
     cascade: Cascade,
@@ -41,13 +41,13 @@ pub struct DeleteArgs {
     #[arg(long, value_name = "BOOL", default_value_t = true, num_args = 0..=1, require_equals = true,
           default_missing_value = "true", action = clap::ArgAction::Set)]
     wait: bool,
-    /// How long to wait [default: for ever]
+    /// How long to wait [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
-    /// Seconds that pods get to end, instead of their own
+    /// Override the pods' termination grace period, in seconds
     #[arg(long, value_name = "SECONDS")]
     grace_period: Option<u32>,
-    /// At once, without waiting for the desktop that runs it to confirm
+    /// Delete immediately, without waiting for the pod's node to confirm
     #[arg(long)]
     force: bool,
     /// Do not fail when an object does not exist
@@ -112,7 +112,7 @@ pub async fn run(place: &Place, args: DeleteArgs) -> anyhow::Result<()> {
         false => find(&connection, &catalogue, &args).await?,
     };
     if args.force {
-        eprintln!("Warning: the containers may still run on a desktop that cannot be reached.");
+        eprintln!("Warning: the containers may still run on a node that cannot be reached.");
     }
     let mut tally = Tally::default();
     let mut leaving = Vec::new();
@@ -136,7 +136,7 @@ pub async fn run(place: &Place, args: DeleteArgs) -> anyhow::Result<()> {
         match args.timeout {
             None => all_gone.await,
             Some(limit) => tokio::time::timeout(limit, all_gone).await.map_err(|_| {
-                anyhow::anyhow!("timed out waiting for the objects to be gone; they still are being deleted")
+                anyhow::anyhow!("timed out waiting for deletion; the objects are still terminating")
             })?,
         }
     }

@@ -9,16 +9,16 @@ use axum::http::Method;
 use futures::StreamExt;
 use std::io::Write;
 
-/// Leave the cluster and stop the daemon on this desktop
+/// Leave the cluster and stop the daemon on this node
 ///
-/// Its pods move to other desktops. The cluster forgets the node, with its labels, taints and cordon.
+/// Its pods move to other nodes. The cluster forgets the node, with its labels, taints and cordon.
 /// To switch a node off and have it remembered, stop `gaggle up` with Ctrl-C or shut the machine down.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct DownArgs {}
 
 const NOT_RUNNING: &str = "\
-no daemon runs on this desktop: nothing to do
+no daemon runs on this node: nothing to do
 If the cluster still lists this node, run `gaggle up` and then `gaggle down`, or `gaggle evict` on another node.
 List any containers that it left with: docker ps --all --filter label=gaggle.dev/node";
 
@@ -36,7 +36,7 @@ pub async fn run(place: &Place, _args: DownArgs) -> anyhow::Result<()> {
             return Ok(());
         }
         Err(RequestError::Unreachable { .. }) => {
-            writeln!(std::io::stdout(), "no daemon runs on this desktop: nothing to do")?;
+            writeln!(std::io::stdout(), "no daemon runs on this node: nothing to do")?;
             return Ok(());
         }
         Err(error) => return Err(error.into()),

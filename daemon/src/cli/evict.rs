@@ -8,17 +8,17 @@ use axum::http::Method;
 use serde_json::Value;
 use std::io::{BufRead, IsTerminal, Write};
 
-/// Remove a desktop for good, dead or alive
+/// Permanently remove a node, whether or not it is running
 ///
 /// Its pods are made again elsewhere, and its key is refused from now on: if it is still running, its daemon
-/// stops. A desktop that is only switched off for a while needs no eviction.
+/// stops. A node that is only switched off for a while needs no eviction.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct EvictArgs {
     /// The node, as `gaggle status` lists it, or its id
     #[arg(value_name = "NAME")]
     node: String,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
@@ -28,7 +28,7 @@ Examples:
   gaggle evict pc7
   gaggle evict pc7 --yes
 
-To come back, the desktop needs a new key: gaggle up --data-dir NEW-DIRECTORY, or the old one moved away.";
+To come back, the node needs a new key: gaggle up --data-dir NEW-DIRECTORY, or the old one moved away.";
 
 pub async fn run(place: &Place, args: EvictArgs) -> anyhow::Result<()> {
     if !args.yes && !confirmed(&args.node)? {
@@ -51,10 +51,13 @@ pub async fn run(place: &Place, args: EvictArgs) -> anyhow::Result<()> {
 fn confirmed(node: &str) -> anyhow::Result<bool> {
     let input = std::io::stdin();
     if !input.is_terminal() {
-        return Err(Usage(format!("nobody can be asked here: say `gaggle evict {node} --yes`")).into());
+        return Err(Usage(format!(
+            "cannot prompt: not a terminal. Confirm with `gaggle evict {node} --yes`"
+        ))
+        .into());
     }
     let mut out = std::io::stdout().lock();
-    write!(out, "Evict {node} for good? Its pods move away and its key is never accepted again. [y/N] ")?;
+    write!(out, "Evict {node} permanently? Its pods will move and its key will be refused. [y/N] ")?;
     out.flush()?;
     let mut line = String::new();
     input.lock().read_line(&mut line)?;

@@ -36,7 +36,7 @@ pub struct ExecArgs {
     tty: bool,
     #[command(flatten)]
     namespace: NamespaceArgs,
-    /// The command and its arguments, behind --
+    /// The command and its arguments, after --
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
@@ -74,7 +74,7 @@ pub async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
     // What is typed into a pipe has no terminal's keys in it.
     let tty = args.tty && (!args.stdin || std::io::stdin().is_terminal());
     if tty != args.tty {
-        eprintln!("Unable to use a TTY: standard input is no terminal");
+        eprintln!("Unable to use a TTY: standard input is not a terminal");
     }
     let flag = |given: bool| given.then_some("true");
     let mut query = Query::default()
@@ -102,7 +102,7 @@ pub async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
     };
     match status.as_slice() {
         [] => bail!("the connection to {name} broke before the command ended"),
-        status => conclude(&serde_json::from_slice(status).context("the API told no end that makes sense")?),
+        status => conclude(&serde_json::from_slice(status).context("the API sent an invalid exit status")?),
     }
 }
 
@@ -210,7 +210,7 @@ fn conclude(status: &Value) -> anyhow::Result<()> {
     if let Some(code) = code.and_then(|code| code.parse().ok()) {
         return Err(Terminated(code).into());
     }
-    bail!("{}", status["message"].as_str().unwrap_or("the command ended badly, and the API does not say how"))
+    bail!("{}", status["message"].as_str().unwrap_or("the command failed, and the API gave no reason"))
 }
 
 #[cfg(test)]

@@ -38,13 +38,13 @@ pub struct GetArgs {
     /// wide, json, yaml, name, or jsonpath={.status.phase}
     #[arg(short, long, value_name = "FORMAT")]
     output: Option<OutputFormat>,
-    /// Go on showing what changes
+    /// Watch for changes
     #[arg(short, long)]
     watch: bool,
     /// Show the labels in a last column
     #[arg(long)]
     show_labels: bool,
-    /// Leave the line of headers out
+    /// Omit the header line
     #[arg(long)]
     no_headers: bool,
     /// Do not fail when a named object does not exist
@@ -54,10 +54,10 @@ pub struct GetArgs {
 
 const EXAMPLES: &str = "\
 Examples:
-  gaggle get pods -o wide              with the desktop that each runs on
+  gaggle get pods -o wide              with the node that each runs on
   gaggle get pods -A -l app=web        in all namespaces, by label
   gaggle get deploy/web -o yaml        one object, whole
-  gaggle get jobs -w                   and what becomes of them
+  gaggle get jobs -w                   watch for changes
   gaggle get all                       what runs in this namespace";
 
 pub async fn run(place: &Place, args: GetArgs) -> anyhow::Result<()> {
@@ -66,7 +66,7 @@ pub async fn run(place: &Place, args: GetArgs) -> anyhow::Result<()> {
     let targets = parse_targets(&catalogue, &args.what)?;
     let named = targets.iter().any(|target| !target.names.is_empty());
     if named && (args.selector.is_some() || args.field_selector.is_some()) {
-        return Err(Usage("a name and a selector together: give one of them".into()).into());
+        return Err(Usage("give either a name or a selector, not both".into()).into());
     }
     if named && args.all_namespaces {
         return Err(Usage("a name cannot be looked up in all namespaces: give -n NAMESPACE".into()).into());

@@ -46,14 +46,14 @@ pub fn take_phrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Phrase
 }
 
 fn read_phrase_file(file: &PathBuf) -> anyhow::Result<Phrase> {
-    let named = || format!("the phrase file {}", file.display());
+    let named = || format!("the passphrase file {}", file.display());
     let mut text = String::new();
     // One byte more than allowed shows that the file is too long, however long it is.
     let limit = MAX_PHRASE_BYTES as u64 + 2;
     let opened = File::open(file).with_context(named)?;
     if opened.metadata().with_context(named)?.mode() & READABLE_BY_OTHERS != 0 {
         let file = file.display();
-        eprintln!("Warning: others on this desktop may read the phrase: chmod 600 {file}");
+        eprintln!("Warning: other users can read the passphrase file: chmod 600 {file}");
     }
     opened.take(limit).read_to_string(&mut text).with_context(named)?;
     Phrase::new(&text).with_context(named)
@@ -61,7 +61,7 @@ fn read_phrase_file(file: &PathBuf) -> anyhow::Result<Phrase> {
 
 /// Starts the same program again, in this process, with the phrase in a pipe.
 fn replace_process(place: &Place, args: &UpArgs, phrase: &Phrase) -> anyhow::Result<Option<Phrase>> {
-    let hidden = "cannot hide the phrase from the process list; give it with --phrase-file FILE";
+    let hidden = "cannot hide the passphrase from the process list; give it with --phrase-file FILE";
     // A pipe holds far more than a phrase, so that this does not block; unlike std's, its ends are inherited.
     let (reading, writing) = nix::unistd::pipe().context(hidden)?;
     File::from(writing).write_all(phrase.expose().as_bytes()).context(hidden)?;

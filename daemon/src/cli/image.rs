@@ -21,8 +21,7 @@ use tokio_util::io::ReaderStream;
 
 /// Load and list container images
 ///
-/// An image that one desktop has is taken from there by every other that needs it, so that no registry is
-/// needed: build, load, run.
+/// Nodes fetch images from each other, so no registry is needed.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct ImageArgs {
@@ -38,7 +37,7 @@ enum ImageCommand {
         #[arg(value_name = "FILE|-")]
         file: PathBuf,
     },
-    /// List the images that the desktops have
+    /// List the images that the nodes have
     Ls {
         /// json: everything, for scripts
         #[arg(short, long, value_name = "FORMAT")]
@@ -86,7 +85,7 @@ async fn load(place: &Place, file: PathBuf) -> anyhow::Result<()> {
     let response = response.map_err(|error| anyhow!("{}: {error:#}", file.display()))?;
     const MAX_REPORT_BYTES: usize = 1 << 20;
     let report = axum::body::to_bytes(response.into_body(), MAX_REPORT_BYTES).await?;
-    let report: Value = serde_json::from_slice(&report).context("the daemon's answer is no JSON")?;
+    let report: Value = serde_json::from_slice(&report).context("the daemon did not answer with JSON")?;
     if let Some(error) = report["error"].as_str() {
         bail!("{}: {error}", file.display());
     }

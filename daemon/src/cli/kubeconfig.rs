@@ -13,27 +13,27 @@ use std::time::Duration;
 
 /// Print a kubeconfig for kubectl and other clients
 ///
-/// Without --user it holds a token with all rights in the cluster: keep it as you keep the phrase. With --user it is
-/// for somebody who may what the role says, everywhere or in one namespace, and for so long; every desktop takes it.
+/// Without --user it holds the administrator's token: protect it like the passphrase.
+/// With --user it grants one role for a limited time, cluster-wide or in one namespace.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct KubeconfigArgs {
-    /// Reach the API there instead of on this desktop; every desktop of the cluster serves it
+    /// The node to connect to; every node serves the API [default: this node]
     #[arg(long, value_name = "HOST[:PORT]")]
     server: Option<String>,
     /// For this user instead of the administrator
     #[arg(long, value_name = "NAME", conflicts_with = "revoke")]
     user: Option<String>,
-    /// What the user may, beside what roles give already: view, edit, admin, cluster-admin or another ClusterRole
+    /// The role to grant: view, edit, admin, cluster-admin or another ClusterRole
     #[arg(long, value_name = "ROLE", requires = "user")]
     role: Option<String>,
-    /// Where the user may it [default: everywhere]
+    /// Grant the role only in this namespace [default: cluster-wide]
     #[arg(short = 'n', long, value_name = "NAMESPACE", requires = "role")]
     namespace: Option<String>,
-    /// For how long, such as 30m, 8h or 720h; a year at most
+    /// Lifetime of the token, such as 30m, 8h or 720h; at most a year
     #[arg(long = "for", value_name = "TIME", value_parser = parse_duration, requires = "user", default_value = "8h")]
     lifetime: Duration,
-    /// Take back every kubeconfig that the user has, and the roles that came with them
+    /// Revoke all of a user's kubeconfigs and the roles granted with them
     #[arg(long, value_name = "NAME", conflicts_with_all = ["server"])]
     revoke: Option<String>,
 }
@@ -42,7 +42,7 @@ const EXAMPLES: &str = "\
 Examples:
   gaggle kubeconfig > ~/.kube/gaggle && chmod 600 ~/.kube/gaggle
   KUBECONFIG=~/.kube/gaggle kubectl get nodes
-  gaggle kubeconfig --server pc7.lab.example > laptop.kubeconfig     for a laptop that is no node
+  gaggle kubeconfig --server pc7.lab.example > laptop.kubeconfig     for a laptop that is not a node
   gaggle kubeconfig --user ann --role view --for 8h > ann.kubeconfig
   gaggle kubeconfig --user ben --role edit -n physics --for 720h --server pc7 > ben.kubeconfig
   gaggle kubeconfig --revoke ann";
@@ -58,7 +58,7 @@ pub async fn run(place: &Place, args: KubeconfigArgs) -> anyhow::Result<()> {
     let file = kubeconfig_file(place)?;
     let text = read_kubeconfig(place, &file)?;
     let mut config: Value =
-        serde_yaml_ng::from_str(&text).with_context(|| format!("{} is no kubeconfig", file.display()))?;
+        serde_yaml_ng::from_str(&text).with_context(|| format!("{} is not a kubeconfig", file.display()))?;
     if let Some(server) = &args.server {
         set_server(&mut config, server).with_context(|| file.display().to_string())?;
     }
@@ -95,7 +95,7 @@ async fn bind(
     role: &str,
     namespace: Option<&str>,
 ) -> anyhow::Result<()> {
-    ensure!(is_segment(role), "--role {role}: this cannot be the name of a ClusterRole");
+    ensure!(is_segment(role), "--role {role}: invalid ClusterRole name");
     match connection.get(&format!("{RBAC}/clusterroles/{role}"), JSON).await {
         Ok(_) => {}
         Err(RequestError::Refused(status)) if status.code == 404 => {
@@ -107,7 +107,7 @@ async fn bind(
     }
     let path = match namespace {
         Some(namespace) => {
-            ensure!(is_segment(namespace), "--namespace {namespace}: this cannot be a namespace's name");
+            ensure!(is_segment(namespace), "--namespace {namespace}: invalid namespace name");
             format!("{RBAC}/namespaces/{namespace}/rolebindings")
         }
         None => format!("{RBAC}/clusterrolebindings"),
@@ -130,7 +130,7 @@ async fn bind(
 
 async fn revoke(connection: &Connection, user: &str) -> anyhow::Result<()> {
     connection.write(Method::POST, "/gaggle/v1/revocations", JSON, &json!({"name": user})).await?;
-    super::say(&format!("no kubeconfig that {user} had until now is taken any more"));
+    super::say(&format!("revoked all kubeconfigs of {user}"));
     for plural in ["clusterrolebindings", "rolebindings"] {
         let list = connection.get(&format!("{RBAC}/{plural}"), JSON).await?;
         for binding in list["items"].as_array().into_iter().flatten() {
@@ -152,7 +152,7 @@ async fn revoke(connection: &Connection, user: &str) -> anyhow::Result<()> {
                 Err(error) => return Err(error.into()),
             }
             let role = binding["roleRef"]["name"].as_str().unwrap_or_default();
-            super::say(&format!("{user} has the role {role} no more{at}"));
+            super::say(&format!("removed the role {role} from {user}{at}"));
         }
     }
     Ok(())

@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::io::Write;
 use std::time::Duration;
 
-/// Show what a pod has written
+/// Print a pod's logs
 ///
 /// For a Deployment, ReplicaSet or Job, one of its pods is taken.
 #[derive(clap::Args, Debug)]
@@ -26,13 +26,13 @@ pub struct LogsArgs {
     /// The container [default: the only one, or the pod's default]
     #[arg(short, long, value_name = "NAME")]
     container: Option<String>,
-    /// Go on showing what it writes
+    /// Stream new lines
     #[arg(short, long)]
     follow: bool,
     /// Only the last N lines (-1: all)
     #[arg(long, value_name = "N", default_value_t = -1, allow_negative_numbers = true)]
     tail: i64,
-    /// Of the container's last run before this one
+    /// Show the logs of the container's previous run
     #[arg(short, long)]
     previous: bool,
     /// Put the time before each line
@@ -41,7 +41,7 @@ pub struct LogsArgs {
     /// Only lines newer than this (30s, 5m, 1h)
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     since: Option<Duration>,
-    /// At most so many bytes
+    /// Maximum number of bytes to print
     #[arg(long, value_name = "N")]
     limit_bytes: Option<u64>,
     #[command(flatten)]

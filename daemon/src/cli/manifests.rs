@@ -25,7 +25,7 @@ pub struct ManifestArgs {
     /// A file or directory of manifests, or - for standard input (may be repeated)
     #[arg(id = "files", short = 'f', long = "filename", value_name = "FILE|DIR|-")]
     files: Vec<PathBuf>,
-    /// Also look into the directories of a directory
+    /// Also read subdirectories
     #[arg(short = 'R', long, requires = "files")]
     recursive: bool,
 }
@@ -50,7 +50,7 @@ impl ManifestArgs {
             }
             if file.to_str().is_some_and(|name| name.starts_with("http://") || name.starts_with("https://")) {
                 let advice =
-                    format!("{0} is not fetched: curl -fsSL {0} | gaggle apply -f -", file.display());
+                    format!("URLs are not supported: use curl -fsSL {0} | gaggle apply -f -", file.display());
                 return Err(Usage(advice).into());
             }
             for path in self.expand(file)? {
@@ -59,7 +59,7 @@ impl ManifestArgs {
                 parse(&text.with_context(|| name.clone())?, &name, &mut manifests)?;
             }
         }
-        ensure!(!manifests.is_empty() || self.files.is_empty(), "no objects found in what -f names");
+        ensure!(!manifests.is_empty() || self.files.is_empty(), "no objects found in the given manifests");
         Ok(manifests)
     }
 
@@ -229,7 +229,7 @@ fn to_json(yaml: serde_yaml_ng::Value, depth: usize) -> anyhow::Result<Value> {
             (Some(whole), _, _) => whole.into(),
             (None, Some(whole), _) => whole.into(),
             (None, None, Some(real)) if real.is_finite() => real.into(),
-            _ => bail!("{number} is a number that JSON does not have"),
+            _ => bail!("the number {number} cannot be represented in JSON"),
         },
         Yaml::Sequence(list) => {
             Value::Array(list.into_iter().map(|item| to_json(item, depth + 1)).collect::<Result<_, _>>()?)
@@ -237,7 +237,9 @@ fn to_json(yaml: serde_yaml_ng::Value, depth: usize) -> anyhow::Result<Value> {
         Yaml::Mapping(_) => {
             let mut merged = yaml;
             merged.apply_merge()?;
-            let Yaml::Mapping(mapping) = merged else { bail!("a merge key (<<) that is no mapping") };
+            let Yaml::Mapping(mapping) = merged else {
+                bail!("the value of a merge key (<<) must be a mapping")
+            };
             let mut object = Map::new();
             for (key, value) in mapping {
                 let key = key_text(key)?;
@@ -246,7 +248,7 @@ fn to_json(yaml: serde_yaml_ng::Value, depth: usize) -> anyhow::Result<Value> {
             }
             Value::Object(object)
         }
-        Yaml::Tagged(tagged) => bail!("the tag {} means nothing in a manifest", tagged.tag),
+        Yaml::Tagged(tagged) => bail!("the tag {} is not supported in a manifest", tagged.tag),
     })
 }
 
@@ -256,7 +258,7 @@ fn key_text(key: serde_yaml_ng::Value) -> anyhow::Result<String> {
         Yaml::String(text) => Ok(text),
         Yaml::Number(number) => Ok(number.to_string()),
         Yaml::Bool(value) => Ok(value.to_string()),
-        _ => bail!("a key that is no text"),
+        _ => bail!("a key must be a string"),
     }
 }
 

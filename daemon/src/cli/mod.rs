@@ -59,19 +59,19 @@ struct Cli {
 }
 
 const EXAMPLES: &str = "\
-Five minutes:
-  gaggle up                                 on the first desktop; prints the line for the others
-  gaggle up 'five words that it printed'    on every other desktop
-  gaggle status                             who is here, and who leads
+Quick start:
+  gaggle up                                 on the first node; prints the line for the others
+  gaggle up 'five words that it printed'    on every other node
+  gaggle status                             list the nodes and the leader
   gaggle apply -f job.yaml                  run something (Kubernetes manifests)
   gaggle get pods -o wide                   see where it runs
-  gaggle logs -f job/hello                  and what it says
-  gaggle exec -it web -- sh                 look around in a pod
-  gaggle down                               leave properly before switching off for good
+  gaggle logs -f job/hello                  follow its logs
+  gaggle exec -it web -- sh                 open a shell in a pod
+  gaggle down                               leave the cluster
 
 kubectl works too: gaggle kubeconfig > ~/.kube/gaggle && KUBECONFIG=~/.kube/gaggle kubectl get nodes
 
-Exit codes: 0 done, 1 it failed (standard error says why), 2 the command line is wrong; that of the command for exec.";
+Exit codes: 0 success, 1 failure, 2 usage error. exec returns its command's exit code.";
 
 /// Which versions of the wire and disk formats this process pretends to know, for rehearsing an upgrade.
 const FORMATS_VARIABLE: &str = "GAGGLE_FORMATS";

@@ -6,33 +6,32 @@ use axum::http::Method;
 use serde_json::{Value, json};
 use std::io::{BufRead, IsTerminal, Write};
 
-/// Go on without the desktops that are missing
+/// Continue without the missing nodes after losing quorum
 ///
-/// A cluster acts while more than half of its desktops are here. With less it keeps its pods running and what
-/// people write, and waits. This command makes those who are here go on by themselves, from the newest state that
-/// any of them holds.
+/// A cluster has quorum while more than half of its nodes are reachable. Without quorum, pods keep running and
+/// writes are stored, but nothing is scheduled. This command makes the reachable nodes continue from the newest
+/// state that any of them holds.
 ///
-/// The risk: if the others still run, cut off from here, they may go on as well, and pods may run on both sides. When
-/// both meet again they become one cluster by themselves: what people wrote on either side is kept, and pods that
-/// ran twice are reduced to what was asked for.
+/// The risk: if the other nodes are running behind a network partition, pods may run on both sides. The sides
+/// merge when they reconnect: writes from both are kept, and duplicate pods are removed.
 ///
 /// If the cluster resumed without the nodes that stopped last, this command releases the at-most-once pods
 /// that wait for them.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct RecoverArgs {
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  gaggle status          how many desktops are here, of how many
-  gaggle recover         explain the risk, ask, and go on
-  gaggle recover --yes   for scripts that know what they do
+  gaggle status          see how many nodes are reachable
+  gaggle recover         explain the risk, confirm, and recover
+  gaggle recover --yes   skip the confirmation
 
-gaggle up --autonomy 5m does the same unasked, after five minutes.";
+gaggle up --autonomy 5m does the same automatically after five minutes.";
 
 pub async fn run(place: &Place, args: RecoverArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
@@ -41,8 +40,8 @@ pub async fn run(place: &Place, args: RecoverArgs) -> anyhow::Result<()> {
     writeln!(out, "{}", risk(&status))?;
     if !args.yes {
         let input = std::io::stdin();
-        anyhow::ensure!(input.is_terminal(), "nobody can be asked here: say --yes if you take the risk");
-        write!(out, "Go on without them? Type yes: ")?;
+        anyhow::ensure!(input.is_terminal(), "cannot prompt: stdin is not a terminal. Pass --yes to confirm");
+        write!(out, "Continue without them? Type yes: ")?;
         out.flush()?;
         let mut answer = String::new();
         input.lock().read_line(&mut answer)?;
@@ -63,9 +62,9 @@ fn risk(status: &Value) -> String {
     let missing: Vec<&str> = missing.filter_map(|node| node["name"].as_str()).collect();
     let missing = if missing.is_empty() { "the others".to_owned() } else { missing.join(", ") };
     format!(
-        "{} of {} desktops are here. If {missing} still run somewhere, cut off from here, they may go on too, and pods \
-         may run on both sides until they meet again; then both become one cluster. If you can switch them on or mend \
-         the network, do that instead.",
+        "{} of {} nodes are reachable. If {missing} are still running behind a network partition, pods \
+         may run on both sides until they reconnect and merge. If you can switch them on or repair the \
+         network, do that instead.",
         count("there"),
         count("roster"),
     )
@@ -80,6 +79,6 @@ mod tests {
         let status = json!({"there": 2, "roster": 5, "nodes": [
             {"name": "pc1", "role": "voter"}, {"name": "pc3", "role": "gone"}, {"name": "pc4", "role": "gone"}]});
         let text = risk(&status);
-        assert!(text.starts_with("2 of 5 desktops are here. If pc3, pc4 still run"), "{text}");
+        assert!(text.starts_with("2 of 5 nodes are reachable. If pc3, pc4 are still running"), "{text}");
     }
 }

@@ -10,17 +10,17 @@ use axum::http::Method;
 use serde_json::json;
 use std::io::Write;
 
-/// Set how many pods something keeps
+/// Set the number of replicas of a workload
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Example:\n  gaggle scale deploy/web --replicas 5")]
 pub struct ScaleArgs {
     /// TYPE/NAME..., or TYPE NAME...
     #[arg(required = true, value_name = "TYPE/NAME")]
     what: Vec<String>,
-    /// How many pods to keep
+    /// The new number of replicas
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     replicas: i32,
-    /// Only if it keeps this many now
+    /// Scale only if this is the current number of replicas
     #[arg(long, value_name = "N")]
     current_replicas: Option<i64>,
     #[command(flatten)]
@@ -44,7 +44,7 @@ pub async fn run(place: &Place, args: ScaleArgs) -> anyhow::Result<()> {
                 if let Some(expected) = args.current_replicas {
                     let now = connection.get(&format!("{path}/scale"), JSON).await?;
                     let current = now["spec"]["replicas"].as_i64().unwrap_or(0);
-                    ensure!(current == expected, "{name} keeps {current} pods, not {expected}: not scaled");
+                    ensure!(current == expected, "{name} has {current} replicas, not {expected}: not scaled");
                     // Nobody else may have scaled in between.
                     patch["metadata"] = json!({"resourceVersion": now["metadata"]["resourceVersion"]});
                 }

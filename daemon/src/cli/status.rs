@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use serde::Deserialize;
 use std::io::Write;
 
-/// Show who is here, who leads, and whether the cluster can act
+/// Show the nodes, the leader, and whether the cluster has quorum
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct StatusArgs {
@@ -23,7 +23,7 @@ Examples:
   gaggle status
   gaggle status -o json | jq -r .leader
 
-Roles: the leader decides, voters keep the decisions safe with it, followers have a copy of them.";
+Roles: the leader schedules pods, voters commit writes with it, and followers are non-voting replicas.";
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum StatusFormat {
@@ -140,20 +140,20 @@ fn show(out: &mut impl Write, status: &ClusterStatus) -> std::io::Result<()> {
 fn acting(status: &ClusterStatus) -> String {
     let count = match status.roster {
         0 => String::new(),
-        roster => format!(" with {} of {roster} desktops", status.there),
+        roster => format!(" with {} of {roster} nodes", status.there),
     };
-    if status.quorum { format!("acting{count}") } else { format!("WAITING{count}") }
+    if status.quorum { format!("quorum{count}") } else { format!("WAITING{count}") }
 }
 
 /// What a user should know before trusting the table, the daemon's own sentences first.
 fn problems(status: &ClusterStatus) -> Vec<String> {
     let mut problems = status.problems.clone();
     if status.group.is_none() {
-        problems.push("no group has been founded or found yet: give it some seconds".to_owned());
+        problems.push("no group has formed yet: the node is still looking for its peers".to_owned());
     } else if !status.quorum {
-        let why = if status.waiting.is_empty() { "no leader acts" } else { &status.waiting };
+        let why = if status.waiting.is_empty() { "there is no active leader" } else { &status.waiting };
         problems.push(format!(
-            "{why}; meanwhile pods keep running, writes are kept and take effect when the cluster acts again, and \
+            "{why}; until quorum returns, pods keep running, writes are stored but not committed, and \
              nothing new is scheduled"
         ));
     } else if !status.waiting.is_empty() {
@@ -175,7 +175,7 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
         .map(String::as_str)
         .collect();
     if !lost.is_empty() {
-        problems.push(format!("voters that nobody sees: {}", lost.join(", ")));
+        problems.push(format!("voters that are unreachable: {}", lost.join(", ")));
     }
     problems
 }
@@ -199,7 +199,7 @@ mod tests {
              "revision": 30}]}));
         assert_eq!(
             text,
-            "cluster c1, group g1 (epoch 1, term 2), leader pc1, acting with 1 of 1 desktops, revision 30\n\n\
+            "cluster c1, group g1 (epoch 1, term 2), leader pc1, quorum with 1 of 1 nodes, revision 30\n\n\
              NAME   READY   ROLE     ADDRESS         REVISION\n\
              pc1    yes     leader   10.0.0.1:7474   30\n"
         );

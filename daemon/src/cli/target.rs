@@ -34,7 +34,7 @@ pub struct Target {
 pub fn parse_targets(catalogue: &Catalogue, words: &[String]) -> anyhow::Result<Vec<Target>> {
     let Some(first) = words.first() else {
         return Err(Usage(
-            "name what you mean: TYPE, TYPE NAME or TYPE/NAME (pods, node pc1, job/hello)".into(),
+            "no resource given: use TYPE, TYPE NAME or TYPE/NAME (pods, node pc1, job/hello)".into(),
         )
         .into());
     };

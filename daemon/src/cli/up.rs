@@ -15,13 +15,12 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::sync::Once;
 
-/// Make this desktop part of a cluster, in the foreground
+/// Create or join a cluster, and run this node in the foreground
 ///
-/// The same command on every desktop: whoever is first founds the cluster, the others find it (by mDNS on the
-/// same network, by --peer elsewhere) and join. Without a phrase, a desktop that has been in a cluster rejoins
-/// it, and a fresh one makes a phrase and prints the line to type on the others.
+/// Run the same command on every machine. The first creates the cluster; the others find it by mDNS or --peer.
+/// Without a passphrase, a node rejoins its last cluster, and a new node generates and prints a passphrase.
 ///
-/// Whoever holds the phrase can run anything on every desktop of the cluster. The phrase is taken from the
+/// Anyone with the passphrase has root access to every node. The passphrase is read from the
 /// argument (which is hidden from the process list at once), else --phrase-file, else GAGGLE_PHRASE.
 ///
 /// Options that describe the node are saved, and apply until they are given again or reset.
@@ -30,16 +29,16 @@ use std::sync::Once;
 #[derive(clap::Args, Clone, Debug, PartialEq)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct UpArgs {
-    /// The phrase of the cluster: five words or more, in quotes or not
+    /// The passphrase of the cluster: five words or more, in quotes or not
     #[arg(value_name = "PHRASE", hide_possible_values = true)]
     pub phrase: Vec<String>,
-    /// Read the phrase from FILE, which should be readable by you alone
+    /// Read the passphrase from FILE, which should be readable by you alone
     #[arg(long, value_name = "FILE")]
     pub phrase_file: Option<PathBuf>,
-    /// Ask for the phrase on the terminal, without showing it
+    /// Ask for the passphrase on the terminal, without showing it
     #[arg(long, conflicts_with_all = ["phrase", "phrase_file"])]
     pub ask: bool,
-    /// Take a phrase that can be guessed: for trials on your own machine only
+    /// Accept a guessable passphrase: for local experiments only
     #[arg(long)]
     pub force_weak_phrase: bool,
     /// The name of this node [default: the host name]
@@ -48,7 +47,7 @@ pub struct UpArgs {
     /// Where Docker listens [default: unix:///var/run/docker.sock]
     #[arg(long, value_name = "URL", env = "DOCKER_HOST")]
     pub docker_host: Option<DockerHost>,
-    /// Where the other desktops reach this one [default: 0.0.0.0:7474]
+    /// Where the other nodes reach this one [default: 0.0.0.0:7474]
     #[arg(long, value_name = "ADDRESS", value_parser = parse_listen)]
     pub listen: Option<SocketAddr>,
     /// Where the Kubernetes API listens [default: 0.0.0.0:6443]
@@ -57,45 +56,45 @@ pub struct UpArgs {
     /// TCP port for volume and image transfers, on the address of --listen [default: 7475, or a free one]
     #[arg(long, value_name = "PORT")]
     pub data_port: Option<u16>,
-    /// A desktop to reach beyond this network (may be repeated)
+    /// A node to reach beyond this network (may be repeated)
     #[arg(long = "peer", value_name = "HOST[:PORT]")]
     pub peers: Vec<PeerAddress>,
     /// A label of this node, for nodeSelector (may be repeated)
     #[arg(long = "label", value_name = "KEY=VALUE")]
     pub labels: Vec<Label>,
-    /// The CPU that this desktop offers: cores, or thousandths as in 1500m [default: all]
+    /// The CPU that this node offers: cores, or thousandths as in 1500m [default: all]
     #[arg(long, value_name = "CORES")]
     pub cpu: Option<CpuMillis>,
-    /// The memory that this desktop offers, as in 8Gi [default: all]
+    /// The memory that this node offers, as in 8Gi [default: all]
     #[arg(long, value_name = "AMOUNT")]
     pub memory: Option<MemoryBytes>,
-    /// How many pods this desktop runs at most [default: 110]
+    /// How many pods this node runs at most [default: 110]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub max_pods: Option<u32>,
-    /// How many desktops vote at most: 1, 3, 5 or 7. Give the same on all; the leader's counts [default: 7]
+    /// Maximum number of Raft voters: 1, 3, 5 or 7. Use the same value on every node; the leader's applies [default: 7]
     #[arg(long, value_name = "N")]
     pub voters: Option<Voters>,
-    /// Go on without the others after this long with less than half of the desktops (60s, 5m) [default: never]
+    /// Recover automatically after this long without quorum (60s, 5m) [default: never]
     ///
-    /// If the others live, they may go on too, and pods may run twice, until the two meet again. Where this is not
-    /// wished, `gaggle recover` does the same when a person says so.
+    /// If the other nodes are running behind a network partition, pods may run twice until it heals.
+    /// To decide case by case, use `gaggle recover` instead.
     #[arg(long, value_name = "DURATION")]
     pub autonomy: Option<Autonomy>,
     /// Discard the options saved by earlier starts
     #[arg(long)]
     pub reset_options: bool,
-    /// Say more of what happens (-vv: everything); GAGGLE_LOG sets filters exactly
+    /// Log peer IDs and protocol steps (-vv: everything); GAGGLE_LOG sets an exact filter
     #[arg(short, long, action = clap::ArgAction::Count)]
     pub verbose: u8,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  gaggle up                                          found a cluster, or rejoin the last one
-  gaggle up 'ivory canal seven lantern otter'        join with the phrase that the first desktop printed
+  gaggle up                                          create a cluster, or rejoin the last one
+  gaggle up 'ivory canal seven lantern otter'        join with the passphrase that the first node printed
   gaggle up --phrase-file /etc/gaggle.phrase         the same from a file, for a service manager
   gaggle up --peer pc7.lab.example                   reach a cluster on another network
-  gaggle up --cpu 4 --memory 8Gi --label gpu=yes     offer a part of this desktop, and say what it has";
+  gaggle up --cpu 4 --memory 8Gi --label gpu=yes     limit the offered resources and add a label";
 
 impl UpArgs {
     pub fn log_filter(&self) -> &'static str {
@@ -249,7 +248,8 @@ pub fn tell(milestone: Milestone) {
     };
     match milestone {
         Milestone::MadePhrase { phrase } => {
-            say("A new cluster. Type this on the other desktops (whoever has the phrase rules them all):\n");
+            say("Created a new cluster. Anyone with its passphrase has root access to every node. To add a \
+             node, run:\n");
             say(&format!("  gaggle up {phrase}\n"));
         }
         Milestone::Step(step) => aside(&format!("… {step}")),
@@ -259,8 +259,8 @@ pub fn tell(milestone: Milestone) {
                 true => String::new(),
                 false => format!(" --data-dir {}", data_dir.display()),
             };
-            let desktops = if nodes == 1 { "1 desktop".to_owned() } else { format!("{nodes} desktops") };
-            say(&format!("{name} is ready, in a cluster of {desktops}. Look with: gaggle status{dir}"));
+            let desktops = if nodes == 1 { "1 node".to_owned() } else { format!("{nodes} nodes") };
+            say(&format!("{name} is ready, in a cluster of {desktops}. For details: gaggle status{dir}"));
         }
         Milestone::Leaving(line) => aside(&format!("… {line}")),
         Milestone::Stopped => {}
@@ -269,8 +269,11 @@ pub fn tell(milestone: Milestone) {
 
 fn ask_for_phrase() -> anyhow::Result<Phrase> {
     let terminal = console::Term::stderr();
-    anyhow::ensure!(terminal.is_term(), "--ask needs a terminal: give the phrase with --phrase-file FILE");
-    terminal.write_str("Phrase of the cluster: ")?;
+    anyhow::ensure!(
+        terminal.is_term(),
+        "--ask needs a terminal: give the passphrase with --phrase-file FILE"
+    );
+    terminal.write_str("Cluster passphrase: ")?;
     Ok(Phrase::new(&terminal.read_secure_line()?)?)
 }
 

@@ -17,9 +17,9 @@ use std::str::FromStr;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Wait until objects are in a state
+/// Wait for a condition on objects
 ///
-/// Exit code 0 when all are, 1 when the time is over first.
+/// The exit code is 0 when all objects meet it, and 1 on timeout.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct WaitArgs {

@@ -110,7 +110,7 @@ fn find(store: &Store, members: &[Member], node: &str) -> Result<(String, String
         (Some(found), None) => Ok(found),
         (Some(_), Some(_)) => {
             let why = format!(
-                "several desktops call themselves {node}: name the one to evict by its id (gaggle status -o json)"
+                "several nodes call themselves {node}: name the one to evict by its id (gaggle status -o json)"
             );
             Err(Refusal::new(StatusCode::CONFLICT, why))
         }

@@ -200,7 +200,7 @@ async fn keep_batch(intent: &Intent, batch: Vec<(String, Vec<u8>)>) {
         Err(error) => Some(error),
     };
     if let Some(error) = failed {
-        tracing::error!(%error, "committed intent could not be kept; the exchange between desktops will bring it");
+        tracing::error!(%error, "failed to store a committed change; will fetch it from peers");
     }
 }
 
@@ -213,7 +213,7 @@ pub async fn compact_forever(intent: Intent) {
         match intent.compact(u64::try_from(now_ms).unwrap_or_default()).await {
             Ok(0) => {}
             Ok(forgotten) => tracing::debug!(forgotten, "documents of deleted objects were reduced"),
-            Err(error) => tracing::warn!(%error, "documents of deleted objects are kept whole"),
+            Err(error) => tracing::warn!(%error, "failed to compact the documents of deleted objects"),
         }
     }
 }
@@ -344,7 +344,7 @@ async fn begin_anew(
     let change = match intent.prepare(&found.doc, Some(&wish)).await {
         Ok(change) => adopted(change),
         Err(error) => {
-            tracing::error!(%key, %error, "an object's document cannot begin anew");
+            tracing::error!(%key, %error, "failed to recreate an object's document");
             return false;
         }
     };

@@ -63,7 +63,7 @@ impl Known {
             Err(error) => Err(error.to_string()),
         };
         Self(read.unwrap_or_else(|error| {
-            tracing::warn!(path = %path.display(), error, "the list of evicted desktops starts anew");
+            tracing::warn!(path = %path.display(), error, "cannot read the list of evicted nodes; resetting it");
             BTreeMap::new()
         }))
     }
@@ -72,7 +72,7 @@ impl Known {
     fn write(&self, path: &Path) {
         let written = serde_json::to_vec_pretty(&self.0).map_err(anyhow::Error::from);
         if let Err(error) = written.and_then(|bytes| write_atomically(path, &bytes)) {
-            tracing::warn!(%error, "the list of evicted desktops is not kept over a restart");
+            tracing::warn!(%error, "failed to save the list of evicted nodes");
         }
     }
 
@@ -144,7 +144,9 @@ pub async fn bring_forever(
                 Some(why) if complained.as_ref() == Some(peer) => {
                     tracing::debug!(%name, %peer, why, "an eviction is brought again");
                 }
-                Some(why) => tracing::warn!(%name, %peer, why, "evicted by another group, and not here yet"),
+                Some(why) => {
+                    tracing::warn!(%name, %peer, why, "failed to repeat an eviction from a merged cluster; will retry")
+                }
             }
             complained = Some(peer.clone());
             again = Some(BRING_AGAIN);
@@ -182,9 +184,9 @@ pub async fn until_evicted(
         if is_evicted(shown, by, &status.borrow_and_update()) {
             return match by {
                 Some(peer) if !shown => {
-                    format!("this desktop was evicted from the cluster (peer {peer} says so)")
+                    format!("this node was evicted from the cluster (peer {peer} says so)")
                 }
-                _ => "this desktop was evicted from the cluster".into(),
+                _ => "this node was evicted from the cluster".into(),
             };
         }
         let ended = tokio::select! {

@@ -71,7 +71,7 @@ pub fn acts(flock: &FlockStatus) -> Result<(), NotNow> {
         return Ok(());
     }
     Err(NotNow::DoesNotAct(format!(
-        "nobody can be evicted while the flock does not act ({}): bring back enough desktops, then try again",
+        "cannot evict a node without quorum ({}): bring back enough nodes, then try again",
         if flock.why.is_empty() { "there is no leader" } else { &flock.why }
     )))
 }
@@ -88,12 +88,12 @@ fn check_votes(flock: &FlockStatus, members: &[Member], name: &str, peer: &str) 
         return Ok(());
     }
     let why = match flock.voters.len() {
-        1 => format!(
-            "{name} holds the only vote: run `gaggle down` there instead, or add a third desktop first"
-        ),
+        1 => {
+            format!("{name} holds the only vote: run `gaggle down` there instead, or add a third node first")
+        }
         of => format!(
-            "without {name} only {left} of {of} voters would answer, too few to go on: wait some seconds until the dead \
-             ones are replaced, or bring a desktop back"
+            "without {name} only {left} of {of} voters would answer, too few for quorum: wait a few \
+             seconds until failed voters are replaced, or bring a node back"
         ),
     };
     Err(NotNow::NeedsIt(why))
@@ -108,7 +108,7 @@ fn check_roster(roster: &Roster, members: &[Member], name: &str, peer: &str) -> 
     }
     let Count { there, of } = roster.count(others);
     Err(NotNow::NeedsIt(format!(
-        "without {name} only {there} of {of} desktops are here, too few to go on: run `gaggle down` there instead, or bring a \
-         desktop back first"
+        "without {name} only {there} of {of} nodes are reachable, too few for quorum: run `gaggle down` \
+         there instead, or bring a node back first"
     )))
 }

@@ -105,7 +105,7 @@ impl Flock {
             Ok(Some(saved)) => view.write(|store| *store = saved),
             Ok(None) => {}
             // A copy of what others hold: it is fetched again.
-            Err(error) => tracing::warn!(%error, "the saved view is unreadable and is fetched anew"),
+            Err(error) => tracing::warn!(%error, "the saved replica is unreadable; fetching it from peers"),
         }
         let tell = Tell::new(transport.local(), view.clone(), config.notes.clone());
         let (leader, leases) =
@@ -228,9 +228,9 @@ impl Flock {
         let (answer, answered) = oneshot::channel();
         let order = RecoverOrder { answer };
         if self.recover.try_send(order).is_err() {
-            return Err("a recovery is under way already, or this desktop is stopping".into());
+            return Err("a recovery is under way already, or this node is stopping".into());
         }
-        answered.await.unwrap_or_else(|_| Err("this desktop is stopping".into()))
+        answered.await.unwrap_or_else(|_| Err("this node is stopping".into()))
     }
 
     /// How far a leave has come, once this node's facts say that it is leaving.

@@ -37,7 +37,7 @@ async fn keep(changes: Changes, intent: &Intent) {
     };
     match failed {
         Some(error) => {
-            tracing::error!(%error, "writes of a group that did not go on could not be kept as intent")
+            tracing::error!(%error, "failed to store writes from an abandoned Raft log")
         }
         None if count > 0 => tracing::info!(count, "writes of a group that did not go on are kept as intent"),
         None => {}

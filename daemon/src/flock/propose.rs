@@ -118,7 +118,7 @@ impl Propose for ToLeader {
                 let answer = tokio::select! {
                     answer = self.attempt(&txn, leader) => answer,
                     () = deposed(status.clone(), leader) => {
-                        Answer::Unavailable(Unavailable::Unknown(format!("{leader} leads no more")))
+                        Answer::Unavailable(Unavailable::Unknown(format!("{leader} is no longer the leader")))
                     }
                 };
                 match answer {
@@ -181,7 +181,7 @@ impl ToLeader {
     async fn catch_up(&self, revision: Revision, begun: Instant) {
         let until = (begun + DEADLINE).max(Instant::now() + CATCH_UP);
         if tokio::time::timeout_at(until, self.view.reached(revision)).await.is_err() {
-            tracing::warn!(%revision, view = %self.view.revision(), "this desktop's view lags behind a write made through it");
+            tracing::warn!(%revision, view = %self.view.revision(), "the local replica lags behind a write made through this node");
         }
     }
 }
@@ -218,7 +218,7 @@ async fn answer_one(from: &str, txn: &[u8], group: Option<&Group>, view: &View) 
     };
     let Some(group) = group else { return Answer::NotLeader };
     if let Some(key) = view.read(|store| foreign_report(store, &txn, from)) {
-        tracing::warn!(peer = %from, %key, "refused a status report about a pod of another desktop");
+        tracing::warn!(peer = %from, %key, "refused a status report about a pod of another node");
         return Answer::Ordered(Err(Refused::NotFound(key)));
     }
     order(group, txn).await

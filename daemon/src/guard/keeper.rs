@@ -114,7 +114,7 @@ impl Keeper {
                 self.child = Some((child, teller, Instant::now()));
             }
             Err(error) => {
-                tracing::warn!(%error, "the guard cannot be started: if this daemon is killed, pods of which at most one may run go on here");
+                tracing::warn!(%error, "cannot start the watchdog: at-most-once pods will keep running if this daemon is killed");
                 self.rest();
             }
         }
@@ -154,7 +154,7 @@ impl Keeper {
 
     fn lost(&mut self, how: &str) {
         let lasted = self.child.take().is_some_and(|(_, _, since)| since.elapsed() >= LASTED);
-        tracing::warn!(how, "the guard has ended, and another one is started");
+        tracing::warn!(how, "the watchdog exited; restarting it");
         if lasted {
             self.attempts = 0;
         } else {

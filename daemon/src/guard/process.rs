@@ -34,7 +34,7 @@ pub fn run(config: &GuardConfig) -> anyhow::Result<()> {
     detach()?;
     let (duty, taken) = Duty::take(config.duty_file(), &config.cluster, &config.node);
     if let Err(error) = taken {
-        tracing::warn!(%error, "the guard cannot write down that it is on duty");
+        tracing::warn!(%error, "the watchdog cannot write its state file");
     }
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let guard = Guard {
@@ -109,7 +109,7 @@ impl Guard {
             // For people, once; the rest is in the engine's own log.
             Err(error) if kill && !self.told_of_silence => {
                 self.told_of_silence = true;
-                tracing::warn!(%error, "no leader has been heard for too long, and Docker does not say whether pods run here of which at most one may: it is asked again");
+                tracing::warn!(%error, "lost contact with the leader, and Docker does not list the at-most-once pods; will retry");
             }
             Err(error) => tracing::debug!(%error, "Docker does not answer the guard"),
             Ok(_) => self.told_of_silence = false,
@@ -136,7 +136,7 @@ impl Guard {
                     daemon,
                     pods = names.iter().map(String::as_str).collect::<Vec<_>>().join(", "),
                     failed = failed.join("; "),
-                    "no leader has been heard for too long: the guard kills pods of which at most one may run"
+                    "lost contact with the leader: the watchdog is killing at-most-once pods"
                 );
                 self.told_of = names;
             }

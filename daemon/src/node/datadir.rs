@@ -43,7 +43,8 @@ pub struct Remembered {
 /// A file of the data directory that does not say what was written to it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{} is damaged: give the phrase once (gaggle up PHRASE) to mend it, or move the data directory away to join anew",
+        "{} is damaged: run `gaggle up PHRASE` with the passphrase to repair it, or move the data \
+         directory away to join as a new node",
     path.display()
 )]
 struct Damaged {
@@ -115,7 +116,10 @@ impl DataDir {
         let key = <[u8; 32]>::try_from(bytes.as_slice()).ok().map(ClusterKey::from_bytes);
         match key {
             Some(key) if key.cluster_id() == belongs.cluster => Ok(Some(key)),
-            _ => bail!("{} is damaged: give the phrase once (gaggle up PHRASE) to mend it", path.display()),
+            _ => bail!(
+                "{} is damaged: run `gaggle up PHRASE` with the passphrase to repair it",
+                path.display()
+            ),
         }
     }
 
@@ -130,7 +134,7 @@ impl DataDir {
         };
         if let Some(belongs) = known.as_ref().filter(|belongs| belongs.cluster != cluster) {
             bail!(
-                "{} belongs to another cluster ({}, and this phrase makes {cluster}); give another --data-dir, or `gaggle up` without a phrase to rejoin that one",
+                "{} belongs to another cluster ({}, and this passphrase makes {cluster}); give another --data-dir, or `gaggle up` without a passphrase to rejoin that one",
                 self.path.display(),
                 belongs.cluster
             );
@@ -165,7 +169,7 @@ impl DataDir {
         // Only a convenience: without it, peers are found as on the first day.
         self.read_json(REMEMBERED)
             .unwrap_or_else(|error| {
-                tracing::warn!(%error, "what was remembered is unreadable and starts anew");
+                tracing::warn!(%error, "the saved peer list is unreadable; resetting it");
                 None
             })
             .unwrap_or_default()

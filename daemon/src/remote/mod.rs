@@ -47,7 +47,7 @@ where
 {
     let mut acceptor = match transport.accept(protocol, SERVED) {
         Ok(acceptor) => acceptor,
-        Err(error) => return tracing::error!(protocol, %error, "other desktops cannot be served"),
+        Err(error) => return tracing::error!(protocol, %error, "other nodes cannot be served"),
     };
     let places = Arc::new(Semaphore::new(at_once));
     loop {

@@ -30,7 +30,7 @@ pub struct Peer<'a> {
 impl FlockPods {
     pub fn peer<'a>(&'a self, node: &'a str) -> Result<Peer<'a>, StreamError> {
         let id = peer_of(&self.membership.members().borrow(), node)
-            .ok_or_else(|| StreamError::Unavailable(format!("the desktop {node} is not there")))?;
+            .ok_or_else(|| StreamError::Unavailable(format!("node {node} is not connected")))?;
         Ok(Peer { name: node, id, transport: &self.transport })
     }
 }
@@ -54,7 +54,7 @@ impl Peer<'_> {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no answer within {} s", patience.as_secs()),
         };
-        Err(StreamError::Unavailable(format!("the desktop {} cannot be reached: {why}", self.name)))
+        Err(StreamError::Unavailable(format!("the node {} cannot be reached: {why}", self.name)))
     }
 }
 

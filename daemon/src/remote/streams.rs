@@ -67,7 +67,7 @@ pub async fn process(
             () = said.closed() => return,
         };
         if let Some(error) = broken {
-            let why = format!("the connection to the desktop {node} broke: {error}");
+            let why = format!("the connection to the node {node} broke: {error}");
             // A client who hung up meanwhile does not want to know.
             let _ = said.send(Output::Ended(Ended::Lost(why))).await;
         }
@@ -330,7 +330,7 @@ mod tests {
         let mut lost = process(&peer, &pod, &options(&["cat"])).await.unwrap();
         hub.cut(asking.local(), serving.local());
         let Some(Output::Ended(Ended::Lost(why))) = lost.output.recv().await else { panic!("not lost") };
-        assert!(why.starts_with("the connection to the desktop d2 broke"), "{why}");
+        assert!(why.starts_with("the connection to the node d2 broke"), "{why}");
     }
 
     /// Only a sign of life that cannot be sent tells, while the process takes nothing.

@@ -25,7 +25,7 @@ impl Usages for FlockPods {
         let peer = self.peer(node)?;
         let mut stream = peer.ask(USAGE, &(), ANSWER_WITHIN).await?;
         read_frame(&mut stream, ANSWER_LIMIT).await.map_err(|error| {
-            StreamError::Unavailable(format!("the desktop {node} does not say what it takes: {error}"))
+            StreamError::Unavailable(format!("cannot get the resource usage of node {node}: {error}"))
         })
     }
 }

@@ -31,7 +31,7 @@ pub struct ClusterKey(Zeroizing<[u8; 32]>);
 
 /// The stretch needs 64 MiB and fixed parameters; it fails only without that memory.
 #[derive(Debug, thiserror::Error)]
-#[error("the phrase could not be stretched into a key: {reason}")]
+#[error("the passphrase could not be stretched into a key: {reason}")]
 pub struct StretchError {
     reason: String,
 }

@@ -60,9 +60,7 @@ pub enum Standing {
 pub enum PrepareError {
     #[error("this node does not hold its document yet")]
     Missing,
-    #[error(
-        "its document has not come to this desktop yet: edit it again in a moment, or through another desktop"
-    )]
+    #[error("its document has not come to this node yet: edit it again in a moment, or through another node")]
     Behind,
     #[error(transparent)]
     Document(#[from] DocumentError),

@@ -91,8 +91,8 @@ pub struct Refusal {
 impl Refusal {
     fn other_phrase(address: SocketAddr, direction: Direction) -> Self {
         let why = match direction {
-            Direction::Outbound => format!("{address} speaks another phrase, or is no gaggle node"),
-            Direction::Inbound => format!("{address} tried to join with another phrase"),
+            Direction::Outbound => format!("{address} uses another passphrase, or is not a gaggle node"),
+            Direction::Inbound => format!("{address} tried to join with another passphrase"),
         };
         Self { address, direction, at: SystemTime::now(), why }
     }
@@ -115,7 +115,10 @@ impl fmt::Display for Refusal {
 pub enum TransportError {
     #[error("no address to listen on was given")]
     NowhereToListen,
-    #[error("cannot listen on {address}: is it this desktop's, and is no other gaggle running?")]
+    #[error(
+        "cannot listen on {address}: check that the address belongs to this machine and that no other gaggle \
+     is running"
+    )]
     Listen { address: SocketAddr, source: io::Error },
     #[error("a peer was given that cannot be dialled")]
     Peer(#[from] AddressError),

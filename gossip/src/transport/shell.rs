@@ -372,7 +372,7 @@ impl Shell {
             // A stranger that keeps knocking must not fill the log.
             let repeated = told.as_ref().is_some_and(|last| last.repeats(&refusal));
             if !repeated {
-                tracing::warn!(address = %refusal.address, direction = ?refusal.direction, "a peer holds another phrase");
+                tracing::warn!(address = %refusal.address, direction = ?refusal.direction, "a peer holds another passphrase");
             }
             *told = Some(refusal);
         });

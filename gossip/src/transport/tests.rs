@@ -130,7 +130,7 @@ async fn another_phrase_gets_no_stream_and_both_users_hear_of_it() {
     let mut told = stranger.refusals();
     let outbound = timeout(PATIENCE, told.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     assert_eq!((outbound.address, outbound.direction), (at, Direction::Outbound));
-    assert!(outbound.to_string().contains("another phrase"), "{outbound}");
+    assert!(outbound.to_string().contains("another passphrase"), "{outbound}");
     let mut told = ours.refusals();
     let inbound = timeout(PATIENCE, told.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     assert_eq!(inbound.direction, Direction::Inbound);

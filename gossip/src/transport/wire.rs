@@ -80,7 +80,7 @@ async fn admit(
         // Full means that enough of them are told already.
         let _ = refusals.try_send(Refusal::other_phrase(address, direction));
     }
-    Err(io::Error::new(io::ErrorKind::PermissionDenied, "the other side holds another phrase"))
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, "the other side holds another passphrase"))
 }
 
 /// The address that is at the other end of an endpoint.

@@ -37,7 +37,7 @@ pub enum ProposeError {
     #[error("too few of the voters can be reached")]
     NoQuorum,
     /// Nothing was written.
-    #[error("too few of the flock's desktops stand behind this leader")]
+    #[error("this leader does not hold leases from a majority of the nodes")]
     NotActing,
     /// It may or may not be committed later.
     #[error("the outcome is not known: {0}")]
@@ -123,7 +123,8 @@ pub(super) async fn run(
         match result {
             // Another group may have been founded meanwhile, without these: whoever asked must not be told that they count.
             Ok(_) if late => {
-                let error = ProposeError::Unknown("it was ordered when this leader might no longer act");
+                let error =
+                    ProposeError::Unknown("the leader's lease expired before the write was committed");
                 answers.into_iter().for_each(|answer| _ = answer.send(Err(error.clone())));
             }
             // Each transaction has its own outcome; whoever does not wait for it any more does not hear it.

@@ -117,7 +117,7 @@ fn full_a_desktop_alone_with_a_damaged_log_says_what_is_lost_and_has_what_was_as
         bench.wait_until(SOON, "what was asked for", || Ok(has(one, "asked-for")?.then_some(())))?;
         one.replicas("web", 2, RECOVERS)?;
         let log = one.daemon_log();
-        ensure!(log.contains("no other desktop has a copy") && log.contains("raft.damaged-1"), "{log}");
+        ensure!(log.contains("no other node has a copy") && log.contains("raft.damaged-1"), "{log}");
         one.kubectl("create configmap after --from-literal=a=b")?.ok()?;
         Ok(())
     });

@@ -280,7 +280,7 @@ fn never_twice_although(fails: fn(&Desktop) -> Result<()>, comes_back: fn(&Deskt
         moved(bench, asked, &lost, &victim.name())?;
         never_twice(&out)?;
         let log = victim.daemon_log();
-        ensure!(log.contains("the guard kills") && log.contains(&lost), "its guard did not do it");
+        ensure!(log.contains("the watchdog is killing") && log.contains(&lost), "its guard did not do it");
         comes_back(victim)?;
         bench.assembled(&[1, 2, 3])?;
         asked.replicas("db", 3, SOON)?;

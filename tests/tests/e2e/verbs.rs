@@ -191,7 +191,7 @@ const CHANGED: &[Line] = &[
         &[
             "/chart created",
             "apiservice.apiregistration.k8s.io/v1.chart.example created",
-            "Warning: webhooks are kept",
+            "Warning: webhooks are stored",
         ],
     ),
     line(

@@ -56,7 +56,7 @@ impl Shell {
                 tracing::warn!(
                     pods = singles.len(),
                     slept,
-                    "no leader has been heard for too long: pods of which at most one may run are stopped"
+                    "lost contact with the leader: stopping at-most-once pods"
                 );
             }
             self.over = over;

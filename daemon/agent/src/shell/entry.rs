@@ -216,7 +216,7 @@ impl Shell {
             let attempt = attempt_of(&pod);
             if attempt < entry.attempt {
                 tracing::warn!(pod = %id.name, namespace = %id.namespace, %attempt, obeyed = %entry.attempt,
-                    "an older binding of a pod is not obeyed");
+                    "ignoring a stale pod binding");
                 continue;
             }
             let same =

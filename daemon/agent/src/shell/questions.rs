@@ -66,7 +66,7 @@ impl Shell {
 
     /// The pod, if it is this desktop's and the engine answers.
     fn entry_for(&mut self, pod: &PodRef) -> Result<&mut Entry, StreamError> {
-        let missing = || StreamError::NotFound(format!("pod \"{}\" is not on this desktop", pod.name));
+        let missing = || StreamError::NotFound(format!("pod \"{}\" is not on this node", pod.name));
         let entry = self.entries.get_mut(&pod.uid).ok_or_else(missing)?;
         if self.linked.is_none() {
             let problem = self.inputs.engine_state.borrow().problem.clone().unwrap_or_default();

@@ -275,8 +275,8 @@ impl ApiError {
     pub fn from_unavailable(unavailable: &Unavailable) -> Self {
         match unavailable {
             Unavailable::NoQuorum(why) => Self::unavailable(format!(
-                "{why}: less than half of the cluster's desktops can be reached, and this change cannot be kept \
-                 until they are back; try again then"
+                "{why}: the cluster has no quorum, and this change cannot be stored offline; try again \
+                 when more than half of the nodes are reachable"
             )),
             Unavailable::Unknown(why) => {
                 let message =
@@ -285,7 +285,7 @@ impl ApiError {
                 Self::new(504, "Timeout", message)
             }
             Unavailable::Busy(waiting) => {
-                let message = format!("{waiting} changes are waiting to be ordered, try again later");
+                let message = format!("{waiting} changes are waiting to be committed, try again later");
                 Self::new(429, "TooManyRequests", message).retry()
             }
             Unavailable::Never(why) => Self::new(413, "RequestEntityTooLarge", why),

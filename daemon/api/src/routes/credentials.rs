@@ -113,7 +113,7 @@ fn name_of(asked: &Value) -> Result<&str, ApiError> {
     }
     if name == "admin" {
         return Err(ApiError::bad_request(
-            "name: \"admin\" is the user of every desktop's own kubeconfig; choose another name",
+            "name: \"admin\" is the user of every node's own kubeconfig; choose another name",
         ));
     }
     Ok(name)

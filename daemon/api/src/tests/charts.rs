@@ -95,8 +95,11 @@ async fn a_chart_goes_in_as_a_whole_and_says_what_nobody_heeds() {
     let made = k.run_with(&["apply", "-f", "-"], CHART).await;
     assert!(made.ok, "{}{}", made.out, made.err);
     assert_eq!(made.out.matches(" created\n").count(), CHART.matches("\nkind: ").count(), "{}", made.out);
-    for told in ["webhooks are kept, but not called", "policies are kept, but not evaluated", "API services"]
-    {
+    for told in [
+        "webhooks are stored but not called",
+        "policies are stored but not evaluated",
+        "APIServices are stored",
+    ] {
         assert!(made.err.contains(told), "{told} is not in {}", made.err);
     }
     let again = k.ok_with(&["apply", "-f", "-"], CHART).await;
@@ -196,7 +199,7 @@ async fn who_asks_for_a_certificate_is_noted_and_others_approve_and_sign() {
     };
 
     let made = as_ann("POST", REQUESTS, &request("a")).await;
-    assert!(made.warnings[0].contains("nobody signs here"), "{:?}", made.warnings);
+    assert!(made.warnings[0].contains("no built-in signer"), "{:?}", made.warnings);
     let made = made.json();
     assert_eq!(made["spec"]["username"], "ann", "{made}");
     assert!(!made["spec"]["groups"].to_string().contains("masters"), "{made}");

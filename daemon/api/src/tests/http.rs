@@ -186,7 +186,7 @@ async fn a_revision_that_a_founding_left_behind_is_valid_no_more() {
         let answer = server.get(&format!("{path}?resourceVersion={lost}")).await;
         let told = answer.json();
         assert_eq!((answer.code, &told["reason"]), (410, &json!("Expired")), "{path}: {told}");
-        assert!(told["message"].as_str().unwrap().contains("founded anew without it"), "{told}");
+        assert!(told["message"].as_str().unwrap().contains("new epoch without it"), "{told}");
     }
     for path in [CONFIG_MAPS.to_owned(), format!("{CONFIG_MAPS}/a")] {
         assert_eq!(server.get(&format!("{path}?resourceVersion={held}")).await.code, 200, "{path}");

@@ -106,7 +106,7 @@ pub async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Done, Comm
         change.map(Some).map_err(failed)
     };
     if !*state.quorum.borrow() {
-        let why = Unavailable::NoQuorum("less than half of the cluster's desktops can be reached".into());
+        let why = Unavailable::NoQuorum("less than half of the cluster's nodes can be reached".into());
         if is_conditional {
             return refuse(&why);
         }
@@ -158,12 +158,12 @@ async fn keep(
     tracing::info!(%key, %unavailable, "a write was kept as intent");
     let warning = match unavailable {
         Unavailable::Unknown(_) => {
-            "the leader's answer was lost: kept as intent on this desktop and those it reaches, and put into effect, \
-             if it was not already, by the next leader"
+            "the leader's answer was lost: kept as intent (stored on the reachable nodes); the next \
+             leader will commit it if needed"
         }
         _ => {
-            "no quorum: kept as intent on this desktop and those it reaches, and put into effect when more than half \
-             of the cluster is back"
+            "no quorum: kept as intent (stored on the reachable nodes, not yet committed); it takes \
+             effect when more than half of the cluster is back"
         }
     };
     Ok(Done { object: shown, warning: Some(warning.into()) })

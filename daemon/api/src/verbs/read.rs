@@ -68,8 +68,8 @@ pub fn still_valid(store: &Store, asked: Option<Revision>) -> Result<(), ApiErro
     match asked.filter(|asked| store.has_lost(*asked)) {
         None => Ok(()),
         Some(asked) => Err(ApiError::expired(format!(
-            "too old resource version: {asked}: the group was founded anew without it; read again without a \
-             resourceVersion"
+            "too old resource version: {asked}: the cluster recovered into a new epoch without it; read \
+             again without a resourceVersion"
         ))),
     }
 }

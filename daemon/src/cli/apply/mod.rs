@@ -18,7 +18,7 @@ use patch::three_way;
 use serde_json::{Value, json};
 use std::io::Write;
 
-/// Make objects what manifests say: create what is missing, change what differs
+/// Create or update objects from manifests
 ///
 /// Nothing is changed when any of the manifests cannot be read. Applying the same again changes nothing.
 #[derive(clap::Args, Debug)]
@@ -28,10 +28,10 @@ pub struct ApplyArgs {
     manifests: ManifestArgs,
     #[command(flatten)]
     namespace: NamespaceArgs,
-    /// Let the API check everything, and change nothing
+    /// Validate on the server without changing anything
     #[arg(long, value_name = "WHERE", value_parser = ["server", "none"], default_value = "none")]
     dry_run: String,
-    /// json, yaml or name: show the objects as they became
+    /// Print the resulting objects: json, yaml or name
     #[arg(short, long, value_name = "FORMAT")]
     output: Option<OutputFormat>,
 }
@@ -50,7 +50,7 @@ const MAX_ATTEMPTS: usize = 5;
 
 pub async fn run(place: &Place, args: ApplyArgs) -> anyhow::Result<()> {
     if !args.manifests.is_given() {
-        return Err(Usage("say what to apply: gaggle apply -f FILE".into()).into());
+        return Err(Usage("no manifest given: use gaggle apply -f FILE".into()).into());
     }
     let manifests = args.manifests.read()?;
     let connection = Connection::open(place).await?;
@@ -173,8 +173,8 @@ fn with_last_applied(object: &Value) -> anyhow::Result<Value> {
     let text = format!("{plain}\n");
     ensure!(
         text.len() <= MAX_ANNOTATION_BYTES,
-        "it has {} bytes, more than the {MAX_ANNOTATION_BYTES} that can be remembered with it; use \
-         kubectl apply --server-side, or kubectl create",
+        "the manifest has {} bytes, over the limit of {MAX_ANNOTATION_BYTES} for its last-applied \
+         annotation; use kubectl apply --server-side, or kubectl create",
         text.len()
     );
     plain["metadata"]["annotations"][LAST_APPLIED] = Value::String(text);

@@ -49,7 +49,7 @@ pub async fn run(place: &Place, args: DescribeArgs) -> anyhow::Result<()> {
     let targets = parse_targets(&catalogue, &args.what)?;
     let namespace = args.namespace.resolve(&connection)?;
     if args.selector.is_some() && targets.iter().any(|target| !target.names.is_empty()) {
-        return Err(Usage("a name and a selector together: give one of them".into()).into());
+        return Err(Usage("give either a name or a selector, not both".into()).into());
     }
     let reader = Reader { connection, namespace };
     let mut tally = Tally::default();

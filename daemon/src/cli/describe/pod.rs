@@ -129,7 +129,7 @@ fn ports(page: &mut Page, level: usize, ports: &Value) {
         let protocol = port["protocol"].as_str().unwrap_or("TCP");
         let number = text(&port["containerPort"]);
         match port["hostPort"].as_u64() {
-            Some(host) => format!("{number}/{protocol} (on the desktop: {host})"),
+            Some(host) => format!("{number}/{protocol} (on the node: {host})"),
             None => format!("{number}/{protocol}"),
         }
     };

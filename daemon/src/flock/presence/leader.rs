@@ -237,9 +237,7 @@ impl Leader {
                 self.leases = presence::Leases::default();
             }
             None if self.lead.is_some() && self.leases.steps_aside(&self.roster.0, now_ms) => {
-                tracing::warn!(
-                    "desktops have pledged themselves beyond this epoch: this leader steps aside for them"
-                );
+                tracing::warn!("stepping down as leader: other nodes have promised a newer epoch");
                 self.aside_until_ms = Some(now_ms + STEP_ASIDE_MS);
             }
             _ => {}
@@ -434,7 +432,7 @@ impl Leader {
         }
         if self.waits_since.get_or_insert_with(Instant::now).elapsed() >= RESIGN_AFTER {
             tracing::warn!(
-                "more than half of the desktops live, but they do not stand behind this one: another may lead"
+                "a majority of nodes is alive but grants this leader no lease; another node may lead"
             );
             group.resign(self.resigns_for);
             self.resigns_for = (self.resigns_for * 2).min(RESIGN_MAX);

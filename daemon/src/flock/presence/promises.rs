@@ -83,7 +83,8 @@ impl Promises {
                 let error = anyhow::Error::from(error);
                 tracing::error!(
                     error = format!("{error:#}"),
-                    "what this desktop promised is lost: it helps to found no group anew until it follows a newer one"
+                    "this node's stored promise is lost; it cannot take part in recovery until it follows \
+                     a newer epoch"
                 );
                 Grants::lost(now)
             }
@@ -189,7 +190,7 @@ impl Promises {
             let saved =
                 saved.and_then(|saved| saved.map_err(|error| format!("{:#}", anyhow::Error::from(error))));
             if let Err(why) = &saved {
-                tracing::error!(why, "a promise cannot be written down, and is not given");
+                tracing::error!(why, "failed to save a promise, so it was not given");
             }
             saved?;
         }

@@ -197,7 +197,7 @@ impl Shell {
                 roster_revision,
             }),
             Err(error) => {
-                tracing::warn!(%error, "what this desktop's log holds beyond its view is not known");
+                tracing::warn!(%error, "cannot read the unapplied entries of the Raft log");
                 None
             }
         };
@@ -296,7 +296,7 @@ impl Shell {
         let Ok(id) = ask.lineage.group.parse::<GroupId>() else { return };
         tracing::info!(group = %id, epoch = ask.lineage.epoch, revision = %ask.position.revision, "founding the group anew: its voters are lost, and more than half of the desktops are here");
         if let Err(why) = self.settle_on_best().await {
-            tracing::error!(why, "the group cannot be founded anew");
+            tracing::error!(why, "failed to recover into a new epoch");
             return;
         }
         let here = self.here(members);
@@ -335,7 +335,7 @@ impl Shell {
     /// Founds a group with the view, in place of what the disk holds of another.
     pub(super) async fn begin_group(&mut self, id: GroupId, epoch: u64) -> bool {
         if let Err(error) = self.forget_part().await {
-            tracing::error!(error, "the old group's files are in the way");
+            tracing::error!(error, "failed to remove the previous Raft files");
             return false;
         }
         let config = super::part::raft_config(&self.config, self.me, self.leases.gate());
@@ -348,7 +348,7 @@ impl Shell {
                 true
             }
             Err(error) => {
-                tracing::error!(%error, "the group cannot be founded");
+                tracing::error!(%error, "failed to bootstrap the Raft group");
                 false
             }
         }

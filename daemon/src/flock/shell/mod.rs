@@ -428,7 +428,7 @@ impl Shell {
             self.lead.send_replace(None);
             group.stop().await;
         } else if let Err(why) = self.save_now().await {
-            tracing::warn!(why, "the view could not be saved");
+            tracing::warn!(why, "failed to save the local replica");
         }
     }
 }

@@ -39,7 +39,7 @@ impl Shell {
             }
             Err(error) => {
                 self.why = format!("cannot found a group: {error}");
-                tracing::error!(%error, "cannot found a group");
+                tracing::error!(%error, "failed to bootstrap the Raft group");
             }
         }
     }
@@ -71,7 +71,7 @@ impl Shell {
         // What could not be taken up again is of no use any more: the group adds this node anew.
         self.revive_at = None;
         if let Err(error) = self.forget_part().await {
-            tracing::warn!(error, "the files of an earlier part could not be removed");
+            tracing::warn!(error, "failed to remove the previous Raft files");
         }
         let (network, view) = (self.network.clone(), self.view.clone());
         match Group::join(config, network, view, status.group.clone(), of.epoch, voters).await {
@@ -82,7 +82,7 @@ impl Shell {
                 Some(group)
             }
             Err(error) => {
-                tracing::error!(%error, "cannot join the electorate");
+                tracing::error!(%error, "failed to become a voter");
                 None
             }
         }
@@ -103,7 +103,7 @@ impl Shell {
                     let error = anyhow::Error::from(error);
                     tracing::error!(
                         error = format!("{error:#}"),
-                        "what this desktop's log held beyond its view is lost"
+                        "the unapplied entries of the Raft log are lost"
                     );
                     None
                 }
@@ -118,7 +118,7 @@ impl Shell {
         match Group::resume(config, self.network.clone(), self.view.clone()).await {
             Ok(group) => _ = self.part.send_replace(group),
             Err(error) => {
-                tracing::error!(%error, "this node's part cannot be taken up again yet");
+                tracing::error!(%error, "failed to restart the local Raft instance; will retry");
                 self.revive_at = Some(Instant::now() + REVIVE_AFTER);
             }
         }
@@ -158,13 +158,10 @@ impl Shell {
         // The files are this node's memory of its flock. Without them, and before it has written down what it follows next,
         // it would come back as a stranger, and those who are left might be too few without it.
         if let Err(why) = self.save_now().await {
-            tracing::warn!(why, "the view could not be saved");
+            tracing::warn!(why, "failed to save the local replica");
         }
         if let Err(error) = self.forget_part().await {
-            tracing::warn!(
-                error,
-                "the files of a group that this node no longer votes in could not be removed"
-            );
+            tracing::warn!(error, "failed to remove the previous Raft files");
         }
     }
 
@@ -212,7 +209,7 @@ impl Shell {
                     return;
                 }
                 *self.revive_at.get_or_insert_with(|| {
-                    tracing::error!(why = failed, "this node's part in the group failed");
+                    tracing::error!(why = failed, "the local Raft instance failed");
                     Instant::now() + REVIVE_AFTER
                 })
             }
@@ -239,7 +236,7 @@ impl Shell {
             Err(error) => {
                 let why = format!("{:#}", anyhow::Error::from(error));
                 if self.trouble.as_ref() != Some(&why) {
-                    tracing::error!(why, "this node's part in the group cannot be taken up again yet");
+                    tracing::error!(why, "failed to restart the local Raft instance; will retry");
                 }
                 self.trouble = Some(why);
                 self.revive_at = Some(Instant::now() + REVIVE_AGAIN);
@@ -295,16 +292,15 @@ pub(in crate::flock) async fn take_up(
     if others || !known {
         tracing::error!(
             why, %set_aside,
-            "this desktop's copy of the group's log is damaged and set aside; the group's other voters have what was \
-             acknowledged, and this desktop follows them until they make it a voter again (if there are none, what \
-             people asked for comes back from the documents, and the rest is lost)"
+            "this node's Raft log is damaged and set aside; it will be fetched from the other voters. If \
+             there are none, objects written by users are restored and the rest is lost"
         );
     } else {
         tracing::error!(
             why, %set_aside,
-            "the group's log is damaged and set aside, and no other desktop has a copy: what happened since its last \
-             snapshot (statuses, bindings, events) is lost, what people asked for comes back from the documents; if \
-             you have a backup of the data directory, stop gaggle and restore it instead"
+            "the Raft log is damaged and set aside, and no other node has a copy: statuses, bindings and \
+             events since the last snapshot are lost, and objects written by users are restored. If you \
+             have a backup of the data directory, stop gaggle and restore it instead"
         );
     }
     Ok(None)

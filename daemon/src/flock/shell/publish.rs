@@ -198,7 +198,7 @@ impl Shell {
         tokio::task::spawn_blocking(move || {
             let _alone = file.lock().unwrap_or_else(PoisonError::into_inner);
             if let Err(error) = raft::save_view(&path, &view) {
-                tracing::warn!(%error, "the view could not be saved");
+                tracing::warn!(%error, "failed to save the local replica");
             }
         });
     }

@@ -60,7 +60,7 @@ impl Shell {
         tokio::spawn(async move {
             let done = match ask(&rpc, best, &Request::Recover { group }, BEGINS_WITHIN).await {
                 Ok(Answer::Done(done)) => done,
-                Ok(other) => Err(format!("{best}, which holds the newest state, would not: {other:?}")),
+                Ok(other) => Err(format!("{best}, which holds the newest state, refused: {other:?}")),
                 Err(error) => Err(format!("{best}, which holds the newest state, does not answer: {error}")),
             };
             // Whoever asked may have given up.
@@ -72,7 +72,7 @@ impl Shell {
     pub(super) async fn recover_for_peer(&mut self, group: &str) -> Answer {
         let of = self.of.borrow().clone();
         if of.is_none_or(|of| of.group != group) {
-            return Answer::Done(Err("it has turned to another group meanwhile".into()));
+            return Answer::Done(Err("this node has joined another Raft group in the meantime".into()));
         }
         let members = self.membership.members().borrow().clone();
         Answer::Done(self.recover(&members, Cause::Command).await)
@@ -82,7 +82,7 @@ impl Shell {
     pub(super) async fn go_on_alone(&mut self, members: &[Member]) {
         match self.recover(members, Cause::Autonomy).await {
             Ok(done) => {
-                tracing::warn!(done, "going on with less than half of the desktops, as --autonomy says")
+                tracing::warn!(done, "recovering without a majority because of --autonomy")
             }
             Err(why) => tracing::debug!(why, "not going on alone"),
         }
@@ -91,9 +91,9 @@ impl Shell {
     /// Begins a group of its own with those who are here.
     pub(super) async fn recover(&mut self, members: &[Member], cause: Cause) -> Result<String, String> {
         self.few_are_here(members)?;
-        let old = self.of.borrow().clone().ok_or("this desktop is in no group")?;
+        let old = self.of.borrow().clone().ok_or("this node knows no Raft group")?;
         self.settle_on_best().await?;
-        let known = self.best_known().ok_or("this desktop knows of no roster")?;
+        let known = self.best_known().ok_or("this node has no member list")?;
         let mut here = self.here(members);
         let others: BTreeSet<PeerId> =
             here.iter().filter_map(|peer| peer.parse().ok()).filter(|peer| *peer != self.me).collect();
@@ -128,7 +128,7 @@ impl Shell {
         });
         prepared.map_err(|refused| refused.to_string())?;
         if !self.begin_group(id, epoch).await {
-            return Err("the group could not be begun: the daemon's log says why".into());
+            return Err("failed to start a new Raft group: see the daemon's log".into());
         }
         let said = match cause {
             Cause::Command => "gaggle recover",
@@ -155,16 +155,19 @@ impl Shell {
     /// How many are here, and who of them holds the newest view.
     fn few_are_here(&self, members: &[Member]) -> Result<(Count, PeerId), String> {
         if let Some(leader) = self.acting() {
-            return Err(format!("the flock acts, with {leader} as its leader: there is nothing to recover"));
+            return Err(format!(
+                "the cluster has quorum, with {leader} as its leader: there is nothing to recover"
+            ));
         }
-        let known = self.best_known().ok_or("this desktop is in no group that it could go on with")?;
+        let known = self.best_known().ok_or("cannot recover: this node knows no Raft group")?;
         let survivors = self.survivors(members);
         let me = self.me.to_string();
         let there = |peer: &str| peer == me || survivors.iter().any(|survivor| survivor.peer == peer);
         let count = known.roster.count(there);
         if known.roster.has_majority(there) {
             return Err(format!(
-                "{} of {} desktops are here, more than half: they go on by themselves in some seconds",
+                "{} of {} nodes are reachable, more than half: the cluster will recover by itself in a \
+                 few seconds",
                 count.there, count.of
             ));
         }
@@ -181,10 +184,10 @@ impl Shell {
             return Answer::Done(Ok(String::new()));
         }
         if of.is_none_or(|of| of.group != old.group) {
-            return Answer::Done(Err("this desktop is of another group".into()));
+            return Answer::Done(Err("this node belongs to another Raft group".into()));
         }
         if self.acting().is_some() {
-            return Answer::Done(Err("this desktop's group acts".into()));
+            return Answer::Done(Err("this node's cluster has quorum".into()));
         }
         self.yield_to(to, "the cluster continues with the nodes present".into()).await;
         self.told_by = Some(from);

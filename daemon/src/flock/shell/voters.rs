@@ -99,7 +99,7 @@ impl Shell {
         self.changing = Some(tokio::spawn(async move {
             match group.set_voters(change.voters.clone()).await {
                 Ok(()) => tell.voters(&before, &change.voters, &change.why),
-                Err(error) => tracing::warn!(%error, "the electorate did not change"),
+                Err(error) => tracing::warn!(%error, "failed to change the voter set"),
             }
         }));
     }

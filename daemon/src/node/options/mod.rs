@@ -29,11 +29,11 @@ pub const DEFAULT_MAX_PODS: u32 = 110;
 /// Why an option cannot be taken. Nothing has been bound or written when this is returned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
-    #[error("the phrase is empty: give at least five words, or leave it out and gaggle makes one")]
+    #[error("the passphrase is empty: give at least five words, or leave it out and gaggle makes one")]
     EmptyPhrase,
-    #[error("the phrase has {0} bytes, more than {MAX_PHRASE_BYTES}: is it the wrong file?")]
+    #[error("the passphrase has {0} bytes, more than {MAX_PHRASE_BYTES}: is it the wrong file?")]
     LongPhrase(usize),
-    #[error("the phrase contains a control character: use plain words in one line")]
+    #[error("the passphrase contains a control character: use plain words in one line")]
     UnprintablePhrase,
     #[error(
         "{0:?} cannot name a node: use lower-case letters, digits, '-' and '.', beginning and ending with \
@@ -57,7 +57,7 @@ pub enum OptionError {
     #[error("{0:?} is not an amount of memory: write it with a unit (8Gi, 512Mi, 8G)")]
     Memory(String),
     #[error(
-        "{given:?} is less memory than one desktop needs ({}): did you forget the unit, as in {given}Gi?",
+        "{given:?} is less memory than one node needs ({}): did you forget the unit, as in {given}Gi?",
         quantity::MIN_MEMORY_TEXT
     )]
     LittleMemory { given: String },
@@ -65,9 +65,9 @@ pub enum OptionError {
         "{0:?} is not where a Docker engine listens: write unix:///var/run/docker.sock or tcp://HOST:PORT"
     )]
     DockerHost(String),
-    #[error("{0:?} is not a size of the electorate: write 1, 3, 5 or 7")]
+    #[error("{0:?} is not a valid number of voters: write 1, 3, 5 or 7")]
     Voters(String),
-    #[error("{0:?} is not a time after which to go on alone: write 30s or longer (60s, 5m, 1h)")]
+    #[error("{0:?} is not a valid recovery delay: write 30s or longer (60s, 5m, 1h)")]
     Autonomy(String),
     #[error("there is no home directory to keep the node's data in: name one with --data-dir DIR")]
     NoHome,

@@ -73,7 +73,7 @@ impl ImagePeers for FlockImages {
         for (place, peer) in holders.into_iter().chain(others).enumerate() {
             match self.ask(peer, image).await {
                 Ok(bytes) => {
-                    tracing::info!(%peer, image, "fetching an image from another desktop");
+                    tracing::info!(%peer, image, "fetching an image from another node");
                     return Ok(Some(bytes));
                 }
                 Err(why) if place < said => problems.push(format!("{peer}: {why}")),
@@ -89,7 +89,7 @@ impl ImagePeers for FlockImages {
 pub async fn serve_images(transport: Transport, agent: Agent) {
     let mut acceptor = match transport.accept(IMAGES, 16) {
         Ok(acceptor) => acceptor,
-        Err(error) => return tracing::error!(%error, "images cannot be served to other desktops"),
+        Err(error) => return tracing::error!(%error, "images cannot be served to other nodes"),
     };
     let places = Arc::new(Semaphore::new(SENT_AT_ONCE));
     while let Some((peer, stream)) = acceptor.next().await {

@@ -83,6 +83,6 @@ async fn what_is_ordered_late_is_acknowledged_only_by_a_leader_that_may_still_ac
     closes.store(true, Ordering::SeqCst);
     let late = leader.propose(large("y", 320)).await.unwrap_err();
     assert!(begun.load(Ordering::SeqCst), "it was not even begun");
-    assert!(late.to_string().contains("might no longer act"), "{late}");
+    assert!(late.to_string().contains("lease expired"), "{late}");
     bench.end([leader, voter]).await;
 }

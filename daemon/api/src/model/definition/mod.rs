@@ -230,7 +230,8 @@ pub fn warnings(definition: &Value) -> Vec<String> {
     with_rules
         .map(|(i, _)| {
             format!(
-                "spec.versions[{i}].schema: {} are kept, but not evaluated here: objects that break them are accepted",
+                "spec.versions[{i}].schema: {} are stored but not evaluated: objects that break them are \
+                 accepted",
                 RULES
             )
         })

@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 const GROUP: &str = "admissionregistration.k8s.io";
 const WEBHOOKS: Strategy = Strategy::CONDITIONAL
     .counting("webhooks")
-    .unheeded("webhooks are kept, but not called here: objects are accepted as they are sent");
+    .unheeded("webhooks are stored but not called: objects are accepted as they are sent");
 const POLICIES: Strategy = Strategy::CONDITIONAL
     .counting("spec")
-    .unheeded("admission policies are kept, but not evaluated here: objects that break them are accepted");
+    .unheeded("admission policies are stored but not evaluated: objects that break them are accepted");
 
 pub(super) static KINDS: &[Entry] = &[
     Entry {

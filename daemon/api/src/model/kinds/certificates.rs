@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 pub const GROUP: &str = "certificates.k8s.io";
 pub const KIND: &str = "CertificateSigningRequest";
 
-const STRATEGY: Strategy =
-    Strategy::USUAL.unheeded("nobody signs here: the request waits for a signer that you run yourself");
+const STRATEGY: Strategy = Strategy::USUAL
+    .unheeded("there is no built-in signer: the request waits for a signer that you run yourself");
 
 pub(super) static KINDS: &[Entry] = &[Entry {
     group: GROUP,

@@ -13,8 +13,8 @@ pub const GROUP: &str = "apiextensions.k8s.io";
 pub const KIND: &str = "CustomResourceDefinition";
 
 /// Groups are served by the desktops alone.
-const REGISTERED: Strategy = Strategy::CONDITIONAL
-    .unheeded("API services are kept, but not asked here: what they would serve is not served");
+const REGISTERED: Strategy =
+    Strategy::CONDITIONAL.unheeded("APIServices are stored, but requests are not forwarded to them");
 
 pub(super) static KINDS: &[Entry] = &[
     Entry {

@@ -55,7 +55,7 @@ pub async fn pass_on(state: &ApiState, target: &Target, request: Request) -> Res
     let uri: Uri = format!("{path}{query}").parse().map_err(|_| ApiError::no_such_path())?;
 
     let place = PLACES.try_acquire().map_err(|_| {
-        let message = format!("{PASSED_AT_ONCE} requests are passed on by this desktop already");
+        let message = format!("this node is already proxying {PASSED_AT_ONCE} requests");
         ApiError::new(429, "TooManyRequests", message)
     })?;
     let way = Way::of(&parts, own, (pod.value(), port));
@@ -93,9 +93,8 @@ fn find(state: &ApiState, target: &Target) -> Result<(Arc<Object>, u16, bool), A
     if place::is_open(pod.value(), port) {
         return Ok((pod, port, wanted.is_tls));
     }
-    let why = format!(
-        "the pod has the network of its desktop, of which only ports that it declares are reached so, and {port} is none"
-    );
+    let why =
+        format!("port {port} is not declared: only the declared ports of a hostNetwork pod can be proxied");
     Err(ApiError::forbidden(&target.kind, &named.name, &why))
 }
 

@@ -46,7 +46,7 @@ impl Listener {
         let offer = WebSocketOffer::of(parts, MESSAGE_BYTES).await?;
         let protocol = offer.any(&[BINARY, BASE64]);
         let place = PLACES.try_acquire().map_err(|_| {
-            let message = format!("{LISTENERS} clients are told something by this desktop already");
+            let message = format!("this node is already streaming to {LISTENERS} WebSocket clients");
             ApiError::new(429, "TooManyRequests", message)
         })?;
         Ok(Some(Self { offer, protocol, place }))

@@ -154,7 +154,7 @@ async fn forward(state: &ApiState, pod: PodRef, query: &Query, parts: Parts) -> 
 
 fn place() -> Result<SemaphorePermit<'static>, ApiError> {
     let full = || {
-        let message = format!("{STREAMS_AT_ONCE} streams into pods go through this desktop already");
+        let message = format!("{STREAMS_AT_ONCE} streams into pods go through this node already");
         ApiError::new(429, "TooManyRequests", message)
     };
     PLACES.try_acquire().map_err(|_| full())
