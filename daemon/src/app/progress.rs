@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
-/// Consecutive samples without quorum before that is reported. Startup and elections take fewer.
-const QUORUM_GRACE_SAMPLES: u32 = 4;
+/// Consecutive samples before a wait or a loss of quorum is reported. Startup and elections take fewer.
+const GRACE_SAMPLES: u32 = 4;
 
 /// Whether each node is Ready, by name.
 type Readiness = BTreeMap<String, bool>;
@@ -20,6 +20,8 @@ struct Progress {
     /// `None` before the first quorum: the nodes that are there at the start are not news.
     nodes: Option<Readiness>,
     samples_without_quorum: u32,
+    /// What the node waits for although it has quorum, and for how many samples it has.
+    waiting: (String, u32),
 }
 
 impl Progress {
@@ -27,12 +29,17 @@ impl Progress {
     fn sample(&mut self, status: &FlockStatus, nodes: Readiness) -> Vec<String> {
         if !status.quorum {
             self.samples_without_quorum = self.samples_without_quorum.saturating_add(1);
-            let due = self.samples_without_quorum == QUORUM_GRACE_SAMPLES;
+            let due = self.samples_without_quorum == GRACE_SAMPLES;
             return Vec::from_iter(due.then(|| no_quorum(status)));
         }
         let mut lines = Vec::new();
-        if std::mem::take(&mut self.samples_without_quorum) >= QUORUM_GRACE_SAMPLES {
+        if std::mem::take(&mut self.samples_without_quorum) >= GRACE_SAMPLES {
             lines.push("the cluster has quorum".to_owned());
+        }
+        let samples = if self.waiting.0 == status.why { self.waiting.1.saturating_add(1) } else { 1 };
+        self.waiting = (status.why.clone(), samples);
+        if samples == GRACE_SAMPLES && !status.why.is_empty() {
+            lines.push(status.why.clone());
         }
         if let Some(before) = &self.nodes {
             lines.extend(nodes.iter().filter_map(|(name, ready)| match (before.get(name), ready) {
@@ -114,6 +121,15 @@ mod tests {
             ["a is unavailable", "b is available", "d joined", "c left"]
         );
         assert!(sample(progress, true, &after).is_empty());
+    }
+
+    #[test]
+    fn a_lasting_wait_is_reported_once() {
+        let mut progress = Progress::default();
+        let status = FlockStatus { quorum: true, why: "waiting for pc3".into(), ..FlockStatus::default() };
+        assert!(progress.sample(&status, Readiness::new()).is_empty());
+        let lines: Vec<_> = (0..20).flat_map(|_| progress.sample(&status, Readiness::new())).collect();
+        assert_eq!(lines, ["waiting for pc3"]);
     }
 
     #[test]
