@@ -181,7 +181,10 @@ fn stand<'a>(
             RunState::Created => Current::Created(observed),
             RunState::Running { started_at } => match memory.hook(&container.name, observed.restart_count) {
                 Some(hook) => Current::Starting { observed, hook: hook.clone() },
-                None => Current::Running { observed, started_at: *started_at },
+                None => {
+                    let started_at = reported_start(last, observed, *started_at).unwrap_or(*started_at);
+                    Current::Running { observed, started_at }
+                }
             },
             RunState::Exited(exit) => Current::Ended(Box::new(Ended {
                 restart_count: observed.restart_count,
@@ -255,4 +258,20 @@ fn terminated(observed: &Observed, exit: &Exit) -> ContainerStateTerminated {
         finished_at: Some(Time(exit.finished_at)),
         signal: None,
     }
+}
+
+/// The start time that the status already has for this run of the container.
+///
+/// The first report uses the time of the start request or event, but a restarted daemon inspects the
+/// container and gets a slightly different one. A larger difference means that someone restarted it by hand.
+fn reported_start(
+    last: Option<&ContainerStatus>,
+    observed: &Observed,
+    inspected: Timestamp,
+) -> Option<Timestamp> {
+    const MAX_SKEW: Duration = Duration::from_secs(30);
+    let last = last?;
+    let id = last.container_id.as_deref()?.strip_prefix("docker://")?;
+    let reported = last.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0;
+    (id == observed.id && inspected.duration_since(reported).unsigned_abs() <= MAX_SKEW).then_some(reported)
 }

@@ -175,3 +175,16 @@ fn a_changed_image_restarts_its_container_only() {
     let names: Vec<_> = world.starts.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["a", "b", "a"]);
 }
+
+#[test]
+fn a_restarted_daemon_keeps_the_reported_start_time() {
+    for (inspected, expected) in [(1, 0), (600, 600)] {
+        let mut world = World::new(containers(&["a"], "Always"));
+        world.rest();
+        world.wait(700);
+        world.memory = Memory::new(world.now);
+        world.observed.last_mut().unwrap().state = RunState::Running { started_at: at(inspected) };
+        let state = container(&world.rest(), "a").state.clone().unwrap();
+        assert_eq!(state.running.unwrap().started_at.unwrap().0, at(expected));
+    }
+}
