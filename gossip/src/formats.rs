@@ -1,7 +1,8 @@
 //! Which versions of a wire or disk format a build reads, and which one it writes.
 //!
 //! A format changes in two steps, so that a flock of this version and the next one works: the next one reads both the
-//! old form and the new one and still writes the old one; the one after it writes the new form. See ARCHITECTURE.md.
+//! old form and the new one and still writes the old one; the one after it writes the new form.
+//! See docs/internals/formats.md.
 
 use std::fmt;
 use std::ops::RangeInclusive;

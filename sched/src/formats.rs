@@ -3,7 +3,8 @@
 //! The twin of `gossip`'s, which this crate does not know; the daemon sets both.
 //!
 //! A format changes in two steps, so that a flock of this version and the next one works: the next one reads both the
-//! old form and the new one and still writes the old one; the one after it writes the new form. See ARCHITECTURE.md.
+//! old form and the new one and still writes the old one; the one after it writes the new form.
+//! See docs/internals/formats.md.
 
 use std::fmt;
 use std::ops::RangeInclusive;

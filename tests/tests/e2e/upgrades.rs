@@ -1,6 +1,6 @@
 //! Desktops that run different versions: daemons that pretend to be the build before or after this one.
 //!
-//! A format changes in two steps (ARCHITECTURE.md, "Versions"): the next build reads old and new and writes the old
+//! A format changes in two steps (docs/internals/formats.md): the next build reads old and new and writes the old
 //! form, the one after it writes the new one.
 
 use anyhow::{Context, Result, ensure};
