@@ -195,7 +195,7 @@ fn full_recover_releases_at_most_once_pods() {
         at_most_once_pod_waits(one)?;
         one.gaggle("recover --yes")?.ok()?;
         one.pod_in("single", &["Succeeded"])?;
-        one.gaggle("evict d3")?.ok()?;
+        one.gaggle("evict --yes d3")?.ok()?;
         one.gone("node", "d3")
     });
 }

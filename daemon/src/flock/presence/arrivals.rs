@@ -10,12 +10,31 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How long a node that grants no lease is waited for. It covers the 10 s for which a returning node
 /// waits for its own group, and the expiry of its last lease.
 const ANSWER_WITHIN_MS: u64 = 20_000;
+/// How long a node that is known to bring results is waited for, reachable or not. It covers a restart.
+const RETURN_WITHIN_MS: u64 = 30_000;
 
 #[derive(Clone, Copy)]
 enum State {
-    Unknown { since_ms: u64 },
+    Unknown {
+        since_ms: u64,
+    },
     Merging,
     Merged,
+    /// Seen in another group, or lost during its merge.
+    Expected {
+        since_ms: u64,
+    },
+}
+
+impl State {
+    fn pauses(self, now_ms: u64) -> bool {
+        match self {
+            Self::Unknown { since_ms } => now_ms.saturating_sub(since_ms) < ANSWER_WITHIN_MS,
+            Self::Expected { since_ms } => now_ms.saturating_sub(since_ms) < RETURN_WITHIN_MS,
+            Self::Merging => true,
+            Self::Merged => false,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -32,17 +51,27 @@ impl Arrivals {
         }
     }
 
+    pub fn seen_in_other_group(&mut self, peer: PeerId) {
+        if let Some(&State::Unknown { since_ms }) = self.0.get(&peer) {
+            self.0.insert(peer, State::Expected { since_ms });
+        }
+    }
+
     /// Notes which nodes are reachable, and returns whether controllers should wait for one of them.
     pub fn update(&mut self, reachable: &BTreeSet<PeerId>, now_ms: u64) -> bool {
-        self.0.retain(|peer, _| reachable.contains(peer));
+        self.0.retain(|peer, state| match state {
+            _ if reachable.contains(peer) => true,
+            State::Merging => {
+                *state = State::Expected { since_ms: now_ms };
+                true
+            }
+            State::Expected { .. } => state.pauses(now_ms),
+            State::Unknown { .. } | State::Merged => false,
+        });
         for peer in reachable {
             self.0.entry(*peer).or_insert(State::Unknown { since_ms: now_ms });
         }
-        self.0.values().any(|state| match state {
-            State::Unknown { since_ms } => now_ms.saturating_sub(*since_ms) < ANSWER_WITHIN_MS,
-            State::Merging => true,
-            State::Merged => false,
-        })
+        self.0.values().any(|state| state.pauses(now_ms))
     }
 }
 

@@ -252,6 +252,13 @@ impl Leader {
         let new =
             connected.iter().filter(|(_, link)| link.since.elapsed() < DISCOVERY).map(|(peer, _)| *peer);
         let arriving = self.arrivals.update(&alive.chain(new).collect(), boottime_ms());
+        let is_other =
+            |group: &str| !group.is_empty() && self.lead.as_ref().is_some_and(|(own, _)| own.group != group);
+        for member in
+            members.iter().filter(|member| member.group.as_ref().is_some_and(|facts| is_other(&facts.group)))
+        {
+            self.arrivals.seen_in_other_group(member.peer);
+        }
         // Nodes that were switched off before this one may have resumed without it.
         let nodes = || self.view.read(|store| store.count(&Resource::fixed("nodes")));
         let members = self.roster.0.members.len();
