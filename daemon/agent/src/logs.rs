@@ -55,6 +55,12 @@ pub fn target(
     }
     match newest {
         Some(observed) => Ok(LogTarget { id: observed.id.clone() }),
+        None if has_ended(status, &name) || has_ended(wanted.and_then(|pod| pod.status.as_ref()), &name) => {
+            let pod = &pod.name;
+            Err(StreamError::BadRequest(format!(
+                "container \"{name}\" in pod \"{pod}\" was removed from its node before its log was stored"
+            )))
+        }
         None => {
             let reason = waiting(status, &name).unwrap_or("ContainerCreating");
             let pod = &pod.name;
@@ -70,6 +76,10 @@ pub fn target(
             }))
         }
     }
+}
+
+fn has_ended(status: Option<&PodStatus>, name: &str) -> bool {
+    status.and_then(|status| status_of(status, name)?.state.as_ref()?.terminated.as_ref()).is_some()
 }
 
 fn waiting<'s>(status: Option<&'s PodStatus>, name: &str) -> Option<&'s str> {
@@ -111,4 +121,21 @@ pub fn open(
         futures::future::ready((!over).then_some(part))
     });
     Ok(limited.boxed())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_removed_container_is_not_reported_as_starting() {
+        let ended = json!({"name": "main", "state": {"terminated": {"exitCode": 0}}});
+        let pod =
+            json!({"spec": {"containers": [{"name": "main"}]}, "status": {"containerStatuses": [ended]}});
+        let pod: Pod = serde_json::from_value(pod).unwrap();
+        let id = PodId { namespace: "default".into(), name: "p".into(), uid: "u".into() };
+        let error = target(Some(&pod), &id, &BTreeMap::new(), None, &LogOptions::default()).unwrap_err();
+        assert!(error.to_string().contains("was removed"), "{error}");
+    }
 }
