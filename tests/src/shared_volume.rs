@@ -1,7 +1,7 @@
 //! Pods with a shared volume, for tests and benchmarks.
 
-use crate::bench::Desktop;
-use crate::kube::pod_on;
+use crate::bench::{Desktop, poll};
+use crate::kube::{SOON, pod_on};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -23,9 +23,15 @@ impl Desktop {
 
     /// Waits for the end of a pod that must succeed.
     pub fn log_of_succeeded(&self, name: &str) -> Result<String> {
-        let pod = self.pod_in(name, &["Succeeded", "Failed"]);
+        self.make_kubeconfig()?;
+        // A watch: polling with kubectl would take the CPU from the pod.
+        let watch =
+            self.start(&format!("kubectl get pod {name} --watch -o jsonpath='{{.status.phase}} '"))?;
+        let has_ended = || ["Succeeded", "Failed"].iter().any(|phase| watch.stdout().contains(phase));
+        let pod = poll(SOON, "the pod to end", || Ok(has_ended().then_some(())))
+            .and_then(|()| self.get("pod", name));
         let log = self.gaggle(&format!("logs {name}"))?.ok();
-        let pod = pod.with_context(|| format!("its log: {log:?}"))?;
+        let pod = pod.with_context(|| format!("pod {name}, with the log {log:?}"))?;
         ensure!(pod["status"]["phase"] == "Succeeded", "pod {name} failed: {log:?}\n{}", pod["status"]);
         log
     }
