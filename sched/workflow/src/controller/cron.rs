@@ -1,6 +1,6 @@
 //! CronWorkflows: a Workflow per scheduled time, the concurrency policy, and the history limits.
 
-use super::workflow::argo_controller;
+use super::workflow::{argo_controller, is_being_emptied};
 use crate::expr::{Env, time_value};
 use crate::names::{self, API_VERSION, CRON_WORKFLOW, CRON_WORKFLOWS, SCHEDULED_TIME, WORKFLOWS};
 use crate::record::replace;
@@ -49,7 +49,7 @@ impl Controller for CronController {
         let mut plan = Plan::default();
         let Some(object) = store.get(key).filter(|object| !object.is_terminating()) else { return plan };
         plan.requeue(Duration::from_secs(60));
-        if argo_controller(store).is_some() {
+        if argo_controller(store).is_some() || is_being_emptied(store, &key.namespace) {
             return plan;
         }
         let stored = &object.value()["status"];

@@ -67,6 +67,9 @@ impl Controller for WorkflowController {
             }
             return plan;
         }
+        if is_being_emptied(store, &key.namespace) {
+            return plan;
+        }
         match (records.run(), records.program().zip(records.arguments())) {
             (Some(run), _) if run.phase.is_finished() => {
                 commit(records, Run::clone(&run), Vec::new(), now, &mut plan);
@@ -111,6 +114,13 @@ impl WorkflowController {
             ),
         }
     }
+}
+
+/// A namespace that is being deleted may lose a workflow's records before the Workflow itself.
+pub(super) fn is_being_emptied(store: &Store, namespace: &str) -> bool {
+    store
+        .get(&Key::new(Resource::fixed("namespaces"), "", namespace))
+        .is_some_and(|found| found.is_terminating())
 }
 
 /// A Deployment of Argo's controller with a ready pod. Admission refuses new ones, so it predates an upgrade.

@@ -1,7 +1,9 @@
 //! Failure handling, limits, locks, users' actions, cleanup and schedules.
 
 use crate::cluster::{Cluster, PODS, START, key, workflow, yaml};
+use gaggle_sched::state::{Key, Resource};
 use gaggle_workflow::names::{CRON_WORKFLOWS, WORKFLOWS};
+use gaggle_workflow::record::NODES;
 use serde_json::json;
 
 #[test]
@@ -184,4 +186,20 @@ fn a_cron_workflow_follows_its_policy() {
             "{policy}"
         );
     }
+}
+
+#[test]
+fn no_step_runs_again_while_the_namespace_is_deleted() {
+    let mut cluster = Cluster::with([workflow(
+        "templates: [{name: main, steps: [[{name: a, RUN(a)}], [{name: b, RUN(slow)}]]}]",
+    )]);
+    cluster.pass(5);
+    cluster.put(
+        Key::new(Resource::fixed("namespaces"), "", "a"),
+        yaml("metadata: {deletionTimestamp: '2027-01-01T00:00:00Z'}"),
+    );
+    let records: Vec<_> = cluster.store.list(&NODES, None).map(|(key, _)| key).collect();
+    records.into_iter().for_each(|key| cluster.remove(key));
+    cluster.pass(5);
+    assert_eq!((cluster.arguments(), cluster.open_pods().len()), (vec!["a"], 0));
 }
