@@ -1,7 +1,7 @@
 //! Wiring of the storage service to membership, Raft and the data port.
 
 use crate::datadir::DataDir;
-use crate::flock::{Flock, FlockStatus};
+use crate::flock::Flock;
 use crate::pods::{Connection, PodStreams};
 use crate::remote::data_port::DataPort;
 use anyhow::Context;
@@ -125,15 +125,15 @@ fn serve(storage: Arc<Storage>, port: &DataPort) -> io::Result<()> {
 pub struct Nodes {
     view: View,
     members: watch::Receiver<Members>,
-    status: watch::Receiver<FlockStatus>,
+    flock: Flock,
     port: DataPort,
     started: Instant,
 }
 
 impl Nodes {
     pub fn new(view: &View, membership: &Membership, flock: &Flock, port: &DataPort) -> Self {
-        let (members, status) = (membership.members(), flock.status.clone());
-        Self { view: view.clone(), members, status, port: port.clone(), started: Instant::now() }
+        let (members, flock) = (membership.members(), flock.clone());
+        Self { view: view.clone(), members, flock, port: port.clone(), started: Instant::now() }
     }
 }
 
@@ -168,12 +168,16 @@ impl Cluster for Nodes {
     /// A leader of an older release cannot commit file operations, and counts as none.
     fn leader(&self) -> Option<NodeId> {
         let leader = {
-            let status = self.status.borrow();
+            let status = self.flock.status.borrow();
             status.leader.filter(|_| status.quorum && status.current)?
         };
         let members = self.members.borrow();
         let facts = members.iter().find(|member| member.peer == leader)?.node.as_ref()?;
         facts.labels.contains_key(SHARED_VOLUMES_LABEL).then(|| NodeId::of(&leader.to_string()))
+    }
+
+    fn is_merging(&self) -> bool {
+        self.flock.has_unmerged_results()
     }
 
     async fn connect(&self, node: NodeId) -> io::Result<Box<dyn Connection>> {

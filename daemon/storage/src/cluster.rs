@@ -32,6 +32,9 @@ pub trait Cluster: Send + Sync + 'static {
     /// The Raft leader, if it has quorum and the local replica follows it.
     fn leader(&self) -> Option<NodeId>;
 
+    /// Whether this node has an old replica whose files are not merged into the cluster's state yet.
+    fn is_merging(&self) -> bool;
+
     /// An authenticated connection that the other node passes to [`crate::Storage::serve`].
     async fn connect(&self, node: NodeId) -> io::Result<Box<dyn Connection>>;
 }

@@ -50,7 +50,7 @@ pub async fn run(source: &Remote<'_>, target: &Path) -> anyhow::Result<()> {
     for directory in directories {
         copy(directory).await?;
     }
-    stream::iter(others).map(Ok).try_for_each_concurrent(PARALLEL, |entry| copy(entry)).await?;
+    stream::iter(others).map(Ok).try_for_each_concurrent(PARALLEL, &copy).await?;
     Ok(progress.finish()?)
 }
 

@@ -58,7 +58,7 @@ pub async fn run(sources: &[PathBuf], target: &Remote<'_>) -> anyhow::Result<()>
     let send = async |upload: &Upload| {
         upload.send(&progress).await.with_context(|| format!("cannot copy {}", upload.source.display()))
     };
-    stream::iter(&uploads).map(Ok).try_for_each_concurrent(PARALLEL, |upload| send(upload)).await?;
+    stream::iter(&uploads).map(Ok).try_for_each_concurrent(PARALLEL, &send).await?;
     Ok(progress.finish()?)
 }
 

@@ -1,4 +1,4 @@
-//! Background work: repair of missing copies and garbage collection. Both run only while there is quorum.
+//! Background work: repair of missing copies and garbage collection. Both run only with quorum and outside merges.
 
 mod collect;
 mod repair;
@@ -36,7 +36,7 @@ pub async fn run(storage: Arc<Storage>) {
 
 /// Returns how long to pause.
 async fn pass(storage: &Arc<Storage>, collector: &mut Collector) -> Result<Duration, Error> {
-    if storage.config.cluster.leader().is_none() {
+    if storage.config.cluster.leader().is_none() || storage.config.cluster.is_merging() {
         // All grace periods start again.
         *collector = Collector::default();
         return storage
