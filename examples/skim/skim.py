@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
 """The dimuon skim: exactly two muons of opposite charge, and the mass of the pair.
 
-One file at a time, so that every container of an Indexed Job takes one:
+One file at a time, so that every container takes one:
 
-    skim.py select --files LIST --data DIR --out DIR   the file of this container's JOB_COMPLETION_INDEX
-    skim.py merge  --files LIST --out DIR              all parts into counts.tsv and dimuon.png
+    skim.py list   --files LIST --data DIR --out DIR   writes LIST and prints the number of files
+    skim.py select --files LIST --data DIR --out DIR   the file of --index or JOB_COMPLETION_INDEX
+    skim.py merge  --files LIST --out DIR              all parts into counts.tsv and, without --no-plot, dimuon.png
+    skim.py plot   --files LIST --out DIR              dimuon.png from what merge wrote
     skim.py direct --files LIST --data DIR --out DIR   all of it in one process, to compare with
 
 LIST names one file a line, relative to the data directory.
@@ -93,7 +95,7 @@ def part_path(out, index):
 
 
 def merge(names, parts, out):
-    """The table and the plot."""
+    """The table and the summed histogram."""
     total, histogram = dict.fromkeys(STEPS, 0), np.zeros(len(EDGES_GEV) - 1, dtype=np.int64)
     lines = ["\t".join(["file", *STEPS, "note"])]
     for name, part in zip(names, parts):
@@ -109,8 +111,13 @@ def merge(names, parts, out):
     lines.append("\t".join(["total", *(str(total[step]) for step in STEPS), ""]))
     write(os.path.join(out, "counts.tsv"), ("\n".join(lines) + "\n").encode())
     write(os.path.join(out, "histogram.json"), json.dumps(histogram.tolist()).encode())
-    write(os.path.join(out, "dimuon.png"), plot(histogram, total))
     print(lines[0], lines[-1], sep="\n")
+
+
+def plot_merged(out: str) -> None:
+    with open(os.path.join(out, "counts.tsv")) as counts, open(os.path.join(out, "histogram.json")) as histogram:
+        total = dict(zip(STEPS, map(int, counts.readlines()[-1].split()[1:])))
+        write(os.path.join(out, "dimuon.png"), plot(np.array(json.load(histogram)), total))
 
 
 def plot(histogram, total):
@@ -138,16 +145,22 @@ def plot(histogram, total):
 
 def main():
     parser = argparse.ArgumentParser(description="The dimuon skim.")
-    parser.add_argument("what", choices=["select", "merge", "direct"])
+    parser.add_argument("what", choices=["list", "select", "merge", "plot", "direct"])
     parser.add_argument("--files", required=True, help="a list with one file a line")
     parser.add_argument("--data", help="the directory the list is relative to")
     parser.add_argument("--out", required=True, help="where parts and results go")
     parser.add_argument("--index", type=int, default=os.environ.get("JOB_COMPLETION_INDEX"))
+    parser.add_argument("--no-plot", action="store_true", help="merge leaves the plot to a later step")
     arguments = parser.parse_args()
+    if arguments.what not in ["merge", "plot"] and arguments.data is None:
+        parser.error(f"{arguments.what} needs --data")
+    if arguments.what == "list":
+        names = sorted(name for name in os.listdir(arguments.data) if name.endswith(".root"))
+        write(arguments.files, "".join(name + "\n" for name in names).encode())
+        print(len(names))
+        return
     with open(arguments.files) as file:
         names = file.read().split("\n")[:-1]
-    if arguments.what != "merge" and arguments.data is None:
-        parser.error(f"{arguments.what} needs --data")
 
     if arguments.what == "select":
         if arguments.index is None:
@@ -161,7 +174,7 @@ def main():
     elif arguments.what == "direct":
         os.makedirs(arguments.out, exist_ok=True)
         merge(names, [part_of(name, arguments.data) for name in names], arguments.out)
-    else:
+    elif arguments.what == "merge":
         parts = []
         for index, name in enumerate(names):
             try:
@@ -170,6 +183,8 @@ def main():
             except FileNotFoundError:
                 sys.exit(f"the part of {name} (index {index}) is missing")
         merge(names, parts, arguments.out)
+    if arguments.what == "plot" or (arguments.what != "select" and not arguments.no_plot):
+        plot_merged(arguments.out)
 
 
 if __name__ == "__main__":

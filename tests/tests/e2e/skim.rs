@@ -118,7 +118,7 @@ fn full_skim_counts_as_the_direct_run_does() {
         submit(bench, &data, &work)?.wait(SKIMMED_WITHIN)?.context("the skim took too long")?.ok()?;
         let counts = same_as_direct(&data, &work)?;
         ensure!(counts.lines().count() == 38, "a heading, 36 files, a total: {counts}");
-        let left = bench.desktop(2).kubectl("get jobs,pods -o name")?.ok()?;
+        let left = bench.desktop(2).kubectl("get workflows,pods -o name")?.ok()?;
         ensure!(left.trim().is_empty(), "it cleans up after itself: {left}");
         bench.desktop(2).gone("pvc", "")
     });
