@@ -2,7 +2,7 @@
 
 use crate::Storage;
 use crate::storage::blocking;
-use gaggle_sched::storage::{Error, LOGS, Records, Survey};
+use gaggle_sched::storage::{ARTIFACTS, Error, LOGS, Records, Survey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -12,6 +12,8 @@ pub struct Health {
     pub volumes: Vec<VolumeHealth>,
     /// The stored logs of finished pods.
     pub logs: VolumeHealth,
+    /// The artifacts of workflows.
+    pub artifacts: VolumeHealth,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -59,7 +61,8 @@ impl Storage {
                 let claim = volume.claim.map(|claim| format!("{}/{}", claim.namespace, claim.name));
                 of(volume.handle, claim.unwrap_or_default())
             });
-            Ok(Health { volumes: volumes.collect(), logs: of(LOGS.into(), String::new()) })
+            let [logs, artifacts] = [LOGS, ARTIFACTS].map(|volume| of(volume.into(), String::new()));
+            Ok(Health { volumes: volumes.collect(), logs, artifacts })
         })
         .await
     }

@@ -16,8 +16,9 @@ pub fn storage_problems(health: &Health) -> Vec<String> {
     let volumes = health.volumes.iter().map(|volume| {
         (format!("volume {}", if volume.claim.is_empty() { &volume.volume } else { &volume.claim }), volume)
     });
+    let internal = [("logs of finished pods", &health.logs), ("workflow artifacts", &health.artifacts)];
     let mut problems = Vec::new();
-    for (name, volume) in volumes.chain([("logs of finished pods".to_owned(), &health.logs)]) {
+    for (name, volume) in volumes.chain(internal.map(|(name, volume)| (name.to_owned(), volume))) {
         let absent = volume.absent_holders.iter().cloned().collect::<Vec<_>>().join(", ");
         for (bytes, fault, otherwise) in [
             (
