@@ -8,6 +8,7 @@ use gaggle_sched::state::{Propose, View};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -199,7 +200,7 @@ impl Builds {
 fn save(file: &Path, catalog: &Catalog) -> io::Result<()> {
     file.parent().map(std::fs::create_dir_all).transpose()?;
     let part = file.with_extension("part");
-    let mut out = std::fs::File::create(&part)?;
+    let mut out = std::fs::File::options().create(true).truncate(true).write(true).mode(0o600).open(&part)?;
     out.write_all(&serde_json::to_vec(catalog)?)?;
     out.sync_all()?;
     std::fs::rename(part, file)

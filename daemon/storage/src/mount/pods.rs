@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -137,7 +138,7 @@ impl PodMounts {
             ["PATH", LOG_VARIABLE].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
         let mut command = tokio::process::Command::new("/proc/self/exe");
         command.arg0("gaggle").arg("mounts").arg(dir).env_clear().envs(kept).current_dir("/");
-        let log = File::options().create(true).append(true).open(dir.join(LOG_FILE))?;
+        let log = File::options().create(true).append(true).mode(0o600).open(dir.join(LOG_FILE))?;
         *locked(&self.child) = Some(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?);
         Ok(())
     }

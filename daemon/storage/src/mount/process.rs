@@ -15,6 +15,7 @@ use gaggle_sched::storage::Error;
 use std::collections::HashMap;
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -47,7 +48,7 @@ struct Process {
 pub fn run(dir: &Path) -> io::Result<()> {
     // Out of reach of the daemon's terminal. It fails only for a process that is a group leader already.
     let _ = nix::unistd::setsid();
-    let lock = File::create(dir.join("mounts.lock"))?;
+    let lock = File::options().create(true).append(true).mode(0o600).open(dir.join("mounts.lock"))?;
     match lock.try_lock() {
         Err(TryLockError::WouldBlock) => return Ok(()),
         locked => locked?,
