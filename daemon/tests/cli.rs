@@ -91,7 +91,7 @@ fn a_daemon_that_has_stopped_is_told_from_one_that_never_ran() {
     let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     fake_api::write_kubeconfig(dir.path(), address);
     run(dir.path(), &["status"]).expect(1, "").says(&["cannot reach a daemon", "gaggle up", "refused"]);
-    run(dir.path(), &["down"]).expect(0, "no daemon runs on this desktop: nothing to do\n");
+    run(dir.path(), &["down"]).expect(0, "no daemon runs on this node: nothing to do\n");
 }
 
 #[test]

@@ -224,7 +224,7 @@ mod tests {
         }
         let (code, why) = belong(&[ada, bob, cyd]).unwrap();
         assert_eq!(code, StatusCode::CONFLICT);
-        assert!(why.contains("only 1 of 3 desktops") && why.contains("gaggle down"), "{why}");
+        assert!(why.contains("only 1 of 3 nodes") && why.contains("gaggle down"), "{why}");
         assert!(belong(&[ada, bob]).unwrap().1.contains("only 1 of 2"));
         assert_eq!(belong(&[ada]), None, "it does not belong");
     }

@@ -317,7 +317,7 @@ async fn an_image_comes_from_a_desktop_that_has_it() {
     let status = bench.group.until("peers", "failing to pull", failed).await;
     let message = status["containerStatuses"][0]["state"]["waiting"]["message"].as_str().unwrap().to_owned();
     assert!(
-        message.contains("the registry:") && message.contains("one sent an archive without it"),
+        message.contains("the registry:") && message.contains("its archive does not contain the image"),
         "{message}"
     );
     let error = agent.logs(&pod, &LogOptions::default()).await.err().unwrap().to_string();
