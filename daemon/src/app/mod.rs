@@ -3,6 +3,7 @@
 mod addresses;
 mod descriptors;
 mod facts;
+mod gossip_thread;
 mod leave;
 mod name;
 mod notes;
@@ -154,6 +155,7 @@ struct Daemon {
     dir: DataDir,
     /// Until it is dismissed.
     guard: Option<Guard>,
+    _gossip_thread: gossip_thread::GossipThread,
     transport: Transport,
     membership: Membership,
     view: View,
@@ -197,6 +199,8 @@ impl Daemon {
         let (admin, cluster) = (AdminToken::of(&key), key.cluster_id());
 
         let remembered = dir.remembered();
+        let gossip_thread = gossip_thread::GossipThread::start()?;
+        let on_gossip_thread = gossip_thread.runtime.enter();
         let transport = Transport::start(
             TransportConfig {
                 listen: vec![options.listen],
@@ -213,11 +217,13 @@ impl Daemon {
                 options.listen
             )
         })?;
+        drop(on_gossip_thread);
         let seed = key.derive("data port authority");
         let data_port = DataPort::start(transport.clone(), &seed, options.listen.ip(), data_port).await?;
         tracing::info!(peer = %transport.local(), "node key loaded");
         report(Milestone::Step(format!("starting node {name} in cluster {}", key.cluster_id())));
-        let membership = Membership::start(transport.clone(), started_ms, MembershipConfig::lan()).await?;
+        let membership = Membership::start(transport.clone(), started_ms, MembershipConfig::lan());
+        let membership = gossip_thread.runtime.spawn(membership).await??;
 
         let me = transport.local().to_string();
         let (intent, damaged) = Intent::open_or_begin_anew(&dir.path("intent.redb"), &me, KubernetesLists)?;
@@ -380,6 +386,7 @@ impl Daemon {
             options,
             dir,
             guard: Some(guard),
+            _gossip_thread: gossip_thread,
             transport,
             membership,
             view,
