@@ -36,7 +36,7 @@ impl Controller for EventCollector {
         // Counting is cheap but not free: only every so many revisions, which bounds the overshoot.
         let born = change.key.resource == EVENTS && change.previous.is_none();
         let due = change.revision.0.is_multiple_of(SWEEP_SLACK as u64);
-        let many = || store.list(&EVENTS, None).count() > EVENT_LIMIT + SWEEP_SLACK;
+        let many = || store.count(&EVENTS) > EVENT_LIMIT + SWEEP_SLACK;
         if born && due && many() { vec![sentinel()] } else { Vec::new() }
     }
 
@@ -68,8 +68,9 @@ impl Controller for EventCollector {
 /// When it last happened, by whichever of the fields its writer filled in.
 fn last_seen(object: &Object) -> Option<Time> {
     let fields = ["/series/lastObservedTime", "/lastTimestamp", "/eventTime", "/metadata/creationTimestamp"];
+    let event = object.decoded();
     fields.iter().find_map(|field| {
-        let text = object.value().pointer(field).and_then(Value::as_str)?;
+        let text = event.pointer(field).and_then(Value::as_str)?;
         text.parse().ok().map(Time)
     })
 }

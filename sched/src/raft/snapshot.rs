@@ -6,9 +6,8 @@ use super::codec::{CodecError, seal_in, unseal};
 use super::files;
 use super::storage::Storage;
 use super::types::{GroupId, Id, Meta};
-use crate::state::{Frozen, Gaps, Heads, Place, Revision, Snapshot, Store, TxnId};
+use crate::state::{Frozen, Gaps, Heads, Object, Place, Revision, Snapshot, Store, TxnId};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -77,7 +76,7 @@ struct Borrowed<'a> {
 #[derive(Serialize)]
 pub(super) struct BorrowedState<'a> {
     revision: Revision,
-    objects: Vec<(Place<'a>, Revision, &'a Value)>,
+    objects: Vec<(Place<'a>, Revision, &'a Object)>,
     adopted: Vec<(Place<'a>, &'a Heads)>,
     ordered: &'a [(TxnId, Revision)],
     term: u64,
@@ -86,7 +85,7 @@ pub(super) struct BorrowedState<'a> {
 
 impl<'a> From<&'a Frozen> for BorrowedState<'a> {
     fn from(state: &'a Frozen) -> Self {
-        let objects = state.objects.iter().map(|(place, object)| (place, object.revision(), object.value()));
+        let objects = state.objects.iter().map(|(place, object)| (place, object.revision(), &**object));
         Self {
             revision: state.revision,
             objects: objects.collect(),

@@ -83,6 +83,23 @@ impl<V: Clone> ByKey<V> {
         })
     }
 
+    /// As [`ByKey::iter`], from `first` on.
+    pub(super) fn iter_from(&self, first: Option<Key>) -> impl Iterator<Item = (Place<'_>, &V)> {
+        let groups = self.0.iter().flat_map(|(resource, namespaces)| {
+            namespaces.iter().map(move |(namespace, names)| (resource, namespace, names))
+        });
+        let groups = groups.filter_map(move |(resource, namespace, names)| {
+            let name = match &first {
+                Some(first) if (resource, namespace) < (&first.resource, &first.namespace) => return None,
+                Some(first) if (resource, namespace) == (&first.resource, &first.namespace) => &first.name,
+                _ => "",
+            };
+            let names = names.range(Arc::<str>::from(name)..);
+            Some(names.map(move |(name, value)| (Place { resource, namespace, name }, value)))
+        });
+        groups.flatten()
+    }
+
     /// Those of a resource, in one namespace or in all.
     pub fn of<'a>(
         &'a self,

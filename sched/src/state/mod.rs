@@ -6,20 +6,23 @@
 mod by_key;
 mod depth;
 mod gaps;
+mod history;
 mod key;
 mod object;
 mod ordered;
-mod record_history;
 mod store;
+mod tracked;
 mod txn;
 mod view;
 
 pub use by_key::{ByKey, Place};
 pub use depth::{MAX_DEPTH, levels};
 pub use gaps::Gaps;
+pub use history::HISTORY_LIMIT;
 pub use key::{Key, Resource, resource_of};
 pub use object::Object;
-pub use store::{Change, Claim, Expired, Frozen, HISTORY_LIMIT, Lineage, Snapshot, Store};
+pub use store::{Change, Claim, Expired, Frozen, Lineage, Snapshot, Store};
+pub use tracked::{Index, Tracked};
 pub use txn::{Adopted, Applied, Expect, Heads, Propose, Refused, Txn, TxnId, Unavailable, Write};
 pub use view::{Seen, Shown, View};
 

@@ -1,7 +1,7 @@
 //! The store itself: objects by key, their indexes, and the recent history that watches read.
 
+use super::history::History;
 use super::ordered::Ordered;
-use super::record_history::RecordHistory;
 use super::{
     Adopted, Applied, ByKey, Expect, Gaps, Heads, Key, Object, Place, Refused, Resource, Revision, Seen, Txn,
     TxnId, Write, resource_of,
@@ -9,12 +9,14 @@ use super::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// How many changes are kept for watches. A watch that asks for older ones is told `Expired` and lists again.
-pub const HISTORY_LIMIT: usize = 8192;
+/// Readers fill the caches of old objects again. After this many writes, as many objects in turn lose theirs.
+const SWEEP_BATCH: usize = 64;
+/// A store with fewer objects than this is not swept.
+const SWEEP_FROM: usize = 2000;
 
 /// One committed change: what the key held before and holds now.
 #[derive(Clone, Debug)]
@@ -73,7 +75,7 @@ pub struct Frozen {
 }
 
 /// Objects by key, with indexes by owner and by node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Store {
     revision: Revision,
     /// Raft's term of the last entry, within the lineage's epoch.
@@ -85,8 +87,6 @@ pub struct Store {
     /// The newest claim, and whether it is this node's own voter that writes.
     claim: u64,
     owned: bool,
-    /// Changes at or before this revision are no longer in `history`.
-    compacted: Revision,
     objects: ByKey<Arc<Object>>,
     by_owner: HashMap<String, BTreeSet<Key>>,
     /// Objects without an owner, so that finding those up for adoption is no scan.
@@ -98,8 +98,16 @@ pub struct Store {
     /// Known to those who vote: what is followed says nothing of it.
     ordered: Ordered,
     gaps: Gaps,
-    history: VecDeque<Arc<Change>>,
-    record_history: RecordHistory,
+    history: History,
+    record_history: History,
+    /// Where the sweep goes on, and the writes since its last step.
+    sweep: (Option<Key>, usize),
+}
+
+impl Default for Store {
+    fn default() -> Self {
+        Self::starting_at(Revision::default())
+    }
 }
 
 /// What a key held.
@@ -112,13 +120,31 @@ struct Before {
 impl Store {
     /// An empty store whose first write gets the revision after `revision`.
     pub fn starting_at(revision: Revision) -> Self {
-        Self { revision, compacted: revision, ..Self::default() }
+        Self {
+            revision,
+            term: 0,
+            lineage: None,
+            generation: 0,
+            claim: 0,
+            owned: false,
+            objects: ByKey::default(),
+            by_owner: HashMap::new(),
+            ownerless: ByKey::default(),
+            by_node: HashMap::new(),
+            adopted: ByKey::default(),
+            gone: BTreeSet::new(),
+            ordered: Ordered::default(),
+            gaps: Gaps::default(),
+            history: History::of_objects(revision),
+            record_history: History::of_records(),
+            sweep: (None, 0),
+        }
     }
 
     pub fn from_snapshot(snapshot: Snapshot) -> Self {
         let mut store = Self::starting_at(snapshot.revision);
         for (key, revision, value) in snapshot.objects {
-            store.set(&key, Some(Arc::new(Object::new(revision, value))));
+            store.set(&key, Some(Arc::new(Object::new(revision, value)).compact()));
         }
         store.adopt(snapshot.adopted.into_iter().map(|(key, heads)| (key, Arc::new(heads))).collect());
         store.ordered = snapshot.ordered.into_iter().collect();
@@ -146,7 +172,7 @@ impl Store {
         Snapshot {
             revision: self.revision,
             objects: objects
-                .map(|(place, object)| (place.key(), object.revision(), object.value().clone()))
+                .map(|(place, object)| (place.key(), object.revision(), object.decoded().into_owned()))
                 .collect(),
             adopted: adopted.map(|(place, heads)| (place.key(), Heads::clone(heads))).collect(),
             ordered: self.ordered.list(),
@@ -250,10 +276,9 @@ impl Store {
         let before = self.revision;
         self.revision = before.max(Revision::first_of(lineage.epoch)).next();
         self.gaps.note(before, self.revision);
-        self.compacted = self.revision;
         self.term = 0;
-        self.history.clear();
-        self.record_history = RecordHistory::default();
+        self.history = History::of_objects(self.revision);
+        self.record_history = History::of_records();
         self.lineage = Some(lineage);
     }
 
@@ -321,6 +346,11 @@ impl Store {
         self.by_node.get(node).into_iter().flatten()
     }
 
+    /// Every name that is some object's `spec.nodeName`.
+    pub fn nodes_in_use(&self) -> BTreeSet<&str> {
+        self.by_node.keys().map(String::as_str).collect()
+    }
+
     /// The heads of the intent document that the object was last adopted from; also of deleted objects.
     pub fn adopted(&self, key: &Key) -> Option<&Heads> {
         self.adopted.get(key).map(|heads| &**heads)
@@ -344,17 +374,22 @@ impl Store {
     }
 
     pub fn changes_after(&self, revision: Revision) -> Result<Vec<Arc<Change>>, Expired> {
-        if revision < self.compacted || revision > self.revision {
-            return Err(Expired { oldest: self.compacted });
+        if revision > self.revision {
+            return Err(self.history.expired());
         }
-        let start = self.history.partition_point(|change| change.revision <= revision);
-        Ok(self.history.range(start..).cloned().collect())
+        self.history.after(revision)
+    }
+
+    /// Only the keys of [`Store::changes_since`].
+    pub(super) fn keys_changed_since(&self, seen: Seen) -> Option<impl Iterator<Item = &Key>> {
+        let is_ours = self.generation == seen.generation && seen.revision <= self.revision;
+        self.history.keys_after(seen.revision).filter(|_| is_ours)
     }
 
     /// As [`Store::changes_after`], including the changes of internal records: what a replica needs.
     pub fn all_changes_after(&self, revision: Revision) -> Result<Vec<Arc<Change>>, Expired> {
         let mut changes = self.changes_after(revision)?;
-        changes.extend(self.record_history.after(revision)?.cloned());
+        changes.extend(self.record_history.after(revision)?);
         changes.sort_by_key(|change| change.revision);
         Ok(changes)
     }
@@ -366,7 +401,7 @@ impl Store {
             return Ok(Applied { revision });
         }
         // Later writes of a transaction see earlier ones, so a refusal half-way must undo what came before.
-        let (first, mark) = (self.revision, self.history.len());
+        let first = self.revision;
         let mut undo = Vec::new();
         for (number, write) in txn.writes.iter().enumerate() {
             // Nothing comes after the last one that could be refused, and one that is refused has changed nothing.
@@ -375,7 +410,7 @@ impl Store {
             }
             if let Err(refused) = self.write(write) {
                 undo.into_iter().rev().for_each(|before| self.undo(before));
-                self.history.truncate(mark);
+                self.history.roll_back_to(first);
                 self.record_history.roll_back_to(first);
                 self.revision = first;
                 return Err(refused);
@@ -509,9 +544,10 @@ impl Store {
         self.index_gone(key);
         let change = Change { revision: self.revision, key: key.clone(), object, previous, intent };
         match key.resource.is_record() {
-            true => self.record_history.push(change),
-            false => self.history.push_back(Arc::new(change)),
+            true => self.record_history.push(Change { previous: None, ..change }),
+            false => self.history.push(change),
         }
+        self.sweep.1 += 1;
     }
 
     /// Puts `object` under `key`, keeps the indexes true, and returns what was there.
@@ -527,7 +563,7 @@ impl Store {
             for owner in previous.owner_uids() {
                 unindex(&mut self.by_owner, owner, key);
             }
-            if let Some(node) = node_of(previous) {
+            if let Some(node) = previous.node() {
                 unindex(&mut self.by_node, node, key);
             }
         }
@@ -537,7 +573,7 @@ impl Store {
                 owned = true;
                 self.by_owner.entry(owner.to_owned()).or_default().insert(key.clone());
             }
-            if let Some(node) = node_of(object) {
+            if let Some(node) = object.node() {
                 self.by_node.entry(node.to_owned()).or_default().insert(key.clone());
             }
         }
@@ -548,23 +584,51 @@ impl Store {
         previous
     }
 
+    /// Bounds the history, and drops the caches of objects that have not changed lately.
     fn trim(&mut self) {
-        self.record_history.trim();
-        while self.history.len() > HISTORY_LIMIT {
-            if let Some(change) = self.history.pop_front() {
-                self.compacted = change.revision;
-            }
+        for history in [&mut self.history, &mut self.record_history] {
+            history.trim(|change| {
+                let current = self.objects.get(&change.key);
+                if let Some(object) = current.filter(|it| it.revision() == change.revision && it.is_cached())
+                {
+                    self.objects.insert(&change.key, object.compact());
+                }
+            });
         }
+        let (next, writes) = &mut self.sweep;
+        if *writes < SWEEP_BATCH {
+            return;
+        }
+        let batch = std::mem::take(writes);
+        if self.objects.resources().map(|resource| self.objects.count(resource)).sum::<usize>() < SWEEP_FROM {
+            return;
+        }
+        let mut objects = self.objects.iter_from(next.take());
+        let cached = objects.by_ref().take(batch).filter(|(_, object)| object.is_cached());
+        let compact: Vec<_> = cached.map(|(place, object)| (place.key(), object.compact())).collect();
+        *next = objects.next().map(|(place, _)| place.key());
+        drop(objects);
+        for (key, object) in compact {
+            self.objects.insert(&key, object);
+        }
+    }
+}
+
+/// For tests of how many objects something reads.
+#[cfg(test)]
+impl Store {
+    pub(crate) fn drop_caches(&mut self) {
+        self.objects = self.objects.iter().map(|(place, object)| (place.key(), object.compact())).collect();
+    }
+
+    pub(crate) fn cached_objects(&self) -> usize {
+        self.objects.iter().filter(|(_, object)| object.is_cached()).count()
     }
 }
 
 /// Whether there is no object where something was adopted for one.
 fn is_gone<'a>(objects: &ByKey<Arc<Object>>, place: impl Into<Place<'a>>, adopted: &Heads) -> bool {
     !adopted.is_empty() && objects.get(place).is_none()
-}
-
-fn node_of(object: &Object) -> Option<&str> {
-    object.value().pointer("/spec/nodeName")?.as_str()
 }
 
 fn unindex(index: &mut HashMap<String, BTreeSet<Key>>, at: &str, key: &Key) {

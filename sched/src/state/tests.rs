@@ -180,3 +180,41 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn history_is_bounded_in_bytes() {
+    let (mut store, large) = (Store::default(), "x".repeat(500_000));
+    for _ in 0..200 {
+        store.apply(&put("a", &large, Expect::Any).into()).unwrap();
+    }
+    let Expired { oldest } = store.changes_after(Revision(0)).unwrap_err();
+    let kept = store.changes_after(oldest).unwrap();
+    assert!((32..=history::HISTORY_BYTES / large.len() / 2).contains(&kept.len()), "{}", kept.len());
+    assert_eq!(kept.last().unwrap().revision, store.revision());
+    assert_eq!(kept[0].object.as_ref().unwrap().value()["data"]["v"], large);
+}
+
+#[test]
+fn old_objects_are_compact_and_become_so_again_after_a_read() {
+    let mut store = Store::default();
+    let write = |store: &mut Store, name: &str| store.apply(&put(name, name, Expect::Any).into()).unwrap();
+    let cached = Store::cached_objects;
+    (0..3000).for_each(|number| _ = write(&mut store, &number.to_string()));
+    assert!(cached(&store) <= history::HOT_CHANGES);
+    store.changes_after(Revision(0)).unwrap().iter().flat_map(|it| &it.object).for_each(|it| _ = it.value());
+    assert!(cached(&store) <= history::HOT_CHANGES, "a watch that catches up reads copies");
+    assert!(store.objects().iter().all(|(place, object)| object.value()["data"]["v"] == place.name));
+    assert_eq!(cached(&store), 3000);
+    (0..3100).for_each(|_| _ = write(&mut store, "other"));
+    assert!(cached(&store) <= 1, "{}", cached(&store));
+}
+
+#[test]
+fn the_compact_form_loses_nothing() {
+    let deep = (1..MAX_DEPTH).fold(json!(null), |inner, _| json!([inner]));
+    let value =
+        json!({"deep": deep, "numbers": [0.1, 1.0, 5e-324, u64::MAX, i64::MIN], "text": "\0é", "": {}});
+    let compact = std::sync::Arc::new(Object::new(Revision(1), value.clone())).compact();
+    assert_eq!(*compact.decoded(), value);
+    assert!(!compact.is_cached());
+}

@@ -47,9 +47,7 @@ impl Draft {
             return Ok(true);
         }
         let pod = self.records().0.get(&session.pod).filter(|pod| pod.uid() == session.pod_uid);
-        if pod
-            .is_none_or(|pod| matches!(pod.value()["status"]["phase"].as_str(), Some("Succeeded" | "Failed")))
-        {
+        if pod.is_none_or(|pod| matches!(pod.phase(), "Succeeded" | "Failed")) {
             return Err(Error::Disrupted("the cluster no longer runs this pod here".into()));
         }
         if last < session.after {

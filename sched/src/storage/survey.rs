@@ -4,7 +4,7 @@ use super::record::{ENTRIES, INODES, PIECES, SESSIONS, USAGE, decode, digest, sc
 use super::tree::unreadable;
 use super::{ARTIFACTS, Error, Hash, Inode, LOGS, Name, NodeId, ROOT, Records, pieces_of};
 use crate::state::{Key, Resource, Revision};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// The name of a container's log in the [`LOGS`] volume.
 pub fn log_name(pod_uid: &str, container: &str) -> Name {
@@ -78,8 +78,14 @@ impl Survey {
 /// The workflow engine lists the artifacts that it needs in its node records.
 fn unused_artifacts(records: Records) -> Vec<Garbage> {
     let nodes = records.0.of(&Resource::fixed("workflownodes.gaggle.dev"), None);
-    let listed = nodes.filter_map(|(_, node)| node.value()["artifactFiles"].as_array()).flatten();
-    let listed: HashSet<&[u8]> = listed.filter_map(|name| Some(name.as_str()?.as_bytes())).collect();
-    let names = records.tree(ARTIFACTS).entries(ROOT, b"").map(|(name, ..)| name);
-    names.filter(|name| !listed.contains(&name[..])).map(Garbage::Artifact).collect()
+    let mut unused: BTreeSet<_> = records.tree(ARTIFACTS).entries(ROOT, b"").map(|(name, ..)| name).collect();
+    for (_, node) in nodes {
+        if unused.is_empty() {
+            break;
+        }
+        for name in node.decoded()["artifactFiles"].as_array().into_iter().flatten() {
+            unused.remove(serde_bytes::Bytes::new(name.as_str().unwrap_or_default().as_bytes()));
+        }
+    }
+    unused.into_iter().map(Garbage::Artifact).collect()
 }

@@ -105,14 +105,15 @@ pub async fn list(
         Some(resumed) => Bound::Excluded((resumed.namespace, resumed.name)),
         None => Bound::Unbounded,
     };
+    let listed = listing.range((start, Bound::Unbounded));
     let mut matching =
-        listing.range((start, Bound::Unbounded)).filter(|(_, object)| selector.matches(object.value()));
+        listed.filter(|(_, object)| selector.is_empty() || selector.matches(&object.decoded()));
     let page: Vec<_> = match limit {
         0 => matching.by_ref().collect(),
         limit => matching.by_ref().take(limit).collect(),
     };
     let mut metadata = json!({"resourceVersion": revision.to_string()});
-    let rest = matching.count();
+    let rest = if selector.is_empty() { matching.count() } else { matching.take(1).count() };
     if let (Some(((namespace, name), _)), true) = (page.last(), rest > 0) {
         let token = Continue { revision, namespace: namespace.clone(), name: name.clone() };
         metadata["continue"] = token.to_string().into();
@@ -122,7 +123,8 @@ pub async fn list(
         }
     }
     let written = || {
-        let objects = page.iter().map(|(_, object)| object.value());
+        let objects: Vec<_> = page.iter().map(|(_, object)| object.decoded()).collect();
+        let objects = objects.iter().map(|object| &**object);
         let shown = form.list(&target.kind, objects, metadata, crate::model::now());
         json_response(200, &with_nodes(&state.view, &target.kind, form, shown))
     };

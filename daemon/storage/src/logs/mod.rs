@@ -36,7 +36,7 @@ struct Backlog {
 }
 
 pub(crate) fn is_finished(pod: &Object) -> bool {
-    matches!(pod.value()["status"]["phase"].as_str(), Some("Succeeded" | "Failed"))
+    matches!(pod.phase(), "Succeeded" | "Failed")
 }
 
 fn ended_containers(pod: &Object) -> Vec<&str> {
@@ -105,9 +105,7 @@ impl PodLogs {
     }
 
     fn is_due(&self, pod: &Object) -> bool {
-        pod.value()["spec"]["nodeName"] == *self.storage.config.node
-            && is_finished(pod)
-            && !pod.is_terminating()
+        pod.node() == Some(&*self.storage.config.node) && is_finished(pod) && !pod.is_terminating()
     }
 
     fn stored(&self, pod: &PodRef, container: &str) -> Option<Inode> {

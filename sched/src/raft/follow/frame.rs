@@ -3,7 +3,7 @@
 use super::super::codec;
 use super::super::status::Status;
 use super::super::wire::MAX_FRAME_BYTES;
-use crate::state::{Adopted, Change, Key, Lineage, Revision};
+use crate::state::{Adopted, Change, Key, Lineage, Object, Revision};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -56,12 +56,12 @@ pub(super) struct Item {
 struct BorrowedItem<'a> {
     revision: Revision,
     key: &'a Key,
-    value: Option<&'a Value>,
+    value: Option<&'a Object>,
     intent: Option<&'a Adopted>,
 }
 
 pub(super) fn item(change: &Change) -> Result<ByteBuf, rmp_serde::encode::Error> {
-    let value = change.object.as_ref().map(|object| object.value());
+    let value = change.object.as_deref();
     let intent = change.intent.as_ref();
     rmp_serde::to_vec(&BorrowedItem { revision: change.revision, key: &change.key, value, intent })
         .map(ByteBuf::from)

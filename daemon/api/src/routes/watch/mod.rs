@@ -119,7 +119,10 @@ async fn begin(
                 read::still_valid(store, asked)?;
                 read::list_at(store, &target.kind, namespace.as_deref(), None)
             })?;
-            let objects = listed.1.into_values().filter(|object| selector.matches(object.value()));
+            let objects = listed
+                .1
+                .into_values()
+                .filter(|object| selector.is_empty() || selector.matches(&object.decoded()));
             (listed.0, objects.collect())
         }
     };
@@ -189,7 +192,7 @@ impl Watch {
             if !self.initial.is_empty() {
                 let count = self.initial.len().min(CHUNK);
                 let objects: Vec<_> = self.initial.drain(..count).collect();
-                return Some(objects.iter().map(|object| self.line("ADDED", object.value())).collect());
+                return Some(objects.iter().map(|object| self.line("ADDED", &object.decoded())).collect());
             }
             if self.bookmarks == Bookmarks::InitialEnd {
                 self.bookmarks = Bookmarks::Yes;
