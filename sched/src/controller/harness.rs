@@ -49,6 +49,7 @@ pub struct World {
     seen: Revision,
     nodes_dirty: bool,
     nodes_due: Option<Time>,
+    round: Round,
 }
 
 impl World {
@@ -66,6 +67,7 @@ impl World {
             seen: Revision::default(),
             nodes_dirty: false,
             nodes_due: None,
+            round: Round::default(),
         };
         for (index, controller) in world.controllers.iter().enumerate() {
             world.queue.extend(controller.all(&world.store).into_iter().map(|key| (index, key)));
@@ -216,7 +218,8 @@ impl World {
         self.queue.remove(&(index, key.clone()));
         self.due.remove(&(index, key.clone()));
         let plan = self.controllers[index].reconcile(&self.store, &key, &self.now);
-        let again = self.controllers[index].reconcile(&self.store, &key, &self.now);
+        // A new instance has no index from earlier calls.
+        let again = controllers(&Settings::default())[index].reconcile(&self.store, &key, &self.now);
         assert_eq!(plan, again, "the same input gives the same plan");
         if let Some(wait) = plan.requeue_after {
             let at = Time(self.now.0.checked_add(wait).unwrap());
@@ -244,6 +247,9 @@ impl World {
     pub fn schedule(&mut self) {
         let fencing = Fencing { group: "g".into(), epoch: 1, term: 2 };
         let plan = schedule(&self.store, &BTreeMap::new(), &fencing, &self.now, &mut Round::default());
+        self.round.finish();
+        let incremental = schedule(&self.store, &BTreeMap::new(), &fencing, &self.now, &mut self.round);
+        assert_eq!(plan, incremental, "following the changes gives the same plan as starting anew");
         self.apply(plan);
     }
 

@@ -45,6 +45,10 @@ where
 }
 
 impl<T> Loaded<T> {
+    pub fn shared(&self) -> Arc<T> {
+        self.typed.clone()
+    }
+
     /// Replaces the object by what `edit` makes of its JSON, if it is still the one that was read. The JSON is
     /// edited, not the typed object: fields that this version does not know stay.
     pub fn edit(&self, edit: impl FnOnce(&mut Value)) -> Write {

@@ -1,7 +1,8 @@
 //! Controllers: each a pure function from (store, key, now) to a plan.
 //!
 //! No async, no clock, no randomness in here: time is an argument, and names and uids are derived from what the
-//! store holds, so that the same input gives the same plan.
+//! store holds, so that the same input gives the same plan. A controller may keep a [`crate::state::Tracked`] index,
+//! so each instance serves one store.
 
 mod access;
 mod allocation;
@@ -177,14 +178,14 @@ pub fn controllers(settings: &Settings) -> Vec<Box<dyn Controller>> {
         Box::new(replicaset::ReplicaController::<ReplicationController>(PhantomData)),
         Box::new(statefulset::StatefulSetController),
         Box::new(daemonset::DaemonSetController),
-        Box::new(job::JobController),
+        Box::new(job::JobController::default()),
         Box::new(cronjob::CronJobController),
         Box::new(quota::QuotaController),
         Box::new(priority::PriorityClassController),
         Box::new(node::TaintEvictionController),
         Box::new(disruption::DisruptionController),
         Box::new(garbage::GarbageCollector),
-        Box::new(garbage::finished::FinishedPodCollector),
+        Box::new(garbage::finished::FinishedPodCollector::default()),
         Box::new(events::EventCollector),
         Box::new(volume::StorageClassController),
         Box::new(volume::ClaimBinder),

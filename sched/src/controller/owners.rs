@@ -82,9 +82,25 @@ where
     T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
 {
     let resource = resource_of::<T>();
+    let owned = store.owned_by(&owner.key, owner.object.uid()).filter(|key| key.resource == resource);
+    claim_among(store, owner, wanted, owned, store.ownerless(&resource, &owner.key.namespace))
+}
+
+/// As [`claim`], looking only at these objects with and without an owner.
+pub fn claim_among<'a, O, T>(
+    store: &Store,
+    owner: &Loaded<O>,
+    wanted: Option<&LabelSelector>,
+    owned: impl Iterator<Item = &'a Key>,
+    orphans: impl Iterator<Item = Key>,
+) -> Claimed<T>
+where
+    O: Metadata<Ty = ObjectMeta>,
+    T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
+{
     let uid = owner.object.uid();
     let mut claimed = Claimed { dependents: Vec::new(), writes: Vec::new() };
-    for key in store.owned_by(&owner.key, uid).filter(|key| key.resource == resource) {
+    for key in owned {
         let Some(dependent) = Loaded::<T>::get(store, key) else { continue };
         if controller_of(dependent.metadata()).is_none_or(|owner| owner.uid != uid) {
             continue;
@@ -101,7 +117,7 @@ where
         && !owner.object.is_terminating()
     {
         let reference = controller_reference(&**owner);
-        for key in store.ownerless(&resource, &owner.key.namespace) {
+        for key in orphans {
             let Some(orphan) = Loaded::<T>::get(store, &key) else { continue };
             if !orphan.object.is_terminating() && adopts(wanted, &labels_of(&orphan.object)) {
                 let adopt = |value: &mut _| set(value, &["metadata", "ownerReferences"], json!([&reference]));

@@ -5,13 +5,12 @@ use super::demand::{Amounts, Demand, HostPort, add};
 use super::quantity;
 use crate::controller::pods;
 use crate::controller::selector::Labels;
-use crate::state::{Resource, Store, resource_of};
-use k8s_openapi::api::core::v1::{Namespace, Node, Pod, Taint};
+use crate::state::{Store, resource_of};
+use k8s_openapi::api::core::v1::{Namespace, Node, Taint};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const PODS: Resource = Resource::fixed("pods");
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
 /// One node and what runs there.
@@ -112,7 +111,17 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
+    #[cfg(test)]
     pub(super) fn new(store: &Store, images: &BTreeMap<String, BTreeSet<String>>) -> Self {
+        Self::with_pods(store, images, super::Round::default().backlog.current(store).bound.values())
+    }
+
+    /// `bound` are the unfinished pods that have a node.
+    pub(super) fn with_pods<'a>(
+        store: &Store,
+        images: &BTreeMap<String, BTreeSet<String>>,
+        bound: impl Iterator<Item = &'a Arc<Demand>>,
+    ) -> Self {
         let mut cluster = Self::default();
         for (key, object) in store.list(&resource_of::<Node>(), None) {
             let Some(node) = object.typed::<Node>() else { continue };
@@ -124,11 +133,9 @@ impl Cluster {
             let name = namespace.metadata.name.clone().unwrap_or_default();
             cluster.namespaces.insert(name, namespace.metadata.labels.clone().unwrap_or_default());
         }
-        for (key, object) in store.list(&PODS, None) {
-            let Some(pod) = object.typed::<Pod>().filter(|pod| !pods::is_finished(pod)) else { continue };
-            let Some(node) = pods::node_of(&pod).map(str::to_owned) else { continue };
-            if let Some(index) = cluster.by_name.get(&node) {
-                cluster.machines[*index].place(Arc::new(Demand::new(key, pod)));
+        for demand in bound {
+            if let Some(index) = pods::node_of(&demand.pod).and_then(|node| cluster.by_name.get(node)) {
+                cluster.machines[*index].place(demand.clone());
             }
         }
         cluster

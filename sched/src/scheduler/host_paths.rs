@@ -5,7 +5,7 @@
 //! pods that mount the path, by claim or directly, go there when they fit.
 
 use super::cluster::Machine;
-use super::{NAME, filter};
+use super::{NAME, PODS, filter};
 use crate::claims::binding::{self, Volume};
 use crate::claims::{self, PREFERRED_NODE};
 use crate::controller::loaded::{Loaded, set};
@@ -44,7 +44,8 @@ impl<'a> HostPaths<'a> {
         let mut volumes: Vec<_> = volumes.collect();
         // A pod may have used the path before the volume was bound, or without passing the scheduler.
         if volumes.iter().any(|volume| volume.node.is_none()) {
-            for pod in store.list_as::<Pod>(None) {
+            let bound = store.list(&PODS, None).filter(|(_, pod)| pod.node().is_some());
+            for pod in bound.filter_map(|(_, pod)| pod.typed::<Pod>()) {
                 let Some(node) = pods::node_of(&pod) else { continue };
                 let paths = paths_of(store, &pod);
                 for host in volumes.iter_mut().filter(|host| host.node.is_none() && host.holds_any(&paths)) {

@@ -1,8 +1,9 @@
 //! Which node runs which pod: filter, score, bind, explain.
 //!
-//! Pure, over an index of numbers that is built from the store at each call. It knows nothing of who dies or
-//! why a node is not ready, only what Node objects say.
+//! Pure. A call costs time for the nodes, the pods that run and the pods that changed, not for the length of the
+//! queue. It knows nothing of who dies or why a node is not ready, only what Node objects say.
 
+mod backlog;
 mod cluster;
 mod demand;
 mod explain;
@@ -21,15 +22,15 @@ pub use round::Round;
 
 use crate::controller::loaded::{Loaded, set, to_json};
 use crate::controller::{Note, Plan, identity, node, pods};
-use crate::state::{Resource, Store};
+use crate::state::{Key, Resource, Store};
+use backlog::{ClassId, Position};
 use cluster::Cluster;
 use demand::Demand;
-use filter::{Architectures, PodClaims, Rejection, Topology, Wishes};
+use filter::{Architectures, PodClaims, Topology, Wishes};
 use host_paths::HostPaths;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,7 @@ use std::time::Duration;
 const NAME: &str = "default-scheduler";
 const PODS: Resource = Resource::fixed("pods");
 const SCHEDULED: &str = "PodScheduled";
+const UNSCHEDULABLE: &str = "Unschedulable";
 /// What pods may write on a desktop's disk.
 pub const EPHEMERAL_STORAGE: &str = "ephemeral-storage";
 /// The group whose leader bound the pod.
@@ -65,70 +67,108 @@ pub fn schedule(
     round: &mut Round,
 ) -> Plan {
     let mut plan = Plan::default();
-    let mut pending = Vec::new();
-    for (key, object) in store.list(&PODS, None) {
-        let pod = Loaded::<Pod>::from_object(key, object);
-        let Some(pod) = pod.filter(|pod| pods::is_active(pod)) else { continue };
-        match pods::node_of(&pod) {
-            // Bound by its manifest or another scheduler: marked, so that agents can tell whether it is still meant.
-            Some(node) if pod.object.annotation(ATTEMPT).is_none() => {
-                plan.writes.push(pod.edit(|value| bind(value, &pod, node, fencing, now)).into());
-            }
-            None if is_ours(&pod) => pending.push(pod),
-            _ => {}
-        }
+    let backlog = round.backlog.current(store);
+    // Marked, so that agents can tell whether the binding is still meant.
+    for pod in backlog.unmarked.iter().filter_map(|key| Loaded::<Pod>::get(store, key)) {
+        let node = pods::node_of(&pod).unwrap_or_default();
+        plan.writes.push(pod.edit(|value| bind(value, &pod, node, fencing, now)).into());
     }
-    hold_at_most_once(store, &mut pending, now, &mut plan);
-    if pending.is_empty() {
-        round.tried.clear();
+    let classes = backlog.classes.iter().filter(|(id, _)| !round.refused.contains(*id));
+    let mut heads: BTreeMap<Arc<Position>, ClassId> =
+        classes.filter_map(|(id, class)| Some((class.next(None)?, id.clone()))).collect();
+    if heads.is_empty() {
+        round.finish();
         return plan;
     }
-    let mut cluster = Cluster::new(store, images);
+    let mut cluster = Cluster::with_pods(store, images, backlog.bound.values());
     let mut host_paths = HostPaths::new(store);
-    pending.sort_by_cached_key(|pod| {
-        let priority = pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0);
-        (Reverse(priority), pod.metadata.creation_timestamp.clone(), pod.key.clone())
-    });
-    for pod in &pending {
-        if round.tried.contains(&pod.key) {
-            continue;
-        }
+    let awaited = node::awaited(store).join(", ");
+    while let Some((position, id)) = heads.pop_first() {
+        let Some(class) = backlog.classes.get_mut(&id) else { continue };
         if plan.writes.len() >= WRITE_LIMIT || cluster.comparisons() >= round.comparison_limit {
             plan.requeue(Duration::ZERO);
             return plan;
         }
-        if !place(store, &mut cluster, &mut host_paths, pod, fencing, now, &mut plan) {
-            round.tried.insert(pod.key.clone());
+        let untried = Some(&position.key).filter(|key| !round.tried.contains(*key));
+        if let Some(pod) = untried.and_then(|key| Loaded::<Pod>::get(store, key))
+            && let Err(refusal) = admit(&pod, &awaited)
+                .and_then(|()| place(store, &mut cluster, &mut host_paths, &pod, fencing, now, &mut plan))
+        {
+            if refusal.scope == Scope::Class {
+                class.report(&position, &refusal.message, |key| {
+                    (plan.writes.len() < WRITE_LIMIT).then(|| refusal.report(store, key, now, &mut plan))
+                });
+                if plan.writes.len() >= WRITE_LIMIT {
+                    plan.requeue(Duration::ZERO);
+                    return plan;
+                }
+                round.refused.insert(id);
+                continue;
+            }
+            refusal.report(store, &pod.key, now, &mut plan);
+            round.tried.insert(pod.key);
         }
+        heads.extend(class.next(Some(&position)).map(|next| (next, id)));
     }
-    round.tried.clear();
+    round.finish();
     plan
 }
 
-/// Takes at-most-once pods out of `pending` while a node that may be running them is awaited.
-fn hold_at_most_once(store: &Store, pending: &mut Vec<Loaded<Pod>>, now: &Time, plan: &mut Plan) {
-    let awaited = node::awaited(store).join(", ");
-    if awaited.is_empty() {
-        return;
+/// Why a pod gets no node.
+struct Refusal {
+    reason: &'static str,
+    message: String,
+    scope: Scope,
+}
+
+/// Which pods a refusal holds for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Pod,
+    Class,
+}
+
+impl Refusal {
+    fn unschedulable(message: String, scope: Scope) -> Self {
+        Self { reason: UNSCHEDULABLE, message, scope }
     }
-    let message = format!(
-        "the cluster resumed without {awaited}, where this at-most-once pod may still run: start gaggle there, \
-         or run `gaggle recover`"
-    );
-    for pod in pending.extract_if(.., |pod| identity::is_single(pod)) {
-        if refuse(&pod, "Unschedulable", &message, now, plan) {
-            plan.events.push(Note::warning(&pod.key, NAME, "FailedScheduling", message.clone()));
+
+    /// Says on the pod why it has no node; `false` if it says so already.
+    fn report(&self, store: &Store, key: &Key, now: &Time, plan: &mut Plan) -> bool {
+        let Some(pod) = Loaded::<Pod>::get(store, key) else { return false };
+        let same = pods::condition(&pod, SCHEDULED).is_some_and(|before| {
+            before.status == "False"
+                && before.reason.as_deref() == Some(self.reason)
+                && before.message.as_ref() == Some(&self.message)
+        });
+        if !same {
+            let why = Some((self.reason, self.message.as_str()));
+            plan.writes.push(pod.edit(|value| put_condition(value, &pod, "False", why, now)).into());
+            if self.reason == UNSCHEDULABLE {
+                plan.events.push(Note::warning(key, NAME, "FailedScheduling", &self.message));
+            }
         }
+        !same
     }
 }
 
-/// Whether no other scheduler was asked for.
-fn is_ours(pod: &Pod) -> bool {
-    let scheduler = pod.spec.as_ref().and_then(|spec| spec.scheduler_name.as_deref());
-    scheduler.is_none_or(|scheduler| scheduler.is_empty() || scheduler == NAME)
+/// Holds back gated pods, and at-most-once pods while a node that may be running them is awaited.
+fn admit(pod: &Pod, awaited: &str) -> Result<(), Refusal> {
+    if !awaited.is_empty() && identity::is_single(pod) {
+        let message = format!(
+            "the cluster resumed without {awaited}, where this at-most-once pod may still run: start gaggle there, \
+             or run `gaggle recover`"
+        );
+        return Err(Refusal::unschedulable(message, Scope::Class));
+    }
+    if pod.spec.iter().flat_map(|spec| spec.scheduling_gates.iter().flatten()).next().is_some() {
+        let message = "Scheduling is blocked due to non-empty scheduling gates".to_owned();
+        return Err(Refusal { reason: "SchedulingGated", message, scope: Scope::Class });
+    }
+    Ok(())
 }
 
-/// Binds the pod, or says why it has no node; `false` if it has none.
+/// Binds the pod to its best node.
 fn place(
     store: &Store,
     cluster: &mut Cluster,
@@ -137,39 +177,22 @@ fn place(
     fencing: &Fencing,
     now: &Time,
     plan: &mut Plan,
-) -> bool {
-    let gates = pod.spec.as_ref().and_then(|spec| spec.scheduling_gates.as_deref()).unwrap_or_default();
-    if !gates.is_empty() {
-        let message = "Scheduling is blocked due to non-empty scheduling gates";
-        refuse(pod, "SchedulingGated", message, now, plan);
-        return false;
-    }
-    let Some(typed) = pod.object.typed::<Pod>() else { return false };
-    let demand = Arc::new(Demand::new(pod.key.clone(), typed));
-    let chosen = match PodClaims::of(store, cluster, pod) {
-        Ok(claims) => choose(store, &demand, &claims, host_paths, cluster)
-            .map(|best| (best, claims.bind(store, &cluster.machines[best], now)))
-            .map_err(|rejections| explain::explain(&rejections)),
-        Err(why) => Err(format!("0/{} nodes are available: {why}.", cluster.machines.len())),
-    };
-    match chosen {
-        Ok((best, mut writes)) => {
-            let node = cluster.machines[best].name.clone();
-            cluster.machines[best].place(demand.clone());
-            writes.push(pod.edit(|value| bind(value, pod, &node, fencing, now)));
-            plan.transaction(writes);
-            let message = format!("Successfully assigned {}/{} to {node}", pod.key.namespace, pod.key.name);
-            plan.events.push(Note::normal(&pod.key, NAME, "Scheduled", message));
-            host_paths.placed(pod, &cluster.machines[best], plan);
-            true
-        }
-        Err(message) => {
-            if refuse(pod, "Unschedulable", &message, now, plan) {
-                plan.events.push(Note::warning(&pod.key, NAME, "FailedScheduling", message));
-            }
-            false
-        }
-    }
+) -> Result<(), Refusal> {
+    let demand = Arc::new(Demand::new(pod.key.clone(), pod.shared()));
+    let claims = PodClaims::of(store, cluster, pod).map_err(|why| {
+        let message = format!("0/{} nodes are available: {why}.", cluster.machines.len());
+        Refusal::unschedulable(message, Scope::Class)
+    })?;
+    let best = choose(store, &demand, &claims, host_paths, cluster)?;
+    let mut writes = claims.bind(store, &cluster.machines[best], now);
+    let node = cluster.machines[best].name.clone();
+    cluster.machines[best].place(demand);
+    writes.push(pod.edit(|value| bind(value, pod, &node, fencing, now)));
+    plan.transaction(writes);
+    let message = format!("Successfully assigned {}/{} to {node}", pod.key.namespace, pod.key.name);
+    plan.events.push(Note::normal(&pod.key, NAME, "Scheduled", message));
+    host_paths.placed(pod, &cluster.machines[best], plan);
+    Ok(())
 }
 
 /// The node (by index) where the pod belongs, or why each of them cannot have it.
@@ -179,7 +202,7 @@ fn choose(
     claims: &PodClaims,
     host_paths: &HostPaths,
     cluster: &Cluster,
-) -> Result<usize, Vec<Rejection>> {
+) -> Result<usize, Refusal> {
     let (mut candidates, mut rejections) = (Vec::new(), Vec::new());
     cluster.compared(cluster.machines.len());
     let architectures = Architectures::of(store, cluster, demand);
@@ -190,6 +213,7 @@ fn choose(
             Err(rejection) => rejections.push(rejection),
         }
     }
+    let scope = if candidates.is_empty() { Scope::Class } else { Scope::Pod };
     // What other pods mean for this one takes longest to find out: it is asked only as far as it can matter.
     if !candidates.is_empty() {
         let topology = Topology::new(demand, cluster);
@@ -202,14 +226,12 @@ fn choose(
         });
     }
     host_paths.narrow(&demand.pod, &cluster.machines, &mut candidates);
-    match candidates.as_slice() {
-        [] => Err(rejections),
-        [only] => Ok(*only),
-        several => {
-            let wishes = Wishes::new(demand, cluster);
-            score::best(demand, &cluster.machines, several, &wishes).ok_or(rejections)
-        }
-    }
+    let best = match candidates.as_slice() {
+        [] => None,
+        [only] => Some(*only),
+        several => score::best(demand, &cluster.machines, several, &Wishes::new(demand, cluster)),
+    };
+    best.ok_or_else(|| Refusal::unschedulable(explain::explain(&rejections), scope))
 }
 
 /// Gives a pod a node, whoever chose it. A leader marks the binding as its own afterwards, which [`schedule`] does.
@@ -223,21 +245,6 @@ fn bind(value: &mut Value, pod: &Pod, node: &str, fencing: &Fencing, now: &Time)
     set(value, &["metadata", "annotations", GROUP], json!(fencing.group));
     let attempt = format!("{}.{}", fencing.epoch, fencing.term);
     set(value, &["metadata", "annotations", ATTEMPT], json!(attempt));
-}
-
-/// Says on the pod why it has no node; `false` if it says so already.
-fn refuse(pod: &Loaded<Pod>, reason: &str, message: &str, now: &Time, plan: &mut Plan) -> bool {
-    let before = pods::condition(pod, SCHEDULED);
-    let same = before.is_some_and(|before| {
-        before.status == "False"
-            && before.reason.as_deref() == Some(reason)
-            && before.message.as_deref() == Some(message)
-    });
-    if !same {
-        let edit = |value: &mut Value| put_condition(value, pod, "False", Some((reason, message)), now);
-        plan.writes.push(pod.edit(edit).into());
-    }
-    !same
 }
 
 fn put_condition(value: &mut Value, pod: &Pod, status: &str, why: Option<(&str, &str)>, now: &Time) {

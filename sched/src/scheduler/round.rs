@@ -1,17 +1,21 @@
 //! One look at all pending pods, in as many calls as it takes.
 
-use crate::state::Key;
+use super::backlog::{Backlog, ClassId};
+use crate::state::{Key, Tracked};
 use std::collections::BTreeSet;
 
 /// How many machines and kinds of pods one call holds pods against, give or take what one pod needs: about a quarter of a
 /// second. Whoever calls has the store locked meanwhile, and a leader that cannot renew its lease may not act.
 const COMPARISON_LIMIT: usize = 250_000;
 
-/// What a call leaves to the next, so that pods which find no node hold up none that come after them.
+/// What a call leaves to the next, so that pods which find no node hold up none that come after them. It belongs to
+/// one store.
 #[derive(Clone, Debug)]
 pub struct Round {
-    /// Those that have found no node in it.
+    pub(super) backlog: Tracked<Backlog>,
+    /// Pods, and whole classes of pods, that have found no node in it.
     pub(super) tried: BTreeSet<Key>,
+    pub(super) refused: BTreeSet<ClassId>,
     pub(super) comparison_limit: usize,
 }
 
@@ -23,11 +27,21 @@ impl Default for Round {
 
 impl Round {
     pub(crate) fn with_limit(comparison_limit: usize) -> Self {
-        Self { tried: BTreeSet::new(), comparison_limit }
+        Self {
+            backlog: Tracked::default(),
+            tried: BTreeSet::new(),
+            refused: BTreeSet::new(),
+            comparison_limit,
+        }
+    }
+
+    pub(crate) fn finish(&mut self) {
+        self.tried.clear();
+        self.refused.clear();
     }
 
     /// Whether pods have been looked at in vain that are not looked at again before the round is over.
     pub fn is_under_way(&self) -> bool {
-        !self.tried.is_empty()
+        !self.tried.is_empty() || !self.refused.is_empty()
     }
 }

@@ -479,3 +479,25 @@ fn a_locally_built_image_runs_only_on_its_architecture_unless_the_pod_insists() 
     assert_eq!((place_of(&world, &a).as_deref(), place_of(&world, &c).as_deref()), (Some("pc"), Some("pi")));
     assert!(why(&world, &b).contains("1 node(s) didn't match the architecture of image web:latest"));
 }
+
+#[test]
+fn a_free_slot_is_filled_without_reading_the_queue() {
+    let mut world = World::new(1);
+    node(&mut world, "a", "1", |_| ());
+    let queue: Vec<Key> = (0..1200).map(|n| pod(&mut world, &format!("p{n:04}"), asking("1"))).collect();
+    let mut round = Round::default();
+    let mut settle = |world: &mut World| loop {
+        let plan = schedule(&world.store, &BTreeMap::new(), &fencing(), &world.now, &mut round);
+        if plan.writes.is_empty() {
+            break;
+        }
+        plan.writes.into_iter().for_each(|txn| world.txn(txn));
+    };
+    settle(&mut world);
+    assert!(queue[1..].iter().all(|key| why(&world, key).contains("Insufficient cpu")));
+    world.store.drop_caches();
+    world.edit(&queue[0], |pod| pod["status"]["phase"] = json!("Succeeded"));
+    settle(&mut world);
+    assert!(world.store.cached_objects() < 10, "{} objects were read", world.store.cached_objects());
+    assert_eq!(place_of(&world, &queue[1]).as_deref(), Some("a"));
+}

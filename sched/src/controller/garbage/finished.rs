@@ -1,11 +1,12 @@
 //! Finished pods are kept for their logs and exit codes, but not without bound.
 
 use super::super::deletion::{self, Grace};
-use super::super::loaded::Loaded;
-use super::super::{Controller, Plan, instant::remaining, job, pods};
-use crate::state::{Change, Key, Resource, Store};
+use super::super::{Controller, Plan, instant::remaining, job};
+use crate::state::{Change, Index, Key, Object, Resource, Store, Tracked};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const NAME: &str = "finished-pod-collector";
@@ -19,7 +20,38 @@ pub const KEPT_FOR: Duration = Duration::from_secs(600);
 /// ... unless there are as many as Kubernetes keeps.
 const MOST: usize = 12_500;
 
-pub struct FinishedPodCollector;
+#[derive(Default)]
+pub struct FinishedPodCollector {
+    finished: Mutex<Tracked<Finished>>,
+}
+
+/// Finished pods that nothing holds, by when they ended.
+#[derive(Default)]
+struct Finished {
+    by_end: BTreeSet<(Option<Time>, Key)>,
+    ends: BTreeMap<Key, Option<Time>>,
+}
+
+impl Index for Finished {
+    const RESOURCE: Resource = PODS;
+
+    fn update(&mut self, _: &Store, key: &Key, object: Option<&Arc<Object>>) {
+        if let Some(end) = self.ends.remove(key) {
+            self.by_end.remove(&(end, key.clone()));
+        }
+        if let Some(pod) = object.filter(|pod| is_collectable(pod)).and_then(|pod| pod.typed::<Pod>()) {
+            let end = job::finished_at(&pod);
+            self.ends.insert(key.clone(), end.clone());
+            self.by_end.insert((end, key.clone()));
+        }
+    }
+}
+
+fn is_collectable(pod: &Object) -> bool {
+    matches!(pod.phase(), "Succeeded" | "Failed")
+        && !pod.is_terminating()
+        && deletion::finalizers(pod).next().is_none()
+}
 
 /// All finished pods together are one thing to reconcile.
 fn sentinel() -> Key {
@@ -32,12 +64,8 @@ impl Controller for FinishedPodCollector {
     }
 
     fn concerned(&self, _: &Store, change: &Change) -> Vec<Key> {
-        let finished = |object: &crate::state::Object| {
-            let phase = object.value().pointer("/status/phase").and_then(|phase| phase.as_str());
-            matches!(phase, Some("Succeeded" | "Failed"))
-        };
-        let now = change.key.resource == PODS && change.object.as_deref().is_some_and(finished);
-        let before = change.previous.as_deref().is_some_and(finished);
+        let now = change.key.resource == PODS && change.object.as_deref().is_some_and(is_collectable);
+        let before = now && change.previous.as_deref().is_some_and(is_collectable);
         if now && !before { vec![sentinel()] } else { Vec::new() }
     }
 
@@ -47,27 +75,24 @@ impl Controller for FinishedPodCollector {
 
     fn reconcile(&self, store: &Store, _: &Key, now: &Time) -> Plan {
         let mut plan = Plan::default();
-        let all = store.list(&PODS, None).filter_map(|(key, object)| Loaded::<Pod>::from_object(key, object));
-        let mut finished: Vec<Loaded<Pod>> =
-            all.filter(|pod| pods::is_finished(pod) && !pods::is_terminating(pod)).collect();
-        if finished.len() > FINISHED_POD_LIMIT {
-            let needed = job::remembered(store);
-            finished.retain(|pod| {
-                deletion::finalizers(&pod.object).next().is_none() && !needed.contains(&pod.key)
-            });
-            // Those that are needed push out no others.
-            let surplus = finished.len().saturating_sub(FINISHED_POD_LIMIT);
-            let excess = finished.len().saturating_sub(MOST);
-            finished.sort_by_cached_key(|pod| (job::finished_at(pod), pod.key.clone()));
-            for (number, pod) in finished.iter().take(surplus).enumerate() {
-                let stays = job::finished_at(pod).and_then(|end| remaining(now, &end, KEPT_FOR));
-                if let Some(stays) = stays.filter(|_| number >= excess) {
-                    plan.requeue(stays);
-                    break;
-                }
-                let write = deletion::delete(&pod.key, &pod.object, Grace::AsSpecified, now);
-                write.into_iter().for_each(|write| plan.write_apart(write, None));
+        let mut finished = self.finished.lock().unwrap_or_else(PoisonError::into_inner);
+        let finished = finished.current(store);
+        if finished.ends.len() <= FINISHED_POD_LIMIT {
+            return plan;
+        }
+        // Those that are needed push out no others.
+        let needed = job::remembered(store);
+        let count = finished.ends.len() - needed.iter().filter(|key| finished.ends.contains_key(key)).count();
+        let (surplus, excess) = (count.saturating_sub(FINISHED_POD_LIMIT), count.saturating_sub(MOST));
+        let oldest = finished.by_end.iter().filter(|(_, key)| !needed.contains(key));
+        for (number, (end, key)) in oldest.take(surplus).enumerate() {
+            let stays = end.as_ref().and_then(|end| remaining(now, end, KEPT_FOR));
+            if let Some(stays) = stays.filter(|_| number >= excess) {
+                plan.requeue(stays);
+                break;
             }
+            let write = store.get(key).and_then(|pod| deletion::delete(key, pod, Grace::AsSpecified, now));
+            write.into_iter().for_each(|write| plan.write_apart(write, None));
         }
         plan
     }

@@ -69,9 +69,7 @@ impl Sync<'_> {
         let enough = match self.spec.completions {
             Some(completions) => tally.succeeded >= completions,
             // A work queue: the first success says that it is empty, the others finish what they have.
-            None => {
-                tally.succeeded > 0 && self.groups.active.is_empty() && self.groups.terminating.is_empty()
-            }
+            None => tally.succeeded > 0 && self.active() == 0 && self.groups.terminating.is_empty(),
         };
         if enough && !tally.unfinished {
             return End::success("CompletionsReached", "Reached expected number of succeeded pods");

@@ -3,7 +3,7 @@
 use super::birth::index_of;
 use super::failure::failures_after;
 use super::indexes::Indexes;
-use super::{Loaded, PODS, is_finished, pods};
+use super::{Loaded, PODS, is_finished};
 use crate::state::{Key, Store, resource_of};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
@@ -29,8 +29,8 @@ fn last_failures(store: &Store, job: &Loaded<Job>) -> Vec<Key> {
     .map(|text| Indexes::parse(text.unwrap_or_default(), spec.completions.unwrap_or(0)));
     let mut last: BTreeMap<i32, (u32, Key)> = BTreeMap::new();
     for key in store.owned_by(&job.key, job.object.uid()).filter(|key| key.resource == PODS) {
-        let pod = Loaded::<Pod>::get(store, key).filter(|pod| pods::phase(pod) == "Failed");
-        let Some(pod) = pod else { continue };
+        let failed = store.get(key).filter(|pod| pod.phase() == "Failed");
+        let Some(pod) = failed.and_then(|pod| Loaded::<Pod>::from_object(key.clone(), pod)) else { continue };
         let Some(index) = index_of(&pod).filter(|index| over.iter().all(|over| !over.contains(*index)))
         else {
             continue;

@@ -10,6 +10,7 @@ mod birth;
 mod failure;
 mod finish;
 mod indexes;
+mod ledger;
 mod memory;
 mod merge;
 mod sync;
@@ -18,13 +19,14 @@ mod tally;
 use super::deletion::{self, Grace};
 use super::instant::{remaining, seconds};
 use super::loaded::Loaded;
-use super::owners::{self, claim, controller_of};
+use super::owners::{self, controller_of};
 use super::{Controller, Plan, pods};
-use crate::state::{Change, Key, Object, Resource, Store, resource_of};
+use crate::state::{Change, Key, Object, Resource, Store, Tracked, resource_of};
 use k8s_openapi::api::batch::v1::{Job, JobCondition, JobSpec, JobStatus};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, Time};
 use std::borrow::Cow;
+use std::sync::{Mutex, PoisonError};
 
 pub(super) use failure::finished_at;
 pub(super) use memory::remembered;
@@ -35,7 +37,10 @@ const PODS: Resource = Resource::fixed("pods");
 /// What `spec.managedBy` says of Jobs that are this controller's.
 const MANAGED_BY: &str = "kubernetes.io/job-controller";
 
-pub struct JobController;
+#[derive(Default)]
+pub struct JobController {
+    ledgers: Mutex<Tracked<ledger::Ledgers>>,
+}
 
 impl Controller for JobController {
     fn name(&self) -> &'static str {
@@ -73,14 +78,18 @@ impl Controller for JobController {
         if spec.managed_by.as_deref().is_some_and(|manager| manager != MANAGED_BY) {
             return plan;
         }
-        let claimed = claim::<Job, Pod>(store, &job, selector_of(&job).as_deref());
+        let mut ledgers = self.ledgers.lock().unwrap_or_else(PoisonError::into_inner);
+        let ledgers = ledgers.current(store);
+        let (ledger, claimed) = (ledgers.of(&job), ledgers.claim(store, &job));
+        let unsettled =
+            || claimed.dependents.iter().cloned().chain(ledger.load_queued(store)).collect::<Vec<_>>();
         claimed.writes.into_iter().for_each(|write| plan.write(write));
         plan.merge(if pods::is_going(&job) {
-            release(&claimed.dependents)
+            release(&unsettled())
         } else if is_finished(job.status.as_ref()) {
-            after_the_end(&job, &spec, &claimed.dependents, now)
+            after_the_end(&job, &spec, &unsettled(), now)
         } else {
-            sync::Sync::new(store, job, spec, claimed.dependents, now).run()
+            sync::Sync::new(store, job, spec, claimed.dependents, ledger, now).run()
         });
         plan
     }

@@ -7,6 +7,8 @@ use super::super::replicaset::deletion_order;
 use super::super::{Note, Plan, pods};
 use super::birth::{self, Place, TRACKING};
 use super::finish::End;
+use super::indexes::Indexes;
+use super::ledger::Ledger;
 use super::tally::{Groups, Streaks, Tally, is_indexed};
 use super::{NAME, condition};
 use crate::state::{Store, Write};
@@ -25,7 +27,10 @@ pub(super) struct Sync<'a> {
     pub now: &'a Time,
     pub job: Loaded<Job>,
     pub spec: JobSpec,
+    /// The pods that the ledger does not sum up, and the queued ones once [`Sync::load_queued`] was called.
     pub groups: Groups,
+    ledger: &'a Ledger,
+    queued_are_loaded: bool,
     /// As it will be.
     pub status: JobStatus,
     pub plan: Plan,
@@ -37,11 +42,43 @@ impl<'a> Sync<'a> {
         job: Loaded<Job>,
         spec: JobSpec,
         dependents: Vec<Loaded<Pod>>,
+        ledger: &'a Ledger,
         now: &'a Time,
     ) -> Self {
         let status = job.status.clone().unwrap_or_default();
         let groups = Groups::new(dependents);
-        Self { store, now, job, spec, groups, status, plan: Plan::default() }
+        Self {
+            store,
+            now,
+            job,
+            spec,
+            groups,
+            ledger,
+            queued_are_loaded: false,
+            status,
+            plan: Plan::default(),
+        }
+    }
+
+    /// How many pods are active.
+    pub(super) fn active(&self) -> usize {
+        self.groups.active.len() + if self.queued_are_loaded { 0 } else { self.ledger.queued.len() }
+    }
+
+    /// Adds the pods that wait for a node to the active ones, because some may have to go.
+    fn load_queued(&mut self) {
+        if !std::mem::replace(&mut self.queued_are_loaded, true) {
+            self.groups.active.extend(self.ledger.load_queued(self.store));
+            self.groups.active.sort_by(|one, other| one.key.cmp(&other.key));
+        }
+    }
+
+    /// Whether a queued pod has an index that needs none.
+    fn has_needless_queued(&self, tally: &Tally) -> bool {
+        let queued = &self.ledger.queued_indexes;
+        queued.last().is_some_and(|last| last >= self.spec.completions.unwrap_or(0))
+            || queued.common_with(&tally.completed) + queued.common_with(&tally.failed_indexes) > 0
+            || self.groups.active.iter().filter_map(birth::index_of).any(|index| queued.contains(index))
     }
 
     pub(super) fn run(mut self) -> Plan {
@@ -97,7 +134,7 @@ impl<'a> Sync<'a> {
     fn record(&mut self, tally: &Tally) {
         let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
         let ready = self.groups.active.iter().filter(|pod| pods::is_ready(pod)).count();
-        self.status.active = unless_empty(count(self.groups.active.len()));
+        self.status.active = unless_empty(count(self.active()));
         self.status.ready = Some(count(ready));
         self.status.terminating = Some(count(self.groups.terminating.len()));
         self.status.succeeded = unless_empty(tally.succeeded);
@@ -117,6 +154,7 @@ impl<'a> Sync<'a> {
             End::Failure { reason, message } => ("FailureTarget", "Failed", reason, message),
         };
         self.put_condition(target, "True", reason, message);
+        self.load_queued();
         for pod in self.groups.active.clone() {
             // Nothing ran where nothing was bound: such a pod need not be held for counting.
             match pods::node_of(&pod) {
@@ -142,6 +180,7 @@ impl<'a> Sync<'a> {
     }
 
     fn suspend(&mut self) {
+        self.load_queued();
         self.groups.active.clone().iter().for_each(|pod| self.interrupt(pod));
         self.status.start_time = None;
         if condition(Some(&self.status), "Suspended").is_none() {
@@ -160,7 +199,7 @@ impl<'a> Sync<'a> {
 
     fn manage(&mut self, tally: &Tally) -> Vec<Write> {
         let parallelism = self.spec.parallelism.unwrap_or(1).max(0);
-        let active = i32::try_from(self.groups.active.len()).unwrap_or(i32::MAX);
+        let active = i32::try_from(self.active()).unwrap_or(i32::MAX);
         let wanted = match self.spec.completions {
             Some(completions) => {
                 let open = completions - tally.succeeded - tally.failed_indexes.len();
@@ -194,6 +233,9 @@ impl<'a> Sync<'a> {
     /// Removes pods of indexes that need none (done, given up, had twice, beyond the end), and what is beyond
     /// the parallelism.
     fn remove_needless(&mut self, tally: &Tally, wanted: usize) {
+        if self.active() > wanted || self.has_needless_queued(tally) {
+            self.load_queued();
+        }
         let mut pods = self.groups.active.clone();
         deletion_order(&mut pods, self.now);
         let mut needless = Vec::new();
@@ -237,7 +279,7 @@ impl<'a> Sync<'a> {
     }
 
     fn give_birth(&mut self, tally: &Tally, missing: usize) -> Vec<Write> {
-        let streaks = Streaks::new(&self.spec, &self.groups);
+        let streaks = Streaks::new(&self.spec, &self.groups, self.ledger.last_success());
         let of_each_index = self.spec.backoff_limit_per_index.is_some();
         if !of_each_index && let Some(wait) = streaks.job.wait(self.now) {
             self.plan.requeue(wait);
@@ -269,20 +311,15 @@ impl<'a> Sync<'a> {
 
     /// The lowest indexes that have no pod, are not done, and need not wait.
     fn open_places(&mut self, tally: &Tally, streaks: &Streaks, missing: usize) -> Vec<Place> {
-        let mut taken: BTreeSet<i32> = self.groups.active.iter().filter_map(birth::index_of).collect();
-        if self.waits_for_the_terminating() {
-            taken.extend(self.groups.terminating.iter().filter_map(birth::index_of));
+        let mut taken = self.ledger.queued_indexes.with(&tally.completed).with(&tally.failed_indexes);
+        let terminating = self.groups.terminating.iter().filter(|_| self.waits_for_the_terminating());
+        for index in self.groups.active.iter().chain(terminating).filter_map(birth::index_of) {
+            taken.insert(index);
         }
         let mut places = Vec::new();
-        for index in 0..self.spec.completions.unwrap_or(0) {
+        for index in Indexes::below(self.spec.completions.unwrap_or(0)).without(&taken).iter() {
             if places.len() == missing {
                 break;
-            }
-            if taken.contains(&index)
-                || tally.completed.contains(index)
-                || tally.failed_indexes.contains(index)
-            {
-                continue;
             }
             let (failures, streak) = streaks.of(index);
             match streak.and_then(|streak| streak.wait(self.now)) {

@@ -9,6 +9,7 @@ use super::indexes::Indexes;
 use crate::state::Write;
 use k8s_openapi::api::batch::v1::{JobSpec, JobStatus};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::collections::BTreeMap;
 
 /// Finished pods counted by one transaction.
@@ -142,8 +143,9 @@ pub(super) struct Streaks {
 }
 
 impl Streaks {
-    pub(super) fn new(spec: &JobSpec, groups: &Groups) -> Self {
-        let last_success = groups.succeeded.iter().filter_map(|pod| finished_at(pod)).max();
+    /// `counted` is when the last success ended that is not in `groups`.
+    pub(super) fn new(spec: &JobSpec, groups: &Groups, counted: Option<Time>) -> Self {
+        let last_success = groups.succeeded.iter().filter_map(|pod| finished_at(pod)).max().max(counted);
         let job = Streak::of(groups.failed.iter().filter(|pod| !was_ended(pod)), last_success.as_ref());
         let mut of_index: BTreeMap<i32, Vec<&Loaded<Pod>>> = BTreeMap::new();
         if spec.backoff_limit_per_index.is_some() {

@@ -356,7 +356,10 @@ fn what_a_job_left_held_is_let_go_of_by_whoever_finds_it() {
     // As an orphan is left whose status was written at the moment when its Job let go of it.
     let held = json!({"metadata": {"finalizers": [birth::TRACKING, "x/y"]}, "spec": {"containers": []}});
     let orphan = world.create::<Pod>("default", "orphan", held);
-    assert!(JobController.all(&world.store).contains(&orphan), "also a leader that has just begun sees it");
+    assert!(
+        JobController::default().all(&world.store).contains(&orphan),
+        "also a leader that has just begun sees it"
+    );
     run(&mut world, |_| Act::Serve);
     assert_eq!(deletion::finalizers(world.store.get(&orphan).unwrap()).collect::<Vec<_>>(), ["x/y"]);
 }
@@ -474,11 +477,33 @@ proptest! {
 fn two_plans_of_the_same_state_make_pods_once() {
     let mut world = World::with_nodes(10, 1);
     let key = world.create::<Job>("default", "once", manifest(indexed(4, 4)));
-    let plan = JobController.reconcile(&world.store, &key, &world.now);
+    let plan = JobController::default().reconcile(&world.store, &key, &world.now);
     for txn in plan.writes.iter().chain(&plan.writes) {
         world.txn(txn.clone());
     }
     assert_eq!(world.pods().len(), 4);
-    let later = JobController.reconcile(&world.store, &key, &world.now);
+    let later = JobController::default().reconcile(&world.store, &key, &world.now);
     assert!(later.writes.is_empty(), "{later:?}");
+}
+
+#[test]
+fn a_success_is_counted_without_reading_the_queued_pods() {
+    let mut world = World::new(1);
+    let key = world.create::<Job>("default", "long", manifest(indexed(2000, 600)));
+    let controller = JobController::default();
+    let settle = |world: &mut World| loop {
+        let plan = controller.reconcile(&world.store, &key, &world.now);
+        if plan.writes.is_empty() {
+            break;
+        }
+        plan.writes.into_iter().for_each(|txn| world.txn(txn));
+    };
+    settle(&mut world);
+    let (first, _) = world.pods().remove(0);
+    world.store.drop_caches();
+    world.edit(&first, |pod| pod["status"]["phase"] = json!("Succeeded"));
+    settle(&mut world);
+    assert!(world.store.cached_objects() < 10, "{} objects were read", world.store.cached_objects());
+    let status = &world.value(&key)["status"];
+    assert_eq!((&status["completedIndexes"], &status["active"]), (&json!("0"), &json!(600)));
 }

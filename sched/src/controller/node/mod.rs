@@ -364,13 +364,16 @@ fn collect_pods_of_no_node(
     config: &NodeConfig,
 ) -> Plan {
     let mut plan = Plan::default();
-    for (key, object) in store.list(&PODS, None) {
-        let Some(pod) = Loaded::<Pod>::from_object(key, object) else { continue };
-        let Some(node) = pods::node_of(&pod) else { continue };
-        let settled = pods::is_finished(&pod) && !pods::is_terminating(&pod);
-        if settled || known.contains(node) || reported.contains_key(node) {
+    let unknown = store.nodes_in_use().into_iter();
+    let unknown = unknown.filter(|node| !known.contains(*node) && !reported.contains_key(node));
+    for key in unknown.flat_map(|node| store.on_node(node)).filter(|key| key.resource == PODS) {
+        let unsettled = store
+            .get(key)
+            .filter(|pod| pod.is_terminating() || !matches!(pod.phase(), "Succeeded" | "Failed"));
+        let Some(pod) = unsettled.and_then(|pod| Loaded::<Pod>::from_object(key.clone(), pod)) else {
             continue;
-        }
+        };
+        let Some(node) = pods::node_of(&pod) else { continue };
         let age = pod.metadata.creation_timestamp.as_ref().map_or(Duration::MAX, |born| elapsed(now, born));
         if age < config.missing_grace {
             plan.requeue(config.missing_grace - age);
