@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 /// Starting a container on a machine that starts many.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(120);
@@ -44,6 +45,24 @@ impl Engine {
         self.post(&format!("/containers/{main}/wait"), &Value::Null)?;
         self.post(&format!("/containers/{pause}/kill"), &Value::Null)?;
         Ok(())
+    }
+
+    /// Runs so many short pairs to their end, `concurrency` at a time on each engine, and returns their rate.
+    pub fn pairs_per_second(engines: &[Self], concurrency: usize, pairs: usize) -> Result<f64> {
+        let (next, began) = (AtomicUsize::new(0), Instant::now());
+        let work = |engine: &Self| -> Result<()> {
+            while next.fetch_add(1, Ordering::Relaxed) < pairs {
+                engine.run_pair_to_end(&["true"])?;
+            }
+            Ok(())
+        };
+        std::thread::scope(|scope| {
+            let engines = engines.iter().flat_map(|engine| std::iter::repeat_n(engine, concurrency));
+            let workers: Vec<_> = engines.map(|engine| scope.spawn(move || work(engine))).collect();
+            let mut ends = workers.into_iter().map(|worker| worker.join());
+            ends.try_for_each(|end| end.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        })?;
+        Ok(pairs as f64 / began.elapsed().as_secs_f64())
     }
 
     /// How many containers of an image run.

@@ -17,3 +17,4 @@ pub mod runs;
 pub mod script;
 pub mod seed;
 pub mod shared_volume;
+mod usage;

@@ -7,7 +7,6 @@ use gaggle_tests::engine::Engine;
 use gaggle_tests::kube::{SOON, pod};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 const DESKTOPS: usize = 3;
@@ -21,7 +20,6 @@ const CONCURRENCIES: [usize; 5] = [1, 2, 3, 4, 6];
 /// Assembly, elections and first gossip are over by then.
 const SETTLES: Duration = Duration::from_secs(10);
 const IDLES: Duration = Duration::from_secs(20);
-const CLOCK_TICKS: f64 = 100.0;
 
 /// Measures gaggle on a bench of three desktops, against bare Docker engines in the same run.
 #[derive(Parser)]
@@ -121,15 +119,15 @@ fn assembly(config: &dyn Fn() -> BenchConfig) -> Result<Figure> {
 /// Memory and processor time of daemons that have nothing to do; the worst of the three counts.
 fn idle(bench: &Bench) -> Result<Vec<Figure>> {
     std::thread::sleep(SETTLES);
-    let before = bench.desktops().iter().map(processor_seconds).collect::<Result<Vec<_>>>()?;
+    let before = bench.desktops().iter().map(Desktop::cpu_seconds).collect::<Result<Vec<_>>>()?;
     let began = Instant::now();
     std::thread::sleep(IDLES);
     let elapsed = began.elapsed().as_secs_f64();
     let mut percent = Vec::new();
     for (desktop, before) in bench.desktops().iter().zip(before) {
-        percent.push(100.0 * (processor_seconds(desktop)? - before) / elapsed);
+        percent.push(100.0 * (desktop.cpu_seconds()? - before) / elapsed);
     }
-    let mut resident = bench.desktops().iter().map(resident_mib).collect::<Result<Vec<_>>>()?;
+    let mut resident = bench.desktops().iter().map(Desktop::resident_mib).collect::<Result<Vec<_>>>()?;
     let all =
         |values: &[f64]| values.iter().map(|value| format!("{value:.1}")).collect::<Vec<_>>().join(", ");
     let (resident_detail, percent_detail) = (all(&resident), all(&percent));
@@ -203,24 +201,9 @@ struct Rate {
 
 fn bare_rate(bench: &Bench, concurrency: usize, pairs: usize) -> Result<Rate> {
     bench.each(remove_all)?;
-    let (next, began) = (AtomicUsize::new(0), Instant::now());
-    bench.each(|desktop| {
-        std::thread::scope(|scope| {
-            let worker = || -> Result<()> {
-                let engine = Engine::at(desktop.engine_socket());
-                while next.fetch_add(1, Ordering::Relaxed) < pairs {
-                    engine.run_pair_to_end(&["true"])?;
-                }
-                Ok(())
-            };
-            let workers: Vec<_> = (0..concurrency).map(|_| scope.spawn(worker)).collect();
-            workers
-                .into_iter()
-                .map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-                .fold(Ok(()), Result::and)
-        })
-    })?;
-    Ok(Rate { per_second: pairs as f64 / began.elapsed().as_secs_f64(), concurrency })
+    let engines: Vec<_> =
+        bench.desktops().iter().map(|desktop| Engine::at(desktop.engine_socket())).collect();
+    Ok(Rate { per_second: Engine::pairs_per_second(&engines, concurrency, pairs)?, concurrency })
 }
 
 /// As many pods as a Job may have at once, all doing nothing.
@@ -269,23 +252,6 @@ fn remove_all(desktop: &Desktop) -> Result<()> {
         std::thread::sleep(Duration::from_millis(200));
     }
     bail!("{} still has containers after {ROUNDS} attempts to remove them", desktop.name())
-}
-
-fn processor_seconds(desktop: &Desktop) -> Result<f64> {
-    let pid = desktop.daemon().pid().context("no daemon")?;
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let fields: Vec<_> = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
-    // utime and stime are fields 14 and 15; the state after the name is field 3.
-    let ticks =
-        |field: usize| fields.get(field - 3).and_then(|ticks| ticks.parse::<f64>().ok()).context("no times");
-    Ok((ticks(14)? + ticks(15)?) / CLOCK_TICKS)
-}
-
-fn resident_mib(desktop: &Desktop) -> Result<f64> {
-    let pid = desktop.daemon().pid().context("no daemon")?;
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-    Ok(line.trim().trim_end_matches(" kB").parse::<f64>()? / 1024.0)
 }
 
 /// Sorts, and returns the middle.
