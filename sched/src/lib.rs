@@ -6,6 +6,7 @@
 
 pub mod admission;
 pub mod allocator;
+pub mod autoscale;
 pub mod claims;
 pub mod controller;
 pub mod electorate;

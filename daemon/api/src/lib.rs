@@ -21,7 +21,7 @@ pub use http::auth::{self, Authenticate, Tokens, User, require_token};
 pub use http::serve::{self, serve};
 pub use http::version;
 pub use model::{apply, definition, kinds, patch, schema, status};
-pub use routes::{argo, router, router_with};
+pub use routes::{argo, autoscale, router, router_with};
 pub use state::ApiState;
 
 #[cfg(test)]

@@ -330,6 +330,11 @@ impl Daemon {
         let router =
             api::router_with(state.clone(), own, move |page| control::measure(&group.borrow(), page));
         tokio::task::spawn_blocking(api::schema::warm);
+        tokio::spawn(api::autoscale::autoscale_forever(
+            state.clone(),
+            flock.lead.clone(),
+            flock.paused.clone(),
+        ));
         tokio::spawn(workflows::serve(
             state,
             router.clone(),

@@ -29,6 +29,7 @@ mod status;
 mod table;
 mod target;
 mod terminal;
+mod top;
 mod up;
 mod version;
 mod volume;
@@ -119,6 +120,7 @@ enum ClientCommand {
     Exec(exec::ExecArgs),
     Delete(delete::DeleteArgs),
     Scale(scale::ScaleArgs),
+    Top(top::TopArgs),
     Wait(wait::WaitArgs),
     Workflow(Box<workflow::WorkflowArgs>),
     Version(version::VersionArgs),
@@ -198,6 +200,7 @@ async fn ask(place: &Place, command: ClientCommand) -> anyhow::Result<()> {
         ClientCommand::Exec(args) => exec::run(place, args).await,
         ClientCommand::Delete(args) => delete::run(place, args).await,
         ClientCommand::Scale(args) => scale::run(place, args).await,
+        ClientCommand::Top(args) => top::run(place, args).await,
         ClientCommand::Wait(args) => wait::run(place, args).await,
         ClientCommand::Workflow(args) => workflow::run(place, *args).await,
         ClientCommand::Version(args) => version::run(place, args).await,

@@ -4,6 +4,7 @@
 
 mod access;
 mod assembly;
+mod autoscaling;
 mod badinput;
 mod bench;
 mod claims;

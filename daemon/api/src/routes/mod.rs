@@ -2,6 +2,7 @@
 
 pub mod account_token;
 pub mod argo;
+pub mod autoscale;
 pub mod binding;
 pub mod components;
 pub mod credentials;
