@@ -1,9 +1,11 @@
 """Submits workflows with Hera through Argo's REST API. Arguments: the token and the CA file."""
 
 import sys
+from pathlib import Path
 
+import yaml
 from hera.exceptions import BadRequest, Unauthorized
-from hera.workflows import Container, Steps, Workflow, WorkflowsService, WorkflowTemplate
+from hera.workflows import Container, Steps, Workflow, WorkflowsService, WorkflowTemplate, models
 
 
 def service(token):
@@ -41,4 +43,9 @@ api = service(sys.argv[1])
 assert [w.metadata.name for w in api.list_workflows().items] == [done.metadata.name]
 api.delete_workflow(done.metadata.name)
 assert not api.list_workflows().items
+
+# Hera's models are generated from Argo's schema, and drop any field that it lacks.
+skim = Path(__file__).parents[2] / "examples/skim/skim.yaml"
+manifest = yaml.safe_load(skim.read_text())
+assert models.Workflow.model_validate(manifest).model_dump(mode="json", by_alias=True, exclude_unset=True) == manifest
 print("done")

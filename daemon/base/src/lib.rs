@@ -4,6 +4,7 @@
 
 pub mod accounts;
 pub mod boottime;
+pub mod bucket;
 pub mod documents;
 pub mod idle;
 pub mod insecure_tls;

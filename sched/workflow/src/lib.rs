@@ -10,6 +10,7 @@ mod engine;
 pub mod expr;
 pub mod limits;
 mod merge;
+pub mod metrics;
 pub mod names;
 pub mod record;
 pub mod spec;
@@ -29,6 +30,8 @@ use serde_json::Value;
 pub trait ApiRules: Send + Sync {
     /// Applies a strategic merge patch, given as YAML or JSON, to a pod's spec.
     fn patch_pod_spec(&self, spec: Value, patch: &str) -> Result<Value, String>;
+
+    fn parse_yaml(&self, text: &str) -> Result<Value, String>;
 
     /// Defaults and validates a new object of the core group.
     fn prepare(&self, plural: &str, object: Value) -> Result<Value, String>;

@@ -18,6 +18,9 @@ pub const MAX_VALUE_BYTES: usize = 1 << 20;
 pub const MAX_PROGRAM_BYTES: usize = 2 << 20;
 /// One output parameter. A longer `outputs.result` is cut to its end, as in Argo.
 pub const MAX_OUTPUT_BYTES: usize = 256 << 10;
+/// Time series of one namespace. A further one replaces the one that was updated longest ago.
+pub const MAX_SERIES: usize = 1_000;
+pub const MAX_SERIES_BYTES: usize = 4 << 10;
 pub const MAX_EXPRESSION_BYTES: usize = 64 << 10;
 pub const MAX_EXPRESSION_DEPTH: usize = 32;
 /// The cost of one task's tags and expressions: one per byte produced, 32 per operation.

@@ -6,6 +6,8 @@ use sha2::{Digest, Sha256};
 
 pub const GROUP: &str = "argoproj.io";
 pub const API_VERSION: &str = "argoproj.io/v1alpha1";
+/// The source of Events.
+pub(crate) const CONTROLLER: &str = "workflow-controller";
 
 pub const WORKFLOWS: Resource = Resource::fixed("workflows.argoproj.io");
 pub const TEMPLATES: Resource = Resource::fixed("workflowtemplates.argoproj.io");

@@ -4,7 +4,7 @@
 //! it read. That serializes the engine, users' actions and merges.
 
 use crate::names::{digest, owner_reference};
-use crate::spec::{Program, TemplateId};
+use crate::spec::{Location, Program, TemplateId};
 use crate::task::{Report, Request, artifact_file};
 use crate::time::Millis;
 use gaggle_sched::state::{Expect, Key, Object, Resource, Store, Write};
@@ -18,6 +18,8 @@ pub const NODES: Resource = Resource::fixed("workflownodes.gaggle.dev");
 /// Written once: a workflow's program, and the items of its loops.
 pub const CONSTANTS: Resource = Resource::fixed("workflowconstants.gaggle.dev");
 pub const LOCKS: Resource = Resource::fixed("workflowlocks.gaggle.dev");
+/// One per time series. No workflow owns them.
+pub const METRICS: Resource = Resource::fixed("workflowmetrics.gaggle.dev");
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
@@ -58,12 +60,13 @@ pub enum Kind {
     #[serde(rename = "HTTP")]
     Http,
     Resource,
+    Data,
 }
 
 impl Kind {
     /// Whether `status.progress` counts it.
     pub fn is_work(self) -> bool {
-        matches!(self, Self::Pod | Self::Suspend | Self::Http | Self::Resource)
+        matches!(self, Self::Pod | Self::Suspend | Self::Http | Self::Resource | Self::Data)
     }
 }
 
@@ -247,7 +250,7 @@ impl Values {
     }
 }
 
-/// An artifact with one of `blob`, `data` and `url` as its content.
+/// An artifact with one of `blob`, `bucket`, `data` and `url` as its content.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Artifact {
@@ -255,6 +258,11 @@ pub struct Artifact {
     pub path: Option<String>,
     /// The name of a tar archive in the blob store, within the workflow's namespace.
     pub blob: Option<String>,
+    pub bucket: Option<Location>,
+    /// `archive: none`: it is neither packed nor unpacked.
+    pub plain: bool,
+    /// The gzip level for a bucket.
+    pub compression: Option<u32>,
     pub data: Option<String>,
     pub url: Option<String>,
     pub headers: Vec<(String, String)>,

@@ -40,11 +40,12 @@ pub(crate) fn is_applied(workflow: &Value, run: &Run) -> bool {
 
 fn values(values: &Values) -> Value {
     let artifact = |artifact: &Artifact| {
-        json!({
+        let entry = json!({
             "name": artifact.name, "path": artifact.path, "subPath": artifact.sub_path,
             "s3": {"key": artifact.blob}, "raw": {"data": artifact.data}, "http": {"url": artifact.url},
             "deleted": artifact.transient && artifact.blob.is_none(),
-        })
+        });
+        artifact.bucket.iter().fold(entry, |entry, bucket| overlay(entry, &json!(bucket)))
     };
     json!({
         "parameters": Value::from_iter(values.parameters.iter().map(|(name, value)| json!({"name": name, "value": value}))),
@@ -187,7 +188,7 @@ impl<'a> Tree<'a> {
         let name = format!("{}{}", self.workflow, node.path);
         let mut entry = json!({
             "id": self.id(&node.path), "name": name, "displayName": node.display.as_ref().unwrap_or(&name),
-            "type": if node.kind == Kind::Resource { Kind::Pod } else { node.kind },
+            "type": if matches!(node.kind, Kind::Resource | Kind::Data) { Kind::Pod } else { node.kind },
             "phase": node.phase, "message": node.message,
             "boundaryID": node.boundary.as_ref().and_then(|path| self.id(path)),
             "startedAt": time::format(node.started), "finishedAt": node.finished.map(time::format),

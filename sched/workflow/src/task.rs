@@ -4,6 +4,7 @@
 //! outputs and the final phase are committed together. The leader carries out each [`Request`].
 
 use crate::record::{Artifact, Values};
+use crate::spec::Location;
 use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +21,7 @@ pub const MAIN: &str = "main";
 pub struct PodTask {
     pub inputs: Vec<Artifact>,
     pub parameters: Vec<OutputFile>,
-    /// Each has a `path` to read and a `blob` to write.
+    /// Each has a `path` to read and a `blob` or `bucket` to write.
     pub artifacts: Vec<Artifact>,
     /// Whether standard output is wanted.
     pub result: bool,
@@ -50,7 +51,7 @@ pub struct Report {
     pub error: Option<String>,
 }
 
-/// An `http` or `resource` template with its tags substituted, as JSON.
+/// An `http` or `resource` template with its tags substituted, or a [`Listing`], as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Request {
@@ -58,6 +59,13 @@ pub struct Request {
     pub service_account: String,
     /// Output parameters of a `resource` template, each with its JSONPath.
     pub queries: Vec<OutputFile>,
+}
+
+/// A `data` template with its tags substituted.
+#[derive(Serialize, Deserialize)]
+pub struct Listing {
+    pub location: Location,
+    pub expressions: Vec<String>,
 }
 
 /// The JSONPath for a `jqFilter` that is a plain path such as `.status.items[0]`.

@@ -3,8 +3,8 @@
 use super::{Report, Shell};
 use crate::identity::Role;
 use crate::planner::{Action, Plan, PodNote};
-use crate::workflow::inputs;
 use crate::workflow::outputs::Container;
+use crate::workflow::{Stores, inputs};
 use gaggle_base::storage::ArtifactError;
 use gaggle_workflow::record::compact;
 use gaggle_workflow::task::{self, CONDITION, MAIN, PodTask};
@@ -42,9 +42,8 @@ impl Shell {
 
     /// Adds the report to the plan's status, and stages the inputs instead of starting a container without them.
     pub(super) fn amend_for_workflow(&mut self, uid: &str, plan: &mut Plan) {
-        let (dir, storage) = (self.pod_dir(uid), self.inputs.mounter.shared.clone());
         let Some(entry) = self.entries.get(uid) else { return };
-        let (state, namespace) = (&entry.workflow, entry.id.namespace.clone());
+        let state = &entry.workflow;
         if state.report.is_some() {
             let conditions = plan.status.conditions.get_or_insert_default();
             let ours = PodCondition {
@@ -64,11 +63,18 @@ impl Shell {
         let starts =
             plan.actions.extract_if(.., |action| matches!(action, Action::StartContainer { .. })).count();
         if starts > 0 && state.report.is_none() {
+            let (dir, stores) = (self.pod_dir(uid), self.stores(&entry.id.namespace));
             self.work_on_task(uid, async move {
-                inputs::stage(&task.inputs, &namespace, storage.as_deref(), &dir)
-                    .await
-                    .map(|()| TaskProgress::Staged)
+                inputs::stage(&task.inputs, &stores, &dir).await.map(|()| TaskProgress::Staged)
             });
+        }
+    }
+
+    fn stores(&self, namespace: &str) -> Stores {
+        Stores {
+            namespace: namespace.into(),
+            blobs: self.inputs.mounter.shared.clone(),
+            view: self.inputs.view.clone(),
         }
     }
 
@@ -79,10 +85,11 @@ impl Shell {
         };
         let main = entry.containers.values().filter(|observed| observed.role == Role::Container(MAIN.into()));
         let main = main.max_by_key(|observed| observed.restart_count).map(|observed| observed.id.clone());
-        let (task, pod) = (entry.workflow.task.clone().unwrap_or_default(), entry.id.clone());
-        let (engine, mounter, file) =
-            (linked.engine.clone(), self.inputs.mounter.clone(), self.pod_dir(uid).join(REPORT_FILE));
+        let (task, stores) =
+            (entry.workflow.task.clone().unwrap_or_default(), self.stores(&entry.id.namespace));
+        let (engine, mounter, dir) = (linked.engine.clone(), self.inputs.mounter.clone(), self.pod_dir(uid));
         self.work_on_task(uid, async move {
+            let file = dir.join(REPORT_FILE);
             let kept = tokio::fs::read_to_string(&file).await.ok();
             if let Some(report) = kept.filter(|report| serde_json::from_str::<task::Report>(report).is_ok()) {
                 return Ok(TaskProgress::Reported(report));
@@ -90,10 +97,8 @@ impl Shell {
             let id = main.ok_or_else(|| {
                 ArtifactError::Failed(format!("the pod has no container {MAIN} to read outputs from"))
             })?;
-            let outputs = Container::open(&*engine, &id, &mounter.dir)
-                .await?
-                .collect(&task, &pod.namespace, mounter.shared.as_deref())
-                .await?;
+            let outputs =
+                Container::open(&*engine, &id, &mounter.dir).await?.collect(&task, &stores, &dir).await?;
             let report = compact(&task::Report { outputs, error: None }).to_string();
             tokio::fs::write(file, &report).await?;
             Ok(TaskProgress::Reported(report))

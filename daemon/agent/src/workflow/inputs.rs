@@ -1,11 +1,11 @@
 //! Fills the volume of a pod's input artifacts. The volume appears only when it is complete.
 
-use super::about;
-use super::unpack::{room, too_large, unpack};
+use super::unpack::{room, unpack};
+use super::{Stores, about, buckets, save};
 use crate::spec::VOLUMES;
 use flate2::read::MultiGzDecoder;
 use futures::{StreamExt, TryStreamExt, stream};
-use gaggle_base::storage::{ArtifactError, PodStorage};
+use gaggle_base::storage::ArtifactError;
 use gaggle_base::web;
 use gaggle_workflow::record::Artifact;
 use gaggle_workflow::task::{INPUTS_VOLUME, artifact_file};
@@ -13,14 +13,8 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use tokio::io::AsyncWriteExt;
 
-pub async fn stage(
-    inputs: &[Artifact],
-    namespace: &str,
-    storage: Option<&dyn PodStorage>,
-    pod_dir: &Path,
-) -> Result<(), ArtifactError> {
+pub async fn stage(inputs: &[Artifact], stores: &Stores, pod_dir: &Path) -> Result<(), ArtifactError> {
     let (volume, work) = (pod_dir.join(VOLUMES).join(INPUTS_VOLUME), pod_dir.join("staging"));
     if tokio::fs::try_exists(&volume).await? {
         return Ok(());
@@ -35,7 +29,7 @@ pub async fn stage(
     for (index, input) in inputs.iter().enumerate() {
         let placed = async {
             let (file, input, ready) = (work.join(index.to_string()), input.clone(), ready.clone());
-            fetch(&input, namespace, storage, &file).await?;
+            fetch(&input, stores, &file).await?;
             Ok(tokio::task::spawn_blocking(move || place(&input, &file, &ready))
                 .await
                 .map_err(io::Error::from)??)
@@ -49,34 +43,23 @@ pub async fn stage(
     Ok(tokio::fs::remove_dir_all(work).await?)
 }
 
-async fn fetch(
-    input: &Artifact,
-    namespace: &str,
-    storage: Option<&dyn PodStorage>,
-    to: &Path,
-) -> Result<(), ArtifactError> {
-    let mut content = match input {
+async fn fetch(input: &Artifact, stores: &Stores, to: &Path) -> Result<(), ArtifactError> {
+    let content = match input {
         Artifact { blob: Some(blob), .. } => {
-            storage.ok_or(ArtifactError::NoStorage)?.read_artifact(&artifact_file(namespace, blob))?
+            let content = stores.blobs()?.read_artifact(&artifact_file(&stores.namespace, blob))?;
+            // The nodes that hold a blob may be switched off for now.
+            content.map_err(|error| io::Error::other(ArtifactError::Unavailable(error.to_string()))).boxed()
         }
+        Artifact { bucket: Some(location), .. } => return Ok(buckets::download(location, stores, to).await?),
         Artifact { data: Some(data), .. } => stream::iter([Ok(data.clone().into_bytes())]).boxed(),
         Artifact { url: Some(url), .. } => web::download(url, &input.headers).await?,
         _ => return Err(ArtifactError::NotFound),
     };
-    // The nodes that hold a blob may be switched off for now.
-    let broken = |error: io::Error| {
-        if input.blob.is_some() { ArtifactError::Unavailable(error.to_string()) } else { error.into() }
-    };
-    let mut file = tokio::fs::File::create(to).await?;
-    let mut left = room(to)?;
-    while let Some(part) = content.try_next().await.map_err(broken)? {
-        left = left.checked_sub(part.len() as u64).ok_or_else(too_large)?;
-        file.write_all(&part).await?;
-    }
-    Ok(file.flush().await?)
+    let saved = save(content, to, &mut room(to.parent().unwrap_or(to))?).await;
+    saved.map_err(|error| error.downcast().unwrap_or_else(ArtifactError::from))
 }
 
-/// Unpacks the fetched file if it is an archive, and moves the wanted part into `ready`.
+/// Unpacks what was fetched if it is an archive, and moves the wanted part into `ready`.
 fn place(input: &Artifact, file: &Path, ready: &Path) -> io::Result<()> {
     // The annotation is the pod author's, who may not be the engine.
     if Path::new(&input.name).file_name().is_none_or(|name| *name != *input.name) {
@@ -86,7 +69,9 @@ fn place(input: &Artifact, file: &Path, ready: &Path) -> io::Result<()> {
     let (dir, mut header) = (file.with_extension("d"), [0; 512]);
     let root = if input.blob.is_some() {
         unpack(BufReader::new(File::open(&file)?), &dir)?
-    } else if MultiGzDecoder::new(File::open(&file)?).read_exact(&mut header).is_ok()
+    } else if !input.plain
+        && file.is_file()
+        && MultiGzDecoder::new(File::open(&file)?).read_exact(&mut header).is_ok()
         && header[257..].starts_with(b"ustar")
     {
         unpack(MultiGzDecoder::new(File::open(&file)?), &dir)?
@@ -98,7 +83,7 @@ fn place(input: &Artifact, file: &Path, ready: &Path) -> io::Result<()> {
         .as_ref()
         .map_or(root.clone(), |below| root.join(below.trim_matches('/')))
         .canonicalize()?;
-    if !wanted.starts_with(&dir) && wanted != file {
+    if !wanted.starts_with(&dir) && !wanted.starts_with(&file) {
         // The same answer whether or not the path exists on this machine.
         return Err(io::ErrorKind::NotFound.into());
     }
@@ -135,9 +120,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let raw =
             |name: &str| [Artifact { name: name.into(), data: Some("text".into()), ..Artifact::default() }];
-        let error = stage(&raw("../../out"), "a", None, dir.path()).await.unwrap_err();
+        let stores =
+            Stores { namespace: "a".into(), blobs: None, view: gaggle_sched::state::View::default() };
+        let error = stage(&raw("../../out"), &stores, dir.path()).await.unwrap_err();
         assert!(error.to_string().contains("not a file name"), "{error}");
-        stage(&raw("in"), "a", None, dir.path()).await.unwrap();
+        stage(&raw("in"), &stores, dir.path()).await.unwrap();
         assert_eq!(
             fs::read_to_string(dir.path().join(VOLUMES).join(INPUTS_VOLUME).join("in")).unwrap(),
             "text"

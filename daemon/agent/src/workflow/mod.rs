@@ -1,5 +1,6 @@
 //! The agent's work for a workflow's pod: input artifacts before its containers, outputs after them.
 
+mod buckets;
 pub(crate) mod inputs;
 pub(crate) mod outputs;
 mod unpack;
@@ -7,7 +8,38 @@ mod unpack;
 pub use unpack::unpack;
 
 use crate::engine::EngineError;
-use gaggle_base::storage::ArtifactError;
+use futures::TryStreamExt;
+use gaggle_base::pods::ByteStream;
+use gaggle_base::storage::{ArtifactError, PodStorage};
+use gaggle_sched::state::View;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::io::AsyncWriteExt;
+
+/// Access to the artifacts of one namespace.
+pub(crate) struct Stores {
+    pub namespace: String,
+    pub blobs: Option<Arc<dyn PodStorage>>,
+    /// For the Secrets of buckets.
+    pub view: View,
+}
+
+impl Stores {
+    fn blobs(&self) -> Result<&dyn PodStorage, ArtifactError> {
+        self.blobs.as_deref().ok_or(ArtifactError::NoStorage)
+    }
+}
+
+/// Writes a stream to a file, and takes its size from the bytes that are `left`.
+async fn save(mut content: ByteStream, to: &Path, left: &mut u64) -> io::Result<()> {
+    let mut file = tokio::fs::File::create(to).await?;
+    while let Some(part) = content.try_next().await? {
+        *left = left.checked_sub(part.len() as u64).ok_or_else(unpack::too_large)?;
+        file.write_all(&part).await?;
+    }
+    file.flush().await
+}
 
 impl From<EngineError> for ArtifactError {
     fn from(error: EngineError) -> Self {

@@ -1,11 +1,11 @@
 //! Reads outputs from a stopped container through the engine. No path is ever opened on the host.
 
-use super::about;
+use super::{Stores, about, buckets};
 use crate::engine::Engine;
 use crate::mounts::nfs;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::pods::ByteStream;
-use gaggle_base::storage::{ArtifactError, PodStorage};
+use gaggle_base::storage::ArtifactError;
 use gaggle_base::web::read_beyond;
 use gaggle_workflow::limits::{MAX_OUTPUT_BYTES, MAX_VALUE_BYTES};
 use gaggle_workflow::record::Values;
@@ -51,8 +51,8 @@ impl<'a> Container<'a> {
     pub async fn collect(
         &self,
         task: &PodTask,
-        namespace: &str,
-        storage: Option<&dyn PodStorage>,
+        stores: &Stores,
+        pod_dir: &Path,
     ) -> Result<Values, ArtifactError> {
         let mut outputs = Values::default();
         if task.result {
@@ -73,12 +73,16 @@ impl<'a> Container<'a> {
         }
         for artifact in &task.artifacts {
             let stored = async {
-                let (path, blob) =
-                    artifact.path.as_ref().zip(artifact.blob.as_ref()).ok_or(ArtifactError::NotFound)?;
-                storage
-                    .ok_or(ArtifactError::NoStorage)?
-                    .write_artifact(&artifact_file(namespace, blob), self.archive(path).await?)
-                    .await
+                let archive = self.archive(artifact.path.as_ref().ok_or(ArtifactError::NotFound)?).await?;
+                match (&artifact.bucket, &artifact.blob) {
+                    (Some(location), _) => {
+                        Ok(buckets::upload(artifact, location, stores, archive, pod_dir).await?)
+                    }
+                    (_, Some(blob)) => {
+                        stores.blobs()?.write_artifact(&artifact_file(&stores.namespace, blob), archive).await
+                    }
+                    _ => Err(ArtifactError::NotFound),
+                }
             };
             match stored.await {
                 Ok(()) => outputs.artifacts.push(artifact.clone()),

@@ -157,6 +157,10 @@ impl ApiRules for WorkflowRules {
         remove(&mut pod, "spec").filter(Value::is_object).ok_or_else(|| "the patch is not an object".into())
     }
 
+    fn parse_yaml(&self, text: &str) -> Result<Value, String> {
+        Ok(strict::from_yaml(text.as_bytes())?.0)
+    }
+
     fn prepare(&self, plural: &str, object: Value) -> Result<Value, String> {
         let kind = kinds::find("", "v1", plural).ok_or("no such kind")?;
         let decoded = Decoded { value: object, twice: Vec::new() };

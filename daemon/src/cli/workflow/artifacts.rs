@@ -3,7 +3,7 @@
 use super::client::{Client, WORKFLOWS};
 use super::{items, say, text, tree};
 use crate::cli::target::check_name;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use axum::http::Method;
 use futures::TryStreamExt;
 use std::io::{BufReader, Seek, Write};
@@ -30,6 +30,7 @@ pub struct CpArgs {
 pub async fn run(client: &Client, args: CpArgs) -> Result<()> {
     let name = client.resolve(WORKFLOWS, &args.workflow).await?;
     let (workflow, mut copied) = (client.get(WORKFLOWS, &name).await?, 0);
+    let mut elsewhere = Vec::new();
     for node in tree::nodes(&workflow).filter(|node| node["type"] == "Pod") {
         for artifact in items(&node["outputs"]["artifacts"]) {
             let template = node["templateName"]
@@ -46,6 +47,13 @@ pub async fn run(client: &Client, args: CpArgs) -> Result<()> {
             let is_wanted = parts
                 .iter()
                 .all(|(_, value, wanted)| wanted.as_deref().is_none_or(|wanted| wanted == *value));
+            if let Some(place) =
+                [&artifact["s3"], &artifact["gcs"]].into_iter().find(|place| place["bucket"].is_string())
+            {
+                elsewhere
+                    .extend(is_wanted.then(|| format!("{}/{}", text(&place["bucket"]), text(&place["key"]))));
+                continue;
+            }
             let Some(blob) = artifact["s3"]["key"].as_str().filter(|_| is_wanted) else { continue };
             parts.iter().map(|part| part.1).chain([blob]).try_for_each(check_name)?;
             let dir = args
@@ -56,6 +64,12 @@ pub async fn run(client: &Client, args: CpArgs) -> Result<()> {
             say(saved.with_context(|| format!("cannot save an artifact in {}", dir.display()))?.display())?;
             copied += 1;
         }
+    }
+    if let Some(first) = elsewhere.first() {
+        bail!(
+            "artifacts in buckets were not copied ({}, such as {first}): use the bucket's own client",
+            elsewhere.len()
+        );
     }
     ensure!(copied > 0, "{name} has no matching output artifact");
     Ok(())

@@ -2,7 +2,7 @@
 
 use crate::ApiRules;
 use crate::engine::{Pass, begin};
-use crate::names::{CLAIMS, WORKFLOWS, owning_workflow};
+use crate::names::{CLAIMS, CONTROLLER, WORKFLOWS, owning_workflow};
 use crate::record::{CONSTANTS, LOCKS, NODES, Node, Phase, RUNS, Records, Run, replace};
 use crate::spec::{ClaimGcStrategy, TtlStrategy, items, overlay, text};
 use crate::status;
@@ -17,7 +17,6 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-const NAME: &str = "workflow-controller";
 const RECORDS: [Resource; 4] = [RUNS, NODES, CONSTANTS, LOCKS];
 const CLEANUPS_PER_PLAN: usize = 500;
 
@@ -27,7 +26,7 @@ pub struct WorkflowController {
 
 impl Controller for WorkflowController {
     fn name(&self) -> &'static str {
-        NAME
+        CONTROLLER
     }
 
     fn concerned(&self, _: &Store, change: &Change) -> Vec<Key> {
@@ -95,7 +94,7 @@ impl WorkflowController {
     fn start(&self, records: Records, mut run: Run, now: Millis, plan: &mut Plan) {
         if let Some(other) = argo_controller(records.store) {
             let why = format!("Argo's own controller is running: delete {other} to let gaggle run workflows");
-            plan.events.push(Note::warning(records.key, NAME, "OtherController", why));
+            plan.events.push(Note::warning(records.key, CONTROLLER, "OtherController", why));
             return plan.requeue(Duration::from_secs(10));
         }
         run.started = now;
@@ -154,8 +153,8 @@ fn commit(records: Records, mut run: Run, mut writes: Vec<Write>, now: Millis, p
     if is_new_phase {
         let message = run.message.clone().unwrap_or_else(|| format!("Workflow {:?}", run.phase));
         plan.events.push(match run.phase {
-            Phase::Failed | Phase::Error => Note::warning(records.key, NAME, "WorkflowFailed", message),
-            phase => Note::normal(records.key, NAME, &format!("Workflow{phase:?}"), message),
+            Phase::Failed | Phase::Error => Note::warning(records.key, CONTROLLER, "WorkflowFailed", message),
+            phase => Note::normal(records.key, CONTROLLER, &format!("Workflow{phase:?}"), message),
         });
     }
     if !writes.is_empty() || before.as_deref() != Some(&run) {

@@ -4,7 +4,7 @@ use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::limits::{MAX_DEPTH, MAX_VALUE_BYTES};
 use crate::record::{Kind, Node, Phase, Values};
-use crate::spec::Template;
+use crate::spec::{Metric, Template};
 use std::sync::Arc;
 
 impl Pass<'_> {
@@ -48,7 +48,8 @@ impl Pass<'_> {
         }
         let template = self.template(&node.template)?;
         node.inputs = inputs;
-        node.wants_result |= template.memoize.is_some();
+        node.wants_result |=
+            template.memoize.is_some() || template.metrics.prometheus.iter().any(Metric::needs_result);
         node.kind = match template {
             _ if node.attempt.is_none() && self.retry_strategy(template).is_some() => Kind::Retry,
             Template { steps: Some(_), .. } => Kind::Steps,
@@ -56,6 +57,7 @@ impl Pass<'_> {
             Template { suspend: Some(_), .. } => Kind::Suspend,
             Template { http: Some(_), .. } => Kind::Http,
             Template { resource: Some(_), .. } => Kind::Resource,
+            Template { data: Some(_), .. } => Kind::Data,
             _ => Kind::Pod,
         };
         if node.kind.is_work() {

@@ -1,11 +1,12 @@
-//! The templates that wait for an answer instead of a pod: `suspend`, `http` and `resource`.
+//! The templates that wait for an answer instead of a pod: `suspend`, `http`, `resource` and `data`.
 
 use super::variables::Scope;
 use super::{Outcome, Pass};
+use crate::expr::Env;
 use crate::limits::MAX_VALUE_BYTES;
 use crate::record::{Kind, Node, Phase};
-use crate::spec::Template;
-use crate::task::{OutputFile, Report, Request, jq_path};
+use crate::spec::{Data, Template};
+use crate::task::{Listing, OutputFile, Report, Request, jq_path};
 
 impl Pass<'_> {
     pub(super) fn advance_leaf(&mut self, node: &mut Node, template: &Template) -> Outcome {
@@ -27,6 +28,20 @@ impl Pass<'_> {
         Ok(())
     }
 
+    fn listing(&self, env: &Env, data: &Data) -> Outcome<Listing> {
+        Ok(Listing {
+            location: self
+                .locate(env, &data.source.artifact_paths)?
+                .bucket
+                .ok_or("the source is not a bucket")?,
+            expressions: data
+                .transformation
+                .iter()
+                .map(|step| env.render(&step.expression))
+                .collect::<Outcome<_>>()?,
+        })
+    }
+
     fn request(&self, node: &Node, template: &Template) -> Outcome<Request> {
         let env = self.env(Scope::of(node));
         let mut queries = Vec::new();
@@ -38,9 +53,13 @@ impl Pass<'_> {
         }
         let account = self.pod_field(template, "serviceAccountName").as_str().filter(|name| !name.is_empty());
         let service_account = env.render(account.unwrap_or("default"))?;
-        let template = env
-            .render_json(&template.json[if node.kind == Kind::Http { "http" } else { "resource" }])?
-            .to_string();
+        let template = match &template.data {
+            Some(data) => serde_json::json!(self.listing(&env, data)?),
+            None => {
+                env.render_json(&template.json[if node.kind == Kind::Http { "http" } else { "resource" }])?
+            }
+        };
+        let template = template.to_string();
         if template.len() > MAX_VALUE_BYTES {
             return Err(format!("the request exceeds the limit of {} MiB", MAX_VALUE_BYTES >> 20));
         }

@@ -4,12 +4,14 @@
 //! a merge and `retry` therefore need no code of their own here. Finished subtrees and loop items are never
 //! visited again.
 
+mod artifacts;
 mod call;
 mod groups;
 mod leaves;
 mod locks;
 mod loops;
 mod memoize;
+mod metrics;
 mod pod;
 mod pod_spec;
 mod retry;
@@ -56,6 +58,7 @@ pub(crate) struct Pass<'a> {
     /// What this pass writes. Reads look here first.
     nodes: BTreeMap<String, Arc<Node>>,
     objects: BTreeMap<Key, Value>,
+    /// New constants, and deletions.
     constants: BTreeMap<Key, Write>,
     bytes: usize,
     spent: Cell<usize>,
@@ -162,6 +165,9 @@ impl<'a> Pass<'a> {
         }
         self.bytes += node.bytes();
         self.nodes.insert(node.path.clone(), node.clone());
+        if old.is_none_or(|old| node.phase.is_finished() && !old.phase.is_finished()) {
+            self.measure_node(&node);
+        }
         node
     }
 

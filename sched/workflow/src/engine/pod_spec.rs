@@ -1,15 +1,13 @@
 //! The pod of a `container`, `script` or `containerSet` template. It has no helper containers.
 
-use super::values::keyed_blob;
 use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::expr::Env;
 use crate::limits::MAX_VALUE_BYTES;
-use crate::names::{self, COMPLETED, FINALIZER, NODE_NAME, digest};
+use crate::names::{self, COMPLETED, FINALIZER, NODE_NAME};
 use crate::record::{Artifact, Node, compact};
 use crate::spec::{
-    ArtifactGcStrategy, ContainerSet, POD_FIELDS, Template, items, overlay, text, topological_order,
-    without_nulls,
+    ContainerSet, POD_FIELDS, Template, items, overlay, text, topological_order, without_nulls,
 };
 use crate::task::{ANNOTATION, INPUTS_VOLUME, MAIN, OutputFile, PodTask};
 use serde_json::{Value, json};
@@ -68,16 +66,7 @@ impl Pass<'_> {
             task.parameters.extend(path.map(|path| OutputFile { name: declared.name.clone(), path }));
         }
         for declared in &template.outputs.artifacts {
-            let strategy = declared.artifact_gc.strategy.or(self.program.spec.artifact_gc.strategy);
-            task.artifacts.push(Artifact {
-                name: env.render(&declared.name)?,
-                path: env.render_optional(declared.path.as_deref())?,
-                blob: keyed_blob(env, declared)?
-                    .or_else(|| Some(digest(&format!("{pod_uid}/{}", declared.name)))),
-                optional: declared.optional,
-                transient: strategy == Some(ArtifactGcStrategy::OnWorkflowCompletion),
-                ..Artifact::default()
-            });
+            task.artifacts.push(self.output_artifact(env, declared, pod_uid)?);
         }
         Ok(task)
     }

@@ -1,5 +1,6 @@
 //! The workflow as a whole: its start, claims, entrypoint, daemons, exit handler and final phase.
 
+use super::artifacts::repository;
 use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::ApiRules;
@@ -22,7 +23,12 @@ pub fn begin(records: Records, rules: &dyn ApiRules, now: Millis) -> Outcome<(Ve
     let source = Source::gather(records.store, &records.key.namespace, &records.workflow.value()["spec"]);
     let program = source.and_then(Program::try_from);
     let program = program.and_then(|program| validate::program(&program, Usage::Run).map(|()| program));
-    let program = program.map_err(|invalid| format!("invalid spec: {invalid}"))?;
+    let mut program = program.map_err(|invalid| format!("invalid spec: {invalid}"))?;
+    if let Some(reference) = &program.spec.artifact_repository_ref {
+        let found =
+            repository(records, rules, reference).map_err(|why| format!("artifactRepositoryRef: {why}"))?;
+        program.source.repository = Some(found);
+    }
     // An argument may refer to another one, which then counts as it is written.
     let given = &program.spec.arguments;
     let written =
@@ -68,6 +74,7 @@ impl Pass<'_> {
                 return Ok(());
             }
             self.run.phase = Phase::Running;
+            self.measure_workflow();
         }
         self.run.message = self.create_claims()?;
         self.advance_daemons();
@@ -97,6 +104,7 @@ impl Pass<'_> {
 
     pub(super) fn conclude(&mut self, phase: Phase, message: Option<String>) {
         (self.run.phase, self.run.message, self.run.finished) = (phase, message, Some(self.now));
+        self.measure_workflow();
     }
 
     /// A daemon outlives its task, until the steps or DAG around it end.

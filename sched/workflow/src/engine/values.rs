@@ -4,7 +4,7 @@ use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::expr::{Env, print};
 use crate::limits::MAX_VALUE_BYTES;
-use crate::names::{CONFIG_MAPS, digest};
+use crate::names::CONFIG_MAPS;
 use crate::record::{Artifact, Node, Values};
 use crate::spec::{self, Arguments, KeyRef, Parameter, Template, ValueFrom};
 use gaggle_sched::state::Key;
@@ -28,7 +28,7 @@ impl Pass<'_> {
             );
         }
         for declared in &declared.artifacts {
-            match artifact(&env, declared) {
+            match self.artifact(&env, declared) {
                 Ok(found) => values.artifacts.push(found),
                 Err(_) if declared.optional => {}
                 Err(why) => return Err(format!("{field}.artifacts.{}: {why}", declared.name)),
@@ -51,7 +51,7 @@ impl Pass<'_> {
         }
         for input in &inputs.artifacts {
             let Some(argument) = arguments.artifact(&input.name) else { continue };
-            match artifact(&env, argument) {
+            match self.artifact(&env, argument) {
                 Ok(found) => given.artifacts.push(found),
                 Err(_) if input.optional || argument.optional => {}
                 Err(why) => return Err(format!("arguments.artifacts.{}: {why}", input.name)),
@@ -75,15 +75,17 @@ impl Pass<'_> {
         }
         for input in &declared.artifacts {
             let env = self.env(Scope::of(&node));
-            let found = match given.artifact(&input.name).cloned().map_or_else(|| artifact(&env, input), Ok) {
-                Ok(found) => found,
-                Err(_) if input.optional => continue,
-                Err(why) => return Err(format!("inputs.artifacts.{}: {why}", input.name)),
-            };
+            let found =
+                match given.artifact(&input.name).cloned().map_or_else(|| self.artifact(&env, input), Ok) {
+                    Ok(found) => found,
+                    Err(_) if input.optional => continue,
+                    Err(why) => return Err(format!("inputs.artifacts.{}: {why}", input.name)),
+                };
             let path = env.render_optional(input.path.as_deref())?;
             drop(env);
             let spec::Artifact { mode, recurse_mode, optional, .. } = *input;
-            node.inputs.artifacts.push(Artifact { path, mode, recurse_mode, optional, ..found });
+            let plain = found.plain || input.is_plain();
+            node.inputs.artifacts.push(Artifact { path, plain, mode, recurse_mode, optional, ..found });
         }
         within_limit(node.inputs)
     }
@@ -161,36 +163,4 @@ fn within_limit(values: Values) -> Outcome<Values> {
         return Err(format!("the inputs exceed the limit of {} MiB: use artifacts", MAX_VALUE_BYTES >> 20));
     }
     Ok(values)
-}
-
-/// The blob of an artifact that is named by a key.
-pub fn keyed_blob(env: &Env, declared: &spec::Artifact) -> Outcome<Option<String>> {
-    declared.s3.as_ref().map(|s3| Ok(digest(&env.render(&s3.key)?))).transpose()
-}
-
-fn artifact(env: &Env, declared: &spec::Artifact) -> Outcome<Artifact> {
-    let reference = match &declared.from_expression {
-        Some(expression) => Some(print(&env.evaluate(expression)?)),
-        None => env.render_optional(declared.from.as_deref())?,
-    };
-    let mut found = match reference {
-        Some(json) => serde_json::from_str(&json).map_err(|_| "the reference does not name an artifact")?,
-        None if !declared.has_source() => return Err("no artifact was supplied".into()),
-        None => {
-            let headers = declared.http.iter().flat_map(|http| &http.headers);
-            Artifact {
-                blob: keyed_blob(env, declared)?,
-                data: env.render_optional(declared.raw.as_ref().map(|raw| &*raw.data))?,
-                url: env.render_optional(declared.http.as_ref().map(|http| &*http.url))?,
-                headers: headers
-                    .map(|header| Ok((header.name.clone(), env.render(&header.value)?)))
-                    .collect::<Outcome<_>>()?,
-                ..Artifact::default()
-            }
-        }
-    };
-    if let Some(below) = env.render_optional(declared.sub_path.as_deref())? {
-        found.sub_path = Some(found.sub_path.map_or(below.clone(), |above| format!("{above}/{below}")));
-    }
-    Ok(Artifact { name: env.render(&declared.name)?, path: None, ..found })
 }

@@ -34,7 +34,7 @@ impl Pass<'_> {
         })
     }
 
-    fn variable(&self, scope: Scope, name: &str) -> Option<Value> {
+    pub(super) fn variable(&self, scope: Scope, name: &str) -> Option<Value> {
         match split(name) {
             ("workflow", rest) => self.workflow_variable(rest),
             ("item", "") => scope.item.cloned(),

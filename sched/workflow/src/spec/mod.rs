@@ -12,13 +12,17 @@ macro_rules! schema {
     )*};
 }
 
+mod bucket;
 mod graph;
+mod metric;
 mod program;
 mod template;
 mod workflow;
 
+pub use bucket::*;
 pub use graph::Graph;
 pub(crate) use graph::{depends_terms, topological_order};
+pub use metric::*;
 pub(crate) use program::overlay;
 pub use program::{Program, Source, TemplateId};
 pub use template::*;
@@ -68,10 +72,6 @@ pub(crate) fn decode<T: DeserializeOwned>(field: &str, value: &Value) -> Result<
     serde_path_to_error::deserialize(&without_nulls(value)).map_err(|error| {
         let path = error.path().to_string();
         let message = match error.inner().to_string() {
-            _ if path.ends_with(".gcs") || (path.contains(".s3.") && !path.ends_with(".key")) => {
-                "buckets are not supported: pass the artifact between steps with `from`, or use a volume"
-                    .into()
-            }
             message if message.starts_with("unknown field") => {
                 "this field is unknown or not supported by gaggle: correct or remove it".into()
             }

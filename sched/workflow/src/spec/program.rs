@@ -1,8 +1,8 @@
 //! A workflow's spec together with the templates that it refers to, frozen when the workflow starts.
 
 use super::{
-    Graph, Hook, Invalid, LibraryRef, Object, POD_FIELDS, Spec, TEMPLATE_TYPES, Template, TemplateRef,
-    decode, items, text, without_nulls,
+    Graph, Hook, Invalid, LibraryRef, Location, Object, POD_FIELDS, Spec, TEMPLATE_TYPES, Template,
+    TemplateRef, decode, items, text, without_nulls,
 };
 use crate::limits::{MAX_PROGRAM_BYTES, MAX_TASKS};
 use crate::names::{CLUSTER_TEMPLATES, TEMPLATES};
@@ -44,6 +44,8 @@ pub struct Source {
     pub spec: Value,
     /// The templates of each WorkflowTemplate and ClusterWorkflowTemplate in use, by scope.
     pub libraries: BTreeMap<String, Value>,
+    /// What `artifactRepositoryRef` named when the workflow started.
+    pub repository: Option<Location>,
     /// Whether `spec.workflowTemplateRef` names something that does not exist.
     #[serde(skip)]
     pub lacks_base: bool,
@@ -92,7 +94,7 @@ impl Source {
                 });
             }
         }
-        Ok(Self { spec, libraries, lacks_base })
+        Ok(Self { spec, libraries, repository: None, lacks_base })
     }
 }
 

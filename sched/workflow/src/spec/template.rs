@@ -1,6 +1,6 @@
 //! Templates, and the tasks, parameters and artifacts in them.
 
-use super::{Graph, Text};
+use super::{Expression, Gcs, Graph, Location, Metrics, S3, Text};
 use crate::record::Phase;
 use serde::Deserialize;
 use serde_json::Value;
@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 pub type Object = serde_json::Map<String, Value>;
 
 /// The fields of which a template has exactly one.
-pub const TEMPLATE_TYPES: [&str; 8] =
-    ["container", "script", "containerSet", "steps", "dag", "suspend", "resource", "http"];
+pub const TEMPLATE_TYPES: [&str; 9] =
+    ["container", "script", "containerSet", "steps", "dag", "suspend", "resource", "http", "data"];
 
 schema! {
     struct Template {
@@ -25,6 +25,7 @@ schema! {
         suspend: Option<Suspend>,
         resource: Option<ResourceTemplate>,
         http: Option<Http>,
+        data: Option<Data>,
         daemon: bool,
         sidecars: Vec<Object>,
         init_containers: Vec<Object>,
@@ -40,6 +41,7 @@ schema! {
         fail_fast: bool,
         synchronization: Synchronization,
         memoize: Option<Memoize>,
+        metrics: Metrics,
         /// The template as JSON, with the workflow's defaults.
         #[serde(skip)]
         json: Value,
@@ -138,6 +140,15 @@ schema! {
         success_condition: Option<String>,
     }
 
+    struct Data {
+        source: DataSource,
+        transformation: Vec<Expression>,
+    }
+
+    struct DataSource {
+        artifact_paths: Artifact,
+    }
+
     struct Header {
         name: String,
         value: String,
@@ -228,14 +239,14 @@ schema! {
         mode: Option<u32>,
         recurse_mode: bool,
         global_name: Option<String>,
-        /// The format in a repository. The blob store has one format, and tasks see no difference.
-        archive: Object,
+        /// The format in a bucket. The blob store has one format, and tasks see no difference.
+        archive: Archive,
         #[serde(rename = "artifactGC")]
         artifact_gc: ArtifactGc,
         raw: Option<Raw>,
         http: Option<HttpArtifact>,
-        /// Only a key is supported, which names an artifact in the blob store.
-        s3: Option<ArtifactKey>,
+        s3: Option<S3>,
+        gcs: Option<Gcs>,
     }
 
     struct Raw {
@@ -247,8 +258,14 @@ schema! {
         headers: Vec<Header>,
     }
 
-    struct ArtifactKey {
-        key: String,
+    struct Archive {
+        none: Option<Object>,
+        tar: Option<Tar>,
+        zip: Option<Object>,
+    }
+
+    struct Tar {
+        compression_level: Option<i32>,
     }
 
     struct ArtifactGc {
@@ -260,6 +277,7 @@ schema! {
 pub enum ArtifactGcStrategy {
     OnWorkflowCompletion,
     OnWorkflowDeletion,
+    Never,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -334,6 +352,14 @@ impl Parameter {
 impl Artifact {
     pub fn has_source(&self) -> bool {
         let is_reference = self.from.is_some() || self.from_expression.is_some();
-        is_reference || self.raw.is_some() || self.http.is_some() || self.s3.is_some()
+        is_reference || self.raw.is_some() || self.http.is_some() || self.s3.is_some() || self.gcs.is_some()
+    }
+
+    pub(crate) fn location(&self) -> Option<Location> {
+        self.s3.clone().map(Location::S3).or_else(|| self.gcs.clone().map(Location::Gcs))
+    }
+
+    pub(crate) fn is_plain(&self) -> bool {
+        self.archive.none.is_some()
     }
 }

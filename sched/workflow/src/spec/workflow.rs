@@ -1,6 +1,8 @@
 //! The specs of Workflows and CronWorkflows.
 
-use super::{Arguments, ArtifactGc, Hook, Metadata, Object, RetryStrategy, Synchronization};
+use super::{
+    Arguments, ArtifactGc, Hook, Metadata, Metrics, Object, RepositoryRef, RetryStrategy, Synchronization,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde::Deserialize;
 use serde_json::Value;
@@ -45,6 +47,8 @@ schema! {
         volume_claim_gc: ClaimGc,
         volume_claim_templates: Vec<Value>,
         volumes: Vec<Value>,
+        artifact_repository_ref: Option<RepositoryRef>,
+        metrics: Metrics,
         archive_logs: bool,
         pod_metadata: Metadata,
         pod_spec_patch: Option<String>,

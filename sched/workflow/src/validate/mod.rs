@@ -1,5 +1,6 @@
 //! Validation at submission. Each check reports the first problem, with its field.
 
+mod external;
 mod template;
 mod variables;
 
@@ -138,6 +139,8 @@ impl<'a> Checker<'a> {
     fn spec(&mut self) -> Checked {
         let (spec, is_library) = (&self.program.spec, self.usage == Usage::Library);
         template::names("spec.arguments", &spec.arguments)?;
+        self.sources("spec.arguments", &spec.arguments)?;
+        external::metrics("spec", &spec.metrics)?;
         ensure(is_library || !spec.entrypoint.is_empty(), "spec.entrypoint", "is required")?;
         if !spec.entrypoint.is_empty() {
             let entrypoint =
@@ -216,6 +219,7 @@ impl<'a> Checker<'a> {
             )?;
             literal(format!("{field}.expression"), hook.expression.as_deref(), expr::check)?;
             let callee = self.callee(&field, &caller.callee(&hook.template, hook.template_ref.as_ref()))?;
+            self.sources(&format!("{field}.arguments"), &hook.arguments)?;
             let inherited = inherited
                 .filter(|_| hook.arguments.parameters.is_empty() && hook.arguments.artifacts.is_empty());
             if inherited.is_none() || self.usage != Usage::Library {

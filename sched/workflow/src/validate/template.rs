@@ -37,6 +37,7 @@ impl Checker<'_> {
             literal(format!("{field}.{name}"), value.as_deref(), parse_duration)?;
         }
         self.leaf(template)?;
+        self.external(template)?;
         for target in template
             .dag
             .iter()
@@ -133,6 +134,7 @@ impl Checker<'_> {
             &id.callee(&task.template, task.template_ref.as_ref()),
         )?;
         arguments(&format!("{field}.arguments"), &task.arguments, callee)?;
+        self.sources(&format!("{field}.arguments"), &task.arguments)?;
         self.hooks(&field, id, &task.hooks, None)?;
         let has_needs = !task.depends.is_empty() || !task.dependencies.is_empty();
         ensure(
@@ -222,7 +224,7 @@ pub fn arguments(owner: &str, given: &Arguments, callee: Option<&Template>) -> C
         ensure(
             artifact.has_source(),
             format!("{owner}.artifacts[{index}]"),
-            "needs one of from, fromExpression, raw, http",
+            "needs one of from, fromExpression, raw, http, s3, gcs",
         )?;
     }
     let Some(Template { inputs, name, .. }) = callee else { return Ok(()) };

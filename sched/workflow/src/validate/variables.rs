@@ -117,7 +117,7 @@ impl Checker<'_> {
         let callee = self.program.templates.get(&id.callee(&task.template, task.template_ref.as_ref()));
         is_earlier
             && callee.is_none_or(|callee| match *field {
-                ["outputs", "result"] => callee.is_pod() || callee.http.is_some(),
+                ["outputs", "result"] => callee.is_pod() || callee.http.is_some() || callee.data.is_some(),
                 ["outputs", "parameters"] => task.is_loop(),
                 ["outputs", "parameters", name] => callee.outputs.parameter(name).is_some(),
                 ["outputs", "artifacts", name] => callee

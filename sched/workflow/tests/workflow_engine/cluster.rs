@@ -26,6 +26,10 @@ impl ApiRules for NoRules {
         Ok(spec)
     }
 
+    fn parse_yaml(&self, text: &str) -> Result<Value, String> {
+        Ok(yaml(text))
+    }
+
     fn prepare(&self, _: &str, object: Value) -> Result<Value, String> {
         Ok(object)
     }

@@ -5,5 +5,6 @@ mod cluster;
 mod control;
 mod data_flow;
 mod expressions;
+mod external;
 mod faults;
 mod validation;

@@ -19,8 +19,16 @@ fn a_refusal_names_the_field() {
         container: {image: '{{=1 +}}'} => .container.image: invalid expression
         container: {image: '{{=sprig.env(1)}}'} => .container.image: invalid expression 'sprig.env(1)': the function sprig.env
         container: {image: i}, timeout: soon => .timeout:
-        container: {image: i}, metrics: {} => .metrics: this field is unknown or not supported
-        container: {image: i}, outputs: {artifacts: [{name: a, path: /a, gcs: {}}]} => .outputs.artifacts[0].gcs: buckets are not supported
+        container: {image: i}, progress: 0/1 => .progress: this field is unknown or not supported
+        container: {image: i}, metrics: {prometheus: [{name: a-b}]} => .metrics.prometheus[0].name: 'a-b' must be
+        container: {image: i}, metrics: {prometheus: [{name: a, help: h}]} => .metrics.prometheus[0]: needs exactly one
+        container: {image: i}, outputs: {artifacts: [{name: a, path: /a, gcs: {bucket: b, key: k}}]} => .outputs.artifacts[0].gcs.serviceAccountKeySecret: is required
+        container: {image: i}, inputs: {artifacts: [{name: a, path: /a, s3: {bucket: b, key: k}}]} => .inputs.artifacts[0].s3.endpoint: is required
+        container: {image: i}, inputs: {artifacts: [{name: a, path: /a, s3: {endpoint: e, bucket: b, key: k, useSDKCreds: true}}]} => .inputs.artifacts[0].s3.useSDKCreds: a node's own
+        container: {image: i}, inputs: {artifacts: [{name: a, path: /a, s3: {key: k, roleARN: r}}]} => .inputs.artifacts[0].s3.roleARN: this field is unknown
+        container: {image: i}, outputs: {artifacts: [{name: a, path: /a, s3: {endpoint: e, bucket: b, key: k}, artifactGC: {strategy: OnWorkflowDeletion}}]} => .outputs.artifacts[0].artifactGC.strategy: gaggle deletes nothing
+        container: {image: i}, outputs: {artifacts: [{name: a, path: /a, artifactGC: {strategy: Never}}]} => .outputs.artifacts[0].artifactGC.strategy: Never is not
+        data: {source: {artifactPaths: {s3: {key: k}}}} => .data.source.artifactPaths: needs a bucket
         container: {image: i}, suspend: {} => : needs exactly one of
         resource: {action: get, flags: [pods, --watch]} => .resource.flags: --watch is not supported";
     for (template, expected) in cases.trim().lines().map(|line| line.split_once(" => ").unwrap()) {

@@ -1,6 +1,7 @@
 //! Argo's examples and end-to-end manifests, each in its own namespace, against their expected phases.
 
-use super::{prepare, stand_ins};
+use super::cloud::Cloud;
+use super::{files, prepare, stand_ins};
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Desktop, on_bench};
 use gaggle_tests::corpus;
@@ -11,10 +12,10 @@ use std::time::Duration;
 const AT_ONCE: usize = 12;
 const SECONDS_PER_CASE: u64 = 400;
 
-/// Files that do not end as they do on Argo, and what gaggle says instead.
+/// Files that do not end as they do on Argo, and what gaggle says instead. They count against the 95%.
 const DIFFERENT: &[(&str, &str)] = &[
-    ("artifact-repository-ref", "spec.artifactRepositoryRef: this field is unknown or not supported"),
-    ("custom-metrics", "spec.metrics: this field is unknown or not supported"),
+    // It reaches a pod through a Service's name, and there is no cluster DNS.
+    ("daemoned-stateful-set-with-service", "bad address 'nginx'"),
     // A resource template has no pod.
     ("k8s-patch-merge-pod", "failed to resolve {{pod.name}}"),
     // Argo drops this misplaced field silently.
@@ -37,6 +38,11 @@ const STORIES: &[(&str, &str, &str)] = &[
 ];
 
 const SUPPORT: &str = "
+{apiVersion: v1, kind: ConfigMap, metadata: {name: artifact-repositories}, data: {my-key: 's3: {endpoint: \"s3.test:9000\",
+ insecure: true, bucket: my-bucket, accessKeySecret: {name: s3, key: id}, secretKeySecret: {name: s3, key: secret}}'}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: s3}, stringData: {id: ann, secret: let-me-in}}
+---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: my-config}, data: {template: '2', workflow: '1'}}
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: cmref-parameters}, data: {msg: hello, cmref-key: a}}
@@ -53,9 +59,20 @@ struct Case {
     file: String,
     manifest: String,
     expected: String,
+    /// Text that `argo get` must show.
+    message: String,
+}
+
+impl Case {
+    /// What gaggle says, if the file is known to end differently.
+    fn difference(&self) -> Option<&'static str> {
+        DIFFERENT.iter().find(|(part, _)| self.file.contains(part)).map(|(_, said)| *said)
+    }
 }
 
 fn cases(dir: &Path, sub: &str) -> Result<Vec<Case>> {
+    let table = std::fs::read_to_string(dir.join("EXPECTED.tsv"))?;
+    let messages = table.split(['\t', '\n']).position(|title| title == "asserted messages");
     let case = |row: &str| {
         let mut cells = row.split('\t');
         let (file, expected) = cells.next().zip(cells.next()).context("a row has two cells")?;
@@ -69,10 +86,11 @@ fn cases(dir: &Path, sub: &str) -> Result<Vec<Case>> {
             .replace("name: %s", "name: wait")
             .replace("\n  namespace: argo", "");
         // These retry a step that fails at random, and may run out of attempts.
-        let expected = if row.contains("\tp=0.9") { "Succeeded|Failed" } else { expected };
-        Ok(Case { file: file.into(), manifest, expected: expected.into() })
+        let expected = if row.contains("\tp=0.9") { "Succeeded|Exhausted" } else { expected };
+        let message = messages.and_then(|column| row.split('\t').nth(column)).unwrap_or_default().into();
+        Ok(Case { file: file.into(), manifest, expected: expected.into(), message })
     };
-    std::fs::read_to_string(dir.join("EXPECTED.tsv"))?.lines().skip(1).map(case).collect()
+    table.lines().skip(1).map(case).collect()
 }
 
 fn run(node: &Desktop, dir: &Path, namespace: &str, case: &Case, support: &str) -> Result<()> {
@@ -102,10 +120,16 @@ fn run(node: &Desktop, dir: &Path, namespace: &str, case: &Case, support: &str) 
         node.start(&script)?.wait(Duration::from_secs(SECONDS_PER_CASE))?.context("it takes too long")?;
     let phases: Vec<_> =
         ran.stdout.lines().filter_map(|line| line.strip_prefix("Status:")).map(str::trim).collect();
-    match DIFFERENT.iter().find(|(part, _)| case.file.contains(part)) {
-        Some((_, said)) => ensure!(ran.stderr.contains(said), "{ran}"),
+    let is_expected = |phase: &&str| {
+        expected.split('|').any(|choice| match choice {
+            "Exhausted" => *phase == "Failed" && ran.stdout.contains("No more retries left"),
+            _ => choice.split(' ').next() == Some(*phase),
+        })
+    };
+    match case.difference() {
+        Some(said) => ensure!(ran.to_string().contains(said) || ran.stdout.contains(said), "{ran}"),
         None => ensure!(
-            !phases.is_empty() && phases.iter().all(|phase| expected.contains(phase)),
+            !phases.is_empty() && phases.iter().all(is_expected) && ran.stdout.contains(&case.message),
             "expected {expected}:\n{}{}",
             ran.stdout,
             ran.stderr
@@ -117,6 +141,8 @@ fn run(node: &Desktop, dir: &Path, namespace: &str, case: &Case, support: &str) 
 /// `GAGGLE_ONLY=a,b` runs only the files whose names contain one of the words.
 fn check(mut cases: Vec<Case>) {
     let only = std::env::var("GAGGLE_ONLY").unwrap_or_default();
+    let different = cases.iter().filter(|case| case.difference().is_some()).count();
+    assert!(different * 20 <= cases.len(), "fewer than 95% of the files can end as expected");
     cases.retain(|case| only.split(',').any(|part| case.file.contains(part)));
     assert!(!cases.is_empty(), "no case to run");
     // Schedules take longest.
@@ -131,7 +157,10 @@ fn check(mut cases: Vec<Case>) {
         .join("\n---\n");
         stand_ins::load(bench, &cases.iter().fold(support.clone(), |all, case| all + "\n" + &case.manifest))?;
         bench.up()?;
-        let ((dir, _servers), node) = (prepare(bench)?, bench.desktop(1));
+        let (dir, node) = (files(bench)?, bench.desktop(1));
+        let _servers = prepare(bench, &dir)?;
+        let needs_bucket = cases.iter().any(|case| case.manifest.contains("artifactRepositoryRef"));
+        let _cloud = needs_bucket.then(|| Cloud::start(bench, &dir, &["my-bucket"])).transpose()?;
         node.kubectl_with("apply -f -", &read("cluster-workflow-template/clustertemplates.yaml")?)?.ok()?;
         node.kubectl("create clusterrolebinding editors --clusterrole=edit --group=system:serviceaccounts")?
             .ok()?;
@@ -150,7 +179,12 @@ fn check(mut cases: Vec<Case>) {
                 .flat_map(|worker| worker.join().expect("a worker panicked"))
                 .collect()
         });
-        ensure!(failed.is_empty(), "{} of {} are not as expected: {failed:?}", failed.len(), cases.len());
+        let different =
+            cases.iter().filter(|case| case.difference().is_some() && !failed.contains(&&case.file));
+        let different: Vec<_> = different.map(|case| &case.file).collect();
+        let good = cases.len() - failed.len() - different.len();
+        println!("{good} of {} end as on Argo. Known differences: {different:?}", cases.len());
+        ensure!(failed.is_empty(), "these are not as expected: {failed:?}");
         Ok(())
     });
 }
@@ -167,12 +201,23 @@ fn full_argos_examples_end_as_expected() {
 
 #[test]
 #[ignore = "needs GAGGLE_CORPUS"]
-fn full_argos_own_tests_and_reported_bugs_end_as_expected() {
-    let mut cases = cases(&find("argo-e2e"), "").unwrap();
+fn full_argos_own_tests_end_as_expected() {
+    check(cases(&find("argo-e2e"), "").unwrap());
+}
+
+#[test]
+#[ignore = "needs GAGGLE_CORPUS"]
+fn full_reported_bugs_stay_fixed() {
+    let mut cases = Vec::new();
     for entry in find("../cases/workflows").read_dir().unwrap().map(Result::unwrap) {
         let manifest = std::fs::read_to_string(entry.path()).unwrap();
         let expected = manifest.lines().find_map(|line| line.strip_prefix("# expect: ")).unwrap().into();
-        cases.push(Case { file: entry.file_name().to_string_lossy().into(), manifest, expected });
+        cases.push(Case {
+            file: entry.file_name().to_string_lossy().into(),
+            manifest,
+            expected,
+            message: String::new(),
+        });
     }
     check(cases);
 }

@@ -1,12 +1,16 @@
 //! The workflows of the CMS Open Data lessons on three nodes. Only their `<PLACEHOLDERS>` are filled in.
 
-use super::{PATIENCE, prepare, stand_ins};
-use anyhow::{Context, ensure};
-use gaggle_tests::bench::on_bench;
+use super::cloud::Cloud;
+use super::{PATIENCE, files, play_all, stand_ins};
+use anyhow::{Context, Result, ensure};
+use gaggle_tests::bench::{Bench, Desktop, Outcome, on_bench};
 use gaggle_tests::corpus;
 use gaggle_tests::script::{Line, line, play, without};
+use std::collections::BTreeMap;
+use std::path::Path;
 
-const PLACEHOLDERS: [(&str, &str); 6] = [
+const PLACEHOLDERS: [(&str, &str); 7] = [
+    ("<BUCKET_NAME>", "lesson"),
     ("<NUMBER>", "1"),
     ("<ID>", "1"),
     ("<NAME>", "1"),
@@ -52,64 +56,89 @@ const RUN_B: &[Line] = &[
     line("kubectl delete --now -f *GKE__pv-pod.yaml", &[]),
 ];
 
+const BUCKET_SETUP: &[Line] = &[
+    line(
+        "kubectl create secret -n argo generic s3-credentials --from-file=account.json \
+         --from-literal=S3_ACCESS_KEY_ID=ann --from-literal=S3_SECRET_ACCESS_KEY=let-me-in",
+        &[],
+    ),
+    line("./s3 yourstorage/FullSim/dataName/fragments.py -T hosts", &[]),
+];
+
+const BUCKET_RESULTS: &[Line] = &[
+    line("./s3 mystorage/simple.txt", &["Hello from Argo"]),
+    line("./s3 mystorage/pfnano/30511/scatter/pfnanooutput2.root", &["events 5 8"]),
+    line(
+        "./s3 yourstorage/FullSim/dataName/plots/mass.png",
+        &["NANO_node1_job1.root", "NANO_node2_job2.root"],
+    ),
+    line(
+        "find gcs/lesson -type f",
+        &["pfnano/scatter/pfnanooutput2.root", "pfnano/plots/plot.png", "pfnano/1/logs/2.logs"],
+    ),
+];
+
+/// Writes the lessons' files into `dir` and prepares the cluster. Returns the workflows that use buckets, or the others.
+fn lay_out(bench: &Bench, dir: &Path, with_buckets: bool) -> Result<BTreeMap<String, String>> {
+    let lesson = corpus::find("lesson").context("corpus not found: set GAGGLE_CORPUS")?;
+    let (mut workflows, mut images, node) = (BTreeMap::new(), String::new(), bench.desktop(1));
+    for entry in lesson.join("workflows").read_dir()?.chain(lesson.join("manifests").read_dir()?) {
+        let entry = entry?;
+        let text = std::fs::read_to_string(entry.path())?;
+        let text = PLACEHOLDERS.iter().fold(text, |text, (mark, value)| text.replace(mark, value));
+        let name = entry.file_name().to_string_lossy().into_owned();
+        std::fs::write(dir.join(&name), &text)?;
+        images += &text;
+        workflows.extend(text.contains("kind: Workflow").then_some((name, text)));
+    }
+    workflows.retain(|_, text| (text.contains(" s3:") || text.contains(" gcs:")) == with_buckets);
+    ensure!(workflows.len() == if with_buckets { 8 } else { 16 }, "found {} workflows", workflows.len());
+    stand_ins::load(bench, &images)?;
+    bench.each(Desktop::make_kubeconfig)?;
+    node.exec("kubectl create ns argo && kubectl -n argo create sa argo-service-account && kubectl -n argo create sa argo-server")?.ok()?;
+    for name in ["nfs", "nfs-1", "pvc-1", "pvc-2"] {
+        let spec = "{accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}";
+        let claim =
+            format!("apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: {name}}}\nspec: {spec}");
+        node.kubectl_with("apply -n argo -f -", &claim)?.ok()?;
+    }
+    Ok(workflows)
+}
+
+fn submit(node: &Desktop, dir: &Path, name: &str) -> Result<Outcome> {
+    // Fewer data sets and jobs than the lessons'.
+    let options = match name {
+        _ if name.contains("ttbar") => r#"-p 'recid=[{"recid": 24119}, {"recid": 19980}]'"#,
+        _ if name.contains("pfnano-s3") => "-p nJobs=2 -p nNodes=2",
+        _ => "",
+    };
+    let line =
+        format!("cd '{}' && timeout 170 ./argo submit -n argo {name} --watch {options}", dir.display());
+    let ran = node.start(&line)?.wait(PATIENCE)?.context("it takes too long")?;
+    if ran.success() {
+        println!("{name}: Succeeded");
+    } else if ran.stdout.is_empty() {
+        println!("{name}: {}", ran.stderr.trim());
+    } else {
+        println!("{name}: {ran}\n{}", node.gaggle("workflow logs -n argo @latest --tail 5")?);
+    }
+    Ok(ran)
+}
+
 #[test]
 #[ignore = "needs GAGGLE_CORPUS"]
 fn full_the_lessons_workflows_run() {
-    let lesson = corpus::find("lesson").expect("corpus not found: set GAGGLE_CORPUS");
     on_bench(3, |bench| {
         bench.up()?;
-        let ((dir, _servers), node) = (prepare(bench)?, bench.desktop(1));
-        let (mut workflows, mut images) = (Vec::new(), String::new());
-        for entry in lesson.join("workflows").read_dir()?.chain(lesson.join("manifests").read_dir()?) {
-            let entry = entry?;
-            let text =
-                PLACEHOLDERS.iter().fold(std::fs::read_to_string(entry.path())?, |text, (mark, value)| {
-                    text.replace(mark, value)
-                });
-            let name = entry.file_name().to_string_lossy().into_owned();
-            std::fs::write(dir.join(&name), &text)?;
-            images += &text;
-            workflows.extend(text.contains("kind: Workflow").then_some((name, text)));
-        }
-        ensure!(workflows.len() == 24, "found {} workflows", workflows.len());
-        stand_ins::load(bench, &images)?;
-        node.exec("kubectl create ns argo && kubectl -n argo create sa argo-service-account && kubectl -n argo create sa argo-server")?.ok()?;
-        for name in ["nfs", "nfs-1"] {
-            let spec = "{accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}";
-            node.kubectl_with(
-                "apply -n argo -f -",
-                &format!(
-                    "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: {name}}}\nspec: {spec}"
-                ),
-            )?
-            .ok()?;
-        }
+        let (dir, node, mut failures) = (files(bench)?, bench.desktop(1), Vec::new());
+        let workflows = lay_out(bench, &dir, false)?;
         play(node, &dir, RUN_A)?;
-        workflows.sort();
-        let mut failures = Vec::new();
-        for (name, text) in workflows {
-            // Two of its twelve data sets are enough.
-            let options = if name.contains("ttbar") {
-                r#"-p 'recid=[{"recid": 24119}, {"recid": 19980}]'"#
-            } else {
-                ""
-            };
-            let running = node.start(&format!(
-                "cd '{}' && timeout 170 ./argo submit -n argo {name} --watch {options}",
-                dir.display()
-            ))?;
-            let ran = running.wait(PATIENCE)?.context("it takes too long")?;
-            let needs_bucket = text.contains(" s3:") || text.contains(" gcs:");
-            let is_refused = ran.stderr.contains("not supported")
-                && (ran.stderr.contains(".s3.") || ran.stderr.contains(".gcs:"));
-            if if needs_bucket { is_refused } else { ran.success() } {
-                println!("{name}: {}", if needs_bucket { "refused, needs a bucket" } else { "Succeeded" });
-            } else {
-                println!("{name}: {ran}\n{}", node.gaggle("workflow logs -n argo @latest --tail 5")?);
+        for name in workflows.keys() {
+            if !submit(node, &dir, name)?.success() {
                 failures.push(name);
-                continue;
+            } else if name.ends_with("argo_poet.yaml") {
+                play(node, &dir, RUN_B)?;
             }
-            play(node, &dir, if name.ends_with("argo_poet.yaml") { RUN_B } else { &[] })?;
         }
         ensure!(failures.is_empty(), "{failures:?}");
         play(
@@ -117,5 +146,41 @@ fn full_the_lessons_workflows_run() {
             &dir,
             &[line("kubectl delete ns argo --wait=false", &[]), without("kubectl get ns", &[], &["argo"])],
         )
+    });
+}
+
+#[test]
+#[ignore = "needs GAGGLE_CORPUS"]
+fn full_the_lessons_workflows_with_buckets_run() {
+    on_bench(3, |bench| {
+        let (dir, node, mut failures) = (files(bench)?, bench.desktop(1), Vec::new());
+        let cloud = Cloud::start(bench, &dir, &["mystorage", "yourstorage"])?;
+        // One step asks for three CPUs.
+        bench.each(|node| node.start_daemon(&cloud.trusting("all.crt").arg("--cpu=4")))?;
+        bench.assembled(&[1, 2, 3])?;
+        let workflows = lay_out(bench, &dir, true)?;
+        play(node, &dir, BUCKET_SETUP)?;
+        for (name, text) in &workflows {
+            let ran = submit(node, &dir, name)?;
+            let is_expected = if text.contains(" gcs:") {
+                // They rely on the Google identity of a GKE node, and run once they name a key.
+                let keyed =
+                    "gcs:\n          serviceAccountKeySecret: {name: s3-credentials, key: account.json}";
+                std::fs::write(dir.join(format!("keyed-{name}")), text.replace("gcs:", keyed))?;
+                ran.stderr.contains("gcs.serviceAccountKeySecret: is required")
+                    && submit(node, &dir, &format!("keyed-{name}"))?.success()
+            } else if name.contains("heavy-ion") {
+                // The file is unfinished: it uses a parameter and a template that it does not define.
+                ["reactionType", "'hlt-reco-template' is not defined"]
+                    .iter()
+                    .any(|why| ran.stderr.contains(why))
+            } else {
+                ran.success()
+            };
+            failures.extend((!is_expected).then_some(name));
+        }
+        let results = play_all(node, &dir, BUCKET_RESULTS);
+        ensure!(failures.is_empty(), "{failures:?}\n{results:?}");
+        results
     });
 }

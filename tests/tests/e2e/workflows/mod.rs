@@ -1,6 +1,9 @@
 //! Argo Workflows on real nodes. The language itself is tested in `sched/workflow`.
 
+mod buckets;
+mod cloud;
 mod corpus;
+mod kills;
 mod lesson;
 mod stand_ins;
 
@@ -70,8 +73,8 @@ const ARTIFACTS: &[Line] = &[
     without("kubectl get pods,pvc,configmaps -o name", &[], &["pod/", "persistentvolumeclaim/", "answer-"]),
 ];
 
-/// A directory with the manifests and the `argo` link, and a web server for it on each node's loopback.
-fn prepare(bench: &Bench) -> Result<(PathBuf, Vec<Running>)> {
+/// A directory with the manifests and the `argo` link.
+fn files(bench: &Bench) -> Result<PathBuf> {
     let (dir, own) = (bench.layout().dir.join("workflows"), Path::new(env!("CARGO_MANIFEST_DIR")));
     std::fs::create_dir(&dir)?;
     for entry in own.join("workflows").read_dir()? {
@@ -80,16 +83,30 @@ fn prepare(bench: &Bench) -> Result<(PathBuf, Vec<Running>)> {
     }
     std::fs::copy(own.join("../examples/workflow.yaml"), dir.join("workflow.yaml"))?;
     std::os::unix::fs::symlink(&bench.layout().binary, dir.join("argo"))?;
+    Ok(dir)
+}
+
+/// Gives each node a kubeconfig, and a web server for `dir` on its loopback.
+fn prepare(bench: &Bench, dir: &Path) -> Result<Vec<Running>> {
     bench.each(Desktop::make_kubeconfig)?;
     let serve = format!("exec busybox httpd -f -p 127.0.0.1:8099 -h '{}'", dir.display());
-    Ok((dir, bench.desktops().iter().map(|node| node.start(&serve)).collect::<Result<_>>()?))
+    bench.desktops().iter().map(|node| node.start(&serve)).collect()
+}
+
+/// Like [`play`], but goes on after a failure and reports all of them.
+fn play_all(node: &Desktop, dir: &Path, lines: &[Line]) -> Result<()> {
+    let failures = lines.iter().filter_map(|line| play(node, dir, &[*line]).err());
+    let failures: Vec<_> = failures.map(|error| format!("{error:#}")).collect();
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
 }
 
 #[test]
 fn workflows_run_and_survive_the_loss_of_the_leader() {
     on_bench(3, |bench| {
         bench.up()?;
-        let (dir, _servers) = prepare(bench)?;
+        let dir = files(bench)?;
+        let _servers = prepare(bench, &dir)?;
         play(bench.desktop(3), &dir, &[BASICS, CONTROL, ARTIFACTS].concat())?;
         only_the_lost_step_runs_again(bench, &dir)
     });
@@ -128,7 +145,8 @@ fn ends_without_repeating_the_first_step(bench: &Bench, client: &Desktop, victim
 fn full_a_workflow_continues_after_all_nodes_were_switched_off() {
     on_bench(3, |bench| {
         bench.up()?;
-        let ((dir, _servers), node) = (prepare(bench)?, bench.desktop(1));
+        let (dir, node) = (files(bench)?, bench.desktop(1));
+        let _servers = prepare(bench, &dir)?;
         let start = [
             line("kubectl cordon d2 d3 && ./argo submit failover.yaml -p victim=d1", &[]),
             line("kubectl logs -l workflows.argoproj.io/workflow=failover", &["stuck"]),

@@ -17,8 +17,8 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("cowsay", r#"echo "$@""#),
     ("node", "echo 42"),
     ("jq", r#"exec python -c "import json, sys; print(json.dumps(json.load(sys.stdin)${1#.}))""#),
-    // Only pods' addresses are contacted.
-    ("curl", r#"for word; do case $word in http://[0-9]*) to=${word#http://}; exec wget -qO- "http://${to%%/*}/" ;; esac; done"#),
+    // It fetches only the front page, of a pod or of the one Service.
+    ("curl", r#"for word; do case $word in http://[0-9]*|nginx) to=${word#http://}; exec wget -T 5 -qO- "http://${to%%/*}/" ;; esac; done"#),
     ("influxd", "trap 'exit 0' TERM; mkdir /db; touch /db/ping /db/index.html; httpd -f -p 8086 -h /db & wait"),
     ("python", r#"case $1 in
         histograms.py) cp "$2" "$4" ;;
@@ -27,6 +27,9 @@ const PROGRAMS: &[(&str, &str)] = &[
         ntuples-gen.py) echo {} > ntuples.json ;;
         *) exec python3 -SE "$@" ;;
         esac"#),
+    ("python3", r#"[ "$1" != analyse.py ] || exec cp output_1.root plots/mass.png; exec /usr/bin/python3 "$@""#),
+    ("pip", ""),
+    ("cmsDriver.py", r#"while [ "$1" != --fileout ]; do shift; done; to=${2#file:}; mkdir -p "${to%/*}"; echo "${to##*/}" > "$to""#),
     ("/opt/cms/entrypoint.sh", ""),
     ("/etc/os-release", ""),
     ("sudo", r#"[ "$1" = chown ] || exec "$@""#),
@@ -34,7 +37,8 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("git", "mkdir -p AOD2NanoAOD PhysObjectExtractorTool/PhysObjectExtractor workshop2021-poetpayload-cloud/PhysObjectExtractor/test
         touch workshop2021-poetpayload-cloud/PhysObjectExtractor/test/EventLoopAnalysisTemplate.cxx"),
     ("cernopendata-client", r#"case $* in *locations*) seq 8 | sed 's/.*/file&.root/' ;; *number_files*) echo 8 ;; *) echo Collision ;; esac"#),
-    ("cmsRun", r#"echo "events $2 $3 $4" | tee myoutput.root output.root nano_data2016.root"#),
+    ("cmsRun", r#"case $4 in */code/filelist/*) eval test -s "$4" || exit ;; esac
+        echo "events $2 $3 $4" | tee myoutput.root output.root nano_data2016.root"#),
     ("hadd", r#"to=$2; shift 2; cat "$@" > "$to""#),
     ("root", "cat *output.root > plot.png; cp plot.png analysis_output.root"),
     ("/skim", r#"echo "$1" > "$2""#),

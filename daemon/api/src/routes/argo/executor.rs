@@ -1,6 +1,6 @@
-//! Carries out the requests of `http` and `resource` templates on the leader. A new leader repeats open ones.
+//! Carries out the requests of `http`, `resource` and `data` templates on the leader. A new leader repeats open ones.
 
-use super::resource;
+use super::{data, resource};
 use crate::state::ApiState;
 use axum::Router;
 use gaggle_base::web;
@@ -73,6 +73,9 @@ async fn execute(state: ApiState, api: Router, key: Key, record: Arc<Object>, sl
     let report = if node.kind == Kind::Http {
         let _slot = slots.acquire().await;
         http(request).await
+    } else if node.kind == Kind::Data {
+        let _slot = slots.acquire().await;
+        data::run(&state.view, &key.namespace, request).await
     } else {
         let owners = &record.value()["metadata"]["ownerReferences"];
         let id = format!("{}.{}", key.name, node.started);

@@ -1,8 +1,10 @@
-//! The parts of Argo Workflows that are clients of the Kubernetes API, and the download of artifacts.
+//! The parts of Argo Workflows that are clients of the Kubernetes API, the download of artifacts, and metrics.
 
 mod artifacts;
 mod client;
+mod data;
 mod executor;
+pub(crate) mod metrics;
 mod resource;
 mod rest;
 

@@ -23,6 +23,7 @@ pub fn answer(state: &ApiState, requests: &Requests, own: impl Fn(&mut Page)) ->
     let version = [("major", "1"), ("minor", "32"), ("git_version", GIT_VERSION)];
     page.sample("kubernetes_build_info", &version, 1);
     process(&mut page);
+    super::argo::metrics::show(&state.view, &mut page);
     own(&mut page);
     ([(CONTENT_TYPE, MEDIA)], page.into_text()).into_response()
 }

@@ -1,0 +1,223 @@
+//! S3 and Google Cloud Storage buckets that workflows name.
+//!
+//! Credentials come only from the Secrets in the location; without those, requests are unsigned. Every builder
+//! gets explicit credentials, because `object_store` would otherwise try files and the instance metadata service.
+
+use crate::pods::ByteStream;
+use futures::{StreamExt, TryStreamExt};
+use gaggle_sched::state::View;
+use gaggle_workflow::spec::{Gcs, Location, S3, SecretKey};
+use k8s_openapi::api::core::v1::Secret;
+use object_store::aws::{AmazonS3Builder, AwsCredential};
+use object_store::buffered::BufWriter;
+use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
+use object_store::path::Path;
+use object_store::{
+    Certificate, ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
+};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+
+/// A listing with more objects is an error.
+const MAX_KEYS: usize = 100_000;
+/// Larger files are uploaded in parts, of which S3 takes 10,000.
+const PART_BYTES: u64 = 8 << 20;
+const MAX_PARTS: u64 = 9_000;
+const PARTS_AT_ONCE: usize = 2;
+/// How long a transfer may stall, or one part may take.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+const RETRIES: usize = 8;
+
+pub struct Bucket(Arc<dyn ObjectStore>);
+
+impl Bucket {
+    /// Reads the location's Secrets from the namespace. Sends no request.
+    pub async fn open(location: &Location, view: &View, namespace: &str) -> io::Result<Self> {
+        let (location, secrets) =
+            (location.clone(), Secrets { view: view.clone(), namespace: namespace.into() });
+        // Building a client reads the system's certificates from disk.
+        let store = tokio::task::spawn_blocking(move || {
+            _ = rustls::crypto::ring::default_provider().install_default();
+            let name = word("bucket", location.bucket().unwrap_or_default(), "-._")?;
+            match &location {
+                Location::S3(location) => s3(name, location, &secrets),
+                Location::Gcs(location) => gcs(name, location, &secrets),
+            }
+        });
+        Ok(Self(store.await??))
+    }
+
+    /// An object's size and content, or `None` if there is no such object.
+    pub async fn get(&self, key: &str) -> io::Result<Option<(u64, ByteStream)>> {
+        match self.0.get(&path(key)?).await {
+            Ok(object) => {
+                Ok(Some((object.meta.size, object.into_stream().map_ok(Vec::from).map_err(failed).boxed())))
+            }
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    /// The sorted keys of the files under a directory. No key has an empty, `.` or `..` segment.
+    pub async fn list(&self, directory: &str) -> io::Result<Vec<String>> {
+        let directory = path(directory)?;
+        let objects = self.0.list(Some(&directory)).take(MAX_KEYS + 1);
+        let sizes: BTreeMap<String, u64> = objects
+            .map_ok(|object| (object.location.into(), object.size))
+            .try_collect()
+            .await
+            .map_err(failed)?;
+        if sizes.len() > MAX_KEYS {
+            return Err(io::Error::other(format!("it has more than {MAX_KEYS} objects: use a longer key")));
+        }
+        // Some tools mark a directory with an empty object.
+        let is_marker = |key: &str| {
+            let inside = format!("{key}/");
+            key == directory.as_ref()
+                || sizes.range(inside.clone()..).next().is_some_and(|(next, _)| next.starts_with(&inside))
+        };
+        Ok(sizes
+            .iter()
+            .filter(|(key, size)| **size > 0 || !is_marker(key))
+            .map(|(key, _)| key.clone())
+            .collect())
+    }
+
+    /// Stores the next `size` bytes of `content`. The object appears only when it is complete.
+    pub async fn put(&self, key: &str, size: u64, content: impl AsyncRead + Unpin) -> io::Result<()> {
+        let part = usize::try_from(PART_BYTES.max(size / MAX_PARTS)).map_err(io::Error::other)?;
+        let mut upload =
+            BufWriter::with_capacity(self.0.clone(), path(key)?, part).with_max_concurrency(PARTS_AT_ONCE);
+        let mut content = tokio::io::BufReader::with_capacity(1 << 20, content.take(size));
+        if let Err(error) = tokio::io::copy_buf(&mut content, &mut upload).await {
+            _ = upload.abort().await;
+            return Err(failed(error));
+        }
+        upload.shutdown().await.map_err(failed)
+    }
+}
+
+struct Secrets {
+    view: View,
+    namespace: String,
+}
+
+impl Secrets {
+    fn text(&self, SecretKey { name, key }: &SecretKey) -> io::Result<String> {
+        let secret = self.view.read(|store| store.get_as::<Secret>(&self.namespace, name));
+        let bytes = secret.as_ref().and_then(|secret| secret.data.as_ref()?.get(key));
+        let missing =
+            || io::Error::other(format!("there is no Secret '{name}' with the key '{key}': create it"));
+        // A value that was made from a file often ends with a newline.
+        Ok(String::from_utf8_lossy(&bytes.ok_or_else(missing)?.0).trim().into())
+    }
+
+    /// A value that goes into a header.
+    fn token(&self, reference: &Option<SecretKey>) -> io::Result<Option<String>> {
+        let Some(reference) = reference else { return Ok(None) };
+        let text = self.text(reference)?;
+        if text.is_empty() || text.contains(char::is_control) {
+            return Err(unusable(reference, "one line of text"));
+        }
+        Ok(Some(text))
+    }
+}
+
+fn unusable(SecretKey { name, key }: &SecretKey, wanted: &str) -> io::Error {
+    io::Error::other(format!("the key '{key}' of the Secret '{name}' must be {wanted}"))
+}
+
+fn options() -> (ClientOptions, RetryConfig) {
+    let client = ClientOptions::new().with_timeout_disabled().with_read_timeout(IDLE_TIMEOUT);
+    (client, RetryConfig { max_retries: RETRIES, ..RetryConfig::default() })
+}
+
+fn s3(bucket: &str, location: &S3, secrets: &Secrets) -> io::Result<Arc<dyn ObjectStore>> {
+    let region = word("region", location.region.as_deref().unwrap_or("us-east-1"), "-._")?;
+    let host = match word("endpoint", location.endpoint.as_deref().unwrap_or_default(), "-._:[]")? {
+        "s3.amazonaws.com" => format!("s3.{region}.amazonaws.com"),
+        host => host.into(),
+    };
+    let endpoint = url::Url::parse(&format!("{}://{host}", if location.insecure { "http" } else { "https" }))
+        .map_err(|error| {
+            io::Error::other(format!("the endpoint {host:?} is not HOST or HOST:PORT: {error}"))
+        })?;
+    let (mut client, retry) = options();
+    if let Some(reference) = &location.ca_secret {
+        let roots = Certificate::from_pem_bundle(secrets.text(reference)?.as_bytes()).ok();
+        let roots =
+            roots.filter(|roots| !roots.is_empty()).ok_or_else(|| unusable(reference, "PEM certificates"))?;
+        client = roots.into_iter().fold(client, ClientOptions::with_root_certificate);
+    }
+    let credential = AwsCredential {
+        key_id: secrets.token(&location.access_key_secret)?.unwrap_or_default(),
+        secret_key: secrets.token(&location.secret_key_secret)?.unwrap_or_default(),
+        token: secrets.token(&location.session_token_secret)?,
+    };
+    let builder = AmazonS3Builder::new()
+        .with_client_options(client.with_allow_http(location.insecure))
+        .with_retry(retry)
+        .with_endpoint(endpoint)
+        .with_region(region)
+        .with_bucket_name(bucket)
+        .with_skip_signature(credential.key_id.is_empty())
+        .with_credentials(Arc::new(StaticCredentialProvider::new(credential)));
+    Ok(Arc::new(builder.build().map_err(failed)?))
+}
+
+fn gcs(bucket: &str, location: &Gcs, secrets: &Secrets) -> io::Result<Arc<dyn ObjectStore>> {
+    let (client, retry) = options();
+    let builder = GoogleCloudStorageBuilder::new()
+        .with_client_options(client)
+        .with_retry(retry)
+        .with_bucket_name(bucket);
+    let store = match &location.service_account_key_secret {
+        // The library's message could quote the key.
+        Some(reference) => builder
+            .with_service_account_key(secrets.text(reference)?)
+            .build()
+            .map_err(|_| unusable(reference, "a service account's key in JSON"))?,
+        // Uploads ask for a credential in spite of `skip_signature`.
+        None => builder
+            .with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential {
+                bearer: String::new(),
+            })))
+            .with_skip_signature(true)
+            .build()
+            .map_err(failed)?,
+    };
+    Ok(Arc::new(store))
+}
+
+/// Checks a value that becomes part of a URL.
+fn word<'a>(field: &str, value: &'a str, marks: &str) -> io::Result<&'a str> {
+    if value.contains(char::is_alphanumeric)
+        && value.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c))
+    {
+        return Ok(value);
+    }
+    Err(io::Error::other(format!("the {field} {value:?} must be letters, digits or any of '{marks}'")))
+}
+
+fn path(key: &str) -> io::Result<Path> {
+    Path::parse(key).map_err(|error| io::Error::other(format!("the key is not valid: {error}")))
+}
+
+/// An error with its causes. What follows an S3 error's message may repeat the request's session token.
+fn failed(error: impl std::error::Error + 'static) -> io::Error {
+    let mut text = String::new();
+    for cause in std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source()) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text = if text.is_empty() { cause } else { format!("{text}: {cause}") };
+        }
+    }
+    let text = text.split("</Message>").next().unwrap_or_default();
+    let (request, answer) = text.split_once("<?xml").unwrap_or((text, ""));
+    let answer =
+        answer.split_once("<Code>").map_or(answer, |(_, answer)| answer).replace("</Code><Message>", ": ");
+    io::Error::other(format!("{request}{answer}"))
+}

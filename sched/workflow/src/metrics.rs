@@ -1,0 +1,58 @@
+//! The time series that workflows' `metrics` write. Each is a record, so it outlives workflows and leaders.
+
+use crate::record::{METRICS, RUNS, Run};
+use crate::time::Millis;
+use gaggle_sched::state::{Key, Store};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The label that tells the series of different namespaces apart.
+pub const NAMESPACE_LABEL: &str = "workflow_namespace";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SeriesKind {
+    #[default]
+    Gauge,
+    Counter,
+    Histogram,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Series {
+    pub name: String,
+    pub help: String,
+    pub labels: BTreeMap<String, String>,
+    pub kind: SeriesKind,
+    /// For a histogram, the sum of its observations.
+    pub value: f64,
+    pub count: u64,
+    /// Upper bounds with their cumulative counts.
+    pub buckets: Vec<(f64, u64)>,
+    /// A realtime gauge counts the seconds since this moment, while the workflow with this uid runs.
+    pub running: Option<(Millis, String)>,
+    pub updated: Millis,
+}
+
+/// All series by name, with their values at `now`. A name has the type of its latest series.
+pub fn current(store: &Store, now: Millis) -> BTreeMap<String, Vec<Series>> {
+    let mut families = BTreeMap::<_, Vec<Series>>::new();
+    for (key, record) in store.list(&METRICS, None) {
+        let Some(mut series) = record.typed::<Series>().map(std::sync::Arc::unwrap_or_clone) else {
+            continue;
+        };
+        if let Some((since, uid)) = &series.running {
+            let run = store.get(&Key::new(RUNS, &key.namespace, uid)).and_then(|run| run.typed::<Run>());
+            if run.is_none_or(|run| run.phase.is_finished()) {
+                continue;
+            }
+            series.value = (now - since).max(0) as f64 / 1000.0;
+        }
+        families.entry(series.name.clone()).or_default().push(series);
+    }
+    for family in families.values_mut() {
+        let kind = family.iter().max_by_key(|series| series.updated).map(|series| series.kind);
+        family.retain(|series| Some(series.kind) == kind);
+    }
+    families
+}

@@ -1,0 +1,64 @@
+//! Artifacts in buckets, `data` templates and metrics.
+
+use super::cloud::Cloud;
+use super::{files, play_all};
+use anyhow::Context;
+use gaggle_tests::bench::{Desktop, on_bench};
+use gaggle_tests::script::{Line, line, refused, without};
+
+const STEPS: &[Line] = &[
+    line(
+        "echo ann > id && kubectl create secret generic keys --from-file=id,s3.crt,account.json \
+         --from-literal=secret=let-me-in --from-literal=wrong=not-the-key",
+        &["created"],
+    ),
+    line("mkdir -p gcs/public && echo open > gcs/public/open && ./s3 public/open -T gcs/public/open", &[]),
+    line("kubectl create -f buckets.yaml && ./argo watch buckets", &["Succeeded"]),
+    line(
+        "./argo logs buckets",
+        &[r#"noted noted noted open open ["plain/link.txt","plain/sub/a b+%ü.txt"]"#],
+    ),
+    line("./s3 lab/runs/buckets/packed.tgz | tar tz", &["tree/large", "tree/sub/empty"]),
+    line("./s3 lab/one.txt", &["noted"]),
+    line("./s3 lab/plain/link.txt", &["noted"]),
+    refused("./argo cp buckets out", &["artifacts in buckets were not copied", "lab/"]),
+    line(
+        "kubectl get --raw /metrics | grep argo_",
+        &[
+            "# TYPE argo_workflows_writes counter",
+            "argo_workflows_writes{status=\"Succeeded\",workflow_namespace=\"default\"} 1\n",
+            "argo_workflows_seconds_bucket{workflow_namespace=\"default\",le=\"1000\"} 1\n",
+        ],
+    ),
+    refused(
+        "./argo submit bucket-errors.yaml --watch",
+        &[
+            "outputs.artifacts.out: s3://lab/out",
+            "SignatureDoesNotMatch",
+            "no Secret 'keys' with the key 'missing'",
+            "the key 's3.crt' of the Secret 'keys' must be one line",
+            "the bucket \"a/../b\" must be",
+            "inputs.artifacts.in: s3://lab/one.txt",
+            "AccessDenied",
+            "UnknownIssuer",
+            "must be a service account's key in JSON",
+        ],
+    ),
+    without(
+        "kubectl get wf,pods,events -o yaml",
+        &["accessKeySecret"],
+        &["let-me-in", "not-the-key", "PRIVATE KEY"],
+    ),
+];
+
+#[test]
+fn artifacts_pass_through_buckets() {
+    on_bench(1, |bench| {
+        let (dir, node) = (files(bench)?, bench.desktop(1));
+        let cloud = Cloud::start(bench, &dir, &["lab", "public"])?;
+        node.start_daemon(&cloud.trusting("gcs.crt"))?;
+        bench.assembled(&[1])?;
+        bench.each(Desktop::make_kubeconfig)?;
+        play_all(node, &dir, STEPS).with_context(|| cloud.gcs_log())
+    });
+}
