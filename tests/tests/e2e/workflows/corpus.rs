@@ -15,7 +15,9 @@ const SECONDS_PER_CASE: u64 = 400;
 /// Files that do not end as they do on Argo, and what gaggle says instead. They count against the 95%.
 const DIFFERENT: &[(&str, &str)] = &[
     // It reaches a pod through a Service's name, and there is no cluster DNS.
-    ("daemoned-stateful-set-with-service", "bad address 'nginx'"),
+    ("daemoned-stateful-set-with-service", "[2].test' failed"),
+    // Its name is indented into an annotation, so Kubernetes refuses the file too.
+    ("k8s-jobs", "name or generateName is required"),
     // A resource template has no pod.
     ("k8s-patch-merge-pod", "failed to resolve {{pod.name}}"),
     // Argo drops this misplaced field silently.
@@ -38,6 +40,8 @@ const STORIES: &[(&str, &str, &str)] = &[
 ];
 
 const SUPPORT: &str = "
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: argo-server}}
+---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: artifact-repositories}, data: {my-key: 's3: {endpoint: \"s3.test:9000\",
  insecure: true, bucket: my-bucket, accessKeySecret: {name: s3, key: id}, secretKeySecret: {name: s3, key: secret}}'}}
 ---
@@ -98,7 +102,7 @@ fn run(node: &Desktop, dir: &Path, namespace: &str, case: &Case, support: &str) 
     let (story, expected) =
         story.map_or(("", case.expected.as_str()), |(_, story, expected)| (*story, *expected));
     // The one case of a ConfigMap that is missing gets none.
-    let needs_support = ["Ref:", "secretName"].iter().any(|word| case.manifest.contains(word))
+    let needs_support = ["Ref:", "secretName", "argo-server"].iter().any(|word| case.manifest.contains(word))
         && !case.file.contains("InvalidName");
     let setup = format!(
         "{{apiVersion: v1, kind: Namespace, metadata: {{name: {namespace}}}}}\n---\n{}",

@@ -18,7 +18,7 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("node", "echo 42"),
     ("jq", r#"exec python -c "import json, sys; print(json.dumps(json.load(sys.stdin)${1#.}))""#),
     // It fetches only the front page, of a pod or of the one Service.
-    ("curl", r#"for word; do case $word in http://[0-9]*|nginx) to=${word#http://}; exec wget -T 5 -qO- "http://${to%%/*}/" ;; esac; done"#),
+    ("curl", r#"for word; do case $word in http://[0-9]*|nginx) to=${word#http://}; exec wget -qO- "http://${to%%/*}/" ;; esac; done"#),
     ("influxd", "trap 'exit 0' TERM; mkdir /db; touch /db/ping /db/index.html; httpd -f -p 8086 -h /db & wait"),
     ("python", r#"case $1 in
         histograms.py) cp "$2" "$4" ;;
