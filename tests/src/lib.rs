@@ -13,6 +13,7 @@ pub mod history;
 pub mod http;
 pub mod kube;
 pub mod nemesis;
+pub mod network;
 pub mod runs;
 pub mod script;
 pub mod seed;

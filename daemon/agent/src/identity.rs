@@ -20,6 +20,8 @@ pub const RESTART_COUNT: &str = "gaggle.dev/restart-count";
 pub const SPEC_HASH: &str = "gaggle.dev/spec-hash";
 pub const MESSAGE_POLICY: &str = "gaggle.dev/message-policy";
 pub const VOLUMES: &str = "gaggle.dev/volumes";
+/// On sandboxes for the pod network: the names of their address in `/etc/hosts`.
+pub const HOST_NAMES: &str = "gaggle.dev/host-names";
 /// On containers of a pod of which at most one runs in the whole flock.
 pub const SINGLE: &str = "gaggle.dev/single";
 /// On pods it is the annotation that a binding writes: which group's which term bound it.

@@ -30,6 +30,7 @@ pub use images::{ImageArchive, ImageOffer, ImageRequest};
 pub use spec::{ApiPlace, TokenWish};
 
 use futures::{FutureExt, StreamExt};
+use gaggle_base::network::PodNetwork;
 use gaggle_base::pods::{ByteStream, LogOptions, PodRef, Process, ProcessOptions, Reach, StreamError};
 use gaggle_base::storage::PodStorage;
 use gaggle_base::usage::Measured;
@@ -133,6 +134,9 @@ pub trait ImagePeers: Send + Sync + 'static {
     }
 }
 
+/// Shared volumes and the pod network, where the node has them.
+pub type Facilities = (Option<Arc<dyn PodStorage>>, Option<Arc<dyn PodNetwork>>);
+
 /// The handle on the agent; its loop runs until `stop`.
 #[derive(Clone)]
 pub struct Agent {
@@ -176,6 +180,19 @@ impl Agent {
         tokens: Arc<dyn PodTokens>,
         storage: Option<Arc<dyn PodStorage>>,
     ) -> Self {
+        Self::start_with_network(config, view, (current, heard), propose, peers, tokens, (storage, None))
+    }
+
+    /// As [`Agent::start_with_storage`]. Without a pod network, pods are on Docker's bridge.
+    pub fn start_with_network(
+        config: AgentConfig,
+        view: View,
+        (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
+        propose: Arc<dyn Propose>,
+        peers: Arc<dyn ImagePeers>,
+        tokens: Arc<dyn PodTokens>,
+        facilities: Facilities,
+    ) -> Self {
         let host = config.docker_host.clone();
         let connector: Connector = Arc::new(move || {
             let host = host.clone();
@@ -185,7 +202,7 @@ impl Agent {
             }
             .boxed()
         });
-        Self::start_with(config, view, (current, heard), propose, (peers, tokens), storage, connector)
+        Self::start_with(config, view, (current, heard), propose, (peers, tokens), facilities, connector)
     }
 
     fn start_with(
@@ -194,7 +211,7 @@ impl Agent {
         (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
         propose: Arc<dyn Propose>,
         (peers, tokens): (Arc<dyn ImagePeers>, Arc<dyn PodTokens>),
-        storage: Option<Arc<dyn PodStorage>>,
+        (storage, network): Facilities,
         connector: Connector,
     ) -> Self {
         let looking =
@@ -228,6 +245,7 @@ impl Agent {
             dns: config.dns,
             dns_search: config.dns_search,
             api: config.api,
+            network,
             tokens,
             view,
             current,

@@ -7,6 +7,7 @@ pub mod boottime;
 pub mod documents;
 pub mod idle;
 pub mod insecure_tls;
+pub mod network;
 pub mod pods;
 pub mod storage;
 pub mod usage;

@@ -5,6 +5,7 @@ mod descriptors;
 mod facts;
 mod leave;
 mod name;
+mod network;
 mod notes;
 mod progress;
 mod revocations;
@@ -30,6 +31,7 @@ use crate::remote::{self, ClusterImages, FlockPods};
 use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
 use anyhow::Context;
 use facts::Offer;
+use gaggle_base::network::API_SERVICE;
 pub use gaggle_base::now;
 use gaggle_gossip::identity::{ClusterKey, Phrase, Strength};
 use gaggle_gossip::intent::{Intent, KubernetesLists};
@@ -160,6 +162,7 @@ struct Daemon {
     flock: Flock,
     agent: Agent,
     storage: storage::Service,
+    network: network::Service,
     owner: watch::Receiver<OwnerState>,
     offer: watch::Sender<Offer>,
     certificate: Arc<ServerCertificate>,
@@ -263,16 +266,22 @@ impl Daemon {
             dns_search: Vec::new(),
             api: Some(ApiPlace { listens: listener.local_addr()?, authority_pem: authority_pem.clone() }),
         };
+        let own = (transport.local(), listener.local_addr()?);
+        let network =
+            network::Service::start(&options, own, &view, &membership, &data_port, notes_tx.clone()).await?;
+        if network.network.is_none() {
+            network.problems.borrow().iter().for_each(|problem| report(Milestone::Problem(problem.clone())));
+        }
         let nodes = storage::Nodes::new(&view, &membership, &flock, &data_port);
         let (store, mounts) = storage::start(nodes, &flock, (&name, &me), &dir, notes_tx)?;
-        let agent = Agent::start_with_storage(
+        let agent = Agent::start_with_network(
             agent_config,
             view.clone(),
             (derived(flock.status.clone(), |status| status.current), guard.pass_on(flock.led.clone()).await),
             flock.propose_for_agent(),
             Arc::new(images.clone()),
             tokens.clone(),
-            Some(mounts.clone()),
+            (Some(mounts.clone()), network.network.as_ref().map(gaggle_network::Network::pods)),
         );
         agent.identify(me.clone());
 
@@ -307,7 +316,9 @@ impl Daemon {
         });
         let own = own.merge(gaggle_storage::routes(storage.store.clone())).merge(artifacts);
         images.serve(agent.clone())?;
-        let own = own.layer(axum::Extension(images));
+        let own = own
+            .layer(axum::Extension(images))
+            .layer(axum::Extension(control::Problems(network.problems.clone())));
         let state = ApiState {
             view: view.clone(),
             kinds: api::kinds::Kinds::new(view.clone()),
@@ -369,7 +380,7 @@ impl Daemon {
             flock.propose.clone(),
             runner_inputs(&flock, &membership, Settings { authority_pem, signer: Some(signer) }),
             flock.paused.clone(),
-            workflows::controllers,
+            || workflows::controllers().into_iter().chain(gaggle_network::controllers()).collect(),
         ));
 
         let offer = watch::Sender::new(Offer::new(&options, started_ms, api_port));
@@ -386,6 +397,7 @@ impl Daemon {
             flock,
             agent,
             storage,
+            network,
             owner: owner::watch(owner::Sources::default()),
             offer,
             certificate,
@@ -402,6 +414,7 @@ impl Daemon {
         let mut images = self.agent.images();
         let mut listening = self.transport.listening();
         let mut owner = self.owner.clone();
+        let mut subnet = self.network.labels.clone();
         let mut refusals = self.transport.refusals();
         let mut revisions = self.view.subscribe();
         let mut remember = tokio::time::interval(REMEMBER_EVERY);
@@ -443,6 +456,7 @@ impl Daemon {
                     }
                 }
                 changed = owner.changed() => { changed.context("the owner's watch ended")?; self.publish_facts(); }
+                Ok(()) = subnet.changed() => self.publish_facts(),
                 why = &mut evicted => return self.stop_evicted(why, &*report).await,
                 () = &mut name_taken => {
                     self.stop_duplicate(&*report).await;
@@ -497,13 +511,15 @@ impl Daemon {
             self.transport.listening().borrow().iter().map(|address| address.ip()).collect();
         // Pods look for the API where Docker's network has this desktop, also if other desktops are heard elsewhere.
         let gateway = self.agent.engine().borrow().gateway;
-        let named: Vec<_> = addresses.iter().copied().chain(gateway).collect();
+        let named: Vec<_> = addresses.iter().copied().chain(gateway).chain([API_SERVICE.ip()]).collect();
         if let Err(error) = self.certificate.set_addresses(&named) {
             tracing::error!(%error, "failed to renew the API certificate");
         }
         let reachable = addresses::reachable(&addresses);
-        let facts =
+        let mut facts =
             self.offer.borrow().facts(&reachable, &self.agent.engine().borrow(), &self.owner.borrow());
+        facts.labels.retain(|name, _| !gaggle_network::is_subnet_label(name));
+        facts.labels.extend(self.network.labels.borrow().clone());
         self.membership.publish_node(facts);
     }
 
@@ -521,6 +537,7 @@ impl Daemon {
     async fn stop_evicted(mut self, why: String, report: &dyn Fn(Milestone)) -> anyhow::Result<()> {
         report(Milestone::Leaving(format!("{why}: removing its containers")));
         leave::clear(&self.agent, &|line| report(Milestone::Leaving(line))).await;
+        self.network.remove(&|line| report(Milestone::Leaving(line))).await;
         self.flock.stop(true).await;
         self.end().await;
         anyhow::bail!(
@@ -580,6 +597,10 @@ impl Daemon {
         match left {
             leave::Left::Gone(_) => self.flock.retire().await,
             _ => self.flock.stop(false).await,
+        }
+        // Pods that outlive the daemon keep their network, unless the owner asked for it to go.
+        if departure == Departure::Down || matches!(left, leave::Left::Gone(_)) {
+            self.network.remove(&tell).await;
         }
         match &request {
             // Whoever asked is to know that it did not go as they wanted.

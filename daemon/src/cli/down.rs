@@ -5,6 +5,7 @@ use super::connection::{Connection, RequestError};
 use super::failure::AlreadyReported;
 use super::follow::lines;
 use crate::control::LEAVE_FAILED;
+use anyhow::Context;
 use axum::http::Method;
 use futures::StreamExt;
 use std::io::Write;
@@ -32,6 +33,10 @@ pub async fn run(place: &Place, _args: DownArgs) -> anyhow::Result<()> {
     let mut progress = match leaving {
         Ok(pieces) => lines(pieces),
         Err(RequestError::Unreachable { .. }) if has_joined(place) => {
+            let removed = gaggle_network::remove_leftovers().await;
+            if removed.context("failed to remove the pod network; run this as root")? {
+                writeln!(std::io::stdout(), "removed the pod network that the daemon left")?;
+            }
             writeln!(std::io::stdout(), "{NOT_RUNNING}")?;
             return Ok(());
         }

@@ -60,10 +60,27 @@ pub fn routes(state: ControlState) -> Router {
         .with_state(state)
 }
 
-async fn status(State(state): State<ControlState>) -> Json<StatusReport> {
+/// What is wrong with this node's pod network.
+#[derive(Clone)]
+pub(crate) struct Problems(pub watch::Receiver<Vec<String>>);
+
+#[derive(serde::Serialize)]
+struct StatusAnswer {
+    #[serde(flatten)]
+    report: StatusReport,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    problems: Vec<String>,
+}
+
+async fn status(
+    State(state): State<ControlState>,
+    problems: Option<axum::Extension<Problems>>,
+) -> Json<StatusAnswer> {
     let flock = state.flock.borrow().clone();
     let members = state.members.borrow().clone();
-    Json(state.view.read(|store| status::report(&state.cluster, &flock, &members, store)))
+    let report = state.view.read(|store| status::report(&state.cluster, &flock, &members, store));
+    let problems = problems.map(|axum::Extension(Problems(problems))| problems.borrow().clone());
+    Json(StatusAnswer { report, problems: problems.unwrap_or_default() })
 }
 
 async fn leave(State(state): State<ControlState>) -> Response {

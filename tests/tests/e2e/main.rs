@@ -22,6 +22,7 @@ mod joined;
 mod kinds;
 mod lesson;
 mod membership;
+mod network;
 mod nodeloss;
 mod partitions;
 mod pods;

@@ -21,6 +21,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
+/// The label of a container with [`Network::Own`] that gets no network from the engine: its caller gives it this
+/// address.
+pub const ROUTED_ADDRESS: &str = "gaggle.dev/pod-ip";
+
 /// Why the engine did not do what it was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
@@ -318,6 +322,10 @@ pub trait Engine: Send + Sync + 'static {
     async fn attach(&self, id: &str, how: Attachment) -> Result<Process, EngineError>;
     /// A connection to a port on a running container's own loopback.
     async fn connect_inside(&self, id: &str, port: u16) -> io::Result<TcpStream>;
+    /// The network namespace of a running container.
+    async fn network_namespace(&self, _id: &str) -> io::Result<std::fs::File> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Events from `since` on; ends with an error when the engine goes away.
     fn events(&self, since: Option<Timestamp>) -> BoxStream<'static, Result<EngineEvent, EngineError>>;
     fn logs(&self, id: &str, query: &LogQuery) -> BoxStream<'static, Result<Vec<u8>, EngineError>>;

@@ -26,10 +26,8 @@ const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 impl Shell {
     /// Starts looking for the engine.
     pub fn link(&mut self) {
-        let inputs = &self.inputs;
-        let (connect, owner, dir) = (inputs.connector.clone(), inputs.owner.clone(), inputs.dir.clone());
-        let (limits, hold, tokens) = (self.limits.clone(), inputs.hold.clone(), inputs.tokens.clone());
-        self.tasks.spawn(link::link(connect, owner, dir, limits, hold, tokens, self.reports.clone()));
+        let (connect, dir) = (self.inputs.connector.clone(), self.inputs.dir.clone());
+        self.tasks.spawn(link::link(connect, dir, self.hands_for(), self.reports.clone()));
     }
 
     fn linked(&mut self, listing: Listing) {

@@ -1,11 +1,9 @@
 //! Finding the engine, and finding out what it has: tried again until it answers.
 
+use super::Report;
 use super::work::Hands;
-use super::{Limits, Report};
-use crate::PodTokens;
 use crate::engine::{Engine, EngineError, Facts, Image, PAUSE_IMAGE, RunState, pause_image};
-use crate::hold::Hold;
-use crate::identity::{Observed, Owner};
+use crate::identity::Observed;
 use crate::planner::ImageIndex;
 use futures::future::BoxFuture;
 use std::path::PathBuf;
@@ -29,16 +27,13 @@ pub struct Listing {
 
 pub async fn link(
     connect: Connector,
-    owner: Owner,
     dir: PathBuf,
-    limits: Arc<Limits>,
-    hold: Hold,
-    tokens: Arc<dyn PodTokens>,
+    hands_for: impl Fn(Arc<dyn Engine>) -> Hands,
     reports: mpsc::Sender<Report>,
 ) {
     let mut wait = FIRST_WAIT;
     loop {
-        match list(&connect, &owner, &dir, &limits, &hold, &tokens, &reports).await {
+        match list(&connect, &dir, &hands_for).await {
             Ok(listing) => {
                 let _ = reports.send(Report::Linked(Box::new(listing))).await;
                 return;
@@ -56,12 +51,8 @@ pub async fn link(
 
 async fn list(
     connect: &Connector,
-    owner: &Owner,
     dir: &std::path::Path,
-    limits: &Arc<Limits>,
-    hold: &Hold,
-    tokens: &Arc<dyn PodTokens>,
-    reports: &mpsc::Sender<Report>,
+    hands_for: &impl Fn(Arc<dyn Engine>) -> Hands,
 ) -> Result<Listing, EngineError> {
     let engine = connect().await?;
     let facts = engine.facts().await?;
@@ -70,14 +61,9 @@ async fn list(
         engine.import(PAUSE_IMAGE, pause_image(&facts.arch)?, "/pause").await?;
         images = engine.images().await?;
     }
-    let hands = Hands {
-        engine: engine.clone(),
-        owner: owner.clone(),
-        reports: reports.clone(),
-        limits: limits.clone(),
-        hold: hold.clone(),
-        tokens: tokens.clone(),
-    };
+    let hands = hands_for(engine.clone());
+    hands.reattach().await?;
+    let owner = &hands.owner;
     let mut containers = Vec::new();
     for found in engine.list(&owner.labels()).await? {
         let Some(mut observed) = owner.recognise(found) else { continue };

@@ -11,6 +11,7 @@ mod http;
 mod inputs;
 mod limits;
 mod link;
+mod network;
 mod probes;
 mod pulls;
 mod pulse;
@@ -39,6 +40,7 @@ use entry::Entry;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt};
 use gaggle_base::boottime::boottime_ms;
+use gaggle_base::network::PodNetwork;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::{Applied, Propose, Refused, Seen, Unavailable, View};
 use k8s_openapi::jiff::Timestamp;
@@ -73,6 +75,7 @@ pub struct Inputs {
     pub dns_search: Vec<String>,
     pub api: Option<ApiPlace>,
     pub tokens: Arc<dyn PodTokens>,
+    pub network: Option<Arc<dyn PodNetwork>>,
     pub view: View,
     pub current: watch::Receiver<bool>,
     pub hold: Hold,
@@ -160,6 +163,10 @@ impl Shell {
             notes.clone(),
         ));
         shell.tasks.spawn(shell.inputs.builds.clone().run(shell.inputs.engine.subscribe(), current.clone()));
+        if let Some(network) = &shell.inputs.network {
+            let (engine, owner) = (shell.inputs.engine.subscribe(), shell.inputs.owner.clone());
+            shell.tasks.spawn(network::follow_subnet(network.subnet(), engine, owner));
+        }
         shell.link();
         shell.follow();
         loop {
@@ -287,14 +294,23 @@ impl Shell {
     }
 
     fn hands(&self) -> Option<work::Hands> {
-        Some(work::Hands {
-            engine: self.linked.as_ref()?.engine.clone(),
-            owner: self.inputs.owner.clone(),
-            reports: self.reports.clone(),
-            limits: self.limits.clone(),
-            hold: self.inputs.hold.clone(),
-            tokens: self.inputs.tokens.clone(),
-        })
+        Some(self.hands_for()(self.linked.as_ref()?.engine.clone()))
+    }
+
+    /// Makes the executor for an engine.
+    fn hands_for(&self) -> impl Fn(Arc<dyn Engine>) -> work::Hands + Send + Sync + use<> {
+        let Inputs { owner, hold, tokens, network, .. } = &self.inputs;
+        let (owner, hold, tokens, network) = (owner.clone(), hold.clone(), tokens.clone(), network.clone());
+        let (reports, limits) = (self.reports.clone(), self.limits.clone());
+        move |engine| work::Hands {
+            engine,
+            owner: owner.clone(),
+            reports: reports.clone(),
+            limits: limits.clone(),
+            hold: hold.clone(),
+            tokens: tokens.clone(),
+            network: network.clone(),
+        }
     }
 
     fn note(&self, note: Note) {

@@ -68,13 +68,14 @@ impl Shell {
         if wanted.pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true)) {
             pod_ips = Some(self.desktop.host_ips.clone());
         }
+        let desktop = self.desktop_for(&wanted.pod, pod_ips.as_deref().unwrap_or_default());
         let (mut plan, drain) = self.inputs.view.read(|store| {
             let input = Input {
                 context: Context {
                     pod: &wanted.pod,
                     store,
                     owner: &self.inputs.owner,
-                    desktop: &self.desktop,
+                    desktop: &desktop,
                     pod_ips: pod_ips.as_deref().unwrap_or_default(),
                     dir: &dir,
                 },
@@ -86,6 +87,7 @@ impl Shell {
             };
             planner::plan_with_writes(&input, &writes)
         });
+        super::network::complete_resolvers(&mut plan.actions, &wanted.pod, &desktop);
         let before = entry.memory.status.as_ref().or(wanted.pod.status.as_ref());
         let notes: Vec<_> =
             notes_between(before, &plan.status).into_iter().map(|note| note_for(&entry.id, note)).collect();

@@ -4,7 +4,8 @@ use super::subject::Subject;
 use super::{Limits, Report, hooks};
 use crate::PodTokens;
 use crate::engine::{
-    ContainerSpec, Engine, EngineError, Exit, Found, Network, PAUSE_IMAGE, RunState, pause_image,
+    ContainerSpec, Engine, EngineError, Exit, Found, Network, PAUSE_IMAGE, ROUTED_ADDRESS, RunState,
+    pause_image,
 };
 use crate::files::{self, Upkeep};
 use crate::hold::Hold;
@@ -12,6 +13,7 @@ use crate::identity::{Observed, Owner, PodId, Role};
 use crate::mounts::PodMounts;
 use crate::planner::{Action, PodNote};
 use crate::spec::{MessageFile, VOLUMES};
+use gaggle_base::network::PodNetwork;
 use k8s_openapi::api::core::v1::LifecycleHandler;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ pub struct Hands {
     pub limits: Arc<Limits>,
     pub hold: Hold,
     pub tokens: Arc<dyn PodTokens>,
+    pub network: Option<Arc<dyn PodNetwork>>,
 }
 
 /// The part of a log that stands in for a termination message: Kubernetes keeps 2 KiB or 80 lines.
@@ -64,7 +67,7 @@ impl Hands {
     ) {
         for action in actions {
             match action {
-                Action::StartSandbox { spec } => self.start_sandbox(&pod, &spec).await,
+                Action::StartSandbox { spec } => self.start_sandbox(&pod, *spec).await,
                 Action::StartContainer { name, spec, volumes, needs, .. } => {
                     self.start_container(&pod, &name, *spec, volumes, *needs, (&upkeep, &mounts)).await;
                 }
@@ -96,9 +99,11 @@ impl Hands {
         self.report(Report::Refused { uid: pod.uid.clone(), container, reason, message }).await;
     }
 
-    async fn start_sandbox(&self, pod: &PodId, spec: &ContainerSpec) {
+    async fn start_sandbox(&self, pod: &PodId, mut spec: ContainerSpec) {
         let _permit = self.limits.sandbox().await;
         let started = async {
+            let _reserved = self.reserve_address(&mut spec)?;
+            let spec = &spec;
             let id = match self.create(spec).await {
                 // Somebody has removed it; nothing else provides it.
                 Err(EngineError::NotFound(_)) => {
@@ -109,8 +114,12 @@ impl Hands {
                 created => created?,
             };
             self.engine.start(&id).await?;
-            let ips =
-                if spec.network == Network::Host { Vec::new() } else { self.engine.inspect(&id).await?.ips };
+            self.attach(&id, &spec.labels).await?;
+            let ips = match spec.labels.get(ROUTED_ADDRESS) {
+                Some(address) => vec![address.clone()],
+                None if spec.network == Network::Host => Vec::new(),
+                None => self.engine.inspect(&id).await?.ips,
+            };
             Ok::<_, EngineError>((id, ips))
         };
         match started.await {

@@ -1,7 +1,7 @@
 //! A container's environment and the `$(VAR)` references in its command.
 
 use super::resources::resource_field;
-use super::{Context, SpecError, account};
+use super::{Context, SpecError, account, services};
 use gaggle_sched::admission::account_name;
 use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVarSource, Secret};
 use std::cell::Cell;
@@ -97,7 +97,7 @@ impl Environment {
 
 pub fn environment(context: &Context, container: &Container) -> Result<Environment, SpecError> {
     let mut environment = Environment::default();
-    for (name, value) in account::variables(context) {
+    for (name, value) in services::variables(context).into_iter().chain(account::variables(context)) {
         environment.set(name, value);
     }
     for from in container.env_from.iter().flatten() {

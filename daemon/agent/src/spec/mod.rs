@@ -7,10 +7,12 @@ mod container;
 mod env;
 mod ephemeral;
 mod keyring;
+pub(crate) mod names;
 pub(crate) mod persistent;
 mod quantity;
 mod resources;
 mod sandbox;
+mod services;
 mod user;
 mod volumes;
 

@@ -2,13 +2,15 @@
 
 use super::container::lasting;
 use super::volumes::memory_volumes;
-use super::{Context, SpecError, account};
+use super::{Context, SpecError, account, names};
 use crate::engine::{ContainerSpec, Mount, Network, PAUSE_IMAGE, PublishedPort};
 use crate::identity::{self, PodId, Role, container_name};
 use k8s_openapi::api::core::v1::PodSpec;
 
 /// The longest host name that the kernel's tools agree on (RFC 1123 label).
 const HOSTNAME_LENGTH: usize = 63;
+/// The longest that the kernel takes.
+const KERNEL_NAME_LENGTH: usize = 64;
 
 pub fn sandbox(context: &Context, restart_count: u32) -> Result<ContainerSpec, SpecError> {
     let pod = context.spec()?;
@@ -45,15 +47,19 @@ pub fn sandbox(context: &Context, restart_count: u32) -> Result<ContainerSpec, S
     if !host_network {
         let name = pod.hostname.clone().filter(|name| !name.is_empty()).unwrap_or(id.name);
         let name: String = name.chars().take(HOSTNAME_LENGTH).collect();
-        spec.hostname = Some(name.trim_end_matches(['-', '.']).to_owned());
+        let name = name.trim_end_matches(['-', '.']);
+        let full_name = names::full_name(pod, context.namespace(), name);
+        let as_hostname =
+            |full: &String| pod.set_hostname_as_fqdn == Some(true) && full.len() <= KERNEL_NAME_LENGTH;
+        spec.hostname = Some(full_name.clone().filter(as_hostname).unwrap_or_else(|| name.to_owned()));
+        if !context.desktop.dns.is_empty() {
+            let names = full_name.map_or_else(|| name.to_owned(), |full| format!("{full} {name}"));
+            spec.labels.insert(identity::HOST_NAMES.to_owned(), names);
+        }
         spec.ports = published(pod);
-        resolve(context, pod, &mut spec);
-        let aliases = pod.host_aliases.iter().flatten();
+        names::set_resolver(&mut spec, context.pod, context.desktop, &Default::default());
         // The pod's own come first, and so count.
-        spec.extra_hosts = aliases
-            .flat_map(|alias| alias.hostnames.iter().flatten().map(|name| format!("{name}:{}", alias.ip)))
-            .chain(account::hosts(context))
-            .collect();
+        spec.extra_hosts = names::aliases(pod).chain(account::hosts(context)).collect();
         let sysctls = pod.security_context.as_ref().and_then(|security| security.sysctls.as_ref());
         spec.sysctls =
             sysctls.into_iter().flatten().map(|sysctl| (sysctl.name.clone(), sysctl.value.clone())).collect();
@@ -74,29 +80,4 @@ fn published(pod: &PodSpec) -> Vec<PublishedPort> {
             })
         })
         .collect()
-}
-
-/// Kubernetes' `dnsPolicy` and `dnsConfig`.
-fn resolve(context: &Context, pod: &PodSpec, spec: &mut ContainerSpec) {
-    if matches!(pod.dns_policy.as_deref(), None | Some("ClusterFirst" | "ClusterFirstWithHostNet"))
-        && !context.desktop.dns.is_empty()
-    {
-        spec.dns.clone_from(&context.desktop.dns);
-        let own =
-            context.desktop.dns_search.first().map(|domain| format!("{}.{domain}", context.namespace()));
-        spec.dns_search = own.into_iter().chain(context.desktop.dns_search.iter().cloned()).collect();
-        spec.dns_options = vec!["ndots:5".to_owned()];
-    }
-    if let Some(config) = &pod.dns_config {
-        spec.dns.extend(config.nameservers.iter().flatten().cloned());
-        spec.dns_search.extend(config.searches.iter().flatten().cloned());
-        let options = config.options.iter().flatten().filter_map(|option| {
-            let name = option.name.clone()?;
-            Some(match &option.value {
-                Some(value) => format!("{name}:{value}"),
-                None => name,
-            })
-        });
-        spec.dns_options.extend(options);
-    }
 }

@@ -170,6 +170,9 @@ impl DataPort {
         addresses.dedup();
         let attempts = addresses.into_iter().map(|address| Box::pin(TcpStream::connect(address)));
         let (tcp, _) = timeout(CONNECT_TIMEOUT, futures::future::select_ok(attempts)).await??;
+        if protocol == gaggle_network::PROTOCOL {
+            socket::limit_delay(&tcp)?;
+        }
         let handshake = async {
             let mut stream = tls.connect(peer, tcp).await?;
             let hello = Hello { peer: transport.local().to_string(), protocol: protocol.to_owned() };

@@ -18,6 +18,13 @@ use tokio_util::task::AbortOnDropHandle;
 /// A long transfer survives a loss of the libp2p connection that is shorter than this.
 const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 
+/// For tunnelled packets, which are better dropped than late: a short send queue, and no long retransmissions.
+pub(super) fn limit_delay(tcp: &tokio::net::TcpStream) -> io::Result<()> {
+    let socket = socket2::SockRef::from(tcp);
+    socket.set_tcp_notsent_lowat(64 * 1024)?;
+    socket.set_tcp_user_timeout(Some(RECONNECT_GRACE))
+}
+
 struct Supervised {
     stream: Stream,
     _supervisor: AbortOnDropHandle<()>,

@@ -20,12 +20,16 @@ use tokio::sync::oneshot;
 /// A loopback answers at once, or with a full queue never.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
-/// Connects to a port on the container's loopback.
-pub async fn connect(docker: &Docker, id: &str, port: u16) -> io::Result<TcpStream> {
+pub async fn network_namespace(docker: &Docker, id: &str) -> io::Result<File> {
     let found = docker.client.inspect_container(id, None::<InspectContainerOptions>).await;
     let pid = found.map_err(io::Error::other)?.state.and_then(|state| state.pid).unwrap_or_default();
     let pid = own(docker, id, pid)?;
-    let network = File::open(format!("/proc/{pid}/ns/net"))?;
+    File::open(format!("/proc/{pid}/ns/net"))
+}
+
+/// Connects to a port on the container's loopback.
+pub async fn connect(docker: &Docker, id: &str, port: u16) -> io::Result<TcpStream> {
+    let network = network_namespace(docker, id).await?;
     let (to, connected) = oneshot::channel();
     // A thread of its own, which ends in that network: one that others use must stay in ours.
     std::thread::Builder::new().name("pod-port".to_owned()).spawn(move || {

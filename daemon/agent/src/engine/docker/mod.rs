@@ -237,6 +237,10 @@ impl Engine for Docker {
         inside::connect(self, id, port).await
     }
 
+    async fn network_namespace(&self, id: &str) -> std::io::Result<std::fs::File> {
+        inside::network_namespace(self, id).await
+    }
+
     fn events(&self, since: Option<Timestamp>) -> BoxStream<'static, Result<EngineEvent, EngineError>> {
         let kinds = vec!["container".to_owned(), "image".to_owned()];
         let actions = ["start", "die", "oom", "destroy", "pull", "load", "import", "tag", "untag", "delete"];

@@ -2,7 +2,7 @@
 
 use super::super::{
     ContainerSpec, Counters, Credentials, EngineError, EngineEvent, Exit, Facts, Found, Image, ImageDetails,
-    Mount, Network, PullProgress, RunState, Running,
+    Mount, Network, PullProgress, ROUTED_ADDRESS, RunState, Running,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
@@ -90,12 +90,15 @@ pub fn found(inspected: ContainerInspectResponse) -> Result<Found, EngineError> 
     let networks: BTreeMap<_, _> = networks.into_iter().collect();
     let addresses =
         networks.into_values().flat_map(|endpoint| [endpoint.ip_address, endpoint.global_ipv6_address]);
+    let labels = inspected.config.and_then(|config| config.labels).unwrap_or_default();
+    let state = run_state(inspected.state.unwrap_or_default());
+    let routed = labels.get(ROUTED_ADDRESS).filter(|_| matches!(state, RunState::Running { .. })).cloned();
     Ok(Found {
         id,
-        labels: inspected.config.and_then(|config| config.labels).unwrap_or_default().into_iter().collect(),
+        labels: labels.into_iter().collect(),
         image_id: inspected.image.unwrap_or_default(),
-        state: run_state(inspected.state.unwrap_or_default()),
-        ips: addresses.flatten().filter(|address| !address.is_empty()).collect(),
+        state,
+        ips: addresses.flatten().filter(|address| !address.is_empty()).chain(routed).collect(),
     })
 }
 
@@ -263,7 +266,7 @@ fn host_config(spec: &ContainerSpec) -> HostConfig {
     }
     HostConfig {
         network_mode: match &spec.network {
-            Network::Own => None,
+            Network::Own => spec.labels.contains_key(ROUTED_ADDRESS).then(|| "none".to_owned()),
             Network::Host => Some("host".to_owned()),
             Network::Join(id) => Some(format!("container:{id}")),
         },

@@ -75,7 +75,7 @@ fn start(
         (current.subscribe(), heard.subscribe()),
         Arc::new(group.clone()),
         (peers, Arc::new(NoTokens)),
-        Some(storage),
+        (Some(storage), None),
         connector,
     )
 }

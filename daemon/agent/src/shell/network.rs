@@ -1,0 +1,168 @@
+//! Sandboxes in the pod network: they start without a Docker network and are attached by their label's address.
+
+use super::Shell;
+use super::work::Hands;
+use crate::engine::{ContainerSpec, Engine, EngineError, Network, ROUTED_ADDRESS, RunState};
+use crate::identity::{self, Owner, pod_and_role};
+use crate::planner::Action;
+use crate::spec::{Desktop, names};
+use gaggle_base::network::{API_SERVICE, CLUSTER_DOMAIN, DNS_ADDRESS, PodNetwork, Resolver, in_subnet};
+use k8s_openapi::api::core::v1::Pod;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The upstream servers behind systemd-resolved's stub.
+const RESOLVED_UPSTREAM: &str = "/run/systemd/resolve/resolv.conf";
+const CHECK_EVERY: Duration = Duration::from_secs(30);
+
+fn address_of(labels: &BTreeMap<String, String>) -> Option<Ipv4Addr> {
+    labels.get(ROUTED_ADDRESS)?.parse().ok()
+}
+
+/// An address that no other sandbox gets while this exists.
+pub struct Reservation(Arc<dyn PodNetwork>, Ipv4Addr);
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.0.release(self.1);
+    }
+}
+
+impl Shell {
+    /// The desktop as a pod sees it. A sandbox that is on Docker's bridge stays there, without Services.
+    pub(super) fn desktop_for(&self, pod: &Pod, sandbox_ips: &[String]) -> Desktop {
+        let mut desktop = self.desktop.clone();
+        let Some(subnet) = self.inputs.network.as_ref().and_then(|network| *network.subnet().borrow()) else {
+            return desktop;
+        };
+        let on_host = pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true));
+        if on_host || sandbox_ips.iter().all(|ip| ip.parse().is_ok_and(|ip| in_subnet(subnet, ip))) {
+            desktop.dns = vec![DNS_ADDRESS.to_string()];
+            desktop.dns_search = vec![format!("svc.{CLUSTER_DOMAIN}"), CLUSTER_DOMAIN.to_owned()];
+            if let Some(api) = &mut desktop.api
+                && (api.listens.ip().is_unspecified()
+                    || (api.listens.is_ipv4() && !api.listens.ip().is_loopback()))
+            {
+                api.listens = API_SERVICE;
+            }
+        }
+        desktop
+    }
+}
+
+/// Merges the desktop's current resolver settings into the containers that are about to start.
+pub fn complete_resolvers(actions: &mut [Action], pod: &Pod, desktop: &Desktop) {
+    for action in actions {
+        let spec: &mut ContainerSpec = match action {
+            Action::StartSandbox { spec } if spec.network == Network::Own => spec,
+            Action::StartContainer { spec, .. } if spec.network == Network::Host => {
+                spec.extra_hosts.extend(pod.spec.iter().flat_map(names::aliases));
+                spec
+            }
+            _ => continue,
+        };
+        let mut host = Resolver::of_host();
+        let is_stub = host.nameservers.iter().all(|server| server.is_loopback());
+        if is_stub && desktop.dns.is_empty() && spec.network == Network::Own {
+            host.nameservers = Resolver::read(RESOLVED_UPSTREAM).nameservers;
+        }
+        names::set_resolver(spec, pod, desktop, &host);
+    }
+}
+
+impl Hands {
+    /// Gives an address to a sandbox that was planned for the pod network.
+    pub(super) fn reserve_address(
+        &self,
+        spec: &mut ContainerSpec,
+    ) -> Result<Option<Reservation>, EngineError> {
+        let (Some(network), Some(names)) = (&self.network, spec.labels.get(identity::HOST_NAMES)) else {
+            return Ok(None);
+        };
+        let address = network.reserve().map_err(|error| EngineError::Refused(error.to_string()))?;
+        spec.extra_hosts.push(format!("{names}:{address}"));
+        spec.labels.insert(ROUTED_ADDRESS.to_owned(), address.to_string());
+        // The pod network publishes them.
+        spec.ports.clear();
+        Ok(Some(Reservation(network.clone(), address)))
+    }
+
+    /// Attaches a running sandbox that has an address. One that cannot be attached is stopped, and so made anew.
+    pub(super) async fn attach(
+        &self,
+        id: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<(), EngineError> {
+        let (Some(network), Some(address), Some((pod, _))) =
+            (&self.network, address_of(labels), pod_and_role(labels))
+        else {
+            return Ok(());
+        };
+        let subnet = *network.subnet().borrow();
+        let attached = match self.engine.network_namespace(id).await {
+            Ok(_) if subnet.is_some_and(|subnet| !in_subnet(subnet, address)) => {
+                Err(std::io::Error::other("the node's pod subnet has changed"))
+            }
+            Ok(namespace) => network.attach((&pod.namespace, &pod.name), address, namespace).await,
+            Err(error) => {
+                let runs = matches!(self.engine.inspect(id).await?.state, RunState::Running { .. });
+                if runs
+                    && matches!(error.kind(), std::io::ErrorKind::Unsupported | std::io::ErrorKind::NotFound)
+                {
+                    network.disable(format!("Docker's containers do not run on this kernel ({error})"));
+                }
+                Err(error)
+            }
+        };
+        if let Err(error) = attached {
+            self.engine.stop(id, Duration::ZERO).await?;
+            return Err(EngineError::Refused(format!("cannot attach to the pod network: {error}")));
+        }
+        Ok(())
+    }
+
+    /// Attaches the sandboxes of an earlier run: it may have crashed midway, or removed the network.
+    pub(super) async fn reattach(&self) -> Result<(), EngineError> {
+        if self.network.is_none() {
+            return Ok(());
+        }
+        for running in self.engine.running(&self.owner.labels()).await? {
+            match self.attach(&running.id, &running.labels).await {
+                Err(error) if error.is_unreachable() => return Err(error),
+                Err(error) => tracing::warn!(%error, container = running.id, "a pod gets a new sandbox"),
+                Ok(()) => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Stops the sandboxes in a subnet that the node has given up. Their pods continue in new ones.
+pub async fn follow_subnet(
+    mut subnet: watch::Receiver<Option<Ipv4Addr>>,
+    engine: watch::Receiver<Option<Arc<dyn Engine>>>,
+    owner: Owner,
+) {
+    if subnet.changed().await.is_err() {
+        return;
+    }
+    // From now on it also checks at intervals: Docker may be away, or a sandbox half started.
+    loop {
+        let (current, linked) = (*subnet.borrow_and_update(), engine.borrow().clone());
+        if let (Some(current), Some(engine)) = (current, linked) {
+            for running in engine.running(&owner.labels()).await.unwrap_or_default() {
+                if address_of(&running.labels).is_some_and(|address| !in_subnet(current, address))
+                    && let Err(error) = engine.stop(&running.id, Duration::ZERO).await
+                {
+                    tracing::warn!(%error, container = running.id, "cannot stop a sandbox in the old subnet");
+                }
+            }
+        }
+        if let Ok(Err(_)) = tokio::time::timeout(CHECK_EVERY, subnet.changed()).await {
+            return;
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Loading our nftables table, and the exceptions that it needs in the desktop's iptables chains.
+
+use crate::rules::{PUBLISHED, TABLE};
+use std::io;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// A service's PATH often lacks these.
+const SYSTEM_DIRS: [&str; 2] = ["/usr/sbin", "/sbin"];
+
+/// An accept in our table does not undo a drop in Docker's or ufw's chains. Our table still filters this traffic.
+/// The rules are spelled as `iptables -S` prints them.
+fn exceptions() -> [String; 4] {
+    [
+        "FORWARD -i gg-+ -j ACCEPT".to_owned(),
+        "FORWARD -o gg-+ -j ACCEPT".to_owned(),
+        format!("FORWARD -m connmark --mark {PUBLISHED}/{PUBLISHED} -j ACCEPT"),
+        "INPUT -i gg-+ -m conntrack --ctstate DNAT -j ACCEPT".to_owned(),
+    ]
+}
+
+async fn run(program: &str, arguments: &str, input: &str) -> io::Result<String> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut dirs = std::env::split_paths(&path).chain(SYSTEM_DIRS.map(Into::into));
+    let found = dirs.find_map(|dir| Some(dir.join(program)).filter(|file| Path::is_file(file)));
+    let found =
+        found.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("`{program}` is missing")))?;
+    let mut child = Command::new(found)
+        .args(arguments.split(' '))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let stdin = child.stdin.take();
+    let feed = async move {
+        if let Some(mut stdin) = stdin {
+            // A program that stops reading says why itself.
+            let _ = stdin.write_all(input.as_bytes()).await;
+        }
+    };
+    let both = async { tokio::join!(feed, child.wait_with_output()).1 };
+    let output = tokio::time::timeout(COMMAND_TIMEOUT, both).await??;
+    if !output.status.success() {
+        let said = String::from_utf8_lossy(&output.stderr);
+        let first: Vec<_> = said.lines().take(2).collect();
+        return Err(io::Error::other(format!("`{program} {arguments}` failed: {}", first.join(": "))));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+pub async fn load(script: &str) -> io::Result<()> {
+    run("nft", "-f -", script).await.map(drop)
+}
+
+/// Whether the kernel would take the script.
+pub async fn check(script: &str) -> io::Result<()> {
+    run("nft", "--check -f -", script).await.map(drop)
+}
+
+/// A firewall's reload may have wiped the table.
+pub async fn is_loaded() -> bool {
+    run("nft", &format!("list chain {TABLE} refuse"), "").await.is_ok_and(|chain| chain.contains("reject"))
+}
+
+/// The exceptions, each with whether it is in place. None without `iptables`.
+async fn list_exceptions() -> io::Result<Vec<(String, bool)>> {
+    match run("iptables", "-w -S", "").await {
+        Ok(rules) => {
+            Ok(exceptions().map(|rule| (rule.clone(), rules.contains(&format!("-A {rule}\n")))).into())
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+pub async fn add_exceptions() -> io::Result<()> {
+    let mut result = Ok(());
+    for (rule, _) in list_exceptions().await?.into_iter().filter(|(_, present)| !present) {
+        // Another version of iptables may print the rule differently.
+        if run("iptables", &format!("-w -C {rule}"), "").await.is_err() {
+            result = result.and(run("iptables", &format!("-w -I {rule}"), "").await.map(drop));
+        }
+    }
+    result
+}
+
+pub async fn remove() -> io::Result<()> {
+    let mut result = load(&format!("add table {TABLE}\ndelete table {TABLE}\n")).await;
+    for (rule, present) in list_exceptions().await? {
+        let deleted = run("iptables", &format!("-w -D {rule}"), "").await;
+        if present {
+            result = result.and(deleted.map(drop));
+        }
+    }
+    result
+}

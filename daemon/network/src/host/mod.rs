@@ -1,0 +1,27 @@
+//! Changes to the desktop's kernel: interfaces, routes, packet filter and connection tracking.
+
+pub mod conntrack;
+pub mod firewall;
+pub mod links;
+
+use crate::rules::TUNNEL;
+use std::io;
+
+/// Removes the interfaces, with their routes, and the rules. Tries every step and returns the first failure.
+pub async fn remove(links: &links::Links) -> io::Result<()> {
+    let interfaces = links.remove_all().await;
+    firewall::remove().await.and(interfaces)
+}
+
+/// Removes what a daemon that no longer runs has left. Returns whether there was anything.
+pub async fn remove_leftovers() -> io::Result<bool> {
+    if links::index_of(TUNNEL).is_err() {
+        return Ok(false);
+    }
+    match links::open_tunnel() {
+        // Another daemon on this machine uses it.
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(false),
+        Err(error) => Err(error),
+        Ok(_held) => remove(&links::Links::connect()?).await.map(|()| true),
+    }
+}

@@ -1,0 +1,224 @@
+//! The node's nftables table as text. Only parsed addresses and numbers go into it, never users' strings.
+
+use crate::policy::{Allow, Direction, Isolation};
+use crate::services::{Entry, Frontend};
+use crate::subnet;
+use gaggle_base::network::DNS_ADDRESS;
+use ipnet::Ipv4Net;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::net::Ipv4Addr;
+
+pub const TABLE: &str = "ip gaggle";
+/// The bit of the conntrack mark on connections to a published port.
+pub const PUBLISHED: &str = "0x4000000";
+/// All pods' interfaces and the tunnel.
+const OURS: &str = "\"gg-*\"";
+pub const TUNNEL: &str = "gg-tun";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ruleset {
+    chains: BTreeMap<String, Vec<String>>,
+    /// Clients with session affinity, one set per endpoint.
+    sets: BTreeSet<String>,
+}
+
+/// `{ a, b }`, or `None` for no elements, which nft refuses.
+fn set<T: Display>(elements: impl IntoIterator<Item = T>) -> Option<String> {
+    let elements: BTreeSet<String> = elements.into_iter().map(|element| element.to_string()).collect();
+    (!elements.is_empty()).then(|| format!("{{ {} }}", Vec::from_iter(elements).join(", ")))
+}
+
+/// `cluster_ips`: addresses that refuse whatever no endpoint takes.
+pub fn render(
+    subnet: Ipv4Net,
+    frontends: &[Frontend],
+    cluster_ips: &BTreeSet<Ipv4Addr>,
+    isolation: &Isolation,
+) -> Ruleset {
+    let mut rules = Ruleset::default();
+    rules.translate(subnet, frontends);
+    rules.filter(subnet, frontends, cluster_ips, isolation);
+    rules
+}
+
+impl Ruleset {
+    /// One transaction. With `previous`, which must be loaded, session affinity is kept.
+    pub fn script(&self, previous: Option<&Self>) -> String {
+        let mut lines = vec![format!("add table {TABLE}")];
+        match previous {
+            None => lines.push(format!("delete table {TABLE}")),
+            Some(previous) => {
+                lines.push(format!("flush table {TABLE}"));
+                let chains = previous.chains.keys().filter(|name| !self.chains.contains_key(*name));
+                lines.extend(chains.map(|name| format!("delete chain {TABLE} {name}")));
+                let sets = previous.sets.difference(&self.sets);
+                lines.extend(sets.map(|name| format!("delete set {TABLE} {name}")));
+            }
+        }
+        lines.push(format!("table {TABLE} {{"));
+        for name in &self.sets {
+            lines.push(format!("set {name} {{ type ipv4_addr; size 65535; flags dynamic, timeout; }}"));
+        }
+        for (name, rules) in &self.chains {
+            lines.push(format!("chain {name} {{\n{}\n}}", rules.join("\n")));
+        }
+        lines.join("\n") + "\n}\n"
+    }
+
+    fn chain(&mut self, name: &str, rules: impl IntoIterator<Item = Option<String>>) {
+        self.chains.insert(name.to_owned(), rules.into_iter().flatten().collect());
+    }
+
+    fn translate(&mut self, subnet: Ipv4Net, frontends: &[Frontend]) {
+        let (mut cluster, mut external, mut node) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        for frontend in frontends {
+            let Frontend { protocol, port, .. } = frontend;
+            let (map, kind, address) = match frontend.entry {
+                Entry::Cluster(address) => (&mut cluster, "cluster", address),
+                Entry::Node(address) if address.is_unspecified() => (&mut node, "node", address),
+                // Reached through the port's listener.
+                Entry::Node(address) if address.is_loopback() => continue,
+                Entry::Node(address) | Entry::External(address) => (&mut external, "external", address),
+            };
+            let prefix = if kind == "node" { String::new() } else { format!("{address} . ") };
+            // The first of several with one address and port counts.
+            map.entry(format!("{prefix}{protocol} . {port}")).or_insert_with(|| {
+                let name = format!("{kind}-{address}-{protocol}-{port}");
+                self.balance(&name, frontend);
+                name
+            });
+        }
+        let dispatch = |key: &str, map: &BTreeMap<String, String>| {
+            let verdicts = set(map.iter().map(|(key, chain)| format!("{key} : goto {chain}")))?;
+            Some(format!("{key}meta l4proto . th dport vmap {verdicts}"))
+        };
+        self.chain("services", [dispatch("ip daddr . ", &cluster)]);
+        let local = "fib daddr type local ip daddr != 127.0.0.0/8 ";
+        self.chain("published", [dispatch("ip daddr . ", &external), dispatch(local, &node)]);
+        let pods = format!("iifname {OURS} jump services");
+        let hook = |hook: &str, priority: i32| format!("type nat hook {hook} priority {priority};");
+        self.chain("nat-prerouting", [hook("prerouting", -101), pods, "jump published".into()].map(Some));
+        self.chain(
+            "nat-output",
+            [hook("output", -101), "jump services".into(), "jump published".into()].map(Some),
+        );
+
+        let gateway = subnet::gateway(subnet);
+        let addresses = frontends.iter().flat_map(|frontend| &frontend.endpoints).map(|one| *one.ip());
+        let hairpins = set(addresses.filter(|ip| subnet.contains(ip)).map(|ip| format!("{ip} . {ip}")));
+        self.chain(
+            "nat-postrouting",
+            [
+                Some(hook("postrouting", 99)),
+                hairpins.map(|pairs| format!("oifname {OURS} ip saddr . ip daddr {pairs} snat to {gateway}")),
+                Some(format!("oifname \"{TUNNEL}\" ip saddr != {subnet} snat to {gateway}")),
+                Some(format!("oifname {OURS} return")),
+                Some("oifname \"lo\" return".into()),
+                Some(format!("ip saddr {subnet} masquerade")),
+                Some(format!("ct mark & {PUBLISHED} != 0 masquerade")),
+            ],
+        );
+    }
+
+    fn balance(&mut self, name: &str, frontend: &Frontend) {
+        let mut rules = Vec::new();
+        if let Some(sources) = &frontend.sources {
+            let allowed = set(Ipv4Net::aggregate(sources));
+            rules.push(allowed.map_or("drop".into(), |allowed| format!("ip saddr != {allowed} drop")));
+        }
+        if !matches!(frontend.entry, Entry::Cluster(_)) {
+            rules.push(format!("ct mark set ct mark | {PUBLISHED}"));
+        }
+        let mut choices = Vec::new();
+        for (index, endpoint) in frontend.endpoints.iter().enumerate() {
+            let mut send = format!("meta l4proto {} dnat to {endpoint}", frontend.protocol);
+            if let Some(seconds) = frontend.affinity_s {
+                let clients = format!("{name}-{}-{}", endpoint.ip(), endpoint.port());
+                send = format!("update @{clients} {{ ip saddr timeout {seconds}s }} {send}");
+                rules.push(format!("ip saddr @{clients} {send}"));
+                self.sets.insert(clients);
+            }
+            choices.push(match frontend.endpoints.len() - index {
+                1 => send,
+                left => format!("numgen random mod {left} == 0 {send}"),
+            });
+        }
+        rules.extend(choices);
+        self.chains.insert(name.to_owned(), rules);
+    }
+
+    fn filter(
+        &mut self,
+        subnet: Ipv4Net,
+        frontends: &[Frontend],
+        cluster_ips: &BTreeSet<Ipv4Addr>,
+        isolation: &Isolation,
+    ) {
+        let (mut ingress, mut egress) = (Vec::new(), Vec::new());
+        for ((direction, pod), allowed) in isolation {
+            let (jumps, name, peer) = match direction {
+                Direction::Ingress => (&mut ingress, format!("ingress-{pod}"), "ip saddr"),
+                Direction::Egress => (&mut egress, format!("egress-{pod}"), "ip daddr"),
+            };
+            let rules = allowed.iter().map(|allow| allow_rule(peer, allow));
+            self.chain(&name, rules.chain([format!("{peer} {pod} return"), "drop".into()]).map(Some));
+            jumps.push(format!("{pod} : jump {name}"));
+        }
+        let ingress = set(ingress).map(|jumps| format!("ip daddr vmap {jumps}"));
+        let egress = set(egress).map(|jumps| format!("ip saddr vmap {jumps}"));
+        self.chain("refuse", ["meta l4proto tcp reject with tcp reset", "reject"].map(|it| Some(it.into())));
+        self.chain("unserved", [set(cluster_ips).map(|ips| format!("ip daddr {ips} goto refuse"))]);
+
+        let hook = |hook: &str| Some(format!("type filter hook {hook} priority -1;"));
+        let established = || Some("ct state established,related accept".to_owned());
+        let forged = format!("iifname {OURS} fib saddr . iif oif missing drop");
+        self.chain(
+            "filter-prerouting",
+            ["type filter hook prerouting priority -300;".into(), forged].map(Some),
+        );
+        self.chain("filter-output", [hook("output"), established(), Some("jump unserved".into())]);
+        self.chain(
+            "filter-forward",
+            [
+                hook("forward"),
+                Some(format!(
+                    "tcp flags & syn == syn iifname {OURS} oifname != {OURS} tcp option maxseg size set rt mtu"
+                )),
+                established(),
+                Some(format!("iifname != {OURS} oifname {OURS} ct mark & {PUBLISHED} == 0 drop")),
+                Some(format!("iifname {OURS} ct state invalid drop")),
+                Some(format!("iifname {OURS} jump unserved")),
+                egress.clone(),
+                ingress,
+            ],
+        );
+        let idle =
+            frontends.iter().filter(|one| matches!(one.entry, Entry::Node(_)) && one.endpoints.is_empty());
+        let idle = set(idle.map(|one| format!("{} . {}", one.protocol, one.port)));
+        let gateway = subnet::gateway(subnet);
+        self.chain(
+            "filter-input",
+            [
+                hook("input"),
+                established(),
+                Some(format!("ip daddr {gateway} iifname != {OURS} iifname != \"lo\" drop")),
+                idle.map(|ports| format!("meta l4proto . th dport {ports} goto refuse")),
+                Some(format!("ct original ip daddr {DNS_ADDRESS} accept")),
+                egress.map(|rule| format!("iifname {OURS} {rule}")),
+            ],
+        );
+    }
+}
+
+fn allow_rule(peer: &str, allow: &Allow) -> String {
+    let matches = [
+        allow.peers.as_ref().and_then(set).map(|peers| format!("{peer} {peers} ")),
+        set(&allow.except).map(|except| format!("{peer} != {except} ")),
+        allow.ports.map(|(protocol, first, last)| match first == last {
+            true => format!("{protocol} dport {first} "),
+            false => format!("{protocol} dport {first}-{last} "),
+        }),
+    ];
+    matches.into_iter().flatten().collect::<String>() + "return"
+}

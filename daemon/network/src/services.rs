@@ -1,0 +1,202 @@
+//! Services joined with their EndpointSlices, and the endpoints that one node sends to.
+
+use gaggle_sched::state::{Key, Store};
+use ipnet::Ipv4Net;
+use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+
+pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
+const DEFAULT_AFFINITY_S: i32 = 10800;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Protocol {
+    Tcp,
+    Udp,
+}
+
+impl Protocol {
+    /// `None` for SCTP.
+    pub fn parse(name: Option<&str>) -> Option<Self> {
+        match name {
+            None | Some("TCP") => Some(Self::Tcp),
+            Some("UDP") => Some(Self::Udp),
+            Some(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Protocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::Tcp { "tcp" } else { "udp" })
+    }
+}
+
+pub fn port_number(number: i32) -> Option<u16> {
+    u16::try_from(number).ok().filter(|port| *port > 0)
+}
+
+/// Who can use a frontend, and at which address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Entry {
+    /// A cluster IP: for pods and the node itself.
+    Cluster(Ipv4Addr),
+    /// One of `externalIPs`: for everyone.
+    External(Ipv4Addr),
+    /// An address of the node, or all of them if unspecified: for everyone, once the port is held.
+    Node(Ipv4Addr),
+}
+
+/// An address and port whose connections are spread over endpoints.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Frontend {
+    pub owner: Key,
+    pub entry: Entry,
+    pub protocol: Protocol,
+    pub port: u16,
+    pub endpoints: Vec<SocketAddrV4>,
+    pub affinity_s: Option<i32>,
+    /// `None`: any client.
+    pub sources: Option<Vec<Ipv4Net>>,
+}
+
+impl Frontend {
+    pub fn to(owner: Key, entry: Entry, protocol: Protocol, port: u16, endpoint: SocketAddrV4) -> Self {
+        Self { owner, entry, protocol, port, endpoints: vec![endpoint], affinity_s: None, sources: None }
+    }
+}
+
+/// The nodes as one of them sees them.
+pub struct Locality<'a> {
+    pub node: &'a str,
+    pub alive: BTreeSet<&'a str>,
+}
+
+pub struct Backed {
+    pub key: Key,
+    pub service: Arc<Service>,
+    pub slices: Vec<Arc<EndpointSlice>>,
+}
+
+/// All Services, oldest first: the oldest gets a port that several ask for.
+pub fn list(store: &Store) -> Vec<Backed> {
+    let mut slices: BTreeMap<Key, Vec<_>> = BTreeMap::new();
+    for slice in store.list_as::<EndpointSlice>(None).into_iter().filter(|slice| slice.address_type == "IPv4")
+    {
+        if let Some(name) = slice.metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_NAME)) {
+            let key = Key::of::<Service>(slice.metadata.namespace.clone().unwrap_or_default(), name);
+            slices.entry(key).or_default().push(slice);
+        }
+    }
+    let mut services = store.list_as::<Service>(None);
+    services.sort_by_key(|service| service.metadata.creation_timestamp.clone());
+    let backed = services.into_iter().map(|service| {
+        let (namespace, name) = (service.metadata.namespace.clone(), service.metadata.name.clone());
+        let key = Key::of::<Service>(namespace.unwrap_or_default(), name.unwrap_or_default());
+        Backed { slices: slices.remove(&key).unwrap_or_default(), key, service }
+    });
+    backed.collect()
+}
+
+pub fn is_ready(endpoint: &Endpoint) -> bool {
+    endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false)
+}
+
+pub fn address(endpoint: &Endpoint) -> Option<Ipv4Addr> {
+    endpoint.addresses.first()?.parse().ok()
+}
+
+/// Whether the nodes act as this Service's load balancer.
+pub fn is_balanced(spec: &ServiceSpec) -> bool {
+    spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none()
+}
+
+impl Backed {
+    pub fn cluster_ip(&self) -> Option<Ipv4Addr> {
+        self.service.spec.as_ref()?.cluster_ip.as_ref()?.parse().ok()
+    }
+
+    pub fn ports(&self) -> impl Iterator<Item = &ServicePort> {
+        self.service.spec.iter().flat_map(|spec| spec.ports.iter().flatten())
+    }
+
+    /// Every endpoint of a port, ready or not.
+    pub fn endpoints(&self, port: &ServicePort) -> Vec<(&Endpoint, SocketAddrV4)> {
+        let name = port.name.as_deref().unwrap_or_default();
+        let mut found = Vec::new();
+        for slice in &self.slices {
+            let same =
+                slice.ports.iter().flatten().find(|one| one.name.as_deref().unwrap_or_default() == name);
+            let Some(number) = same.and_then(|same| port_number(same.port?)) else { continue };
+            let endpoints = slice.endpoints.iter();
+            found.extend(endpoints.filter_map(|one| Some((one, SocketAddrV4::new(address(one)?, number)))));
+        }
+        found
+    }
+
+    /// The first of these that is not empty: ready endpoints on live nodes, draining ones on live nodes, any ready.
+    pub fn usable(&self, port: &ServicePort, policy: Option<&str>, nodes: &Locality) -> Vec<SocketAddrV4> {
+        let mut all = self.endpoints(port);
+        if policy == Some("Local") {
+            all.retain(|(endpoint, _)| endpoint.node_name.as_deref() == Some(nodes.node));
+        }
+        let rank = |endpoint: &Endpoint| {
+            let alive = endpoint.node_name.as_deref().is_none_or(|node| nodes.alive.contains(node));
+            let drains = endpoint.conditions.as_ref().is_some_and(|conditions| {
+                conditions.serving == Some(true) && conditions.terminating == Some(true)
+            });
+            match (is_ready(endpoint), alive) {
+                (true, true) => Some(0),
+                (false, true) if drains => Some(1),
+                (true, false) => Some(2),
+                (false, _) => None,
+            }
+        };
+        let best = all.iter().filter_map(|(endpoint, _)| rank(endpoint)).min();
+        let chosen = all.iter().filter(|(endpoint, _)| best.is_some() && rank(endpoint) == best);
+        chosen.map(|(_, address)| *address).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    pub fn frontends(&self, nodes: &Locality) -> Vec<Frontend> {
+        let (Some(spec), Some(cluster_ip)) = (&self.service.spec, self.cluster_ip()) else {
+            return Vec::new();
+        };
+        let timeout =
+            spec.session_affinity_config.as_ref().and_then(|it| it.client_ip.as_ref()?.timeout_seconds);
+        let affinity_s = (spec.session_affinity.as_deref() == Some("ClientIP"))
+            .then(|| timeout.unwrap_or(DEFAULT_AFFINITY_S).max(1));
+        let ranges = spec.load_balancer_source_ranges.as_ref().filter(|ranges| !ranges.is_empty());
+        let ranges: Option<Vec<Ipv4Net>> =
+            ranges.map(|ranges| ranges.iter().filter_map(|range| range.trim().parse().ok()).collect());
+        let mut frontends = Vec::new();
+        for port in self.ports() {
+            let Some(protocol) = Protocol::parse(port.protocol.as_deref()) else { continue };
+            let mut add = |entry, number, policy: &Option<String>, sources| {
+                frontends.extend(port_number(number).map(|number| Frontend {
+                    owner: self.key.clone(),
+                    entry,
+                    protocol,
+                    port: number,
+                    endpoints: self.usable(port, policy.as_deref(), nodes),
+                    affinity_s,
+                    sources,
+                }));
+            };
+            let (everywhere, external) = (Entry::Node(Ipv4Addr::UNSPECIFIED), &spec.external_traffic_policy);
+            add(Entry::Cluster(cluster_ip), port.port, &spec.internal_traffic_policy, None);
+            for address in spec.external_ips.iter().flatten().filter_map(|text| text.parse().ok()) {
+                add(Entry::External(address), port.port, external, None);
+            }
+            if let Some(number) = port.node_port.filter(|number| !is_balanced(spec) || *number != port.port) {
+                add(everywhere, number, external, ranges.clone());
+            }
+            if is_balanced(spec) {
+                add(everywhere, port.port, external, ranges.clone());
+            }
+        }
+        frontends
+    }
+}

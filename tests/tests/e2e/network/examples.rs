@@ -1,0 +1,58 @@
+//! The Dask example, and the lesson's file server.
+
+use super::{CURL, lan_shows, shows};
+use anyhow::ensure;
+use gaggle_tests::bench::{Image, on_bench};
+use gaggle_tests::corpus;
+use gaggle_tests::kube::{SOON, node_of};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+#[test]
+fn full_dask_workers_find_their_scheduler_by_name() {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/dask");
+    let scratch = Path::new(env!("CARGO_TARGET_TMPDIR")).join("dask");
+    assert!(std::process::Command::new(example.join("prepare")).arg(&scratch).status().unwrap().success());
+    on_bench(3, |bench| {
+        let one = bench.desktop(1);
+        bench.each(|node| node.load(&scratch.join("image.tar")))?;
+        bench.up()?;
+        one.apply(&std::fs::read_to_string(example.join("dask.yaml"))?)?;
+        let workers = one.replicas("dask-worker", 3, SOON)?;
+        ensure!(workers.iter().map(node_of).collect::<BTreeSet<_>>().len() == 3);
+        one.kubectl("wait job/dask-sum --for=condition=Complete --timeout=100s")?.ok()?;
+        shows(&["sum 332833500 from 3 workers"], || one.kubectl("logs job/dask-sum")?.ok())
+    });
+}
+
+#[test]
+#[ignore = "needs GAGGLE_CORPUS"]
+fn full_the_lessons_file_server_serves_the_lan() {
+    let manifests = corpus::find("lesson").expect("corpus not found: set GAGGLE_CORPUS").join("manifests");
+    on_bench(2, |bench| {
+        let command = ["httpd", "-f", "-h", "/usr/share/nginx/html"].map(str::to_owned).to_vec();
+        let image = bench.image(&Image { command, ..Image::web() })?;
+        bench.each(|node| node.load(&image))?;
+        bench.up()?;
+        let one = bench.desktop(1);
+        one.apply(
+            "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: nfs-1}, \
+             spec: {accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}}",
+        )?;
+        one.kubectl("create configmap basic-config")?.ok()?;
+        let deployment =
+            manifests.join("workshop2023-lesson-introcloud__GKE__deployment-http-fileserver.yaml");
+        one.apply(&std::fs::read_to_string(deployment)?)?;
+        one.kubectl("expose deployment http-fileserver --type LoadBalancer --port 80 --target-port 80")?
+            .ok()?;
+        one.kubectl("rollout status deployment http-fileserver")?.ok()?;
+        let write = "cd /usr/share/nginx/html; head -c 300000 /dev/urandom > plot.png; sha256sum < plot.png";
+        let digest = one.in_pod("deployment/http-fileserver", write)?;
+        for index in 0..2 {
+            let address =
+                one.field("service", "http-fileserver", &format!("/status/loadBalancer/ingress/{index}/ip"))?;
+            lan_shows(bench, &format!("{CURL} {address}/plot.png | sha256sum"), &[&digest])?;
+        }
+        Ok(())
+    });
+}

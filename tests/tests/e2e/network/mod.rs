@@ -1,0 +1,93 @@
+//! The pod network, Services, DNS, NetworkPolicy and Ingress.
+
+mod desktop;
+mod examples;
+mod faults;
+mod ingress;
+mod names;
+mod policy;
+mod services;
+
+use crate::scenario::{Scenario, scenarios};
+use anyhow::{Context, Result, ensure};
+use gaggle_tests::bench::{Bench, Running, on_bench, poll};
+use gaggle_tests::kube::SOON;
+use gaggle_tests::network::{client, server, service};
+use serde_json::json;
+use std::time::{Duration, Instant};
+use {ingress::*, names::*, policy::*, services::*};
+
+/// For a change to reach every node's rules, on a busy machine.
+const APPLIES: Duration = Duration::from_secs(20);
+const CURL: &str = "curl -sS --noproxy '*' -m 3";
+
+/// Waits until the output has all these texts.
+fn shows(wanted: &[&str], mut run: impl FnMut() -> Result<String>) -> Result<()> {
+    poll(APPLIES, &format!("{wanted:?}"), || {
+        let output = run()?;
+        ensure!(wanted.iter().all(|text| output.contains(text)), "got {output:?}");
+        Ok(Some(()))
+    })
+}
+
+/// Waits until a script in the pod prints all these texts.
+fn pod_shows(bench: &Bench, pod: &str, script: &str, wanted: &[&str]) -> Result<()> {
+    shows(wanted, || bench.desktop(1).in_pod(pod, script)).with_context(|| format!("{pod}$ {script}"))
+}
+
+/// Waits until a script on a LAN host outside the cluster prints all these texts.
+fn lan_shows(bench: &Bench, script: &str, wanted: &[&str]) -> Result<()> {
+    let run = || Running::start(bench.visitor(script)?)?.wait(SOON)?.context("timed out")?.ok();
+    shows(wanted, run).with_context(|| format!("lan$ {script}"))
+}
+
+fn events(bench: &Bench, name: &str) -> Result<String> {
+    bench.desktop(1).kubectl(&format!("get events --field-selector involvedObject.name={name}"))?.ok()
+}
+
+/// The first node's routes and rules, for failure reports.
+fn state(bench: &Bench) -> String {
+    let shown = bench.desktop(1).exec("ip route; nft list table ip gaggle");
+    shown.map(|outcome| outcome.stdout).unwrap_or_default()
+}
+
+/// `client` runs on d1, and the Service `web` has `web-a` on d2 and `web-b` on d3.
+#[test]
+fn services_names_policies_and_ingress_work_across_nodes() {
+    const CHECKS: &[Scenario] = scenarios![
+        pods_and_nodes_reach_pods,
+        cluster_ips_balance_and_refuse,
+        affinity_and_local_traffic,
+        services_without_a_selector,
+        published_ports_and_nothing_else_reach_the_lan,
+        a_taken_port_stays_its_owners,
+        cluster_names_resolve,
+        outside_names_resolve_through_a_loopback_stub,
+        dns_policies_and_config,
+        ingress_routes_by_host_and_path,
+        policies_isolate_pods,
+        a_udp_socket_follows_its_endpoints,
+    ];
+    on_bench(3, |bench| {
+        bench.up()?;
+        let one = bench.desktop(1);
+        let mut named = server("web-a", "web", "d2");
+        named["spec"]["hostname"] = json!("web-a");
+        named["spec"]["subdomain"] = json!("peers");
+        named["spec"]["containers"][0]["ports"][0]["hostPort"] = json!(8099);
+        one.deploy(&[
+            service("web", "web", json!({})),
+            service("peers", "web", json!({"clusterIP": "None"})),
+        ])?;
+        one.deploy(&[client("client", "d1"), named, server("web-b", "web", "d3")])?;
+        let mut failures = Vec::new();
+        for (name, check) in CHECKS {
+            let began = Instant::now();
+            failures.extend(check(bench).err().map(|error| format!("{name}: {error:#}")));
+            println!("{name}: {:.1?}", began.elapsed());
+            ensure!(failures.len() < 4, "{}\n{}", failures.join("\n\n"), state(bench));
+        }
+        ensure!(failures.is_empty(), "{}\n{}", failures.join("\n\n"), state(bench));
+        Ok(())
+    });
+}

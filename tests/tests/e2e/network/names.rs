@@ -1,0 +1,93 @@
+//! Cluster DNS and pods' resolver settings.
+
+use super::{CURL, pod_shows};
+use anyhow::{Result, ensure};
+use gaggle_tests::bench::Bench;
+use gaggle_tests::network::{client, service};
+use serde_json::json;
+
+const DOMAIN: &str = "default.svc.cluster.local";
+
+fn resolve(name: &str) -> String {
+    format!("python3 -c \"import socket; print(socket.gethostbyname_ex('{name}'))\"")
+}
+
+pub fn cluster_names_resolve(bench: &Bench) -> Result<()> {
+    let one = bench.desktop(1);
+    let ip = one.field("service", "web", "/spec/clusterIP")?;
+    let (a, b) = (one.field("pod", "web-a", "/status/podIP")?, one.field("pod", "web-b", "/status/podIP")?);
+    let alias = json!({"type": "ExternalName", "externalName": format!("web.{DOMAIN}"), "selector": null});
+    one.deploy(&[service("alias", "", alias)])?;
+    let lookup = |kind: &str, name: &str| format!("busybox nslookup -type={kind} {name} || true");
+    for (script, wanted) in [
+        (resolve("web.default"), vec![ip.as_str()]),
+        (format!("RES_OPTIONS=use-vc {}", resolve("WEB")), vec![&ip]),
+        (resolve("peers"), vec![&a, &b]),
+        (resolve("web-a.peers"), vec![&a]),
+        (resolve(&format!("{}.default.pod", b.replace('.', "-"))), vec![&b]),
+        (format!("{CURL} alias"), vec!["web-"]),
+        (lookup("srv", &format!("_http._tcp.web.{DOMAIN}")), vec![&format!(" 80 web.{DOMAIN}")]),
+        (lookup("srv", &format!("_http._tcp.peers.{DOMAIN}")), vec![&format!(" 8080 web-a.peers.{DOMAIN}")]),
+        (lookup("ptr", &ip), vec![&format!("web.{DOMAIN}")]),
+        (lookup("txt", "dns-version.cluster.local"), vec!["1.1.0"]),
+        (lookup("a", &format!("absent.{DOMAIN}")), vec!["NXDOMAIN"]),
+    ] {
+        pod_shows(bench, "client", &script, &wanted)?;
+    }
+    pod_shows(bench, "web-a", "busybox hostname -f", &[&format!("web-a.peers.{DOMAIN}")])
+}
+
+pub fn outside_names_resolve_through_a_loopback_stub(bench: &Bench) -> Result<()> {
+    let one = bench.desktop(1);
+    // It knows one name, data.lab.test.
+    const STUB: &str = r#"exec python3 -c '
+import socket
+udp = socket.socket(type=socket.SOCK_DGRAM); udp.bind(("127.0.0.53", 53))
+for _ in range(10000):
+    query, client = udp.recvfrom(512)
+    question = query[12:query.index(0, 12) + 5]
+    known = question.startswith(b"\4data\3lab\4test\0")
+    header = "8180 0001 0001 0000 0000" if known else "8183 0001 0000 0000 0000"
+    answer = "c00c 0001 0001 00000001 0004 c0000207" if known else ""
+    udp.sendto(query[:2] + bytes.fromhex(header) + question + bytes.fromhex(answer), client)
+'"#;
+    let _stub = one.start(STUB)?;
+    one.exec("printf 'nameserver 127.0.0.53\\nsearch lab.test\\n' > /run/resolv.conf")?.ok()?;
+    let mut plain = client("plain", "d1");
+    plain["spec"]["dnsPolicy"] = json!("Default");
+    one.deploy(&[plain])?;
+    pod_shows(bench, "client", &resolve("data.lab.test"), &["192.0.2.7"])?;
+    pod_shows(bench, "plain", &resolve("data"), &["192.0.2.7"])
+}
+
+pub fn dns_policies_and_config(bench: &Bench) -> Result<()> {
+    let one = bench.desktop(1);
+    let (own, added) = (one.address(), bench.desktop(2).address());
+    one.exec(&format!("printf 'nameserver {own}\\nsearch lab.test\\n' > /run/resolv.conf"))?.ok()?;
+    let cluster = format!("{DOMAIN} svc.cluster.local cluster.local lab.test more.test");
+    let cases = [
+        ("first", "ClusterFirst", false, format!("10.96.0.10 {added}"), cluster.as_str()),
+        ("inherit", "Default", false, format!("{own} {added}"), "lab.test more.test"),
+        ("none", "None", false, added.to_string(), "more.test"),
+        ("host", "ClusterFirst", true, format!("{own} {added}"), "lab.test more.test"),
+        ("host-first", "ClusterFirstWithHostNet", true, format!("10.96.0.10 {added}"), &cluster),
+    ];
+    let pods = cases.each_ref().map(|(name, policy, on_host, ..)| {
+        let mut pod = client(name, "d1");
+        pod["spec"]["dnsPolicy"] = json!(policy);
+        pod["spec"]["hostNetwork"] = json!(on_host);
+        pod["spec"]["hostAliases"] = json!([{"ip": "192.0.2.9", "hostnames": ["alias.test"]}]);
+        pod["spec"]["dnsConfig"] =
+            json!({"nameservers": [added], "searches": ["more.test"], "options": [{"name": "ndots", "value": "2"}]});
+        pod
+    });
+    one.deploy(&pods)?;
+    for (name, _, _, servers, searches) in &cases {
+        let text = one.in_pod(name, "cat /etc/resolv.conf /etc/hosts")?;
+        let values =
+            |key| text.lines().filter_map(|line| line.strip_prefix(key)).collect::<Vec<_>>().join(" ");
+        let found = [values("nameserver "), values("search "), values("options ")];
+        ensure!(found == [servers, *searches, "ndots:2"] && text.contains("alias.test"), "{name}: {text}");
+    }
+    pod_shows(bench, "host-first", &format!("{CURL} web"), &["web-"])
+}
