@@ -4,7 +4,7 @@ use crate::host::links::{self, Links};
 use crate::services::{Entry, Frontend, Protocol, port_number};
 use crate::{lock, subnet};
 use gaggle_base::network::PodNetwork;
-use gaggle_sched::state::{Key, Store, View, resource_of};
+use gaggle_sched::state::{Key, Object, Store, View, resource_of};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{ContainerPort, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -37,18 +37,18 @@ pub fn container_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
     containers.flat_map(|container| container.ports.iter().flatten())
 }
 
-pub fn is_finished(pod: &Pod) -> bool {
-    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
+pub fn has_finished(pod: &Object) -> bool {
+    matches!(pod.phase(), "Succeeded" | "Failed")
 }
 
 pub fn uses_host_network(pod: &Pod) -> bool {
     pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true))
 }
 
-/// The address of an unfinished pod in the pod network.
+/// The address of a pod in the pod network.
 pub fn pod_address(pod: &Pod) -> Option<Ipv4Addr> {
     let address = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
-    (subnet::is_pod_address(address) && !is_finished(pod) && !uses_host_network(pod)).then_some(address)
+    (subnet::is_pod_address(address) && !uses_host_network(pod)).then_some(address)
 }
 
 impl LocalPod {
@@ -107,8 +107,11 @@ impl Pods {
         let holders = lock(&self.leases).holders.clone();
         let attached: BTreeMap<_, _> = holders.iter().map(|(address, key)| (key, *address)).collect();
         let local = store.on_node(node).filter_map(|key| {
-            let pod =
-                store.get(key)?.typed::<Pod>().filter(|pod| !is_finished(pod) && !uses_host_network(pod))?;
+            let pod = store
+                .get(key)
+                .filter(|pod| !has_finished(pod))?
+                .typed::<Pod>()
+                .filter(|pod| !uses_host_network(pod))?;
             let reported = pod_address(&pod).filter(|address| !holders.contains_key(address));
             let address = attached.get(key).copied().or(reported).filter(|it| subnet.contains(it))?;
             Some(LocalPod { key: key.clone(), address, pod })

@@ -1,9 +1,9 @@
 //! NetworkPolicies resolved to addresses and port numbers, for the pods of one node.
 
-use crate::pods::{LocalPod, pod_address};
+use crate::pods::{LocalPod, has_finished, pod_address};
 use crate::services::{Protocol, port_number};
 use gaggle_sched::controller::selector::{self, Labels};
-use gaggle_sched::state::Store;
+use gaggle_sched::state::{Store, resource_of};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort};
@@ -87,7 +87,10 @@ fn matches(selector: &LabelSelector, metadata: &ObjectMeta) -> bool {
 }
 
 fn addressed(store: &Store, namespace: Option<&str>) -> impl Iterator<Item = (Ipv4Addr, Arc<Pod>)> + use<> {
-    store.list_as::<Pod>(namespace).into_iter().filter_map(|pod| Some((pod_address(&pod)?, pod)))
+    let resource = resource_of::<Pod>();
+    let unfinished = store.list(&resource, namespace).filter(|(_, pod)| !has_finished(pod));
+    let pods: Vec<_> = unfinished.filter_map(|(_, pod)| pod.typed::<Pod>()).collect();
+    pods.into_iter().filter_map(|pod| Some((pod_address(&pod)?, pod)))
 }
 
 fn resolve(store: &Store, namespace: &str, peers: &[NetworkPolicyPeer], local: &[LocalPod]) -> Vec<Peers> {

@@ -2,6 +2,7 @@
 
 use super::slices::{self, Groups, MAX_ENDPOINTS};
 use crate::lock;
+use crate::pods::has_finished;
 use crate::services::SERVICE_NAME;
 use gaggle_sched::controller::names::Origin;
 use gaggle_sched::controller::selector::Labels;
@@ -10,6 +11,7 @@ use gaggle_sched::state::{Change, Expect, Key, Object, Resource, Revision, Store
 use k8s_openapi::api::core::v1::{Endpoints, Namespace, Pod, Service};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
@@ -33,25 +35,30 @@ struct Members {
 #[derive(Default)]
 pub struct EndpointsController(Mutex<BTreeMap<Key, Members>>);
 
-fn selects(selector: &Labels, pod: &Object) -> bool {
-    selector.iter().all(|(name, value)| pod.label(name) == Some(value))
+/// The labels of an unfinished pod. Nothing decoded stays cached.
+fn labels_of(pod: &Object) -> Option<Value> {
+    (!has_finished(pod)).then(|| pod.decoded()["metadata"]["labels"].clone())
+}
+
+fn selects(selector: &Labels, labels: &Value) -> bool {
+    selector.iter().all(|(name, value)| labels[name] == *value)
 }
 
 impl EndpointsController {
     fn pods(&self, store: &Store, key: &Key, selector: &Labels) -> Vec<Arc<Pod>> {
         let mut index = lock(&self.0);
+        let is_member = |pod: &Object| labels_of(pod).is_some_and(|labels| selects(selector, &labels));
         let names = match index.remove(key).filter(|members| members.selector == *selector) {
             Some(members) => members.pods,
             None => {
                 let all = store.list(&PODS, Some(&key.namespace));
-                all.filter(|(_, pod)| selects(selector, pod)).map(|(key, _)| key.name).collect()
+                all.filter(|(_, pod)| is_member(pod)).map(|(key, _)| key.name).collect()
             }
         };
         let (pods, typed) = names
             .into_iter()
             .filter_map(|name| {
-                let pod =
-                    store.get(&Key::new(PODS, &key.namespace, &name)).filter(|pod| selects(selector, pod))?;
+                let pod = store.get(&Key::new(PODS, &key.namespace, &name)).filter(|pod| is_member(pod))?;
                 Some((name, pod.typed::<Pod>()?))
             })
             .unzip();
@@ -71,9 +78,10 @@ impl Controller for EndpointsController {
         if *resource == PODS {
             let mut index = lock(&self.0);
             let services = index.range_mut(Key::new(SERVICES, namespace, "")..);
+            let labels = LazyCell::new(|| versions().filter_map(|pod| labels_of(pod)).collect::<Vec<_>>());
             let mut concerned = Vec::new();
             for (key, members) in services.take_while(|(key, _)| key.namespace == *namespace) {
-                if versions().any(|pod| selects(&members.selector, pod)) {
+                if labels.iter().any(|labels| selects(&members.selector, labels)) {
                     members.pods.insert(name.clone());
                     concerned.push(key.clone());
                 }

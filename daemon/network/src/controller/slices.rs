@@ -1,6 +1,6 @@
 //! Endpoints grouped by their ports, and the two API forms of such groups.
 
-use crate::pods::{is_finished, pod_address, uses_host_network};
+use crate::pods::{pod_address, uses_host_network};
 use crate::policy::named_port;
 use gaggle_sched::controller::says_ready;
 use k8s_openapi::api::core::v1::{
@@ -18,7 +18,7 @@ pub type Groups = Vec<(Vec<EndpointPort>, Vec<Endpoint>)>;
 /// Adds a pod that others can reach; one on Docker's bridge is no endpoint.
 pub fn add_pod(groups: &mut Groups, service: &str, spec: &ServiceSpec, pod: &Pod) {
     let (Some(pod_spec), Some(status)) = (&pod.spec, &pod.status) else { return };
-    let on_host = status.pod_ip.as_ref().filter(|_| uses_host_network(pod) && !is_finished(pod));
+    let on_host = status.pod_ip.as_ref().filter(|_| uses_host_network(pod));
     let Some(address) = pod_address(pod).or_else(|| on_host?.parse().ok()) else { return };
     let ports = spec.ports.iter().flatten().filter_map(|port| {
         let number = match &port.target_port {

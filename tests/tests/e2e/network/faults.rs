@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 /// Starts a cluster with `client` on d1 and these objects.
 fn start(bench: &Bench, objects: &[Value]) -> Result<()> {
     bench.up()?;
-    bench.desktop(1).deploy(&[&[service("web", "web", json!({})), client("client", "d1")], objects].concat())
+    bench
+        .desktop(1)
+        .deploy(&[[service("web", "web", json!({})), client("client", "d1")].as_slice(), objects].concat())
 }
 
 /// Runs wrk in `client` for as long as `action` takes, and fails if any request does.

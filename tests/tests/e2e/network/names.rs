@@ -19,21 +19,18 @@ pub fn cluster_names_resolve(bench: &Bench) -> Result<()> {
     let alias = json!({"type": "ExternalName", "externalName": format!("web.{DOMAIN}"), "selector": null});
     one.deploy(&[service("alias", "", alias)])?;
     let lookup = |kind: &str, name: &str| format!("busybox nslookup -type={kind} {name} || true");
-    for (script, wanted) in [
-        (resolve("web.default"), vec![ip.as_str()]),
-        (format!("RES_OPTIONS=use-vc {}", resolve("WEB")), vec![&ip]),
-        (resolve("peers"), vec![&a, &b]),
-        (resolve("web-a.peers"), vec![&a]),
-        (resolve(&format!("{}.default.pod", b.replace('.', "-"))), vec![&b]),
-        (format!("{CURL} alias"), vec!["web-"]),
-        (lookup("srv", &format!("_http._tcp.web.{DOMAIN}")), vec![&format!(" 80 web.{DOMAIN}")]),
-        (lookup("srv", &format!("_http._tcp.peers.{DOMAIN}")), vec![&format!(" 8080 web-a.peers.{DOMAIN}")]),
-        (lookup("ptr", &ip), vec![&format!("web.{DOMAIN}")]),
-        (lookup("txt", "dns-version.cluster.local"), vec!["1.1.0"]),
-        (lookup("a", &format!("absent.{DOMAIN}")), vec!["NXDOMAIN"]),
-    ] {
-        pod_shows(bench, "client", &script, &wanted)?;
-    }
+    let check = |script: String, wanted: &[&str]| pod_shows(bench, "client", &script, wanted);
+    check(resolve("web.default"), &[&ip])?;
+    check(format!("RES_OPTIONS=use-vc {}", resolve("WEB")), &[&ip])?;
+    check(resolve("peers"), &[&a, &b])?;
+    check(resolve("web-a.peers"), &[&a])?;
+    check(resolve(&format!("{}.default.pod", b.replace('.', "-"))), &[&b])?;
+    check(format!("{CURL} alias"), &["web-"])?;
+    check(lookup("srv", &format!("_http._tcp.web.{DOMAIN}")), &[&format!(" 80 web.{DOMAIN}")])?;
+    check(lookup("srv", &format!("_http._tcp.peers.{DOMAIN}")), &[&format!(" 8080 web-a.peers.{DOMAIN}")])?;
+    check(lookup("ptr", &ip), &[&format!("web.{DOMAIN}")])?;
+    check(lookup("txt", "dns-version.cluster.local"), &["1.1.0"])?;
+    check(lookup("a", &format!("absent.{DOMAIN}")), &["NXDOMAIN"])?;
     pod_shows(bench, "web-a", "busybox hostname -f", &[&format!("web-a.peers.{DOMAIN}")])
 }
 
@@ -70,7 +67,7 @@ pub fn dns_policies_and_config(bench: &Bench) -> Result<()> {
         ("inherit", "Default", false, format!("{own} {added}"), "lab.test more.test"),
         ("none", "None", false, added.to_string(), "more.test"),
         ("host", "ClusterFirst", true, format!("{own} {added}"), "lab.test more.test"),
-        ("host-first", "ClusterFirstWithHostNet", true, format!("10.96.0.10 {added}"), &cluster),
+        ("host-first", "ClusterFirstWithHostNet", true, format!("10.96.0.10 {added}"), cluster.as_str()),
     ];
     let pods = cases.each_ref().map(|(name, policy, on_host, ..)| {
         let mut pod = client(name, "d1");
@@ -87,7 +84,10 @@ pub fn dns_policies_and_config(bench: &Bench) -> Result<()> {
         let values =
             |key| text.lines().filter_map(|line| line.strip_prefix(key)).collect::<Vec<_>>().join(" ");
         let found = [values("nameserver "), values("search "), values("options ")];
-        ensure!(found == [servers, *searches, "ndots:2"] && text.contains("alias.test"), "{name}: {text}");
+        ensure!(
+            found == [servers.as_str(), *searches, "ndots:2"] && text.contains("alias.test"),
+            "{name}: {text}"
+        );
     }
     pod_shows(bench, "host-first", &format!("{CURL} web"), &["web-"])
 }
