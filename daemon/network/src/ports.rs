@@ -49,8 +49,10 @@ impl Ports {
     /// Holds the ports of `frontends`, and removes those whose port is taken. Returns them with the reason.
     pub async fn hold(&mut self, frontends: &mut Vec<Frontend>) -> Vec<(Key, String)> {
         let place = |frontend: &Frontend| match frontend.entry {
-            Entry::Node(address) => Some((frontend.protocol, SocketAddrV4::new(address, frontend.port))),
-            _ => None,
+            Entry::Node(address) | Entry::External(address) => {
+                Some((frontend.protocol, SocketAddrV4::new(address, frontend.port)))
+            }
+            Entry::Cluster(_) => None,
         };
         let wanted: BTreeSet<_> = frontends.iter().filter_map(place).collect();
         let unwanted: Vec<_> = self.0.keys().filter(|held| !wanted.contains(held)).copied().collect();
@@ -67,7 +69,16 @@ impl Ports {
             };
             let held = match owners.get(&place) {
                 Some(owner) => Err(format!("{owner} has it")),
-                None => self.take(place, &frontend.endpoints).await.map_err(|error| error.to_string()),
+                None => match self.take(place, &frontend.endpoints).await {
+                    // An external IP need not be this node's.
+                    Err(error)
+                        if error.kind() == io::ErrorKind::AddrNotAvailable
+                            && matches!(frontend.entry, Entry::External(_)) =>
+                    {
+                        Ok(())
+                    }
+                    taken => taken.map_err(|error| error.to_string()),
+                },
             };
             match held {
                 Ok(()) => {

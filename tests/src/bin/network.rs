@@ -107,8 +107,8 @@ fn requests(bench: &Bench, seconds: u32) -> Result<()> {
             .parse()?)
     };
     let direct = rate(&format!("{}:8080", one.field("pod", "near", "/status/podIP")?))?;
-    compare("requests/s through a Service, same node", rate("near")?, "direct", direct);
-    let tunnelled = rate("far")?;
+    compare("requests/s through a Service, same node", rate("near:80")?, "direct", direct);
+    let tunnelled = rate("far:80")?;
 
     // The same pods and rules over VXLAN: a more specific route takes the tunnel's place.
     let route = |node: &Desktop, other: &Desktop, pod: &str| -> Result<String> {
@@ -122,7 +122,7 @@ fn requests(bench: &Bench, seconds: u32) -> Result<()> {
     };
     route(one, two, "far")?;
     route(two, one, "client")?;
-    compare("requests/s through a Service, other node", tunnelled, "unencrypted VXLAN", rate("far")?);
+    compare("requests/s through a Service, other node", tunnelled, "unencrypted VXLAN", rate("far:80")?);
     bench.each_of(&[1, 2], |node| node.exec("ip link del gg-vxlan")?.ok().map(drop))
 }
 

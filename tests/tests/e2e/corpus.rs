@@ -15,7 +15,10 @@ struct Known {
 }
 
 /// An entry that holds for no file, or for one that does come out as expected, is an error too.
-const KNOWN: [Known; 1] = [Known { why: "there is no DNS yet", is: |row| row.says("nslookup") }];
+const KNOWN: [Known; 1] = [Known {
+    why: "the stand-in's nslookup, unlike BusyBox 1.28's, uses no search domains for a name with a dot",
+    is: |row| row.says("nslookup"),
+}];
 
 fn known(row: &Row) -> Option<usize> {
     KNOWN.iter().position(|known| (known.is)(row))

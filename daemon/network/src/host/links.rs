@@ -219,12 +219,12 @@ async fn configure_pod(address: Ipv4Addr, namespace: File) -> io::Result<()> {
     std::thread::Builder::new().name("pod-network".to_owned()).spawn(move || {
         let _entered = runtime.enter();
         let joined = setns(&namespace, CloneFlags::CLONE_NEWNET).map_err(io::Error::from);
-        let _ = opened.send(joined.and_then(|()| rtnetlink::new_connection()));
+        let _ =
+            opened.send(joined.and_then(|()| Ok((index_of(POD_INTERFACE)?, rtnetlink::new_connection()?))));
     })?;
-    let (connection, handle, _) = socket.await.map_err(io::Error::other)??;
+    let (index, (connection, handle, _)) = socket.await.map_err(io::Error::other)??;
     let (_connection, pod) = (AbortOnDropHandle::new(tokio::spawn(connection)), Links(handle));
-    let (index, gateway) =
-        (pod.link(POD_INTERFACE).await?.header.index, subnet::gateway(subnet::of(address)));
+    let gateway = subnet::gateway(subnet::of(address));
     pod.0.address().add(index, address.into(), 32).execute().await.map_err(failed)?;
     pod.set_up(index).await?;
     let neighbour = pod.0.neighbours().add(index, gateway.into()).link_local_address(&GATEWAY_MAC);

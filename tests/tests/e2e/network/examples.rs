@@ -1,6 +1,6 @@
-//! The Dask example, and the lesson's file server.
+//! The Dask example, the lesson's file server, and the Kubernetes documentation's Service.
 
-use super::{CURL, lan_shows, shows};
+use super::{CURL, lan_shows, pod_shows, shows};
 use anyhow::ensure;
 use gaggle_tests::bench::{Image, on_bench};
 use gaggle_tests::corpus;
@@ -54,5 +54,29 @@ fn full_the_lessons_file_server_serves_the_lan() {
             lan_shows(bench, &format!("{CURL} {address}/plot.png | sha256sum"), &[&digest])?;
         }
         Ok(())
+    });
+}
+
+#[test]
+#[ignore = "needs GAGGLE_CORPUS"]
+fn full_the_kubernetes_documentations_service_works() {
+    let examples = corpus::find("k8s").expect("corpus not found: set GAGGLE_CORPUS").join("examples");
+    on_bench(2, |bench| {
+        let image = bench.image(&Image::web())?;
+        bench.each(|node| node.load(&image))?;
+        bench.up()?;
+        let one = bench.desktop(1);
+        let apply = |file: &str| one.apply(&std::fs::read_to_string(examples.join(file))?);
+        apply("service/networking/run-my-nginx.yaml")?;
+        apply("service/networking/nginx-svc.yaml")?;
+        one.kubectl("rollout status deployment my-nginx")?.ok()?;
+        let servers = one.list("pods", "-l run=my-nginx")?;
+        let nodes: BTreeSet<_> = servers.iter().map(node_of).collect();
+        ensure!(nodes.len() == 2, "{nodes:?}");
+        apply("admin/dns/busybox.yaml")?;
+        pod_shows(bench, "busybox", "nslookup kubernetes.default.svc.cluster.local", &["10.96.0.1\n"])?;
+        let fetch = "for host in my-nginx my-nginx.default $MY_NGINX_SERVICE_HOST; do wget -qO- $host/etc/hostname; done";
+        let names: Vec<_> = servers.iter().filter_map(|pod| pod["metadata"]["name"].as_str()).collect();
+        pod_shows(bench, "busybox", fetch, &names)
     });
 }

@@ -17,11 +17,11 @@ fn start(bench: &Bench, objects: &[Value]) -> Result<()> {
 
 /// Runs wrk in `client` for as long as `action` takes, and fails if any request does.
 fn without_failures(node: &Desktop, action: impl FnOnce() -> Result<()>) -> Result<()> {
-    let line = "echo $$ > /tmp/pid; echo started; exec wrk -t1 -c8 -d200 --timeout 5 -H Connection:close http://web/";
+    let line = "echo $$ > /tmp/pid; echo started; exec wrk -t1 -c8 -d200 --timeout 5 -H \"Connection: close\" http://web:80/";
     let load = node.start(&format!("kubectl exec client -- sh -c '{line}'"))?;
     load.wait_for("started", SOON)?;
     action()?;
-    node.in_pod("client", "kill -INT $(cat /tmp/pid)")?;
+    node.in_pod("client", "kill -INT $(cat /tmp/pid)").with_context(|| load.stdout() + &load.stderr())?;
     let report = load.wait(SOON)?.context("wrk did not stop")?.ok()?;
     println!("{report}");
     let requests =

@@ -51,23 +51,32 @@ fn state(bench: &Bench) -> String {
     shown.map(|outcome| outcome.stdout).unwrap_or_default()
 }
 
-/// `client` runs on d1, and the Service `web` has `web-a` on d2 and `web-b` on d3.
 #[test]
 fn services_names_policies_and_ingress_work_across_nodes() {
-    const CHECKS: &[Scenario] = scenarios![
+    on_three_nodes(scenarios![
         pods_and_nodes_reach_pods,
         cluster_ips_balance_and_refuse,
-        affinity_and_local_traffic,
-        services_without_a_selector,
         published_ports_and_nothing_else_reach_the_lan,
-        a_taken_port_stays_its_owners,
         cluster_names_resolve,
-        outside_names_resolve_through_a_loopback_stub,
-        dns_policies_and_config,
         ingress_routes_by_host_and_path,
         policies_isolate_pods,
+    ]);
+}
+
+#[test]
+fn full_service_and_resolver_options_work() {
+    on_three_nodes(scenarios![
+        affinity_and_local_traffic,
+        services_without_a_selector,
+        a_taken_port_stays_its_owners,
+        outside_names_resolve_through_a_loopback_stub,
+        dns_policies_and_config,
         a_udp_socket_follows_its_endpoints,
-    ];
+    ]);
+}
+
+/// `client` runs on d1, and the Service `web` has `web-a` on d2 and `web-b` on d3.
+fn on_three_nodes(checks: &[Scenario]) {
     on_bench(3, |bench| {
         bench.up()?;
         let one = bench.desktop(1);
@@ -81,11 +90,10 @@ fn services_names_policies_and_ingress_work_across_nodes() {
         ])?;
         one.deploy(&[client("client", "d1"), named, server("web-b", "web", "d3")])?;
         let mut failures = Vec::new();
-        for (name, check) in CHECKS {
+        for (name, check) in checks {
             let began = Instant::now();
             failures.extend(check(bench).err().map(|error| format!("{name}: {error:#}")));
             println!("{name}: {:.1?}", began.elapsed());
-            ensure!(failures.len() < 4, "{}\n{}", failures.join("\n\n"), state(bench));
         }
         ensure!(failures.is_empty(), "{}\n{}", failures.join("\n\n"), state(bench));
         Ok(())

@@ -28,7 +28,7 @@ pub fn cluster_names_resolve(bench: &Bench) -> Result<()> {
     check(format!("{CURL} alias"), &["web-"])?;
     check(lookup("srv", &format!("_http._tcp.web.{DOMAIN}")), &[&format!(" 80 web.{DOMAIN}")])?;
     check(lookup("srv", &format!("_http._tcp.peers.{DOMAIN}")), &[&format!(" 8080 web-a.peers.{DOMAIN}")])?;
-    check(lookup("ptr", &ip), &[&format!("web.{DOMAIN}")])?;
+    check(format!("busybox nslookup {ip}"), &[&format!("web.{DOMAIN}")])?;
     check(lookup("txt", "dns-version.cluster.local"), &["1.1.0"])?;
     check(lookup("a", &format!("absent.{DOMAIN}")), &["NXDOMAIN"])?;
     pod_shows(bench, "web-a", "busybox hostname -f", &[&format!("web-a.peers.{DOMAIN}")])

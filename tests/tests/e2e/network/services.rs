@@ -135,6 +135,10 @@ pub fn a_taken_port_stays_its_owners(bench: &Bench) -> Result<()> {
     one.deploy(&[service("late", "web", spec)])?;
     shows(&["PortInUse", "node d1 cannot publish tcp port 8001"], || events(bench, "late"))?;
     lan_shows(bench, &fetch(2), &["web-"])?;
+    let ports = json!([{"name": "a", "port": 6443, "targetPort": 8080}, {"name": "b", "port": 8002, "targetPort": 8080}]);
+    one.deploy(&[service("external", "web", json!({"externalIPs": [one.address()], "ports": ports}))])?;
+    shows(&["node d1 cannot publish tcp port 6443"], || events(bench, "external"))?;
+    lan_shows(bench, &format!("{CURL} {}:8002", one.address()), &["web-"])?;
     lan_shows(bench, &fetch(1), &["owner"])
 }
 
