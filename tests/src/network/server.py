@@ -21,7 +21,7 @@ class Handler(BaseHTTPRequestHandler):
         body = f"{NAME} {self.client_address[0]} {self.path}\n".encode()
         self.send_response(200)
         self.send_header("Content-Length", str(len(body)))
-        if draining.is_set():
+        if self.close_connection or draining.is_set():
             self.send_header("Connection", "close")
         self.end_headers()
         self.wfile.write(body)
