@@ -69,11 +69,14 @@ fn bulk(bench: &Bench, seconds: u32) -> Result<()> {
     let (one, two) = (bench.desktop(1), bench.desktop(2));
     let _plain = two.start("exec iperf3 -s")?;
     one.deploy(&[tool_pod("sink", "sink", "d2", &["iperf3", "-s"])])?;
-    let line = |to: &str| format!("iperf3 -J -C cubic -t {seconds} -c {to}");
+    let line = |to: &str| format!("iperf3 -J -t {seconds} -c {to}");
     let megabits = |report: String| {
         let report: Value = serde_json::from_str(&report)?;
         Ok::<_, anyhow::Error>(
-            report["end"]["sum_received"]["bits_per_second"].as_f64().context("no rate")? / 1e6,
+            report["end"]["sum_received"]["bits_per_second"]
+                .as_f64()
+                .with_context(|| report["error"].to_string())?
+                / 1e6,
         )
     };
     let plain = megabits(one.exec(&line(&two.address().to_string()))?.ok()?)?;

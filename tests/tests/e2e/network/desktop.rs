@@ -33,7 +33,8 @@ fn a_node_gains_moves_and_removes_its_pod_network() {
         one.restart_daemon()?;
         bench.assembled(&[1])?;
         one.deploy(&[client("client", "d1"), server("late", "web", "d1")])?;
-        pod_shows(bench, "client", &format!("{CURL} web {bridged}:8080"), &["late", "early"])?;
+        pod_shows(bench, "client", &format!("{CURL} web"), &["late"])?;
+        shows(&["early"], || one.exec(&format!("{CURL} {bridged}:8080"))?.ok())?;
         ensure!(!one.gaggle("status")?.ok()?.contains("pod network"));
 
         // A firewall reload, and a new network of the desktop that covers the whole first pool.
