@@ -8,6 +8,7 @@ pub mod bucket;
 pub mod documents;
 pub mod idle;
 pub mod insecure_tls;
+pub mod network;
 pub mod pods;
 pub mod storage;
 pub mod usage;

@@ -23,6 +23,7 @@ mod joined;
 mod kinds;
 mod lesson;
 mod membership;
+mod network;
 mod nodeloss;
 mod partitions;
 mod pods;
