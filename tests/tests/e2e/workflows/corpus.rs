@@ -14,8 +14,6 @@ const SECONDS_PER_CASE: u64 = 400;
 
 /// Files that do not end as they do on Argo, and what gaggle says instead. They count against the 95%.
 const DIFFERENT: &[(&str, &str)] = &[
-    // It reaches a pod through a Service's name, and there is no cluster DNS.
-    ("daemoned-stateful-set-with-service", "[2].test' failed"),
     // Its name is indented into an annotation, so Kubernetes refuses the file too.
     ("k8s-jobs", "name or generateName is required"),
     // A resource template has no pod.
