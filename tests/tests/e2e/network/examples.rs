@@ -46,12 +46,13 @@ fn full_the_lessons_file_server_serves_the_lan() {
         one.kubectl("expose deployment http-fileserver --type LoadBalancer --port 80 --target-port 80")?
             .ok()?;
         one.kubectl("rollout status deployment http-fileserver")?.ok()?;
-        let write = "cd /usr/share/nginx/html; head -c 300000 /dev/urandom > plot.png; sha256sum < plot.png";
-        let digest = one.in_pod("deployment/http-fileserver", write)?;
+        let plot = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/skim.png");
+        one.gaggle(&format!("volume put '{plot}' nfs-1:"))?.ok()?;
+        let digest = one.exec(&format!("sha256sum < '{plot}'"))?.ok()?;
         for index in 0..2 {
             let address =
                 one.field("service", "http-fileserver", &format!("/status/loadBalancer/ingress/{index}/ip"))?;
-            lan_shows(bench, &format!("{CURL} {address}/plot.png | sha256sum"), &[&digest])?;
+            lan_shows(bench, &format!("{CURL} {address}/skim.png | sha256sum"), &[&digest])?;
         }
         Ok(())
     });

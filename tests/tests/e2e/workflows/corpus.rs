@@ -141,7 +141,7 @@ fn run(node: &Desktop, dir: &Path, namespace: &str, case: &Case, support: &str) 
 }
 
 /// `GAGGLE_ONLY=a,b` runs only the files whose names contain one of the words.
-fn check(mut cases: Vec<Case>) {
+fn check(nodes: usize, mut cases: Vec<Case>) {
     let only = std::env::var("GAGGLE_ONLY").unwrap_or_default();
     let different = cases.iter().filter(|case| case.difference().is_some()).count();
     assert!(different * 20 <= cases.len(), "fewer than 95% of the files can end as expected");
@@ -149,7 +149,7 @@ fn check(mut cases: Vec<Case>) {
     assert!(!cases.is_empty(), "no case to run");
     // Schedules take longest.
     cases.sort_by_key(|case| !case.file.contains("cron"));
-    on_bench(1, |bench| {
+    on_bench(nodes, |bench| {
         let read = |file: &str| std::fs::read_to_string(find("argo").join("support").join(file));
         let support = [
             SUPPORT.into(),
@@ -198,13 +198,28 @@ fn find(name: &str) -> std::path::PathBuf {
 #[test]
 #[ignore = "needs GAGGLE_CORPUS"]
 fn full_argos_examples_end_as_expected() {
-    check(cases(&find("argo"), "examples").unwrap());
+    check(1, cases(&find("argo"), "examples").unwrap());
 }
 
 #[test]
 #[ignore = "needs GAGGLE_CORPUS"]
 fn full_argos_own_tests_end_as_expected() {
-    check(cases(&find("argo-e2e"), "").unwrap());
+    check(1, cases(&find("argo-e2e"), "").unwrap());
+}
+
+#[test]
+#[ignore = "needs GAGGLE_CORPUS"]
+fn full_daemons_serve_steps_on_other_nodes() {
+    let apart = "\nspec:\n  affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: \
+                 [{topologyKey: kubernetes.io/hostname, labelSelector: {}}]}}\n";
+    let mut daemons = cases(&find("argo"), "examples").unwrap();
+    daemons.extend(cases(&find("argo-e2e"), "").unwrap());
+    daemons.retain(|case| case.file.contains("daemon"));
+    for case in &mut daemons {
+        assert!(case.manifest.contains("\nspec:\n"), "{}", case.file);
+        case.manifest = case.manifest.replacen("\nspec:\n", apart, 1);
+    }
+    check(3, daemons);
 }
 
 #[test]
@@ -221,5 +236,5 @@ fn full_reported_bugs_stay_fixed() {
             message: String::new(),
         });
     }
-    check(cases);
+    check(1, cases);
 }
