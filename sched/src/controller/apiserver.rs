@@ -1,7 +1,7 @@
 //! The Service `default/kubernetes`, which every cluster has, and what it leads to: the desktops, each of which serves the
 //! API. (Kubernetes' servers keep it themselves: `pkg/controlplane/controller/kubernetesservice`.)
 //!
-//! Programs in pods do not go by it: their environment names the API of the desktop that they run on.
+//! These endpoints are only informative: each node sends its own pods' connections to its own API.
 
 use super::loaded::{create, edit_object, set, to_json};
 use super::names::Origin;
