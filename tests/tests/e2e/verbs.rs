@@ -112,7 +112,7 @@ const MADE: &[Line] = &[
     line("kubectl create service nodeport np --tcp=80:80", &["created"]),
     line("kubectl create service loadbalancer lb --tcp=80:80", &["created"]),
     line("kubectl create service externalname en --external-name=example.com", &["created"]),
-    line("kubectl get svc", &["example.com", "None", "<pending>"]),
+    without("kubectl get svc", &["example.com", "None", "LoadBalancer"], &["<pending>"]),
     line(
         "kubectl get svc ci -o jsonpath='{.spec.clusterIP}' | grep -xE '10\\.(9[6-9]|10[0-9]|11[01])(\\.[0-9]+){2}'",
         &["10."],
