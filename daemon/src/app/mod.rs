@@ -1,4 +1,4 @@
-//! The daemon's life: open what is kept, wire the parts together, run, leave or stop.
+//! The daemon's life: open what is kept, wire the parts together, and run until something stops it.
 
 mod addresses;
 mod descriptors;
@@ -11,7 +11,9 @@ mod notes;
 mod progress;
 mod revocations;
 mod signals;
+mod stop;
 mod storage;
+mod watches;
 mod workflows;
 
 pub(crate) use name::NAME_FILE;
@@ -39,11 +41,9 @@ use gaggle_gossip::intent::{Intent, KubernetesLists};
 use gaggle_gossip::membership::{Membership, MembershipConfig};
 use gaggle_gossip::transport::{Transport, TransportConfig};
 use gaggle_sched::controller::Settings;
-use gaggle_sched::controller::node::NodeConfig;
 use gaggle_sched::controller::token::SignTokens;
 use gaggle_sched::runner;
 use gaggle_sched::state::View;
-use leave::Departure;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -51,18 +51,12 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use watches::{derived, lasting_quorum, runner_inputs};
 
-/// No leader that acts for this long, and too few desktops to have one: then writes are kept as intent without looking for
-/// one.
-const QUORUM_PATIENCE: Duration = Duration::from_millis(2500);
-/// As long again if enough of them are here, and still nobody leads.
-const GATHERED_PATIENCE: Duration = Duration::from_secs(20);
 /// How often what helps a restart (peers' addresses) is written down.
 const REMEMBER_EVERY: Duration = Duration::from_secs(10);
 /// Events about the electorate that wait to be stored; more are dropped, since the log has them too.
 const NOTES_WAITING: usize = 64;
-/// How long open requests may take when the daemon ends.
-const DRAIN: Duration = Duration::from_secs(3);
 
 /// What a person in front of `gaggle up` should see.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -544,109 +538,6 @@ impl Daemon {
             tracing::warn!(%error, "failed to save the peer list");
         }
     }
-
-    /// The flock goes on without this desktop, for good: what ran here for it is removed.
-    async fn stop_evicted(mut self, why: String, report: &dyn Fn(Milestone)) -> anyhow::Result<()> {
-        report(Milestone::Leaving(format!("{why}: removing its containers")));
-        leave::clear(&self.agent, &|line| report(Milestone::Leaving(line))).await;
-        self.network.remove(&|line| report(Milestone::Leaving(line))).await;
-        self.flock.stop(true).await;
-        self.end().await;
-        anyhow::bail!(
-            "{why}. Its key in {} is refused from now on; to come back as a new node, run `gaggle up` with another \
-             --data-dir, or move that directory away first",
-            self.options.data_dir.display()
-        )
-    }
-
-    /// Stops a node whose name or key another node uses. It disconnects without announcing a departure,
-    /// which the cluster would take for the other node's.
-    async fn stop_duplicate(&mut self, report: &dyn Fn(Milestone)) {
-        self.agent.clear();
-        self.remember();
-        self.flock.stop(false).await;
-        self.transport.shutdown().await;
-        leave::clear(&self.agent, &|line| report(Milestone::Leaving(line))).await;
-        self.end().await;
-    }
-
-    async fn finish(
-        mut self,
-        request: Option<control::LeaveRequest>,
-        report: Arc<impl Fn(Milestone) + Send + Sync + 'static>,
-    ) -> anyhow::Result<()> {
-        let tell = {
-            let (report, request) =
-                (report.clone(), request.as_ref().map(|request| request.progress.clone()));
-            move |line: String| {
-                if let Some(progress) = &request {
-                    // The reader may have gone; leaving goes on all the same.
-                    let _ = progress.try_send(line.clone());
-                }
-                report(Milestone::Leaving(line));
-            }
-        };
-        let departure = if request.is_some() { Departure::Down } else { Departure::SwitchOff };
-        let leaving = async {
-            leave::finish_merge(&self.flock, &tell).await;
-            self.storage.store_logs().await;
-            if departure == Departure::Down {
-                self.storage.hand_over(&tell).await;
-            }
-            self.announce(departure);
-            leave::leave(&self.flock, &self.agent, &self.view, self.options.name.as_str(), departure, &tell)
-                .await
-        };
-        let left = tokio::select! {
-            left = leaving => left,
-            // A second Ctrl-C: stop at once, as a crash would, which loses nothing.
-            _ = tokio::signal::ctrl_c() => {
-                self.announce(Departure::SwitchOff);
-                leave::Left::Interrupted
-            }
-        };
-        self.remember();
-        match left {
-            leave::Left::Gone(_) => self.flock.retire().await,
-            _ => self.flock.stop(false).await,
-        }
-        // Pods that outlive the daemon keep their network, unless the owner asked for it to go.
-        if departure == Departure::Down || matches!(left, leave::Left::Gone(_)) {
-            self.network.remove(&tell).await;
-        }
-        match &request {
-            // Whoever asked is to know that it did not go as they wanted.
-            Some(request) if left == leave::Left::TimedOut => {
-                let _ = request.progress.try_send(format!("{}{left}", control::LEAVE_FAILED));
-                report(Milestone::Leaving(left.to_string()));
-            }
-            _ => tell(left.to_string()),
-        }
-        drop((request, tell));
-        self.end().await;
-        Ok(())
-    }
-
-    /// Tells the other nodes why this one stops. The first reason counts.
-    fn announce(&self, departure: Departure) {
-        self.offer.send_modify(|offer| offer.leaving = offer.leaving.or(Some(departure)));
-        self.publish_facts();
-    }
-
-    /// Ends all that runs.
-    async fn end(&mut self) {
-        self.stop_api.cancel();
-        if tokio::time::timeout(DRAIN, &mut self.api).await.is_err() {
-            self.api.abort();
-        }
-        self.agent.stop().await;
-        self.storage.release_mounts().await;
-        if let Some(guard) = self.guard.take() {
-            guard.dismiss().await;
-        }
-        self.membership.leave().await;
-        self.transport.shutdown().await;
-    }
 }
 
 fn cloned_key(options: &UpOptions, others: &std::collections::BTreeSet<std::net::IpAddr>) -> anyhow::Error {
@@ -656,75 +547,6 @@ fn cloned_key(options: &UpOptions, others: &std::collections::BTreeSet<std::net:
         "this node's key is in use by another daemon {at}: the data directory was copied, perhaps with a disk \
          image. On the copy, move {dir} away and run `gaggle up PHRASE` to join with a key of its own"
     )
-}
-
-/// One truth about the flock, as a watch of its own.
-fn derived(
-    mut status: watch::Receiver<FlockStatus>,
-    fact: fn(&FlockStatus) -> bool,
-) -> watch::Receiver<bool> {
-    let (sender, receiver) = watch::channel(fact(&status.borrow()));
-    tokio::spawn(async move {
-        while status.changed().await.is_ok() {
-            let now = fact(&status.borrow_and_update());
-            sender.send_if_modified(|last| std::mem::replace(last, now) != now);
-        }
-    });
-    receiver
-}
-
-/// Whether writes are worth bringing to a leader: not once there has been none for a while. A moment without one (an
-/// election, a desktop that is held up) is waited for by whoever brings a write.
-fn lasting_quorum(mut status: watch::Receiver<FlockStatus>) -> watch::Receiver<bool> {
-    let (sender, receiver) = watch::channel(false);
-    tokio::spawn(async move {
-        loop {
-            if status.wait_for(|status| status.quorum).await.is_err() {
-                return;
-            }
-            sender.send_if_modified(|there| !std::mem::replace(there, true));
-            if status.wait_for(|status| !status.quorum).await.is_err() {
-                return;
-            }
-            let back = tokio::time::timeout(QUORUM_PATIENCE, status.wait_for(|status| status.quorum));
-            if back.await.is_ok() {
-                continue;
-            }
-            let known = status.wait_for(|status| status.quorum || !status.gathered);
-            let known = tokio::time::timeout(GATHERED_PATIENCE, known).await;
-            if known.is_ok_and(|status| status.is_ok_and(|status| status.quorum)) {
-                continue;
-            }
-            sender.send_replace(false);
-        }
-    });
-    receiver
-}
-
-fn runner_inputs(flock: &Flock, membership: &Membership, settings: Settings) -> runner::Inputs {
-    let mut members = membership.members();
-    let (status, whole) = (flock.status.clone(), flock.clone());
-    let (nodes_tx, nodes) = watch::channel(Arc::default());
-    let (images_tx, images) = watch::channel(Arc::default());
-    tokio::spawn(async move {
-        // Reports carry times ("dead for"), so they are made anew also when nothing else changes.
-        let mut again = tokio::time::interval(Duration::from_millis(500));
-        loop {
-            let group = status.borrow().group.clone();
-            let reports = flock::node_reports(&members.borrow_and_update(), &group, &whole.held());
-            let held = Arc::new(flock::images_by_node(&members.borrow()));
-            if nodes_tx.send(Arc::new(reports)).is_err() {
-                return;
-            }
-            images_tx.send_if_modified(|last| std::mem::replace(last, held.clone()) != held);
-            tokio::select! {
-                changed = members.changed() => if changed.is_err() { return },
-                _ = again.tick() => {}
-            }
-        }
-    });
-    let node_config = NodeConfig::default();
-    runner::Inputs { lead: flock.lead.clone(), nodes, images, now, node_config, settings }
 }
 
 /// Waits until `deadline` for something to become true of a watched value.

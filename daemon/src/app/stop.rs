@@ -1,0 +1,119 @@
+//! The ways in which the daemon stops: switched off, leaving, evicted, or as a duplicate of another node.
+
+use super::leave::{self, Departure};
+use super::{Daemon, Milestone};
+use crate::control;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long open requests may take when the daemon ends.
+const DRAIN: Duration = Duration::from_secs(3);
+
+impl Daemon {
+    /// The flock goes on without this desktop, for good: what ran here for it is removed.
+    pub(super) async fn stop_evicted(
+        mut self,
+        why: String,
+        report: &dyn Fn(Milestone),
+    ) -> anyhow::Result<()> {
+        report(Milestone::Leaving(format!("{why}: removing its containers")));
+        leave::clear(&self.agent, &|line| report(Milestone::Leaving(line))).await;
+        self.network.remove(&|line| report(Milestone::Leaving(line))).await;
+        self.flock.stop(true).await;
+        self.end().await;
+        anyhow::bail!(
+            "{why}. Its key in {} is refused from now on; to come back as a new node, run `gaggle up` with another \
+             --data-dir, or move that directory away first",
+            self.options.data_dir.display()
+        )
+    }
+
+    /// Stops a node whose name or key another node uses. It disconnects without announcing a departure,
+    /// which the cluster would take for the other node's.
+    pub(super) async fn stop_duplicate(&mut self, report: &dyn Fn(Milestone)) {
+        self.agent.clear();
+        self.remember();
+        self.flock.stop(false).await;
+        self.transport.shutdown().await;
+        leave::clear(&self.agent, &|line| report(Milestone::Leaving(line))).await;
+        self.end().await;
+    }
+
+    pub(super) async fn finish(
+        mut self,
+        request: Option<control::LeaveRequest>,
+        report: Arc<impl Fn(Milestone) + Send + Sync + 'static>,
+    ) -> anyhow::Result<()> {
+        let tell = {
+            let (report, request) =
+                (report.clone(), request.as_ref().map(|request| request.progress.clone()));
+            move |line: String| {
+                if let Some(progress) = &request {
+                    // The reader may have gone; leaving goes on all the same.
+                    let _ = progress.try_send(line.clone());
+                }
+                report(Milestone::Leaving(line));
+            }
+        };
+        let departure = if request.is_some() { Departure::Down } else { Departure::SwitchOff };
+        let leaving = async {
+            leave::finish_merge(&self.flock, &tell).await;
+            self.storage.store_logs().await;
+            if departure == Departure::Down {
+                self.storage.hand_over(&tell).await;
+            }
+            self.announce(departure);
+            leave::leave(&self.flock, &self.agent, &self.view, self.options.name.as_str(), departure, &tell)
+                .await
+        };
+        let left = tokio::select! {
+            left = leaving => left,
+            // A second Ctrl-C: stop at once, as a crash would, which loses nothing.
+            _ = tokio::signal::ctrl_c() => {
+                self.announce(Departure::SwitchOff);
+                leave::Left::Interrupted
+            }
+        };
+        self.remember();
+        match left {
+            leave::Left::Gone(_) => self.flock.retire().await,
+            _ => self.flock.stop(false).await,
+        }
+        // Pods that outlive the daemon keep their network, unless the owner asked for it to go.
+        if departure == Departure::Down || matches!(left, leave::Left::Gone(_)) {
+            self.network.remove(&tell).await;
+        }
+        match &request {
+            // Whoever asked is to know that it did not go as they wanted.
+            Some(request) if left == leave::Left::TimedOut => {
+                let _ = request.progress.try_send(format!("{}{left}", control::LEAVE_FAILED));
+                report(Milestone::Leaving(left.to_string()));
+            }
+            _ => tell(left.to_string()),
+        }
+        drop((request, tell));
+        self.end().await;
+        Ok(())
+    }
+
+    /// Tells the other nodes why this one stops. The first reason counts.
+    fn announce(&self, departure: Departure) {
+        self.offer.send_modify(|offer| offer.leaving = offer.leaving.or(Some(departure)));
+        self.publish_facts();
+    }
+
+    /// Ends all that runs.
+    async fn end(&mut self) {
+        self.stop_api.cancel();
+        if tokio::time::timeout(DRAIN, &mut self.api).await.is_err() {
+            self.api.abort();
+        }
+        self.agent.stop().await;
+        self.storage.release_mounts().await;
+        if let Some(guard) = self.guard.take() {
+            guard.dismiss().await;
+        }
+        self.membership.leave().await;
+        self.transport.shutdown().await;
+    }
+}

@@ -1,0 +1,86 @@
+//! Watches that the API, the agent and the controllers read, derived from the cluster's status and from gossip.
+
+use crate::flock::{self, Flock, FlockStatus};
+use gaggle_base::now;
+use gaggle_gossip::membership::Membership;
+use gaggle_sched::controller::Settings;
+use gaggle_sched::controller::node::NodeConfig;
+use gaggle_sched::runner;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// No leader that acts for this long, and too few desktops to have one: then writes are kept as intent without looking for
+/// one.
+const QUORUM_PATIENCE: Duration = Duration::from_millis(2500);
+/// As long again if enough of them are here, and still nobody leads.
+const GATHERED_PATIENCE: Duration = Duration::from_secs(20);
+
+/// One truth about the flock, as a watch of its own.
+pub(super) fn derived(
+    mut status: watch::Receiver<FlockStatus>,
+    fact: fn(&FlockStatus) -> bool,
+) -> watch::Receiver<bool> {
+    let (sender, receiver) = watch::channel(fact(&status.borrow()));
+    tokio::spawn(async move {
+        while status.changed().await.is_ok() {
+            let now = fact(&status.borrow_and_update());
+            sender.send_if_modified(|last| std::mem::replace(last, now) != now);
+        }
+    });
+    receiver
+}
+
+/// Whether writes are worth bringing to a leader: not once there has been none for a while. A moment without one (an
+/// election, a desktop that is held up) is waited for by whoever brings a write.
+pub(super) fn lasting_quorum(mut status: watch::Receiver<FlockStatus>) -> watch::Receiver<bool> {
+    let (sender, receiver) = watch::channel(false);
+    tokio::spawn(async move {
+        loop {
+            if status.wait_for(|status| status.quorum).await.is_err() {
+                return;
+            }
+            sender.send_if_modified(|there| !std::mem::replace(there, true));
+            if status.wait_for(|status| !status.quorum).await.is_err() {
+                return;
+            }
+            let back = tokio::time::timeout(QUORUM_PATIENCE, status.wait_for(|status| status.quorum));
+            if back.await.is_ok() {
+                continue;
+            }
+            let known = status.wait_for(|status| status.quorum || !status.gathered);
+            let known = tokio::time::timeout(GATHERED_PATIENCE, known).await;
+            if known.is_ok_and(|status| status.is_ok_and(|status| status.quorum)) {
+                continue;
+            }
+            sender.send_replace(false);
+        }
+    });
+    receiver
+}
+
+pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Settings) -> runner::Inputs {
+    let mut members = membership.members();
+    let (status, whole) = (flock.status.clone(), flock.clone());
+    let (nodes_tx, nodes) = watch::channel(Arc::default());
+    let (images_tx, images) = watch::channel(Arc::default());
+    tokio::spawn(async move {
+        // Reports carry times ("dead for"), so they are made anew also when nothing else changes.
+        let mut again = tokio::time::interval(Duration::from_millis(500));
+        loop {
+            let group = status.borrow().group.clone();
+            let reports = flock::node_reports(&members.borrow_and_update(), &group, &whole.held());
+            let held = Arc::new(flock::images_by_node(&members.borrow()));
+            if nodes_tx.send(Arc::new(reports)).is_err() {
+                return;
+            }
+            images_tx.send_if_modified(|last| std::mem::replace(last, held.clone()) != held);
+            tokio::select! {
+                changed = members.changed() => if changed.is_err() { return },
+                _ = again.tick() => {}
+            }
+        }
+    });
+    let node_config = NodeConfig::default();
+    runner::Inputs { lead: flock.lead.clone(), nodes, images, now, node_config, settings }
+}
