@@ -1,5 +1,7 @@
 //! The store itself: objects by key, their indexes, and the recent history that watches read.
 
+mod memory;
+
 use super::history::History;
 use super::ordered::Ordered;
 use super::{
@@ -12,11 +14,6 @@ use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound;
 use std::sync::Arc;
-
-/// Readers fill the caches of old objects again. After this many writes, as many objects in turn lose theirs.
-const SWEEP_BATCH: usize = 64;
-/// A store with fewer objects than this is not swept.
-const SWEEP_FROM: usize = 2000;
 
 /// One committed change: what the key held before and holds now.
 #[derive(Clone, Debug)]
@@ -582,47 +579,6 @@ impl Store {
             false => self.ownerless.remove(key),
         };
         previous
-    }
-
-    /// Bounds the history, and drops the caches of objects that have not changed lately.
-    fn trim(&mut self) {
-        for history in [&mut self.history, &mut self.record_history] {
-            history.trim(|change| {
-                let current = self.objects.get(&change.key);
-                if let Some(object) = current.filter(|it| it.revision() == change.revision && it.is_cached())
-                {
-                    self.objects.insert(&change.key, object.compact());
-                }
-            });
-        }
-        let (next, writes) = &mut self.sweep;
-        if *writes < SWEEP_BATCH {
-            return;
-        }
-        let batch = std::mem::take(writes);
-        if self.objects.resources().map(|resource| self.objects.count(resource)).sum::<usize>() < SWEEP_FROM {
-            return;
-        }
-        let mut objects = self.objects.iter_from(next.take());
-        let cached = objects.by_ref().take(batch).filter(|(_, object)| object.is_cached());
-        let compact: Vec<_> = cached.map(|(place, object)| (place.key(), object.compact())).collect();
-        *next = objects.next().map(|(place, _)| place.key());
-        drop(objects);
-        for (key, object) in compact {
-            self.objects.insert(&key, object);
-        }
-    }
-}
-
-/// For tests of how many objects something reads.
-#[cfg(test)]
-impl Store {
-    pub(crate) fn drop_caches(&mut self) {
-        self.objects = self.objects.iter().map(|(place, object)| (place.key(), object.compact())).collect();
-    }
-
-    pub(crate) fn cached_objects(&self) -> usize {
-        self.objects.iter().filter(|(_, object)| object.is_cached()).count()
     }
 }
 
