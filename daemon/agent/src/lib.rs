@@ -167,23 +167,10 @@ impl Agent {
         peers: Arc<dyn ImagePeers>,
         tokens: Arc<dyn PodTokens>,
     ) -> Self {
-        Self::start_with_storage(config, view, (current, heard), propose, peers, tokens, None)
+        Self::start_with_network(config, view, (current, heard), propose, peers, tokens, (None, None))
     }
 
-    /// As [`Agent::start`]. Pods can mount shared volumes only if there is a `storage`.
-    pub fn start_with_storage(
-        config: AgentConfig,
-        view: View,
-        (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
-        propose: Arc<dyn Propose>,
-        peers: Arc<dyn ImagePeers>,
-        tokens: Arc<dyn PodTokens>,
-        storage: Option<Arc<dyn PodStorage>>,
-    ) -> Self {
-        Self::start_with_network(config, view, (current, heard), propose, peers, tokens, (storage, None))
-    }
-
-    /// As [`Agent::start_with_storage`]. Without a pod network, pods are on Docker's bridge.
+    /// As [`Agent::start`], with shared volumes and the pod network. Without a pod network, pods are on Docker's bridge.
     pub fn start_with_network(
         config: AgentConfig,
         view: View,
