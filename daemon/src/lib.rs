@@ -1,8 +1,8 @@
-//! The daemon that every desktop runs, and its command line.
+//! The daemon that every node runs.
 //!
-//! `app` wires the parts together; `api`, `agent`, `flock`, `remote` and `control` are the parts; `guard` is the process
-//! beside it; `cli` is what a person types. The parts know each other only through the traits in `documents` and `pods`, through
-//! the view, and through `sched`'s `Propose`.
+//! `app` wires the parts together: `api`, `agent`, `flock`, `remote` and `control`. `guard` is the fencing watchdog's
+//! process, and `cli` the command line. `api`, `agent` and `flock` know each other only through the traits of
+//! `gaggle_base`, the local replica and `sched`'s `Propose`; `control` and `remote` call the agent directly.
 
 pub mod app;
 pub mod cli;

@@ -10,7 +10,6 @@ pub mod autoscale;
 pub mod claims;
 pub mod controller;
 pub mod electorate;
-mod formats;
 pub mod images;
 pub mod raft;
 pub mod results;
@@ -19,4 +18,4 @@ pub mod scheduler;
 pub mod state;
 pub mod storage;
 
-pub use formats::Formats;
+pub use gaggle_common::Formats;

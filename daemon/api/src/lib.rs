@@ -6,23 +6,35 @@
 //!
 //! What is particular to a kind stands in [`kinds`], one entry each.
 //!
-//! Each layer imports only earlier ones: `format`, `tokens`, `model`, `http`, `state`, `access`, `verbs`, `routes`.
+//! Each layer imports only earlier ones: `model` (a crate), `tokens`, `http`, `state`, `access`, `verbs`, `routes`,
+//! `leader`.
 
 pub mod access;
-pub mod format;
 mod http;
-mod model;
+mod leader;
 mod routes;
 mod state;
 pub mod tokens;
 mod verbs;
 
+use gaggle_model as model;
+pub use gaggle_model::format;
 pub use http::auth::{self, Authenticate, Tokens, User, require_token};
 pub use http::serve::{self, serve};
 pub use http::version;
+pub use leader::autoscale;
 pub use model::{apply, definition, kinds, patch, schema, status};
-pub use routes::{argo, autoscale, router, router_with};
+pub use routes::{router, router_with};
 pub use state::ApiState;
+
+/// What the daemon needs to run Argo Workflows.
+pub mod argo {
+    pub use crate::leader::argo::execute_forever;
+    pub use crate::routes::argo::artifacts::artifact_routes;
+    pub use crate::routes::argo::rest::{REST_PORT, rest_router};
+    pub use crate::routes::argo::stand_in::ArgoServer;
+    pub use crate::verbs::workflow::WorkflowRules;
+}
 
 #[cfg(test)]
 mod tests;

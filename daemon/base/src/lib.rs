@@ -1,16 +1,22 @@
 //! Traits, clocks and I/O helpers shared by the crates of the daemon.
 //!
-//! The API server and the node agent both depend on this crate and not on each other.
+//! The API server, the node agent and the client all depend on this crate and not on each other.
 
 pub mod accounts;
+#[cfg(target_os = "linux")]
 pub mod boottime;
 pub mod bucket;
 pub mod documents;
+pub mod health;
 pub mod idle;
 pub mod insecure_tls;
+pub mod listing;
 pub mod network;
+pub mod paths;
 pub mod pods;
 pub mod storage;
+pub mod totals;
+pub mod unpack;
 pub mod usage;
 pub mod web;
 pub mod wire;

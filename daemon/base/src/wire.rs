@@ -1,6 +1,6 @@
 //! Frames between daemons: a length, a version byte, and a MessagePack body, all bounded.
 
-use gaggle_gossip::Formats;
+use gaggle_common::Formats;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;

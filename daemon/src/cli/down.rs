@@ -1,13 +1,13 @@
 //! `gaggle down`: this desktop leaves properly, so that the others need not wonder.
 
 use super::Place;
-use super::connection::{Connection, RequestError};
-use super::failure::AlreadyReported;
-use super::follow::lines;
 use crate::control::LEAVE_FAILED;
 use anyhow::Context;
 use axum::http::Method;
 use futures::StreamExt;
+use gaggle_client::connection::{Connection, RequestError};
+use gaggle_client::failure::AlreadyReported;
+use gaggle_client::lines;
 use std::io::Write;
 
 /// Leave the cluster and stop the daemon on this node
@@ -24,7 +24,7 @@ If the cluster still lists this node, run `gaggle up` and then `gaggle down`, or
 List any containers that it left with: docker ps --all --filter label=gaggle.dev/node";
 
 fn has_joined(place: &Place) -> bool {
-    super::up::data_dir(place).is_ok_and(|dir| dir.join("cluster.json").exists())
+    place.data_dir().is_ok_and(|dir| dir.join("cluster.json").exists())
 }
 
 pub async fn run(place: &Place, _args: DownArgs) -> anyhow::Result<()> {

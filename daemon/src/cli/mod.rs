@@ -1,56 +1,21 @@
-//! The command line: one file per verb, each with its `Args` and one `run`.
-//!
-//! Every verb but `up` is a client of the local daemon's API and knows nothing of the daemon's inside. Printing
-//! to standard output happens here and nowhere else in the project.
+//! The command line, and the commands that run or maintain this node: one file per command, each with its `Args` and
+//! one `run`. The commands that only call the API are in `gaggle_client`.
 
-mod apply;
 mod completion;
-mod connection;
-mod cp;
-mod dashboard;
-mod delete;
-mod describe;
-mod discovery;
 mod doctor;
 mod down;
-mod evict;
-mod exec;
-mod failure;
-mod follow;
-mod get;
 mod guard;
 mod hand_over;
-mod image;
-mod kubeconfig;
-mod kubectl;
 mod log;
-mod logs;
-mod manifests;
-mod map;
-mod output;
-mod pause;
-mod port_forward;
-mod recover;
 mod reset;
-mod run;
 mod saved_options;
-mod scale;
 mod service;
-mod status;
-mod sudo;
-mod table;
-mod target;
-mod terminal;
-mod top;
 mod up;
-mod usage;
-mod version;
-mod volume;
-mod wait;
-mod workflow;
 
+use crate::options::OptionError;
 use anyhow::Context;
-use clap::{Args, Parser, Subcommand};
+use clap::{Parser, Subcommand};
+use gaggle_client::{Place, failure};
 use log::Lines;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -58,6 +23,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
 pub use gaggle_base::LOG_VARIABLE;
+pub use gaggle_client::say;
 
 /// Threads of the daemon: a desktop's owner is using the other cores.
 const DAEMON_THREADS: usize = 2;
@@ -93,18 +59,6 @@ Exit codes: 0 success, 1 failure, 2 usage error. exec returns its command's exit
 /// Which versions of the wire and disk formats this process pretends to know, for rehearsing an upgrade.
 const FORMATS_VARIABLE: &str = "GAGGLE_FORMATS";
 
-/// Which daemon is meant.
-#[derive(Args, Clone, Debug, Default, PartialEq)]
-#[command(next_help_heading = "Which daemon")]
-struct Place {
-    /// Where the node keeps its data [default: /var/lib/gaggle for root, else ~/.local/share/gaggle]
-    #[arg(long, global = true, value_name = "DIR", env = "GAGGLE_DATA_DIR")]
-    data_dir: Option<PathBuf>,
-    /// Reach the API by this kubeconfig instead of the one in the data directory
-    #[arg(long, global = true, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
-}
-
 #[derive(Debug, Subcommand)]
 enum Command {
     Up(up::UpArgs),
@@ -122,55 +76,41 @@ enum Command {
         dir: PathBuf,
     },
     #[command(flatten)]
-    Client(ClientCommand),
+    Node(NodeCommand),
+    #[command(flatten)]
+    Client(gaggle_client::Command),
 }
 
-/// The verbs that ask a running daemon.
+/// The commands that call this node's daemon and also examine or change the machine.
 #[derive(Debug, Subcommand)]
-enum ClientCommand {
+enum NodeCommand {
     Down(down::DownArgs),
-    Pause(pause::PauseArgs),
-    Resume(pause::ResumeArgs),
     Reset(reset::ResetArgs),
     Doctor(doctor::DoctorArgs),
-    Evict(evict::EvictArgs),
-    Status(status::StatusArgs),
-    Dashboard(dashboard::DashboardArgs),
-    Recover(recover::RecoverArgs),
-    Kubeconfig(kubeconfig::KubeconfigArgs),
-    Image(image::ImageArgs),
-    Volume(volume::VolumeArgs),
-    Map(Box<map::MapArgs>),
-    Run(Box<run::RunArgs>),
-    Apply(apply::ApplyArgs),
-    Get(get::GetArgs),
-    Describe(describe::DescribeArgs),
-    Logs(logs::LogsArgs),
-    Exec(exec::ExecArgs),
-    Cp(cp::CpArgs),
-    PortForward(port_forward::PortForwardArgs),
-    Delete(delete::DeleteArgs),
-    Scale(scale::ScaleArgs),
-    Top(top::TopArgs),
-    Usage(usage::UsageArgs),
-    Wait(wait::WaitArgs),
-    Workflow(Box<workflow::WorkflowArgs>),
-    Version(version::VersionArgs),
 }
 
 /// The whole process, from arguments to exit code.
 pub fn main() -> ExitCode {
-    let Cli { place, command } = match workflow::parse_as_argo() {
-        Some((place, args)) => Cli { place, command: Command::Client(ClientCommand::Workflow(args.into())) },
+    let Cli { place, command } = match gaggle_client::parse_as_argo() {
+        Some((place, command)) => Cli { place, command: Command::Client(command) },
         None => match Cli::try_parse() {
             Ok(cli) => cli,
-            Err(error) => return failure::report(&kubectl::advice(&error).unwrap_or_else(|| error.exit())),
+            Err(error) => {
+                return report(&gaggle_client::kubectl_advice(&error).unwrap_or_else(|| error.exit()));
+            }
         },
     };
     match run(place, command) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => failure::report(&error),
+        Err(error) => report(&error),
     }
+}
+
+/// Prints an error and chooses the exit code.
+fn report(error: &anyhow::Error) -> ExitCode {
+    let code = failure::report(error);
+    let misused = error.is::<OptionError>().then_some(failure::MISUSED);
+    service::exit_code(error).or(misused).map_or(code, ExitCode::from)
 }
 
 fn run(place: Place, command: Command) -> anyhow::Result<()> {
@@ -203,63 +143,26 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
             log_to(std::io::stderr, "warn,fuser=error");
             Ok(gaggle_storage::mount::run(&dir)?)
         }
-        Command::Client(command) => {
-            log_to(std::io::stderr, "warn");
-            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(ask(&place, command))
+        Command::Node(NodeCommand::Down(args)) => {
+            run_client(service::remove_after(&place, down::run(&place, args)))
         }
+        Command::Node(NodeCommand::Reset(args)) => run_client(reset::run(&place, args)),
+        Command::Node(NodeCommand::Doctor(args)) => run_client(doctor::run(&place, args)),
+        Command::Client(command) => run_client(gaggle_client::run(&place, command)),
     }
 }
 
 /// Lets this process pretend to be the build before or after this one. The only place that reads the variable.
 fn rehearse_upgrade() -> anyhow::Result<()> {
     let Ok(text) = std::env::var(FORMATS_VARIABLE) else { return Ok(()) };
-    let gossip: gaggle_gossip::Formats =
-        text.parse().with_context(|| format!("{FORMATS_VARIABLE}={text}"))?;
-    let gaggle_gossip::Formats { oldest, newest, written } = gossip;
-    gossip.rehearse();
-    gaggle_sched::Formats { oldest, newest, written }.rehearse();
+    text.parse::<gaggle_gossip::Formats>().with_context(|| format!("{FORMATS_VARIABLE}={text}"))?.rehearse();
     Ok(())
 }
 
-async fn ask(place: &Place, command: ClientCommand) -> anyhow::Result<()> {
-    match command {
-        ClientCommand::Pause(args) => pause::pause(place, args).await,
-        ClientCommand::Resume(args) => pause::resume(place, args).await,
-        ClientCommand::Down(args) => service::remove_after(place, down::run(place, args)).await,
-        ClientCommand::Reset(args) => reset::run(place, args).await,
-        ClientCommand::Doctor(args) => doctor::run(place, args).await,
-        ClientCommand::Evict(args) => evict::run(place, args).await,
-        ClientCommand::Status(args) => status::run(place, args).await,
-        ClientCommand::Dashboard(args) => dashboard::run(place, args).await,
-        ClientCommand::Recover(args) => recover::run(place, args).await,
-        ClientCommand::Kubeconfig(args) => kubeconfig::run(place, args).await,
-        ClientCommand::Image(args) => image::run(place, args).await,
-        ClientCommand::Volume(args) => volume::run(place, args).await,
-        ClientCommand::Map(args) => map::run(place, *args).await,
-        ClientCommand::Run(args) => run::run(place, *args).await,
-        ClientCommand::Apply(args) => apply::run(place, args).await,
-        ClientCommand::Get(args) => get::run(place, args).await,
-        ClientCommand::Describe(args) => describe::run(place, args).await,
-        ClientCommand::Logs(args) => logs::run(place, args).await,
-        ClientCommand::Exec(args) => exec::run(place, args).await,
-        ClientCommand::Cp(args) => cp::run(place, args).await,
-        ClientCommand::PortForward(args) => port_forward::run(place, args).await,
-        ClientCommand::Delete(args) => delete::run(place, args).await,
-        ClientCommand::Scale(args) => scale::run(place, args).await,
-        ClientCommand::Top(args) => top::run(place, args).await,
-        ClientCommand::Usage(args) => usage::run(place, args).await,
-        ClientCommand::Wait(args) => wait::run(place, args).await,
-        ClientCommand::Workflow(args) => workflow::run(place, *args).await,
-        ClientCommand::Version(args) => version::run(place, args).await,
-    }
-}
-
-/// Says something to the person who started the daemon. Nobody may be reading any more, which is no reason for a
-/// daemon to stop.
-pub fn say(line: &str) {
-    use std::io::Write;
-    let mut out = std::io::stdout().lock();
-    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+/// Runs a command that calls a daemon.
+fn run_client(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    log_to(std::io::stderr, "warn");
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
 }
 
 /// Makes a writer for each line.

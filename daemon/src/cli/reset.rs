@@ -1,7 +1,5 @@
 //! `gaggle reset`: erase this node's state, so that it can join any cluster as a new node.
 
-use super::connection::{Connection, JSON};
-use super::failure::{AlreadyReported, Usage};
 use super::{Place, down, saved_options, say, service};
 use crate::agent::engine::{Docker, Engine};
 use crate::agent::identity::{CLUSTER, NODE, VOLUMES};
@@ -9,6 +7,8 @@ use crate::datadir::{DataDir, peek_key};
 use crate::node::erase::erase;
 use crate::options::DEFAULT_DOCKER_HOST;
 use anyhow::{Context, ensure};
+use gaggle_client::connection::{Connection, JSON};
+use gaggle_client::failure::{AlreadyReported, Usage};
 use std::io::{IsTerminal, Write};
 use std::path::Path;
 
@@ -29,7 +29,7 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
         place.kubeconfig.is_none(),
         Usage("reset acts only on this machine: leave --kubeconfig out".into())
     );
-    let path = std::path::absolute(super::up::data_dir(place)?)?;
+    let path = std::path::absolute(place.data_dir()?)?;
     let unreadable = || format!("cannot read {}: run this as the user who ran `gaggle up`", path.display());
     if !path.join("lock").try_exists().with_context(unreadable)? {
         say(&format!("no node has run in {}: nothing to do (root's node needs sudo)", path.display()));

@@ -73,7 +73,7 @@ pub fn effective(place: &Place) -> anyhow::Result<UpOptions> {
     let Command::Up(args) = Cli::try_parse_from(["gaggle", "up"])?.command else {
         bail!("`up` is not a command")
     };
-    restore(args, &super::up::data_dir(place)?)?.0.into_options(place, None)
+    restore(args, &place.data_dir()?)?.0.into_options(place, None)
 }
 
 pub fn discard(dir: &Path) -> anyhow::Result<()> {

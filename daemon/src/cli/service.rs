@@ -3,14 +3,14 @@
 //! The unit names only the program and the data directory. The cluster key and the options are saved there first, so
 //! the passphrase is stored nowhere.
 
-use super::connection::{Connection, JSON};
-use super::failure::AlreadyReported;
 use super::up::{UpArgs, tell};
 use super::{Place, saved_options, say};
 use crate::app::{Excluded, Milestone, join};
 use crate::datadir::{peek_key, peek_remembered};
 use crate::options::UpOptions;
 use anyhow::{Context, bail, ensure};
+use gaggle_client::connection::{Connection, JSON};
+use gaggle_client::failure::AlreadyReported;
 use serde_json::Value;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -137,7 +137,7 @@ pub async fn remove_after(
     // A daemon that the cluster did not let go has stopped all the same.
     let has_stopped = left.as_ref().err().is_none_or(|error| error.is::<AlreadyReported>());
     if has_stopped && place.kubeconfig.is_none() {
-        remove(&std::path::absolute(super::up::data_dir(place)?)?)?;
+        remove(&std::path::absolute(place.data_dir()?)?)?;
     }
     left
 }

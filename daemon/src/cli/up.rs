@@ -8,13 +8,16 @@ use crate::options::{
     DockerHost, Label, MOST_VOTERS, MemoryBytes, NodeName, PeerAddress, Phrase, Surroundings, UpOptions,
     Voters, WeakPhrase, collect_labels, parse_api_listen, parse_listen,
 };
+use crate::owner::Share;
 use anyhow::Context;
+use gaggle_client::parse_span;
 use std::ffi::OsString;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::sync::Once;
+use std::time::Duration;
 
 /// Create or join a cluster, and run this node in the foreground or as a service
 ///
@@ -77,7 +80,7 @@ pub struct UpArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub max_pods: Option<u32>,
     #[command(flatten)]
-    pub owner: super::pause::OwnerArgs,
+    pub owner: OwnerArgs,
     /// Maximum number of Raft voters: 1, 3, 5 or 7. Use the same value on every node; the leader's applies [default: 7]
     #[arg(long, value_name = "N")]
     pub voters: Option<Voters>,
@@ -93,6 +96,29 @@ pub struct UpArgs {
     /// Log peer IDs and protocol steps (-vv: everything); GAGGLE_LOG sets an exact filter
     #[arg(short, long, action = clap::ArgAction::Count)]
     pub verbose: u8,
+}
+
+/// A node needs some time to take work after it wakes.
+const LEAST_SLEEP_AFTER: Duration = Duration::from_secs(10);
+const LONGEST_SLEEP_AFTER: Duration = Duration::from_secs(365 * 86_400);
+
+#[derive(clap::Args, Clone, Debug, PartialEq)]
+pub struct OwnerArgs {
+    /// When this node runs pods: always, idle (while its owner is away), or local hours such as 19:00-07:00 [default: always]
+    #[arg(long, value_name = "WHEN")]
+    pub share: Option<Share>,
+    /// Suspend after this long without pods or owner (30m); the cluster wakes the node by Wake-on-LAN [default: never]
+    #[arg(long, value_name = "DURATION", value_parser = parse_sleep_after)]
+    pub sleep_after: Option<Duration>,
+}
+
+fn parse_sleep_after(text: &str) -> anyhow::Result<Duration> {
+    let after = parse_span(text)?;
+    anyhow::ensure!(
+        (LEAST_SLEEP_AFTER..=LONGEST_SLEEP_AFTER).contains(&after),
+        "write a time between 10s and 365d"
+    );
+    Ok(after)
 }
 
 const EXAMPLES: &str = "\
@@ -117,7 +143,7 @@ impl UpArgs {
     pub fn into_options(self, place: &Place, given: Option<Phrase>) -> anyhow::Result<UpOptions> {
         let here = Surroundings::here();
         let phrase = if self.ask { Some(ask_for_phrase()?) } else { given };
-        let data_dir = data_dir(place)?;
+        let data_dir = place.data_dir()?;
         let options = UpOptions {
             phrase,
             weak_phrase: if self.force_weak_phrase { WeakPhrase::Allow } else { WeakPhrase::Refuse },
@@ -211,13 +237,9 @@ impl UpArgs {
     }
 }
 
-pub fn data_dir(place: &Place) -> anyhow::Result<PathBuf> {
-    Ok(place.data_dir.clone().map_or_else(|| Surroundings::here().data_dir(), Ok)?)
-}
-
 /// Runs the daemon with the given options and the saved ones.
 pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow::Result<()> {
-    let dir = data_dir(place)?;
+    let dir = place.data_dir()?;
     let (args, restored) = saved_options::restore(args, &dir)?;
     if !restored.is_empty() {
         tell(Milestone::Step(format!(

@@ -6,28 +6,12 @@ use axum::extract::{Path, Query, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use futures::StreamExt;
+use gaggle_base::totals::{Item, ROOT, Totals};
 use gaggle_sched::state::{Resource, View};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) const ROOT: &str = "/apis/usage.gaggle.dev/v1";
 const ASKED_AT_ONCE: usize = 32;
-
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Totals {
-    pub items: Vec<Item>,
-    /// The nodes that did not answer.
-    pub missing: Vec<String>,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Item {
-    #[serde(flatten)]
-    pub owner: UsageOwner,
-    #[serde(flatten)]
-    pub total: Total,
-}
 
 pub(crate) fn routes(view: View, pods: Arc<FlockPods>) -> Router {
     let router = Router::new().route(&format!("{ROOT}/totals"), get(totals));

@@ -2,36 +2,9 @@
 
 use crate::Storage;
 use crate::storage::blocking;
+use gaggle_base::health::{Health, VolumeHealth};
 use gaggle_sched::storage::{ARTIFACTS, Error, LOGS, Records, Survey};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Health {
-    pub volumes: Vec<VolumeHealth>,
-    /// The stored logs of finished pods.
-    pub logs: VolumeHealth,
-    /// The artifacts of workflows.
-    pub artifacts: VolumeHealth,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct VolumeHealth {
-    /// The volume handle.
-    pub volume: String,
-    /// `namespace/name`; empty without a claim.
-    pub claim: String,
-    pub bytes: u64,
-    pub files: u64,
-    /// Data that exactly one reachable node holds.
-    pub single_copy_bytes: u64,
-    /// Data that no reachable node holds.
-    pub unavailable_bytes: u64,
-    /// Unreachable nodes with copies of such data.
-    pub absent_holders: BTreeSet<String>,
-}
 
 impl Storage {
     /// For data that no reachable node holds: the sets of nodes, by name, of which any one would bring some of it back.

@@ -10,7 +10,6 @@ mod commit;
 mod disk;
 mod files;
 mod health;
-pub mod listing;
 mod logs;
 pub mod mount;
 mod peers;
@@ -19,7 +18,8 @@ mod storage;
 mod upkeep;
 
 pub use cluster::{Cluster, Peer};
-pub use health::{Health, VolumeHealth};
+pub use gaggle_base::health::{Health, VolumeHealth};
+pub use gaggle_base::listing;
 pub use logs::PodLogs;
 pub use routes::routes;
 pub use storage::{Config, DEFAULT_GRACE, Storage};

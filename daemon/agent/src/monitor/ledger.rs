@@ -1,5 +1,7 @@
 //! What pods have used on this node, by day and owner. It is kept on this node's disk alone, one JSON file per UTC day.
 
+pub use gaggle_base::totals::{Owner, Total};
+
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -10,46 +12,6 @@ use std::sync::{Mutex, PoisonError};
 const KEPT: SignedDuration = SignedDuration::from_hours(400 * 24);
 /// The owners in one day's file or in one answer. Further ones count toward their namespace only.
 const MAX_OWNERS: usize = 10_000;
-
-/// Whose use it is. All but the namespace is empty for pods that no Job or Workflow owns.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Owner {
-    pub namespace: String,
-    pub kind: String,
-    pub name: String,
-    pub uid: String,
-    /// Of a workflow's pod.
-    pub template: String,
-    pub container: String,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Total {
-    pub core_seconds: f64,
-    pub byte_seconds: f64,
-    pub requested_core_seconds: f64,
-    pub requested_byte_seconds: f64,
-    /// The highest use and request of any one container.
-    pub peak_millicores: u64,
-    pub peak_bytes: u64,
-    pub request_millicores: u64,
-    pub request_bytes: u64,
-}
-
-impl Total {
-    pub fn add(&mut self, more: &Self) {
-        self.core_seconds += more.core_seconds;
-        self.byte_seconds += more.byte_seconds;
-        self.requested_core_seconds += more.requested_core_seconds;
-        self.requested_byte_seconds += more.requested_byte_seconds;
-        self.peak_millicores = self.peak_millicores.max(more.peak_millicores);
-        self.peak_bytes = self.peak_bytes.max(more.peak_bytes);
-        self.request_millicores = self.request_millicores.max(more.request_millicores);
-        self.request_bytes = self.request_bytes.max(more.request_bytes);
-    }
-}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

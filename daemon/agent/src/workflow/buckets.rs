@@ -1,11 +1,11 @@
 //! Artifacts in buckets, in Argo's layout: one `.tar.gz` object, or with `archive: none` one object per file.
 
-use super::unpack::room;
 use super::{Stores, save};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use gaggle_base::bucket::Bucket;
 use gaggle_base::pods::ByteStream;
+use gaggle_base::unpack::room;
 use gaggle_workflow::record::Artifact;
 use gaggle_workflow::spec::Location;
 use std::collections::BTreeMap;
@@ -85,7 +85,7 @@ pub async fn upload(
 /// Returns the size of the new file.
 fn compress(from: &Path, to: &Path, level: Option<u32>) -> io::Result<u64> {
     if from.metadata()?.len() > room(from)? {
-        return Err(super::unpack::too_large());
+        return Err(gaggle_base::unpack::too_large());
     }
     let level = level.map_or_else(Compression::default, |level| Compression::new(level.min(9)));
     let mut encoder = GzEncoder::new(File::create(to)?, level);

@@ -1,11 +1,11 @@
 //! Fills the volume of a pod's input artifacts. The volume appears only when it is complete.
 
-use super::unpack::{room, unpack};
 use super::{Stores, about, buckets, save};
 use crate::spec::VOLUMES;
 use flate2::read::MultiGzDecoder;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::storage::ArtifactError;
+use gaggle_base::unpack::{room, unpack};
 use gaggle_base::web;
 use gaggle_workflow::record::Artifact;
 use gaggle_workflow::task::{INPUTS_VOLUME, artifact_file};

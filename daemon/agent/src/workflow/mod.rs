@@ -3,14 +3,14 @@
 mod buckets;
 pub(crate) mod inputs;
 pub(crate) mod outputs;
-mod unpack;
 
-pub use unpack::unpack;
+pub use gaggle_base::unpack::unpack;
 
 use crate::engine::EngineError;
 use futures::TryStreamExt;
 use gaggle_base::pods::ByteStream;
 use gaggle_base::storage::{ArtifactError, PodStorage};
+use gaggle_base::unpack::too_large;
 use gaggle_sched::state::View;
 use std::io;
 use std::path::Path;
@@ -35,7 +35,7 @@ impl Stores {
 async fn save(mut content: ByteStream, to: &Path, left: &mut u64) -> io::Result<()> {
     let mut file = tokio::fs::File::create(to).await?;
     while let Some(part) = content.try_next().await? {
-        *left = left.checked_sub(part.len() as u64).ok_or_else(unpack::too_large)?;
+        *left = left.checked_sub(part.len() as u64).ok_or_else(too_large)?;
         file.write_all(&part).await?;
     }
     file.flush().await

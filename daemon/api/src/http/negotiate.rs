@@ -2,7 +2,7 @@
 
 use crate::model::kinds::Kind;
 use crate::model::status::ApiError;
-use crate::model::table::{RowObject, partial, table};
+use crate::model::table::{RowObject, partial};
 use axum::http::{HeaderMap, header};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -87,7 +87,7 @@ impl Form {
             Self::Partial => partial(object),
             Self::Table(with) => {
                 let revision = object.pointer("/metadata/resourceVersion").cloned().unwrap_or_default();
-                table(kind, [object], json!({"resourceVersion": revision}), with, now)
+                kind.table([object], json!({"resourceVersion": revision}), with, now)
             }
         }
     }
@@ -101,7 +101,7 @@ impl Form {
         now: Timestamp,
     ) -> Value {
         match self {
-            Self::Table(with) => table(kind, objects, metadata, with, now),
+            Self::Table(with) => kind.table(objects, metadata, with, now),
             Self::Object => json!({
                 "kind": kind.list, "apiVersion": kind.api_version(), "metadata": metadata,
                 "items": objects.into_iter().map(|object| kind.shown(object).into_owned()).collect::<Vec<_>>(),

@@ -166,7 +166,7 @@ fn bound(kind: &Kind, current: &Value, pod: &Pod, binding: &Value) -> Result<Val
         }
     }
     let mut problems = Problems::default();
-    metadata::check(kind, &object, &mut problems);
+    kind.check_metadata(&object, &mut problems);
     let causes = problems.into_causes();
     if !causes.is_empty() {
         return Err(ApiError::invalid(kind, text(current, "/metadata/name"), &causes));

@@ -143,10 +143,7 @@ fn one(state: &ApiState, plural: &str, namespace: &str, name: &str) -> Result<Va
 }
 
 /// What these desktops say. One that does not answer is left out, as one without metrics is in Kubernetes.
-pub(super) async fn ask(
-    state: &ApiState,
-    nodes: impl IntoIterator<Item = String>,
-) -> BTreeMap<String, Measured> {
+pub async fn ask(state: &ApiState, nodes: impl IntoIterator<Item = String>) -> BTreeMap<String, Measured> {
     let asked = nodes.into_iter().map(async |node| match state.usages.measured(&node).await {
         Ok(measured) => Some((node, measured)),
         Err(error) => {

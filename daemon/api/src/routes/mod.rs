@@ -2,7 +2,6 @@
 
 pub mod account_token;
 pub mod argo;
-pub mod autoscale;
 pub mod binding;
 pub mod components;
 pub mod credentials;
@@ -14,11 +13,10 @@ pub mod metrics;
 pub mod monitoring;
 pub mod openapi;
 pub mod proxy;
-mod resize;
+pub mod resize;
 pub mod reviews;
 pub mod scale;
 pub mod stream;
-mod vertical;
 pub mod watch;
 
 use crate::access;

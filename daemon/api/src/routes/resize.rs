@@ -60,13 +60,13 @@ pub async fn answer(
     Ok(response)
 }
 
-pub(super) fn target(namespace: String, name: String) -> Result<Target, ApiError> {
+pub fn target(namespace: String, name: String) -> Result<Target, ApiError> {
     let kind = kinds::find("", "v1", "pods").ok_or_else(ApiError::no_such_path)?.clone();
     Ok(Target { kind, namespace, name, subresource: None })
 }
 
 /// Gives the pod the resources of the pod that `wish` makes of it. `wish` also returns warnings.
-pub(super) async fn resize(
+pub async fn resize(
     state: &ApiState,
     target: &Target,
     query: &Query,

@@ -69,7 +69,7 @@ impl Generator<'_> {
 /// The paths of the fields that validation refuses, without list indexes.
 fn refused_fields(kind: &Kind, object: &Value, old: Option<&Value>) -> Vec<String> {
     let mut problems = Problems::default();
-    metadata::check(kind, object, &mut problems);
+    kind.check_metadata(object, &mut problems);
     kind.validate(object, old, &mut problems);
     let causes = problems.into_causes();
     assert!(causes.iter().all(|cause| !cause.message.is_empty()), "a refusal gives no reason: {object}");

@@ -166,7 +166,7 @@ fn begin(
     let metadata = child(object, "metadata");
     let prefix = text(metadata, "/generateName").to_owned();
     if text(metadata, "/name").is_empty() && !prefix.is_empty() {
-        metadata::check_generate_name(kind, &prefix, &mut problems);
+        kind.check_generate_name(&prefix, &mut problems);
         let cut = prefix.char_indices().nth(GENERATED_PREFIX).map_or(prefix.len(), |(at, _)| at);
         set(metadata, "name", format!("{}{}", &prefix[..cut], suffix()));
     }
@@ -194,7 +194,7 @@ fn begin(
     kind.begin(object);
     let generated_badly = problems.into_causes();
     let mut problems = Problems::default();
-    metadata::check(kind, object, &mut problems);
+    kind.check_metadata(object, &mut problems);
     kind.validate(object, None, &mut problems);
     if kind.is("", "Pod") {
         validate::pod::create(object, &mut problems);

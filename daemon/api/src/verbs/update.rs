@@ -446,7 +446,7 @@ fn prepare(target: &Target, current: &Value, wished: Value) -> Result<(Value, Va
     if !causes.is_empty() {
         // An earlier build may have accepted the same: nobody could edit the object any more, or let it go.
         let mut known = Problems::default();
-        metadata::check(kind, &before, &mut known);
+        kind.check_metadata(&before, &mut known);
         if is_checked(target) {
             kind.validate(&before, Some(&before), &mut known);
         }
@@ -472,7 +472,7 @@ fn is_checked(target: &Target) -> bool {
 fn causes_against(target: &Target, object: &Value, before: &Value, known: Vec<Cause>) -> Vec<Cause> {
     let kind = &*target.kind;
     let mut problems = Problems::beyond(known);
-    metadata::check(kind, object, &mut problems);
+    kind.check_metadata(object, &mut problems);
     metadata::check_update(object, before, &mut problems);
     match part_of(target) {
         Part::EphemeralContainers => {

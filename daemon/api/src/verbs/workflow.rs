@@ -169,7 +169,7 @@ impl ApiRules for WorkflowRules {
         Kind::default(kind, &mut object);
         kind.begin(&mut object);
         let mut problems = Problems::default();
-        metadata::check(kind, &object, &mut problems);
+        kind.check_metadata(&object, &mut problems);
         kind.validate(&object, None, &mut problems);
         if kind.is("", "Pod") {
             validate::pod::create(&object, &mut problems);

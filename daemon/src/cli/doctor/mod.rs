@@ -4,12 +4,12 @@ mod engine;
 mod machine;
 mod peers;
 
-use super::connection::{Connection, JSON};
-use super::failure::{AlreadyReported, Usage};
 use super::{Place, saved_options, say};
 use crate::datadir::peek_remembered;
 use crate::options::{ROOT_DATA_DIR, UpOptions};
 use crate::remote::checkup::Peer;
+use gaggle_client::connection::{Connection, JSON};
+use gaggle_client::failure::{AlreadyReported, Usage};
 use serde_json::Value;
 use std::path::Path;
 

@@ -1,14 +1,12 @@
 //! Addresses as people write them: with a port or without.
 
-use super::OptionError;
+use super::{DEFAULT_API_PORT, OptionError};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 
 /// Where desktops talk to each other.
 pub const DEFAULT_PEER_PORT: u16 = 7474;
-/// Where the Kubernetes API listens, as everywhere.
-pub const DEFAULT_API_PORT: u16 = 6443;
 
 /// `IP:PORT`, `IP`, `PORT` or `:PORT`, for desktop-to-desktop traffic.
 pub fn parse_listen(text: &str) -> Result<SocketAddr, OptionError> {

@@ -9,14 +9,16 @@ mod quantity;
 #[cfg(test)]
 mod tests;
 
-pub use address::{DEFAULT_API_PORT, DEFAULT_PEER_PORT, PeerAddress, parse_api_listen, parse_listen};
+pub use address::{DEFAULT_PEER_PORT, PeerAddress, parse_api_listen, parse_listen};
 pub use flock::{Autonomy, MOST_VOTERS, Voters};
+pub use gaggle_base::paths::{DEFAULT_API_PORT, ROOT_DATA_DIR, admin_kubeconfig};
 pub use quantity::{CpuMillis, MemoryBytes};
 
+use gaggle_base::paths::Account;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::str::FromStr;
 
 /// A passphrase longer than this is a mistaken file, not a phrase.
@@ -261,32 +263,16 @@ pub struct Surroundings {
 
 impl Surroundings {
     pub fn here() -> Self {
-        let directory = |variable| std::env::var_os(variable).filter(|v| !v.is_empty()).map(PathBuf::from);
-        Self {
-            host_name: nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned(),
-            home: directory("HOME"),
-            // The XDG rules: a relative path there is to be ignored.
-            xdg_data_home: directory("XDG_DATA_HOME").filter(|path| path.is_absolute()),
-            root: nix::unistd::geteuid().is_root(),
-        }
+        let Account { home, xdg_data_home, root } = Account::current();
+        let host_name = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
+        Self { host_name, home, xdg_data_home, root }
     }
 
     /// Where a node keeps its data unless told otherwise.
     pub fn data_dir(&self) -> Result<PathBuf, OptionError> {
-        if self.root {
-            return Ok(PathBuf::from(ROOT_DATA_DIR));
-        }
-        let base = self.xdg_data_home.clone().or_else(|| Some(self.home.as_ref()?.join(".local/share")));
-        base.map(|base| base.join("gaggle")).ok_or(OptionError::NoHome)
+        let Self { home, xdg_data_home, root, .. } = self.clone();
+        Account { home, xdg_data_home, root }.data_dir().ok_or(OptionError::NoHome)
     }
-}
-
-/// Where root's daemon keeps its data.
-pub const ROOT_DATA_DIR: &str = "/var/lib/gaggle";
-
-/// The kubeconfig that the daemon writes for the commands of its own desktop (0600).
-pub fn admin_kubeconfig(data_dir: &Path) -> PathBuf {
-    data_dir.join("admin.kubeconfig")
 }
 
 /// Everything that `gaggle up` was told, valid and complete.

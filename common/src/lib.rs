@@ -1,0 +1,5 @@
+//! What both `gossip` and `sched` need, which do not depend on each other.
+
+mod formats;
+
+pub use formats::{BadFormats, Formats};

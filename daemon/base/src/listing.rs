@@ -1,0 +1,82 @@
+//! The JSON form of files in the `persistentvolumeclaims/files` subresource, shared by server and client.
+
+use gaggle_sched::storage::{Error, Extent, Inode, Name};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
+use serde::{Deserialize, Serialize};
+use std::io::{self, Read};
+
+pub use gaggle_sched::storage::Kind;
+
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+
+/// One line of a listing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Entry {
+    /// Relative to the listed path, which itself comes first with an empty one. See [`escape`].
+    pub path: String,
+    pub kind: Kind,
+    pub size: u64,
+    pub mode: u16,
+    pub mtime_ns: i64,
+    /// The escaped target of a symbolic link.
+    pub target: Option<String>,
+    /// Consecutive parts of the content: size and BLAKE3 hash. A part without a hash is all zeros.
+    pub parts: Vec<(u64, Option<String>)>,
+}
+
+/// Percent-encodes a path, since file names need not be UTF-8.
+pub fn escape(path: &[u8]) -> String {
+    percent_encode(path, ESCAPED).to_string()
+}
+
+pub fn unescape(path: &str) -> Vec<u8> {
+    percent_decode_str(path).collect()
+}
+
+/// The names in an escaped path.
+pub fn parse_path(path: &str) -> Result<Vec<Name>, Error> {
+    let bytes = unescape(path);
+    let names = bytes.split(|byte| *byte == b'/').filter(|name| !matches!(*name, b"" | b"."));
+    let check = |name: &[u8]| match name {
+        b".." => Err(Error::Invalid("a path in a volume cannot contain \"..\": start from its root".into())),
+        _ => Ok(Name::from(name)),
+    };
+    names.map(check).collect()
+}
+
+impl Entry {
+    pub fn of(path: &[Name], inode: &Inode) -> Self {
+        let hash = |extent: &Extent| match extent {
+            Extent::Inline(bytes) => Some(blake3::hash(bytes).to_string()),
+            Extent::Piece(hash, _) => Some(hash.to_string()),
+            Extent::Zeros(_) => None,
+        };
+        Self {
+            path: path.iter().map(|name| escape(name)).collect::<Vec<_>>().join("/"),
+            kind: inode.kind,
+            size: inode.size(),
+            mode: inode.mode,
+            mtime_ns: inode.mtime_ns,
+            target: inode.link_target().map(escape),
+            parts: inode.extents.iter().map(|extent| (extent.size(), hash(extent))).collect(),
+        }
+    }
+
+    /// Whether a local file has the same content.
+    pub fn matches(&self, mut file: std::fs::File) -> io::Result<bool> {
+        if self.kind != Kind::File || file.metadata()?.len() != self.size {
+            return Ok(false);
+        }
+        for (size, expected) in &self.parts {
+            let hash = |bytes: &mut dyn Read| {
+                blake3::Hasher::new()
+                    .update_reader(bytes.take(*size))
+                    .map(|hasher| hasher.finalize().to_string())
+            };
+            if hash(&mut file)? != expected.clone().map_or_else(|| hash(&mut io::repeat(0)), Ok)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}

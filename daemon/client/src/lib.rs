@@ -1,0 +1,139 @@
+//! The commands that only call a node's API: one module per command, each with its `Args` and one `run`.
+//!
+//! This crate knows nothing of the daemon's inside. It must not depend on the agent, libp2p, FUSE or netlink.
+
+mod apply;
+pub mod connection;
+mod cp;
+mod dashboard;
+mod delete;
+mod describe;
+mod discovery;
+mod evict;
+mod exec;
+pub mod failure;
+mod follow;
+mod get;
+mod image;
+mod kubeconfig;
+mod kubectl;
+mod logs;
+mod manifests;
+mod map;
+mod output;
+mod pause;
+mod port_forward;
+mod recover;
+mod run;
+mod scale;
+mod status;
+mod sudo;
+mod table;
+mod target;
+mod terminal;
+mod top;
+mod usage;
+mod version;
+mod volume;
+mod wait;
+mod workflow;
+
+pub use follow::lines;
+pub use kubectl::advice as kubectl_advice;
+pub use pause::parse_span;
+
+use clap::{Args, Subcommand};
+use failure::Usage;
+use gaggle_base::paths::Account;
+use std::path::PathBuf;
+
+/// Which daemon is meant.
+#[derive(Args, Clone, Debug, Default, PartialEq)]
+#[command(next_help_heading = "Which daemon")]
+pub struct Place {
+    /// Where the node keeps its data [default: /var/lib/gaggle for root, else ~/.local/share/gaggle]
+    #[arg(long, global = true, value_name = "DIR", env = "GAGGLE_DATA_DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Reach the API by this kubeconfig instead of the one in the data directory
+    #[arg(long, global = true, value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+}
+
+impl Place {
+    pub fn data_dir(&self) -> Result<PathBuf, Usage> {
+        let dir = self.data_dir.clone().or_else(|| Account::current().data_dir());
+        let remedy = "there is no home directory to keep the node's data in: name one with --data-dir DIR";
+        dir.ok_or_else(|| Usage(remedy.into()))
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    Pause(pause::PauseArgs),
+    Resume(pause::ResumeArgs),
+    Evict(evict::EvictArgs),
+    Status(status::StatusArgs),
+    Dashboard(dashboard::DashboardArgs),
+    Recover(recover::RecoverArgs),
+    Kubeconfig(kubeconfig::KubeconfigArgs),
+    Image(image::ImageArgs),
+    Volume(volume::VolumeArgs),
+    Map(Box<map::MapArgs>),
+    Run(Box<run::RunArgs>),
+    Apply(apply::ApplyArgs),
+    Get(get::GetArgs),
+    Describe(describe::DescribeArgs),
+    Logs(logs::LogsArgs),
+    Exec(exec::ExecArgs),
+    Cp(cp::CpArgs),
+    PortForward(port_forward::PortForwardArgs),
+    Delete(delete::DeleteArgs),
+    Scale(scale::ScaleArgs),
+    Top(top::TopArgs),
+    Usage(usage::UsageArgs),
+    Wait(wait::WaitArgs),
+    Workflow(Box<workflow::WorkflowArgs>),
+    Version(version::VersionArgs),
+}
+
+/// Parses the command line if the program was started as `argo`.
+pub fn parse_as_argo() -> Option<(Place, Command)> {
+    workflow::parse_as_argo().map(|(place, args)| (place, Command::Workflow(args.into())))
+}
+
+pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Pause(args) => pause::pause(place, args).await,
+        Command::Resume(args) => pause::resume(place, args).await,
+        Command::Evict(args) => evict::run(place, args).await,
+        Command::Status(args) => status::run(place, args).await,
+        Command::Dashboard(args) => dashboard::run(place, args).await,
+        Command::Recover(args) => recover::run(place, args).await,
+        Command::Kubeconfig(args) => kubeconfig::run(place, args).await,
+        Command::Image(args) => image::run(place, args).await,
+        Command::Volume(args) => volume::run(place, args).await,
+        Command::Map(args) => map::run(place, *args).await,
+        Command::Run(args) => run::run(place, *args).await,
+        Command::Apply(args) => apply::run(place, args).await,
+        Command::Get(args) => get::run(place, args).await,
+        Command::Describe(args) => describe::run(place, args).await,
+        Command::Logs(args) => logs::run(place, args).await,
+        Command::Exec(args) => exec::run(place, args).await,
+        Command::Cp(args) => cp::run(place, args).await,
+        Command::PortForward(args) => port_forward::run(place, args).await,
+        Command::Delete(args) => delete::run(place, args).await,
+        Command::Scale(args) => scale::run(place, args).await,
+        Command::Top(args) => top::run(place, args).await,
+        Command::Usage(args) => usage::run(place, args).await,
+        Command::Wait(args) => wait::run(place, args).await,
+        Command::Workflow(args) => workflow::run(place, *args).await,
+        Command::Version(args) => version::run(place, args).await,
+    }
+}
+
+/// Prints a line. A closed standard output is no reason to stop.
+pub fn say(line: &str) {
+    use std::io::Write;
+    let mut out = std::io::stdout().lock();
+    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+}

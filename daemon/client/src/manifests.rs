@@ -1,0 +1,237 @@
+//! Reads manifests: YAML or JSON, several documents, files, directories, standard input.
+//!
+//! Everything is read and checked before anything is sent, so that a malformed document changes nothing.
+
+use super::connection::Connection;
+use super::discovery::{Catalogue, ResourceType};
+use super::failure::Usage;
+use super::target::{NamespaceArgs, check_name};
+use anyhow::{Context, anyhow, bail, ensure};
+use gaggle_model::format::document;
+use serde_json::Value;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+/// The largest known manifest, Argo's install.yaml with its schemas, has 3 MB.
+pub const MAX_MANIFEST_BYTES: u64 = 32 << 20;
+/// Deeper directories are a loop of links.
+const MAX_DIRECTORY_DEPTH: usize = 32;
+
+/// Where manifests come from.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub struct ManifestArgs {
+    /// A file or directory of manifests, or - for standard input (may be repeated)
+    #[arg(id = "files", short = 'f', long = "filename", value_name = "FILE|DIR|-")]
+    files: Vec<PathBuf>,
+    /// Also read subdirectories
+    #[arg(short = 'R', long, requires = "files")]
+    recursive: bool,
+}
+
+impl ManifestArgs {
+    pub fn of(file: PathBuf) -> Self {
+        Self { files: vec![file], ..Self::default() }
+    }
+
+    pub fn is_given(&self) -> bool {
+        !self.files.is_empty()
+    }
+
+    /// All objects of all sources, in order.
+    pub fn read(&self) -> anyhow::Result<Vec<Manifest>> {
+        let mut manifests = Vec::new();
+        for file in &self.files {
+            if file.to_str().is_some_and(|name| name.starts_with("http://") || name.starts_with("https://")) {
+                let advice =
+                    format!("URLs are not supported: use curl -fsSL {0} | gaggle apply -f -", file.display());
+                return Err(Usage(advice).into());
+            }
+            for path in self.expand(file)? {
+                parse(read_file(&path)?, &source_name(&path), &mut manifests)?;
+            }
+        }
+        ensure!(!manifests.is_empty() || self.files.is_empty(), "no objects found in the given manifests");
+        Ok(manifests)
+    }
+
+    /// A file itself, or the manifests of a directory in the order of their names.
+    fn expand(&self, path: &Path) -> anyhow::Result<Vec<PathBuf>> {
+        if path == "-" || !path.is_dir() {
+            return Ok(vec![path.to_owned()]);
+        }
+        let mut found = Vec::new();
+        self.collect(path, 0, &mut found)?;
+        Ok(found)
+    }
+
+    fn collect(&self, dir: &Path, depth: usize, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
+        ensure!(depth <= MAX_DIRECTORY_DEPTH, "{}: directories too deep, or a loop of links", dir.display());
+        let named = || dir.display().to_string();
+        let entries: Result<Vec<_>, _> = std::fs::read_dir(dir).with_context(named)?.collect();
+        let mut paths: Vec<PathBuf> =
+            entries.with_context(named)?.iter().map(std::fs::DirEntry::path).collect();
+        paths.sort();
+        for path in paths {
+            if path.is_dir() {
+                if self.recursive {
+                    self.collect(&path, depth + 1, found)?;
+                }
+            } else if path.extension().is_some_and(|kind| kind == "yaml" || kind == "yml" || kind == "json") {
+                found.push(path);
+            }
+        }
+        Ok(())
+    }
+}
+
+pub fn source_name(path: &Path) -> String {
+    if path == "-" { "standard input".into() } else { path.display().to_string() }
+}
+
+/// The bytes of a file, or of standard input for `-`.
+pub fn read_file(path: &Path) -> anyhow::Result<Vec<u8>> {
+    let read = || {
+        let source: Box<dyn Read> =
+            if path == "-" { Box::new(std::io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
+        let mut bytes = Vec::new();
+        source.take(MAX_MANIFEST_BYTES + 1).read_to_end(&mut bytes)?;
+        check_size(&bytes).map(|()| bytes)
+    };
+    read().with_context(|| source_name(path))
+}
+
+pub fn check_size(bytes: &[u8]) -> anyhow::Result<()> {
+    ensure!(bytes.len() as u64 <= MAX_MANIFEST_BYTES, "larger than {} MiB", MAX_MANIFEST_BYTES >> 20);
+    Ok(())
+}
+
+/// The documents of a file that are not empty, each with its name for messages.
+pub fn documents(bytes: &[u8], source: &str) -> anyhow::Result<Vec<(String, Value)>> {
+    let text = document::decode(bytes).map_err(|why| anyhow!("{source}: {why}"))?;
+    let documents = document::read_all(&text).map_err(|error| anyhow!("{source}, {error}"))?;
+    let filled = documents.into_iter().zip(1..).filter(|(document, _)| !document.value.is_null());
+    let named = filled.map(|(document, number)| {
+        let name = format!("{source}, document {number}");
+        let value = document.unambiguous().map_err(|why| anyhow!("{name}: {why}"))?;
+        Ok((name, value))
+    });
+    named.collect()
+}
+
+/// One object that somebody wrote down.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Manifest {
+    pub object: Value,
+    /// File and document, for messages.
+    pub source: String,
+}
+
+impl Manifest {
+    pub fn api_version(&self) -> &str {
+        self.object["apiVersion"].as_str().unwrap_or_default()
+    }
+
+    pub fn kind(&self) -> &str {
+        self.object["kind"].as_str().unwrap_or_default()
+    }
+
+    pub fn name(&self) -> anyhow::Result<&str> {
+        let metadata = &self.object["metadata"];
+        match metadata["name"].as_str() {
+            Some(name) => {
+                check_name(name).with_context(|| self.source.clone())?;
+                Ok(name)
+            }
+            None if metadata.get("generateName").is_some() => bail!(
+                "{}: cannot use generateName with apply; use kubectl create, or give it a name",
+                self.source
+            ),
+            None => bail!("{}: metadata.name is missing", self.source),
+        }
+    }
+
+    /// The namespace to use in paths: the object's own, which `resolve` has filled in.
+    pub fn namespace(&self, resource: &ResourceType) -> Option<String> {
+        let own = self.object["metadata"]["namespace"].as_str();
+        own.filter(|_| resource.namespaced).map(str::to_owned)
+    }
+}
+
+/// Finds each manifest's resource, and gives it the namespace that it leaves open.
+pub fn resolve(
+    catalogue: &Catalogue,
+    connection: &Connection,
+    namespace: &NamespaceArgs,
+    manifests: Vec<Manifest>,
+) -> anyhow::Result<Vec<(Manifest, ResourceType)>> {
+    let default = namespace.resolve(connection)?;
+    manifests
+        .into_iter()
+        .map(|mut manifest| {
+            manifest.name()?;
+            let resource =
+                catalogue.of_manifest(manifest.api_version(), manifest.kind()).with_context(|| {
+                    format!(
+                        "{}: this cluster knows no kind \"{}\" in version \"{}\"",
+                        manifest.source,
+                        manifest.kind(),
+                        manifest.api_version()
+                    )
+                })?;
+            if resource.namespaced {
+                settle_namespace(&mut manifest, namespace.namespace.as_deref(), &default)?;
+            }
+            Ok((manifest, resource.clone()))
+        })
+        .collect()
+}
+
+pub fn settle_namespace(manifest: &mut Manifest, asked: Option<&str>, default: &str) -> anyhow::Result<()> {
+    let own = manifest.object["metadata"]["namespace"].as_str();
+    let own = own.filter(|own| !own.is_empty()).map(str::to_owned);
+    match (own, asked) {
+        (Some(own), Some(asked)) if own != asked => bail!(
+            "{}: the object says namespace \"{own}\", the command line -n {asked}: make them agree",
+            manifest.source
+        ),
+        (Some(own), _) => check_name(&own).with_context(|| manifest.source.clone()),
+        (None, _) => {
+            manifest.object["metadata"]["namespace"] = Value::String(default.to_owned());
+            Ok(())
+        }
+    }
+}
+
+/// Adds the objects of all documents of a file.
+pub fn parse(bytes: impl AsRef<[u8]>, source: &str, manifests: &mut Vec<Manifest>) -> anyhow::Result<()> {
+    documents(bytes.as_ref(), source)?.into_iter().try_for_each(|(name, object)| add(object, name, manifests))
+}
+
+fn add(mut object: Value, source: String, manifests: &mut Vec<Manifest>) -> anyhow::Result<()> {
+    ensure!(object.is_object(), "{source}: not an object with apiVersion, kind and metadata");
+    let has = |object: &Value, field: &str| object[field].as_str().is_some_and(|text| !text.is_empty());
+    let item_kind = object["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).map(str::to_owned);
+    if let Some(kind) = item_kind
+        && let Some(items) = object.get_mut("items").filter(|items| items.is_array() || items.is_null())
+    {
+        let items = items.as_array_mut().map(std::mem::take).unwrap_or_default();
+        for (mut item, number) in items.into_iter().zip(1..) {
+            // The items of a typed list, such as a PodList, do not repeat their type.
+            if item.is_object() && !has(&item, "apiVersion") && !has(&item, "kind") {
+                item["apiVersion"] = object["apiVersion"].clone();
+                item["kind"] = kind.as_str().into();
+            }
+            add(item, format!("{source}, item {number}"), manifests)?;
+        }
+        return Ok(());
+    }
+    for field in ["apiVersion", "kind"] {
+        ensure!(has(&object, field), "{source}: {field} is missing");
+    }
+    ensure!(object["metadata"].is_object(), "{source}: metadata is missing");
+    manifests.push(Manifest { object, source });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,54 @@
+//! `gaggle pause` and `gaggle resume`.
+
+use super::Place;
+use super::connection::{Connection, JSON};
+use super::target::parse_duration;
+use axum::http::Method;
+use serde_json::json;
+use std::io::Write;
+use std::time::Duration;
+
+/// A bare number is refused: `--for 2` hardly means seconds.
+pub fn parse_span(text: &str) -> anyhow::Result<Duration> {
+    anyhow::ensure!(text.parse::<u64>().is_err(), "add a unit: {text}m, {text}h or {text}d");
+    parse_duration(text)
+}
+
+/// Take this node back: freeze its pods and keep new ones away
+///
+/// Pods behind a Service move to other nodes at once. Other pods move after ten minutes, without using up retries.
+#[derive(clap::Args, Debug)]
+pub struct PauseArgs {
+    /// Resume after this long, such as 2h [default: at `gaggle resume`]
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_span)]
+    span: Option<Duration>,
+}
+
+/// End a pause of this node
+#[derive(clap::Args, Debug)]
+pub struct ResumeArgs {}
+
+pub async fn pause(place: &Place, args: PauseArgs) -> anyhow::Result<()> {
+    let seconds = args.span.map(|span| span.as_secs());
+    let node = set(place, true, seconds).await?;
+    let span = seconds
+        .map(|seconds| format!(" for {}", super::describe::age::span(seconds.try_into().unwrap_or(0))));
+    Ok(writeln!(
+        std::io::stdout(),
+        "{node} is paused{}; `gaggle resume` ends that",
+        span.unwrap_or_default()
+    )?)
+}
+
+pub async fn resume(place: &Place, _: ResumeArgs) -> anyhow::Result<()> {
+    Ok(writeln!(std::io::stdout(), "{} follows its --share policy again", set(place, false, None).await?)?)
+}
+
+/// Returns the node's name.
+async fn set(place: &Place, paused: bool, seconds: Option<u64>) -> anyhow::Result<String> {
+    let request = json!({"paused": paused, "seconds": seconds});
+    let answer =
+        Connection::open(place).await?.write(Method::POST, "/gaggle/v1/pause", JSON, &request).await?;
+    answer["warning"].as_str().inspect(|warning| eprintln!("Warning: {warning}"));
+    Ok(answer["node"].as_str().unwrap_or_default().to_owned())
+}

@@ -1,0 +1,156 @@
+//! `gaggle volume get`. All writes go through a handle on the target directory, so no name or link leads out of it.
+
+use super::PARALLEL;
+use super::progress::Progress;
+use super::remote::{Remote, below, own_name, path_of, printable};
+use crate::sudo;
+use anyhow::Context;
+use cap_std::fs::{Dir, OpenOptions, OpenOptionsExt};
+use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_base::listing::{Entry, Kind};
+use k8s_openapi::jiff::Timestamp;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Longer than the daemon waits for a node that holds the data.
+const SILENCE: Duration = Duration::from_secs(150);
+
+pub async fn run(source: &Remote<'_>, target: &Path) -> anyhow::Result<()> {
+    if target == Path::new("-") {
+        return download(source, &mut std::io::stdout()).await;
+    }
+    let entries = source.list(u32::MAX).await?;
+    let is_directory = entries.first().is_some_and(|top| top.kind == Kind::Directory);
+    let (root, top) = match own_name(target) {
+        _ if is_directory => (target, own_name(&source.path)),
+        Some(name) if !target.is_dir() => (target.parent().unwrap_or(target), Some(name)),
+        _ => (target, source.path.file_name()),
+    };
+    let top = Path::new(top.unwrap_or(".".as_ref()));
+    let copies = entries.iter().map(|entry| {
+        let relative = path_of(&entry.path);
+        (source.join(&relative), entry, below(top, &relative))
+    });
+    Ok(download_into(root, &copies.collect::<Vec<_>>()).await?.finish()?)
+}
+
+/// Copies each entry to its path below `root`.
+pub async fn download_into(
+    root: &Path,
+    copies: &[(Remote<'_>, &Entry, PathBuf)],
+) -> anyhow::Result<Progress> {
+    let root = Path::new(".").join(root);
+    let dir =
+        sudo::create_dir_all(&root).and_then(|()| Dir::open_ambient_dir(&root, cap_std::ambient_authority()));
+    let dir = dir.with_context(|| format!("cannot use {} as a directory", root.display()))?;
+
+    let files = copies.iter().map(|(_, entry, _)| entry).filter(|entry| entry.kind == Kind::File);
+    let progress = Progress::new(files.map(|entry| entry.size).sum());
+    let copy = async |(source, entry, path): &(Remote<'_>, &Entry, PathBuf)| {
+        let copied = Download { source, entry, dir: &dir, path, progress: &progress }.run().await;
+        copied.with_context(|| {
+            format!(
+                "cannot copy {source} to {}",
+                printable(&below(&root, path).components().collect::<PathBuf>())
+            )
+        })
+    };
+    let (directories, others): (Vec<_>, Vec<_>) =
+        copies.iter().partition(|(_, entry, _)| entry.kind == Kind::Directory);
+    for directory in directories {
+        copy(directory).await?;
+    }
+    stream::iter(others).map(Ok).try_for_each_concurrent(PARALLEL, &copy).await?;
+    if let Some(user) = sudo::invoker() {
+        let given = copies.iter().try_for_each(|(.., path)| sudo::give(&user, &root, path));
+        given.with_context(|| format!("cannot give the files in {} to {}", root.display(), user.name))?;
+    }
+    Ok(progress)
+}
+
+async fn download(source: &Remote<'_>, to: &mut impl Write) -> anyhow::Result<()> {
+    let broke =
+        || format!("the download broke off; see `gaggle status` and `gaggle describe pvc {}`", source.volume);
+    let body = tokio::time::timeout(SILENCE, source.download());
+    let mut chunks = body.await.with_context(broke)??.into_data_stream();
+    while let Some(chunk) = tokio::time::timeout(SILENCE, chunks.next()).await.with_context(broke)? {
+        to.write_all(&chunk.with_context(broke)?)?;
+    }
+    Ok(to.flush()?)
+}
+
+struct Download<'a> {
+    source: &'a Remote<'a>,
+    entry: &'a Entry,
+    dir: &'a Dir,
+    path: &'a Path,
+    progress: &'a Progress,
+}
+
+/// A file that has not got its name yet. It is removed if the download fails.
+struct Partial<'a>(&'a Dir, &'a Path);
+
+impl Drop for Partial<'_> {
+    fn drop(&mut self) {
+        let _ = self.0.remove_file(self.1);
+    }
+}
+
+impl Download<'_> {
+    async fn run(self) -> anyhow::Result<()> {
+        self.progress.bar.set_message(printable(self.path));
+        let size = if self.entry.kind == Kind::File { self.entry.size } else { 0 };
+        match self.entry.kind {
+            Kind::Directory => match self.dir.create_dir_all(self.path) {
+                Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
+                    anyhow::bail!(
+                        "a file, or a link that leads out of the target, has that name; move it away"
+                    )
+                }
+                created => created?,
+            },
+            Kind::Fifo | Kind::Socket => self.progress.unsupported(self.source),
+            Kind::File | Kind::Symlink if self.is_present().await? => self.progress.skipped(size),
+            Kind::File | Kind::Symlink => {
+                self.replace().await?;
+                self.progress.copied(size);
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_present(&self) -> anyhow::Result<bool> {
+        if let Some(target) = &self.entry.target {
+            return Ok(self.dir.read_link_contents(self.path).is_ok_and(|link| link == path_of(target)));
+        }
+        if !self.dir.symlink_metadata(self.path).is_ok_and(|local| local.is_file()) {
+            return Ok(false);
+        }
+        let (entry, file) = (self.entry.clone(), self.dir.open(self.path)?.into_std());
+        Ok(tokio::task::spawn_blocking(move || entry.matches(file)).await??)
+    }
+
+    async fn replace(&self) -> anyhow::Result<()> {
+        if let Some(parent) = self.path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+            self.dir.create_dir_all(parent)?;
+        }
+        // The name depends on the file alone, so that the next run removes what an interrupted one left.
+        let name = blake3::hash(self.path.as_os_str().as_encoded_bytes()).to_hex();
+        let partial = self.path.with_file_name(format!(".gaggle-{}.part", &name[..16]));
+        drop(Partial(self.dir, &partial));
+        let _partial = Partial(self.dir, &partial);
+        if let Some(target) = &self.entry.target {
+            self.dir.symlink_contents(path_of(target), &partial)?;
+        } else {
+            let mode = u32::from(self.entry.mode) & 0o777 | 0o600;
+            let file = self
+                .dir
+                .open_with(&partial, OpenOptions::new().write(true).create_new(true).mode(mode))?
+                .into_std();
+            download(self.source, &mut self.progress.bar.wrap_write(&file)).await?;
+            file.set_modified(Timestamp::from_nanosecond(self.entry.mtime_ns.into())?.into())?;
+        }
+        Ok(self.dir.rename(&partial, self.dir, self.path)?)
+    }
+}

@@ -1,0 +1,88 @@
+//! `gaggle volume ls`.
+
+use super::remote::{Remote, path_of, printable};
+use super::{claims, fetch_health};
+use crate::connection::{Connection, JSON};
+use crate::output::{OutputFormat, take_items, write_object};
+use crate::table::Columns;
+use gaggle_base::listing::{Entry, Kind};
+use indicatif::HumanBytes;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::{Value, json};
+use std::ffi::OsString;
+
+#[derive(clap::Args, Debug)]
+pub struct LsArgs {
+    #[arg(value_name = "VOLUME[:PATH]")]
+    pub path: Option<OsString>,
+    /// Include subdirectories
+    #[arg(short = 'R', short_alias = 'r', long, requires = "path")]
+    recursive: bool,
+    /// Output for scripts
+    #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
+    output: Option<String>,
+}
+
+impl LsArgs {
+    fn print(
+        &self,
+        items: &Value,
+        header: &[&str],
+        rows: impl Iterator<Item = Vec<String>>,
+    ) -> anyhow::Result<()> {
+        let mut out = std::io::stdout().lock();
+        if self.output.is_some() {
+            return write_object(&mut out, items, &OutputFormat::Json);
+        }
+        let header = header.iter().map(|title| (*title).to_owned()).collect();
+        Ok(Columns::default().print(&mut out, &[header].into_iter().chain(rows).collect::<Vec<_>>())?)
+    }
+}
+
+pub async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) -> anyhow::Result<()> {
+    let claims = take_items(&mut connection.get(&claims::collection(namespace), JSON).await?);
+    let health = fetch_health(connection).await?.unwrap_or_default();
+    let describe = |claim: &Value| {
+        let usage = health.volumes.iter().find(|volume| claim["spec"]["volumeName"] == *volume.volume);
+        let deleted = claim["metadata"]["deletionTimestamp"].is_string();
+        json!({
+            "name": claim["metadata"]["name"],
+            "status": if deleted { json!("Terminating") } else { claim["status"]["phase"].clone() },
+            "class": claim["spec"]["storageClassName"],
+            "capacity": claim["status"]["capacity"]["storage"],
+            "bytes": usage.map(|usage| usage.bytes),
+            "files": usage.map(|usage| usage.files),
+        })
+    };
+    let items: Vec<Value> = claims.iter().map(describe).collect();
+    let row = |item: &Value| {
+        let texts =
+            ["name", "status", "class", "capacity"].map(|field| item[field].as_str().map(str::to_owned));
+        let numbers = [
+            item["bytes"].as_u64().map(|bytes| HumanBytes(bytes).to_string()),
+            item["files"].as_u64().map(|files| files.to_string()),
+        ];
+        texts.into_iter().chain(numbers).map(|cell| cell.unwrap_or_else(|| "-".into())).collect()
+    };
+    args.print(
+        &json!(items),
+        &["NAME", "STATUS", "CLASS", "CAPACITY", "USED", "FILES"],
+        items.iter().map(row),
+    )
+}
+
+pub async fn files(remote: &Remote<'_>, args: &LsArgs) -> anyhow::Result<()> {
+    let mut entries = remote.list(if args.recursive { u32::MAX } else { 1 }).await?;
+    entries.retain(|entry| entry.kind != Kind::Directory || !entry.path.is_empty());
+    let row = |entry: &Entry| {
+        let name = printable(&if entry.path.is_empty() { remote.path.clone() } else { path_of(&entry.path) });
+        let (size, name) = match (entry.kind, &entry.target) {
+            (Kind::Directory, _) => ("-".into(), name + "/"),
+            (_, Some(target)) => ("-".into(), format!("{name} -> {}", printable(&path_of(target)))),
+            _ => (HumanBytes(entry.size).to_string(), name),
+        };
+        let modified = Timestamp::from_second(entry.mtime_ns / 1_000_000_000).unwrap_or_default();
+        vec![size, modified.to_string(), name]
+    };
+    args.print(&json!(entries), &["SIZE", "MODIFIED", "NAME"], entries.iter().map(row))
+}

@@ -1,0 +1,116 @@
+//! A `VOLUME:PATH` argument, and the requests on it.
+
+use super::claims;
+use crate::connection::{Connection, RequestError};
+use crate::failure::Usage;
+use crate::follow::lines;
+use crate::target::Query;
+use axum::body::Body;
+use axum::http::{Method, Request, header};
+use futures::{StreamExt, TryStreamExt};
+use gaggle_base::listing::{Entry, escape, unescape};
+use gaggle_sched::storage::is_valid_handle;
+use std::ffi::{OsStr, OsString};
+use std::fmt;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+
+#[derive(Clone)]
+pub struct Remote<'a> {
+    connection: &'a Connection,
+    namespace: &'a str,
+    pub volume: String,
+    pub path: PathBuf,
+}
+
+/// The name under which a source is copied into a directory. A path that ends in a slash or a dot has none: it stands
+/// for the directory's contents.
+pub fn own_name(path: &Path) -> Option<&OsStr> {
+    let text = path.as_os_str().as_bytes();
+    path.file_name().filter(|_| !text.ends_with(b"/") && !text.ends_with(b"/."))
+}
+
+/// As `Path::join`, which would add a slash for an empty `relative`.
+pub fn below(base: &Path, relative: &Path) -> PathBuf {
+    base.components().chain(relative.components()).collect()
+}
+
+pub fn path_of(escaped: &str) -> PathBuf {
+    OsString::from_vec(unescape(escaped)).into()
+}
+
+/// A name for a terminal, without its control characters.
+pub fn printable(path: &Path) -> String {
+    path.to_string_lossy().replace(char::is_control, "?")
+}
+
+impl<'a> Remote<'a> {
+    pub fn parse(connection: &'a Connection, namespace: &'a str, text: &OsStr) -> anyhow::Result<Self> {
+        let mut parts = text.as_bytes().splitn(2, |byte| *byte == b':');
+        let volume = String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned();
+        if !is_valid_handle(&volume) {
+            return Err(Usage(format!(
+                "{text:?} names no volume: write VOLUME or VOLUME:PATH, as in data:input/"
+            ))
+            .into());
+        }
+        Ok(Self {
+            connection,
+            namespace,
+            volume,
+            path: OsStr::from_bytes(parts.next().unwrap_or_default()).into(),
+        })
+    }
+
+    pub fn join(&self, relative: impl AsRef<Path>) -> Self {
+        Self { path: below(&self.path, relative.as_ref()), ..self.clone() }
+    }
+
+    pub fn query(&self) -> Query {
+        Query::default().with("path", escape(self.path.as_os_str().as_bytes()))
+    }
+
+    fn url(&self, query: &Query) -> String {
+        query.on(&format!("{}/{}/files", claims::collection(self.namespace), self.volume))
+    }
+
+    /// A request with no content either way.
+    pub async fn change(&self, method: Method, query: Query) -> anyhow::Result<()> {
+        self.send(method, query, 0, Body::empty()).await.map(drop)
+    }
+
+    pub async fn upload(&self, query: Query, length: u64, body: Body) -> anyhow::Result<()> {
+        self.send(Method::PUT, query, length, body).await.map(drop)
+    }
+
+    pub async fn download(&self) -> anyhow::Result<Body> {
+        self.send(Method::GET, self.query(), 0, Body::empty()).await
+    }
+
+    async fn send(&self, method: Method, query: Query, length: u64, body: Body) -> anyhow::Result<Body> {
+        let request =
+            Request::builder().method(method).uri(self.url(&query)).header(header::CONTENT_LENGTH, length);
+        Ok(self.connection.send(request.body(body)?).await?.into_body())
+    }
+
+    /// The entry at this path, then those up to `depth` levels below it, parents first.
+    pub async fn list(&self, depth: u32) -> anyhow::Result<Vec<Entry>> {
+        let url = self.url(&self.query().with("depth", depth.to_string()));
+        let lines = lines(self.connection.stream(Method::GET, &url, "application/jsonl").await?);
+        lines.map(|line| Ok(serde_json::from_str::<Entry>(&line?)?)).try_collect().await
+    }
+
+    /// As [`Remote::list`], and empty if the path does not exist.
+    pub async fn list_if_present(&self, depth: u32) -> anyhow::Result<Vec<Entry>> {
+        match self.list(depth).await {
+            Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => Ok(Vec::new()),
+            listed => listed,
+        }
+    }
+}
+
+impl fmt::Display for Remote<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.volume, printable(&self.path))
+    }
+}

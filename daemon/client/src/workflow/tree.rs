@@ -1,0 +1,167 @@
+//! A workflow as `get` prints it: a summary, and its steps as a tree.
+
+use super::client::{Client, WORKFLOWS};
+use super::{items, say, text};
+use crate::describe::age;
+use crate::output::{OutputFormat, write_object};
+use crate::table::Columns;
+use crate::usage;
+use gaggle_workflow::expr::print;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::Value;
+use std::collections::HashMap;
+use std::io::{self, Write};
+
+/// As [`show`], with the peak use of its containers.
+pub async fn get(client: &Client, name: &str, format: Option<&OutputFormat>) -> anyhow::Result<()> {
+    let workflow = client.get(WORKFLOWS, name).await?;
+    show(&workflow, format)?;
+    if matches!(format, None | Some(OutputFormat::Wide))
+        && let peaks @ [_, ..] = &usage::peaks(&client.connection, &workflow).await[..]
+    {
+        say("")?;
+        Columns::default().print(&mut io::stdout().lock(), peaks)?;
+    }
+    Ok(())
+}
+
+pub fn show(workflow: &Value, format: Option<&OutputFormat>) -> anyhow::Result<()> {
+    match format {
+        None | Some(OutputFormat::Wide) => Ok(write(&mut io::stdout().lock(), workflow, usize::MAX)?),
+        Some(OutputFormat::Name) => say(text(&workflow["metadata"]["name"])),
+        Some(format) => write_object(&mut io::stdout(), workflow, format),
+    }
+}
+
+pub fn phase(workflow: &Value) -> &str {
+    workflow["status"]["phase"].as_str().unwrap_or("Pending")
+}
+
+pub fn nodes(workflow: &Value) -> impl Iterator<Item = &Value> {
+    workflow["status"]["nodes"].as_object().into_iter().flat_map(|nodes| nodes.values())
+}
+
+/// How long a workflow or a node has run.
+pub fn duration(status: &Value) -> String {
+    let [start, end] =
+        ["startedAt", "finishedAt"].map(|field| text(&status[field]).parse::<Timestamp>().ok());
+    start
+        .map(|start| age::span((end.unwrap_or_else(Timestamp::now).as_second() - start.as_second()).max(0)))
+        .unwrap_or_default()
+}
+
+/// Writes at most `height` lines, if the summary allows. Successful steps are the first to be left out.
+pub fn write(out: &mut impl Write, workflow: &Value, height: usize) -> io::Result<()> {
+    let (summary, mut steps) = (summary(workflow), steps(workflow));
+    Columns::default().print(out, &summary)?;
+    if steps.is_empty() {
+        return Ok(());
+    }
+    let hidden = steps.len().saturating_sub(height.saturating_sub(summary.len() + 3));
+    let mut surplus = hidden;
+    for phase in ["Succeeded", "Pending"] {
+        surplus -= steps.extract_if(.., |(_, node)| node["phase"] == phase).take(surplus).count();
+    }
+    steps.truncate(steps.len() - surplus);
+    let mut rows =
+        vec![["STEP", "TEMPLATE", "PODNAME", "NODE", "DURATION", "MESSAGE"].map(String::from).to_vec()];
+    rows.extend(steps.iter().map(|(branch, node)| row(branch, node)));
+    rows.extend((hidden > 0).then(|| vec![format!("and {hidden} more")]));
+    writeln!(out)?;
+    Columns::default().print(out, &rows)
+}
+
+fn summary(workflow: &Value) -> Vec<Vec<String>> {
+    let (metadata, spec, status) = (&workflow["metadata"], &workflow["spec"], &workflow["status"]);
+    let waits = spec["suspend"] == true
+        || nodes(workflow).any(|node| node["type"] == "Suspend" && node["phase"] == "Running");
+    let usage = status
+        .get("resourcesDuration")
+        .map(|usage| format!("{}s*(1 cpu),{}s*(100Mi memory)", usage["cpu"], usage["memory"]));
+    let fields = [
+        ("Name", text(&metadata["name"])),
+        ("Namespace", text(&metadata["namespace"])),
+        ("ServiceAccount", text(&spec["serviceAccountName"])),
+        (
+            "Status",
+            if waits && phase(workflow) == "Running" { "Running (Suspended)" } else { phase(workflow) },
+        ),
+        ("Message", text(&status["message"])),
+        ("Created", text(&metadata["creationTimestamp"])),
+        ("Started", text(&status["startedAt"])),
+        ("Finished", text(&status["finishedAt"])),
+        ("Duration", &duration(status)),
+        ("Progress", text(&status["progress"])),
+        ("ResourcesDuration", &usage.unwrap_or_default()),
+    ];
+    let mut rows: Vec<_> = fields
+        .iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| vec![format!("{name}:"), value.to_string()])
+        .collect();
+    let lists = [
+        ("Conditions:", &status["conditions"], "type", "status"),
+        ("Parameters:", &spec["arguments"]["parameters"], "name", "value"),
+        ("Output Parameters:", &status["outputs"]["parameters"], "name", "value"),
+    ];
+    for (title, list, name, value) in lists.into_iter().filter(|(_, list, ..)| !items(list).is_empty()) {
+        rows.push(vec![title.into()]);
+        rows.extend(items(list).iter().map(|entry| {
+            vec![format!("  {}", text(&entry[name])), entry.get(value).map(print).unwrap_or_default()]
+        }));
+    }
+    rows
+}
+
+/// The nodes in tree order, each with the lines that lead to it.
+fn steps(workflow: &Value) -> Vec<(String, &Value)> {
+    let retries = nodes(workflow).filter(|node| node["type"] == "Retry");
+    let retry_of: HashMap<_, _> = retries
+        .flat_map(|retry| {
+            items(&retry["children"]).iter().map(move |child| (text(child), text(&retry["id"])))
+        })
+        .collect();
+    let mut members: HashMap<&str, Vec<&Value>> = HashMap::new();
+    for node in nodes(workflow).filter(|node| !matches!(text(&node["type"]), "StepGroup" | "TaskGroup")) {
+        members
+            .entry(retry_of.get(text(&node["id"])).copied().unwrap_or(text(&node["boundaryID"])))
+            .or_default()
+            .push(node);
+    }
+    let (mut found, mut stack) = (Vec::new(), vec![(String::new(), &Value::Null)]);
+    while let Some((branch, node)) = stack.pop() {
+        let mut children = members.remove(text(&node["id"])).unwrap_or_default();
+        children.sort_by_cached_key(|child| (text(&child["startedAt"]), natural(text(&child["name"]))));
+        let stem = branch.replace("├─", "│ ").replace("└─", "  ");
+        for (index, child) in children.into_iter().rev().enumerate() {
+            let fork = if index == 0 { "└─" } else { "├─" };
+            stack.push((if node.is_null() { " ".into() } else { format!("{stem}{fork}") }, child));
+        }
+        found.extend((!node.is_null()).then_some((branch, node)));
+    }
+    found
+}
+
+/// A sort key that puts `a(2)` before `a(10)`.
+fn natural(name: &str) -> Vec<Result<u64, &str>> {
+    name.split(['(', ')', '[', ']', ':']).map(|part| part.parse().map_err(|_| part)).collect()
+}
+
+fn row(branch: &str, node: &Value) -> Vec<String> {
+    let icon = match text(&node["phase"]) {
+        "Running" if node["type"] == "Suspend" => 'ǁ',
+        "Running" => '●',
+        "Pending" => '◷',
+        "Succeeded" => '✔',
+        "Failed" => '✖',
+        "Error" => '⚠',
+        _ => '○',
+    };
+    let template = match node.get("templateRef") {
+        Some(to) => format!("{}/{}", text(&to["name"]), text(&to["template"])),
+        None => text(&node["templateName"]).into(),
+    };
+    let [name, pod, host, message] =
+        ["displayName", "podName", "hostNodeName", "message"].map(|field| text(&node[field]).to_owned());
+    vec![format!("{branch}{icon} {name}"), template, pod, host, duration(node), message]
+}

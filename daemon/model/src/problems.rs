@@ -1,0 +1,152 @@
+//! The validation errors of one object, in Kubernetes' wording.
+
+use serde_json::Value;
+
+/// More reasons than anybody reads; a hostile object must not make a megabyte of them.
+const CAUSES: usize = 32;
+
+/// One reason why an object was found invalid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cause {
+    /// `FieldValueInvalid`, `FieldValueRequired`, ...
+    pub reason: &'static str,
+    pub message: String,
+    pub field: String,
+}
+
+/// What was found wrong with an object.
+#[derive(Debug, Default)]
+pub struct Problems {
+    causes: Vec<Cause>,
+    /// What is not told.
+    known: Vec<Cause>,
+}
+
+impl Problems {
+    /// Those of an object that takes the place of one which has these already.
+    pub fn beyond(known: Vec<Cause>) -> Self {
+        Self { causes: Vec::new(), known }
+    }
+
+    pub fn into_causes(self) -> Vec<Cause> {
+        self.causes
+    }
+
+    /// Whether more would not be told.
+    pub(crate) fn is_full(&self) -> bool {
+        self.causes.len() >= CAUSES
+    }
+
+    pub(crate) fn add(&mut self, reason: &'static str, field: &str, message: String) {
+        if self.is_full() {
+            return;
+        }
+        let cause = Cause { reason, message, field: field.to_owned() };
+        if !self.known.contains(&cause) {
+            self.causes.push(cause);
+        }
+    }
+
+    pub fn required(&mut self, field: &str, why: &str) {
+        let message = if why.is_empty() { "Required value".into() } else { format!("Required value: {why}") };
+        self.add("FieldValueRequired", field, message);
+    }
+
+    pub fn invalid(&mut self, field: &str, value: &Value, why: &str) {
+        // The value may be long, and said of each of its parts.
+        if self.is_full() {
+            return;
+        }
+        self.add("FieldValueInvalid", field, format!("Invalid value: {value}: {why}"));
+    }
+
+    pub fn unsupported(&mut self, field: &str, value: &str, supported: &[&str]) {
+        let supported: Vec<String> = supported.iter().map(|one| format!("{one:?}")).collect();
+        let message = format!("Unsupported value: {value:?}: supported values: {}", supported.join(", "));
+        self.add("FieldValueNotSupported", field, message);
+    }
+
+    pub fn duplicate(&mut self, field: &str, value: &str) {
+        self.add("FieldValueDuplicate", field, format!("Duplicate value: {value:?}"));
+    }
+
+    pub fn unknown(&mut self, field: &str, value: &str) {
+        self.add("FieldValueNotFound", field, format!("Not found: {value:?}"));
+    }
+
+    pub fn forbidden(&mut self, field: &str, why: &str) {
+        self.add("FieldValueForbidden", field, format!("Forbidden: {why}"));
+    }
+
+    /// Checks that a value is one of a fixed set.
+    pub(crate) fn one_of(&mut self, field: &str, value: &str, supported: &[&str]) {
+        if !supported.contains(&value) {
+            self.unsupported(field, value, supported);
+        }
+    }
+
+    /// Checks the length of a list.
+    pub(crate) fn at_most(&mut self, field: &str, count: usize, most: usize) {
+        if count > most {
+            self.add(
+                "FieldValueTooMany",
+                field,
+                format!("Too many: {count}: must have at most {most} items"),
+            );
+        }
+    }
+
+    /// Checks that a number, if it is there, is not negative.
+    pub(crate) fn not_negative(&mut self, field: &str, value: Option<&Value>) {
+        if let Some(value) = value.filter(|value| value.as_i64().is_some_and(|number| number < 0)) {
+            self.invalid(field, value, "must be greater than or equal to 0");
+        }
+    }
+
+    /// Checks the form of a string.
+    pub(crate) fn form(&mut self, field: &str, value: &str, check: impl Fn(&str) -> Result<(), String>) {
+        if let Err(why) = check(value) {
+            self.invalid(field, &value.into(), &why);
+        }
+    }
+
+    /// Checks the form of the field `name` of what stands at `at`, if it is there.
+    pub(crate) fn optional(
+        &mut self,
+        at: &str,
+        parent: &Value,
+        name: &str,
+        check: impl Fn(&str) -> Result<(), String>,
+    ) {
+        if let Some(value) = parent[name].as_str() {
+            self.form(&format!("{at}.{name}"), value, check);
+        }
+    }
+
+    /// The same of one that must be there.
+    pub(crate) fn mandatory(
+        &mut self,
+        at: &str,
+        parent: &Value,
+        name: &str,
+        check: impl Fn(&str) -> Result<(), String>,
+    ) {
+        match parent[name].as_str() {
+            None | Some("") => self.required(&format!("{at}.{name}"), ""),
+            Some(_) => self.optional(at, parent, name, check),
+        }
+    }
+
+    /// Checks that a number, if it is there, is more than nothing.
+    pub(crate) fn positive(&mut self, field: &str, value: &Value) {
+        if value.as_i64().is_some_and(|number| number < 1) {
+            self.invalid(field, value, "must be greater than 0");
+        }
+    }
+
+    pub(crate) fn same(&mut self, field: &str, new: Option<&Value>, old: Option<&Value>) {
+        if new != old {
+            self.invalid(field, new.unwrap_or(&Value::Null), "field is immutable");
+        }
+    }
+}
