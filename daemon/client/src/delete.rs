@@ -102,7 +102,8 @@ pub async fn run(place: &Place, args: DeleteArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let catalogue = Catalogue::read(&connection).await?;
     let doomed = match args.manifests.is_given() {
-        true => resolve(&catalogue, &connection, &args.namespace, manifests)?
+        true => resolve(&catalogue, &connection, &args.namespace, manifests)
+            .await?
             .into_iter()
             .map(|(manifest, resource)| {
                 let name = manifest.name()?.to_owned();

@@ -2,12 +2,15 @@
 //!
 //! Everything is read and checked before anything is sent, so that a malformed document changes nothing.
 
-use super::connection::Connection;
+use super::connection::{Connection, JSON};
 use super::discovery::{Catalogue, ResourceType};
 use super::failure::Usage;
 use super::target::{NamespaceArgs, check_name};
 use anyhow::{Context, anyhow, bail, ensure};
-use gaggle_model::format::document;
+use gaggle_model::format::document::{self, Words};
+use gaggle_model::schema::Model;
+use gaggle_model::structure;
+use gaggle_model::typing::Typing;
 use serde_json::Value;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -106,16 +109,24 @@ pub fn check_size(bytes: &[u8]) -> anyhow::Result<()> {
 }
 
 /// The documents of a file that are not empty, each with its name for messages.
-pub fn documents(bytes: &[u8], source: &str) -> anyhow::Result<Vec<(String, Value)>> {
+pub fn documents(bytes: &[u8], source: &str) -> anyhow::Result<Vec<(String, Value, Words)>> {
     let text = document::decode(bytes).map_err(|why| anyhow!("{source}: {why}"))?;
-    let documents = document::read_all(&text).map_err(|error| anyhow!("{source}, {error}"))?;
-    let filled = documents.into_iter().zip(1..).filter(|(document, _)| !document.value.is_null());
-    let named = filled.map(|(document, number)| {
+    let documents = document::read_all_with_words(&text).map_err(|error| anyhow!("{source}, {error}"))?;
+    let filled = documents.into_iter().zip(1..).filter(|((document, _), _)| !document.value.is_null());
+    let named = filled.map(|((document, words), number)| {
         let name = format!("{source}, document {number}");
         let value = document.unambiguous().map_err(|why| anyhow!("{name}: {why}"))?;
-        Ok((name, value))
+        Ok((name, value, words))
     });
     named.collect()
+}
+
+pub fn warn_of_words(source: &str, warnings: &[String]) {
+    if let Some((first, others)) = warnings.split_first() {
+        let more =
+            if others.is_empty() { String::new() } else { format!(" (and {} more like it)", others.len()) };
+        eprintln!("Warning: {source}: {first}{more}");
+    }
 }
 
 /// One object that somebody wrote down.
@@ -124,6 +135,8 @@ pub struct Manifest {
     pub object: Value,
     /// File and document, for messages.
     pub source: String,
+    /// Left for [`Manifest::settle_words`] if only the cluster knows the kind.
+    words: Words,
 }
 
 impl Manifest {
@@ -133,6 +146,12 @@ impl Manifest {
 
     pub fn kind(&self) -> &str {
         self.object["kind"].as_str().unwrap_or_default()
+    }
+
+    /// Reads `yes`, `off` and the like by the types of their fields, and warns where a field has none.
+    fn settle_words(&mut self, typing: Typing<'_>) {
+        let warnings = typing.settle(&std::mem::take(&mut self.words), &mut self.object);
+        warn_of_words(&self.source, &warnings);
     }
 
     pub fn name(&self) -> anyhow::Result<&str> {
@@ -158,32 +177,47 @@ impl Manifest {
 }
 
 /// Finds each manifest's resource, and gives it the namespace that it leaves open.
-pub fn resolve(
+pub async fn resolve(
     catalogue: &Catalogue,
     connection: &Connection,
     namespace: &NamespaceArgs,
     manifests: Vec<Manifest>,
 ) -> anyhow::Result<Vec<(Manifest, ResourceType)>> {
     let default = namespace.resolve(connection)?;
-    manifests
-        .into_iter()
-        .map(|mut manifest| {
-            manifest.name()?;
-            let resource =
-                catalogue.of_manifest(manifest.api_version(), manifest.kind()).with_context(|| {
-                    format!(
-                        "{}: this cluster knows no kind \"{}\" in version \"{}\"",
-                        manifest.source,
-                        manifest.kind(),
-                        manifest.api_version()
-                    )
-                })?;
-            if resource.namespaced {
-                settle_namespace(&mut manifest, namespace.namespace.as_deref(), &default)?;
-            }
-            Ok((manifest, resource.clone()))
-        })
-        .collect()
+    let mut resolved = Vec::new();
+    for mut manifest in manifests {
+        let resource = catalogue.of_manifest(manifest.api_version(), manifest.kind()).with_context(|| {
+            format!(
+                "{}: this cluster knows no kind \"{}\" in version \"{}\"",
+                manifest.source,
+                manifest.kind(),
+                manifest.api_version()
+            )
+        })?;
+        if !manifest.words.is_empty() {
+            let model = custom_model(connection, resource).await;
+            let model =
+                model.with_context(|| format!("{}: cannot get the schema of its kind", manifest.source))?;
+            manifest.settle_words(model.defined().map_or(Typing::Unknown, Typing::Schema));
+        }
+        manifest.name()?;
+        if resource.namespaced {
+            settle_namespace(&mut manifest, namespace.namespace.as_deref(), &default)?;
+        }
+        resolved.push((manifest, resource.clone()));
+    }
+    Ok(resolved)
+}
+
+/// The types of a custom resource. Every user may read them as OpenAPI, but not every user may read the CRD.
+async fn custom_model(connection: &Connection, resource: &ResourceType) -> anyhow::Result<Model> {
+    let ResourceType { group, version, kind, .. } = resource;
+    let published = connection.get(&format!("/openapi/v3/apis/{group}/{version}"), JSON).await?;
+    let identity = serde_json::json!([{"group": group, "version": version, "kind": kind}]);
+    let mut schemas = published["components"]["schemas"].as_object().into_iter().flat_map(|all| all.values());
+    let schema = schemas.find(|schema| schema["x-kubernetes-group-version-kind"] == identity);
+    let schema = schema.context("the cluster does not publish one")?;
+    Ok(Model::of_defined(&structure::read(schema, "", &mut Default::default())))
 }
 
 pub fn settle_namespace(manifest: &mut Manifest, asked: Option<&str>, default: &str) -> anyhow::Result<()> {
@@ -204,10 +238,17 @@ pub fn settle_namespace(manifest: &mut Manifest, asked: Option<&str>, default: &
 
 /// Adds the objects of all documents of a file.
 pub fn parse(bytes: impl AsRef<[u8]>, source: &str, manifests: &mut Vec<Manifest>) -> anyhow::Result<()> {
-    documents(bytes.as_ref(), source)?.into_iter().try_for_each(|(name, object)| add(object, name, manifests))
+    documents(bytes.as_ref(), source)?
+        .into_iter()
+        .try_for_each(|(name, object, words)| add(object, words, name, manifests))
 }
 
-fn add(mut object: Value, source: String, manifests: &mut Vec<Manifest>) -> anyhow::Result<()> {
+fn add(
+    mut object: Value,
+    mut words: Words,
+    source: String,
+    manifests: &mut Vec<Manifest>,
+) -> anyhow::Result<()> {
     ensure!(object.is_object(), "{source}: not an object with apiVersion, kind and metadata");
     let has = |object: &Value, field: &str| object[field].as_str().is_some_and(|text| !text.is_empty());
     let item_kind = object["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).map(str::to_owned);
@@ -215,13 +256,13 @@ fn add(mut object: Value, source: String, manifests: &mut Vec<Manifest>) -> anyh
         && let Some(items) = object.get_mut("items").filter(|items| items.is_array() || items.is_null())
     {
         let items = items.as_array_mut().map(std::mem::take).unwrap_or_default();
-        for (mut item, number) in items.into_iter().zip(1..) {
+        for (index, mut item) in items.into_iter().enumerate() {
             // The items of a typed list, such as a PodList, do not repeat their type.
             if item.is_object() && !has(&item, "apiVersion") && !has(&item, "kind") {
                 item["apiVersion"] = object["apiVersion"].clone();
                 item["kind"] = kind.as_str().into();
             }
-            add(item, format!("{source}, item {number}"), manifests)?;
+            add(item, words.take_item(index), format!("{source}, item {}", index + 1), manifests)?;
         }
         return Ok(());
     }
@@ -229,7 +270,13 @@ fn add(mut object: Value, source: String, manifests: &mut Vec<Manifest>) -> anyh
         ensure!(has(&object, field), "{source}: {field} is missing");
     }
     ensure!(object["metadata"].is_object(), "{source}: metadata is missing");
-    manifests.push(Manifest { object, source });
+    let mut manifest = Manifest { object, source, words };
+    if !manifest.words.is_empty()
+        && let Some(typing) = Typing::built_in(manifest.api_version(), manifest.kind())
+    {
+        manifest.settle_words(typing);
+    }
+    manifests.push(manifest);
     Ok(())
 }
 

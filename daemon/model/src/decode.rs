@@ -1,6 +1,7 @@
 //! Decoding of JSON, YAML and protobuf request bodies.
 
 use super::status::ApiError;
+use super::typing::Typing;
 use super::{protobuf, strict};
 use serde_json::Value;
 
@@ -17,13 +18,15 @@ pub struct Decoded {
 }
 
 /// Decodes by media type; with none, JSON is assumed, as Kubernetes does.
-pub fn decode(media: &str, bytes: &[u8]) -> Result<Decoded, ApiError> {
+pub fn decode(media: &str, bytes: &[u8], typing: Typing<'_>) -> Result<Decoded, ApiError> {
     let unreadable =
         |error: String| ApiError::bad_request(format!("the request body cannot be read: {error}"));
     let (value, twice) = match media {
         "" | "application/json" => strict::from_json(bytes).map_err(unreadable)?,
         "application/yaml" | "application/x-yaml" | "text/yaml" => {
-            strict::from_yaml(bytes).map_err(unreadable)?
+            let (mut value, twice, words) = strict::from_yaml(bytes).map_err(unreadable)?;
+            typing.settle(&words, &mut value);
+            (value, twice)
         }
         "application/vnd.kubernetes.protobuf" => {
             let value = protobuf::decode(bytes).map_err(|error| match error {

@@ -8,7 +8,7 @@
 //!    single kinds.
 //! 4. `kinds`, `review_kinds`, `definition`, `schema`: the catalogue. These import each other, because a kind has a
 //!    schema, the schemas are compiled from the list of kinds, and a CRD is a kind that defines kinds.
-//! 5. `apply`, `status`, `decode`, `patch`, `selector`: requests and their errors.
+//! 5. `typing`, `apply`, `status`, `decode`, `patch`, `selector`: requests and their errors.
 
 pub mod apply;
 pub mod aside;
@@ -32,6 +32,7 @@ pub mod strict;
 pub mod structure;
 pub mod table;
 mod types;
+pub mod typing;
 pub mod validate;
 pub mod value;
 

@@ -2,7 +2,7 @@
 
 use super::aside::aside;
 use super::types::{Node, Scalar, Shape};
-use crate::format::document::{self, Document, Path};
+use crate::format::document::{self, Document, Path, Words};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use gaggle_sched::scheduler::quantity;
@@ -26,9 +26,9 @@ pub fn from_json(text: &[u8]) -> Result<(Value, Vec<String>), String> {
 }
 
 /// One YAML document, read likewise. Most clients that say YAML send JSON, which is YAML and sooner read.
-pub fn from_yaml(text: &[u8]) -> Result<(Value, Vec<String>), String> {
-    if let Ok(read) = from_json(text) {
-        return Ok(read);
+pub fn from_yaml(text: &[u8]) -> Result<(Value, Vec<String>, Words), String> {
+    if let Ok((value, twice)) = from_json(text) {
+        return Ok((value, twice, Words::default()));
     }
     if text.len() <= LARGE_YAML {
         return read_yaml(text);
@@ -39,8 +39,11 @@ pub fn from_yaml(text: &[u8]) -> Result<(Value, Vec<String>), String> {
     })
 }
 
-fn read_yaml(text: &[u8]) -> Result<(Value, Vec<String>), String> {
-    document::read_one(text).map(with_paths).map_err(|why| format!("error converting YAML to JSON: {why}"))
+fn read_yaml(text: &[u8]) -> Result<(Value, Vec<String>, Words), String> {
+    let read = document::read_one_with_words(text);
+    let (document, words) = read.map_err(|why| format!("error converting YAML to JSON: {why}"))?;
+    let (value, twice) = with_paths(document);
+    Ok((value, twice, words))
 }
 
 fn with_paths(document: Document) -> (Value, Vec<String>) {
@@ -105,7 +108,7 @@ pub fn remedy(value: &Value, of: Node<'_>) -> Option<String> {
             Some(format!("{path} must be base64: encode it, or use stringData in a Secret"))
         }
         (Value::Bool(_) | Value::Number(_), Shape::Scalar(Scalar::Text)) => Some(format!(
-            "put {path} in quotes: YAML reads y, n, yes, no, on and off as booleans, and digits as numbers"
+            "put {path} in quotes: YAML reads digits as numbers, and kubectl reads yes, no, on and off as booleans"
         )),
         _ => None,
     })
@@ -188,7 +191,7 @@ mod tests {
         let (value, twice) = from_json(text).unwrap();
         assert_eq!(twice, ["spec.list[0].x", "spec.a"]);
         assert_eq!(value["spec"]["a"], 3);
-        let (value, twice) = from_yaml(b"spec:\n  a: 1\n  b: [{x: z}]\n").unwrap();
+        let (value, twice, _) = from_yaml(b"spec:\n  a: 1\n  b: [{x: z}]\n").unwrap();
         assert_eq!((value, twice.len()), (json!({"spec": {"a": 1, "b": [{"x": "z"}]}}), 0));
     }
 
@@ -198,7 +201,7 @@ mod tests {
         let bomb = format!("a: &a [{}]\nb: [{}]\n", list("x"), list("*a"));
         let refused = from_yaml(bomb.as_bytes()).unwrap_err();
         assert!(refused.contains("aliases make it many times as large"), "{refused}");
-        let (value, _) = from_yaml(b"a: &a {x: true, z: [1, 2]}\nb: *a\n").unwrap();
+        let (value, ..) = from_yaml(b"a: &a {x: true, z: [1, 2]}\nb: *a\n").unwrap();
         assert_eq!(value["b"], json!({"x": true, "z": [1, 2]}));
     }
 

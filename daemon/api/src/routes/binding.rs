@@ -11,6 +11,7 @@ use crate::http::query::Query;
 use crate::http::target::Target;
 use crate::model::kinds::{self, Kind, Scope, Subresource};
 use crate::model::status::{ApiError, json_response};
+use crate::model::typing::Typing;
 use crate::model::validate::{Problems, metadata};
 use crate::model::value::{as_map, child, is_set, items, pairs, text};
 use crate::state::ApiState;
@@ -58,7 +59,7 @@ pub async fn create(
     let answer = async {
         let query = Query::of(&uri)?.of_request(&Method::POST, &headers).asked_by(user);
         let bytes = body::read(body).await?;
-        let binding = body::decode(body::media_type(&headers), &bytes)?.value;
+        let binding = body::decode(body::media_type(&headers), &bytes, Typing::FieldNames)?.value;
         let kind = kinds::find("", "v1", "pods").ok_or_else(ApiError::no_such_path)?.clone();
         let name = text(&binding, "/metadata/name").to_owned();
         let target = Target { kind, namespace, name, subresource: Some(Subresource::Binding) };

@@ -12,6 +12,7 @@ use crate::http::target::Target;
 use crate::model::apply::Operation;
 use crate::model::kinds;
 use crate::model::status::{ApiError, json_response, warn};
+use crate::model::typing::Typing;
 use crate::model::value::{set, text};
 use crate::state::ApiState;
 use crate::tokens::{REVOKED, last_issue, revocation_key, superseded};
@@ -94,7 +95,7 @@ pub async fn revocations(
 
 async fn read(headers: &HeaderMap, body: Body) -> Result<Value, ApiError> {
     let bytes = body::read(body).await?;
-    Ok(body::decode(body::media_type(headers), &bytes)?.value)
+    Ok(body::decode(body::media_type(headers), &bytes, Typing::FieldNames)?.value)
 }
 
 /// A name that is a person's, or a program's of one's own: none that means something already.

@@ -12,6 +12,7 @@ use crate::http::target::Target;
 use crate::model::kinds::Subresource;
 use crate::model::patch::Patch;
 use crate::model::status::{ApiError, json_response, warn};
+use crate::model::typing::Typing;
 use crate::model::value::{int, text};
 use crate::state::ApiState;
 use crate::verbs::commit::Done;
@@ -73,20 +74,20 @@ async fn answer(state: &ApiState, request: Request) -> Result<Response, ApiError
     };
     match (parts.method, target.name.is_empty(), target.subresource) {
         (Method::POST, true, None) => {
-            let decoded = body::decode(&media, &bytes)?;
+            let decoded = body::decode(&media, &bytes, Typing::of(&target.kind))?;
             let (done, warnings) = create::create(state, &target, &query, decoded).await?;
             Ok(show(done, 201, warnings))
         }
         (Method::POST, false, Some(Subresource::Eviction)) => {
-            let eviction = body::decode(&media, &bytes)?.value;
+            let eviction = body::decode(&media, &bytes, Typing::FieldNames)?.value;
             evict(state, &target, &query, &eviction).await
         }
         (Method::POST, false, Some(Subresource::Binding)) => {
-            let asked = body::decode(&media, &bytes)?.value;
+            let asked = body::decode(&media, &bytes, Typing::FieldNames)?.value;
             Ok(json_response(201, &binding::bind(state, &target, &query, &asked).await?))
         }
         (Method::POST, false, Some(Subresource::Token)) => {
-            let asked = body::decode(&media, &bytes)?.value;
+            let asked = body::decode(&media, &bytes, Typing::FieldNames)?.value;
             Ok(json_response(201, &account_token::request(state, &target, asked)?))
         }
         (
@@ -100,7 +101,7 @@ async fn answer(state: &ApiState, request: Request) -> Result<Response, ApiError
                 | Subresource::EphemeralContainers,
             ),
         ) => {
-            let decoded = body::decode(&media, &bytes)?;
+            let decoded = body::decode(&media, &bytes, Typing::of(&target.kind))?;
             let (done, warnings, made) = update::replace(state, &target, &query, decoded).await?;
             Ok(show(done, made.code(), warnings))
         }
@@ -113,7 +114,7 @@ async fn answer(state: &ApiState, request: Request) -> Result<Response, ApiError
             Ok(show(done, made.code(), warnings))
         }
         (Method::PUT, false, Some(Subresource::Scale)) => {
-            let wish = Wish::Whole(body::decode(&media, &bytes)?.value);
+            let wish = Wish::Whole(body::decode(&media, &bytes, Typing::FieldNames)?.value);
             let done = scale::change(state, &target, &query, wish).await?;
             Ok(with_warnings(json_response(200, &done.object), done.warning))
         }
@@ -125,7 +126,7 @@ async fn answer(state: &ApiState, request: Request) -> Result<Response, ApiError
         (Method::DELETE, is_collection, None) => {
             let Decoded { value, .. } = match bytes.is_empty() {
                 true => Decoded::default(),
-                false => body::decode(&media, &bytes)?,
+                false => body::decode(&media, &bytes, Typing::FieldNames)?,
             };
             let options = Options::of(&query, &value)?;
             let response = match is_collection {

@@ -8,6 +8,7 @@ use crate::http::target::Target;
 use crate::model::kinds::{self, Kind};
 use crate::model::patch::Patch;
 use crate::model::status::{ApiError, json_response, warn};
+use crate::model::typing::Typing;
 use crate::model::validate::{self, Problems};
 use crate::model::value::{child, int, items, items_mut, remove, set, text};
 use crate::state::ApiState;
@@ -50,7 +51,7 @@ pub async fn answer(
             Some((patch, twice)) => {
                 Decoded { value: patch.apply(current, target.kind.node())?, twice: twice.clone() }
             }
-            None => body::decode(media, &bytes)?,
+            None => body::decode(media, &bytes, Typing::of(&target.kind))?,
         };
         body::check(&target.kind, decoded, validation)
     })

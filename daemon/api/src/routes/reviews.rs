@@ -10,6 +10,7 @@ use crate::http::body;
 use crate::model::kinds::Scope;
 use crate::model::review_kinds::{ALL, Question, Review, VERSION};
 use crate::model::status::{ApiError, json_response};
+use crate::model::typing::Typing;
 use crate::model::value::{items, set, text};
 use crate::state::ApiState;
 use crate::tokens::AUDIENCE;
@@ -176,7 +177,7 @@ impl Review {
         body: Body,
     ) -> Result<Value, ApiError> {
         let bytes = body::read(body).await?;
-        let mut review = body::decode(body::media_type(headers), &bytes)?.value;
+        let mut review = body::decode(body::media_type(headers), &bytes, Typing::FieldNames)?.value;
         if !review.is_object() {
             return Err(ApiError::bad_request("the body is not an object"));
         }

@@ -17,6 +17,7 @@ use crate::model::canonical;
 use crate::model::kinds::{Kind, Subresource};
 use crate::model::patch::Patch;
 use crate::model::status::{ApiError, Cause};
+use crate::model::typing::Typing;
 use crate::model::validate::{self, Problems, metadata};
 use crate::model::value::{as_map, child, int, is_set, items, remove, set, text};
 use crate::state::ApiState;
@@ -138,7 +139,7 @@ pub async fn patch(
     bytes: &[u8],
 ) -> Result<(Done, Vec<String>, Made), ApiError> {
     let kind = &*target.kind;
-    let (patch, twice) = Patch::parse(media, bytes)?;
+    let (patch, twice) = Patch::parse_as(media, bytes, Typing::of(&target.kind))?;
     if let Patch::Apply(config) = patch {
         return apply(state, target, query, Decoded { value: config, twice }).await;
     }

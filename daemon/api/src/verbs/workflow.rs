@@ -7,6 +7,7 @@ use crate::model::aside::aside;
 use crate::model::kinds::{self, Kind, argo};
 use crate::model::patch::Patch;
 use crate::model::status::{ApiError, Cause};
+use crate::model::typing::Typing;
 use crate::model::validate::{self, Problems, metadata};
 use crate::model::value::{items, remove, text};
 use crate::model::{schema, strict};
@@ -147,7 +148,10 @@ pub struct WorkflowRules;
 
 impl ApiRules for WorkflowRules {
     fn patch_pod_spec(&self, spec: Value, patch: &str) -> Result<Value, String> {
-        let patch = match strict::from_yaml(patch.as_bytes())?.0 {
+        let (mut patch, _, words) = strict::from_yaml(patch.as_bytes())?;
+        let of = schema::of("", "v1", "Pod").and_then(|pod| pod.child("spec"));
+        of.map_or(Typing::Unknown, Typing::Schema).settle(&words, &mut patch);
+        let patch = match patch {
             Value::Null => return Ok(spec),
             patch => Patch::Strategic(json!({"spec": patch})),
         };
@@ -158,7 +162,9 @@ impl ApiRules for WorkflowRules {
     }
 
     fn parse_yaml(&self, text: &str) -> Result<Value, String> {
-        Ok(strict::from_yaml(text.as_bytes())?.0)
+        let (mut value, _, words) = strict::from_yaml(text.as_bytes())?;
+        Typing::FieldNames.settle(&words, &mut value);
+        Ok(value)
     }
 
     fn prepare(&self, plural: &str, object: Value) -> Result<Value, String> {

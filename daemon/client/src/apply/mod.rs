@@ -55,7 +55,7 @@ pub async fn run(place: &Place, args: ApplyArgs) -> anyhow::Result<()> {
     let manifests = args.manifests.read()?;
     let connection = Connection::open(place).await?;
     let catalogue = Catalogue::read(&connection).await?;
-    let resolved = resolve(&catalogue, &connection, &args.namespace, manifests)?;
+    let resolved = resolve(&catalogue, &connection, &args.namespace, manifests).await?;
     let mut tally = Tally::default();
     for (manifest, resource) in resolved {
         let applied = apply_one(&connection, &manifest, &resource, &args).await;

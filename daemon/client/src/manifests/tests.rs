@@ -48,6 +48,18 @@ fn yaml_means_what_manifests_mean() {
 }
 
 #[test]
+fn yes_and_off_are_text_where_text_is_wanted() {
+    let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: point}\ndata: {x: '1', y: '2', n: '500'}\n---\n\
+                apiVersion: v1\nkind: PodList\nitems:\n- metadata: {name: env, labels: {gpu: yes}}\n  \
+                spec: {hostNetwork: on, containers: [{env: [{name: DEBUG, value: off}]}]}\n";
+    let [map, pod] = read(text).unwrap().try_into().unwrap();
+    assert_eq!(map.object["data"], serde_json::json!({"x": "1", "y": "2", "n": "500"}));
+    assert_eq!(pod.object["metadata"]["labels"]["gpu"], "yes");
+    assert_eq!(pod.object["spec"]["hostNetwork"], true);
+    assert_eq!(pod.object["spec"]["containers"][0]["env"][0]["value"], "off");
+}
+
+#[test]
 fn a_bomb_of_aliases_or_levels_is_refused() {
     let deep = format!("apiVersion: v1\nkind: X\nmetadata: {}", "[".repeat(5000));
     assert!(read(&deep).is_err());

@@ -8,6 +8,7 @@ use crate::output::OutputFormat;
 use crate::target::Query;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use gaggle_model::typing::Typing;
 use gaggle_workflow::expr::print;
 use gaggle_workflow::submit::{Overrides, plural, workflow_from};
 use serde_json::Value;
@@ -101,13 +102,10 @@ fn read_parameters(file: &Path) -> Result<Vec<String>> {
     let name = manifests::source_name(file);
     let documents = manifests::documents(&manifests::read_file(file)?, &name)?;
     ensure!(!documents.is_empty(), "{name} is empty");
-    for (source, document) in documents {
+    for (source, mut document, words) in documents {
+        manifests::warn_of_words(&source, &Typing::Unknown.settle(&words, &mut document));
         let map = document.as_object().with_context(|| format!("{source}: not a map of names to values"))?;
         for (name, value) in map {
-            ensure!(
-                !matches!(name.as_str(), "true" | "false"),
-                "{source}: YAML reads the names y, n, yes, no, on and off as booleans; put the name in quotes"
-            );
             ensure!(!value.is_null(), "{source}: {name} has no value; write \"\" for an empty one");
             parameters.push(format!("{name}={}", print(value)));
         }

@@ -22,7 +22,7 @@ mod policy;
 mod storage;
 mod strategy;
 pub mod version;
-mod vertical;
+pub(crate) mod vertical;
 
 pub use catalogue::{Catalogue, Kinds};
 pub use field::{Field, Selectable};

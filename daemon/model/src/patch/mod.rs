@@ -8,6 +8,7 @@ pub use json::JsonPatch;
 use super::decode::{Decoded, decode};
 use super::schema::Node;
 use super::status::ApiError;
+use super::typing::Typing;
 use serde_json::Value;
 
 const ACCEPTED: &str = "application/json-patch+json, application/merge-patch+json, \
@@ -30,8 +31,13 @@ pub enum Patch {
 
 impl Patch {
     pub fn parse(media: &str, bytes: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
+        Self::parse_as(media, bytes, Typing::Unknown)
+    }
+
+    /// As [`Patch::parse`], for an object whose types are known.
+    pub fn parse_as(media: &str, bytes: &[u8], typing: Typing<'_>) -> Result<(Self, Vec<String>), ApiError> {
         let document = |media: &str| -> Result<Decoded, ApiError> {
-            let decoded = decode(media, bytes)?;
+            let decoded = decode(media, bytes, typing)?;
             if decoded.value.is_object() {
                 return Ok(decoded);
             }
@@ -39,7 +45,7 @@ impl Patch {
         };
         match media {
             "application/json-patch+json" => {
-                let decoded = decode("application/json", bytes)?;
+                let decoded = decode("application/json", bytes, typing)?;
                 Ok((Self::Json(JsonPatch::parse(decoded.value)?), Vec::new()))
             }
             "application/merge-patch+json" => {

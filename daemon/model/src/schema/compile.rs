@@ -93,6 +93,7 @@ impl<'a> Compiler<'a> {
                 Type::Scalar(Scalar::Bytes)
             }
             Some("string") => Type::Scalar(Scalar::Text),
+            Some("boolean") => Type::Boolean,
             Some(_) => Type::Scalar(Scalar::Other),
             None if name.ends_with(".Quantity") => Type::Scalar(Scalar::Quantity),
             None if schema.get("x-kubernetes-int-or-string").is_some() => Type::Scalar(Scalar::Other),

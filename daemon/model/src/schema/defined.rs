@@ -53,9 +53,8 @@ impl Model {
                 }
                 _ => self.struct_of(schema, Identity::None),
             },
-            Some(Defined::String | Defined::Integer | Defined::Number | Defined::Boolean) => {
-                Type::Scalar(Scalar::Other)
-            }
+            Some(Defined::Boolean) => Type::Boolean,
+            Some(Defined::String | Defined::Integer | Defined::Number) => Type::Scalar(Scalar::Other),
             None => Type::Map { values: DEDUCED, is_atomic: false },
         }
     }

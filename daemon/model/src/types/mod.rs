@@ -19,6 +19,7 @@ pub struct Model {
 #[derive(Debug)]
 pub(crate) enum Type {
     Scalar(Scalar),
+    Boolean,
     Any,
     /// Named fields, and what other ones hold where they are allowed.
     Struct {
@@ -108,6 +109,7 @@ impl<'a> Node<'a> {
     pub fn shape(self) -> Shape<'a> {
         match self.of {
             Type::Scalar(scalar) => Shape::Scalar(*scalar),
+            Type::Boolean => Shape::Scalar(Scalar::Other),
             Type::Any => Shape::Any,
             Type::Elsewhere(node) => node.shape(),
             Type::Struct { is_atomic, .. } => {
@@ -119,6 +121,10 @@ impl<'a> Node<'a> {
         }
     }
 
+    pub(crate) fn is_boolean(self) -> bool {
+        matches!(self.of, Type::Boolean)
+    }
+
     /// What stands under a key of an object: a field, or a value of a map.
     pub fn child(self, key: &str) -> Option<Self> {
         match self.of {
@@ -128,7 +134,7 @@ impl<'a> Node<'a> {
             },
             Type::Map { values, .. } => self.at(*values, None),
             Type::Elsewhere(node) => node.child(key),
-            Type::Scalar(_) | Type::Any | Type::List { .. } => None,
+            Type::Scalar(_) | Type::Boolean | Type::Any | Type::List { .. } => None,
         }
     }
 

@@ -4,6 +4,7 @@ use crate::format::jsonpath::Template;
 use crate::model::kinds::Kind;
 use crate::model::selector::Selector;
 use crate::model::strict;
+use crate::model::typing::Typing;
 use crate::model::value::{child, items, set, text};
 use crate::routes::argo::client::{Client, MERGE_PATCH, Refusal, escape, segment};
 use crate::state::ApiState;
@@ -41,11 +42,12 @@ impl Call<'_> {
         let template: ResourceTemplate =
             serde_json::from_str(&self.request.template).map_err(|error| error.to_string())?;
         let flags = ResourceFlags::parse(&template.flags)?;
-        let manifest = match template.manifest.trim() {
-            "" => Value::Null,
-            _ => strict::from_yaml(template.manifest.as_bytes()).map_err(|why| format!("manifest: {why}"))?.0,
+        let (mut manifest, _, words) = match template.manifest.trim() {
+            "" => Default::default(),
+            _ => strict::from_yaml(template.manifest.as_bytes()).map_err(|why| format!("manifest: {why}"))?,
         };
         let kind = self.kind(&flags, &manifest)?;
+        Typing::of(&kind).settle(&words, &mut manifest);
         let namespace =
             manifest["metadata"]["namespace"].as_str().or(flags.namespace).unwrap_or(self.namespace);
         let scope =

@@ -1,11 +1,14 @@
-//! The one reader of YAML and JSON that people write, for the command line and the API server. It follows kubectl.
+//! The one reader of YAML and JSON that people write, for the command line and the API server. It follows kubectl,
+//! except that `yes`, `off` and the like are text as keys, and as values where [`Words::settle`] is told so.
 
 mod json;
 mod scalar;
 mod text;
+mod words;
 mod yaml;
 
 pub use text::{Text, decode};
+pub use words::{Step, Wanted, Words};
 
 use serde_json::Value;
 use std::fmt;
@@ -55,10 +58,17 @@ pub struct Error {
 
 /// The documents of a file: YAML separated by `---`, or JSON objects one after another. An empty one is `null`.
 pub fn read_all(text: &Text) -> Result<Vec<Document>, Error> {
+    Ok(read_all_with_words(text)?.into_iter().map(|(document, _)| document).collect())
+}
+
+/// As [`read_all`], for a caller that knows the documents' types.
+pub fn read_all_with_words(text: &Text) -> Result<Vec<(Document, Words)>, Error> {
     let after_brace = text.as_str().trim_start().strip_prefix('{');
     let as_json = after_brace.filter(|_| text.check().is_ok()).map(|_| json::read_all(text.as_str()));
     match as_json {
-        Some(Ok(documents)) => Ok(documents),
+        Some(Ok(documents)) => {
+            Ok(documents.into_iter().map(|document| (document, Words::default())).collect())
+        }
         Some(Err(error)) if after_brace.is_some_and(|rest| rest.trim_start().starts_with('"')) => {
             yaml::read(text, yaml::Source::File).map_err(|_| error)
         }
@@ -68,8 +78,12 @@ pub fn read_all(text: &Text) -> Result<Vec<Document>, Error> {
 
 /// A request body or an embedded text: one YAML or JSON document.
 pub fn read_one(bytes: &[u8]) -> Result<Document, String> {
+    read_one_with_words(bytes).map(|(document, _)| document)
+}
+
+pub(crate) fn read_one_with_words(bytes: &[u8]) -> Result<(Document, Words), String> {
     let mut documents = yaml::read(&decode(bytes)?, yaml::Source::Body).map_err(|error| error.why)?;
-    documents.retain(|document| !document.value.is_null());
+    documents.retain(|(document, _)| !document.value.is_null());
     match documents.len() {
         0 | 1 => Ok(documents.pop().unwrap_or_default()),
         count => Err(format!("it holds {count} documents, and only one is allowed here")),

@@ -24,6 +24,11 @@ pub fn plain(text: &str) -> Result<Value, String> {
     })
 }
 
+/// Whether this is one of the words that are booleans in YAML 1.1 and text in YAML 1.2.
+pub fn is_word(text: &str) -> bool {
+    text.len() <= 3 && plain(text).is_ok_and(|value| value.is_boolean())
+}
+
 /// A scalar with the tag `!!name`.
 pub fn tagged(name: &str, text: &str) -> Result<Value, String> {
     let fits: fn(&Value) -> bool = match name {

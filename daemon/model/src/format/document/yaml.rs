@@ -2,7 +2,7 @@
 //! of duplicate keys.
 
 use super::text::{NOT_UTF8, Text};
-use super::{Document, Duplicate, Error, MAX_DEPTH, MAX_DUPLICATES, Path, scalar, too_deep};
+use super::{Document, Duplicate, Error, MAX_DEPTH, MAX_DUPLICATES, Path, Words, scalar, too_deep};
 use serde_json::{Map, Value};
 use serde_saphyr::granit_parser::{ErrorKind, Event, Options, Parser, ScalarStyle, StrInput, Tag};
 use std::collections::{HashMap, HashSet};
@@ -22,7 +22,23 @@ pub enum Source {
     Body,
 }
 
-pub fn read(text: &Text, source: Source) -> Result<Vec<Document>, Error> {
+/// How the reader takes an unquoted `yes`, `off` and the like as a value. As a key it is always text.
+#[derive(Clone, Copy, PartialEq)]
+enum WordsAre {
+    Booleans,
+    Text,
+}
+
+/// The documents with these words as booleans, and what is needed to turn them back into text.
+pub fn read(text: &Text, source: Source) -> Result<Vec<(Document, Words)>, Error> {
+    let (documents, has_words) = read_with(text, source, WordsAre::Booleans)?;
+    // A second pass keeps track of the words through anchors and merge keys.
+    let as_text = if has_words { read_with(text, source, WordsAre::Text)?.0 } else { Vec::new() };
+    let mut as_text = as_text.into_iter().map(|document| Words(document.value));
+    Ok(documents.into_iter().map(|document| (document, as_text.next().unwrap_or_default())).collect())
+}
+
+fn read_with(text: &Text, source: Source, words_are: WordsAre) -> Result<(Vec<Document>, bool), Error> {
     // Files that were joined with `cat` keep their byte order marks.
     let mut yaml = format!("\n{}", text.as_str()).replace("\n\u{feff}", "\n").replace("\n---#", "\n--- #");
     yaml.remove(0);
@@ -37,14 +53,17 @@ pub fn read(text: &Text, source: Source) -> Result<Vec<Document>, Error> {
         let mut reader = Reader {
             parser: Parser::new_from_str_with_options(&yaml, options),
             text,
+            words_are,
+            has_words: false,
             line: 1,
             budget: COPY_BYTES + GROWTH * yaml.len(),
             anchors: HashMap::new(),
+            anchored_words: HashMap::new(),
             duplicates: Vec::new(),
             glued_comment: None,
         };
         let mut documents = Vec::new();
-        let Err(why) = reader.documents(&mut documents) else { return Ok(documents) };
+        let Err(why) = reader.documents(&mut documents) else { return Ok((documents, reader.has_words)) };
         let glued_comment = reader.glued_comment;
         drop(reader);
         reparsed += yaml.len();
@@ -58,10 +77,14 @@ pub fn read(text: &Text, source: Source) -> Result<Vec<Document>, Error> {
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
     text: &'a Text<'a>,
+    words_are: WordsAre,
+    has_words: bool,
     /// Of the last event.
     line: usize,
     budget: usize,
     anchors: HashMap<usize, Value>,
+    /// For aliases that are keys.
+    anchored_words: HashMap<usize, String>,
     duplicates: Vec<Duplicate>,
     /// The offset of a `#` that directly follows a quote or a bracket. kubectl allows that and the parser does not.
     glued_comment: Option<usize>,
@@ -124,8 +147,9 @@ impl<'a> Reader<'a> {
             Event::Scalar(text, style, anchor, _) => {
                 let value = match tag {
                     Some(tag) => scalar::tagged(&tag, &text),
-                    None if style == ScalarStyle::Plain => scalar::plain(&text),
-                    None => Ok(text.into_owned().into()),
+                    None if style != ScalarStyle::Plain => Ok(text.into_owned().into()),
+                    None if scalar::is_word(&text) => self.word(&text, anchor),
+                    None => scalar::plain(&text),
                 };
                 (value.map_err(|why| self.here(why))?, anchor)
             }
@@ -144,6 +168,15 @@ impl<'a> Reader<'a> {
             self.anchors.insert(anchor, value.clone());
         }
         Ok(value)
+    }
+
+    fn word(&mut self, text: &str, anchor: usize) -> Result<Value, String> {
+        self.has_words = true;
+        self.anchored_words.extend((anchor != 0).then(|| (anchor, text.to_owned())));
+        match self.words_are {
+            WordsAre::Booleans => scalar::plain(text),
+            WordsAre::Text => Ok(text.into()),
+        }
     }
 
     /// The name of a standard tag. kubectl drops other tags, which turns `!include x` into the string `x`.
@@ -184,7 +217,7 @@ impl<'a> Reader<'a> {
                 }
                 continue;
             }
-            let key = scalar::key(self.node(event, path, depth)?).map_err(|why| self.here(why))?;
+            let key = self.key(event, path, depth)?;
             let path = Path::Field(path, &key);
             if map.contains_key(&key) && !merged.remove(&key) && self.duplicates.len() < MAX_DUPLICATES {
                 self.duplicates.push(Duplicate { path: path.to_string(), line: Some(self.line) });
@@ -193,6 +226,16 @@ impl<'a> Reader<'a> {
             let value = self.node(event, &path, depth)?;
             map.insert(key, value);
         }
+    }
+
+    fn key(&mut self, event: Event<'a>, path: &Path, depth: usize) -> Result<String, String> {
+        let word = match &event {
+            Event::Scalar(text, _, _, None) if scalar::is_word(text) => Some(text.to_string()),
+            Event::Alias(anchor) => self.anchored_words.get(anchor).cloned(),
+            _ => None,
+        };
+        let key = self.node(event, path, depth)?;
+        word.map_or_else(|| scalar::key(key).map_err(|why| self.here(why)), Ok)
     }
 
     /// The value of a `<<` key: a map, or a list of maps of which the earlier win.
