@@ -254,7 +254,10 @@ fn wait_ends_with_the_condition_or_the_time() {
     api.event(json!({"type": "MODIFIED", "object": job("True")}));
     run(api.data_dir(), &[&wait[..], &["--timeout=60s"]].concat()).expect(0, "job.batch/j condition met\n");
     run(api.data_dir(), &["wait", "job/none", "--for=condition=Complete"]).expect(1, "").says(&["NotFound"]);
-    run(api.data_dir(), &["wait", "job/none", "--for=delete"]).expect(0, "job.batch/none condition met\n");
+    for timeout in ["--timeout=500ms", "--timeout=1.5h", "--timeout=7d", "--timeout=30"] {
+        run(api.data_dir(), &["wait", "job/none", "--for=delete", timeout])
+            .expect(0, "job.batch/none condition met\n");
+    }
 }
 
 #[test]

@@ -7,7 +7,8 @@ use super::failure::{Tally, Usage};
 use super::follow::{follow_one, list};
 use super::manifests::{ManifestArgs, resolve};
 use super::output::take_items;
-use super::target::{NamespaceArgs, Query, parse_duration, parse_targets};
+use super::target::{NamespaceArgs, Query, parse_targets};
+use crate::duration;
 use axum::http::Method;
 use clap::ValueEnum;
 use serde_json::{Value, json};
@@ -42,7 +43,7 @@ pub struct DeleteArgs {
           default_missing_value = "true", action = clap::ArgAction::Set)]
     wait: bool,
     /// How long to wait [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     timeout: Option<Duration>,
     /// Override the pods' termination grace period, in seconds
     #[arg(long, value_name = "SECONDS")]

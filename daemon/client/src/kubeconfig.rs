@@ -3,7 +3,7 @@
 
 use super::Place;
 use super::connection::{Connection, JSON, RequestError, kubeconfig_file, read_kubeconfig};
-use super::target::parse_duration;
+use crate::duration;
 use anyhow::{Context, bail, ensure};
 use axum::http::{Method, Uri};
 use gaggle_model::format::{document, yaml};
@@ -31,7 +31,7 @@ pub struct KubeconfigArgs {
     #[arg(short = 'n', long, value_name = "NAMESPACE", requires = "role")]
     namespace: Option<String>,
     /// Lifetime of the token, such as 30m, 8h or 720h; at most a year
-    #[arg(long = "for", value_name = "TIME", value_parser = parse_duration, requires = "user", default_value = "8h")]
+    #[arg(long = "for", value_name = "TIME", value_parser = duration::parse, requires = "user", default_value = "8h")]
     lifetime: Duration,
     /// Revoke all of a user's kubeconfigs and the roles granted with them
     #[arg(long, value_name = "NAME", conflicts_with_all = ["server"])]
@@ -85,7 +85,7 @@ fn parse(text: &str) -> anyhow::Result<Value> {
 /// Gives a user the role that is asked for, and has a token signed.
 async fn token(connection: &Connection, user: &str, args: &KubeconfigArgs) -> anyhow::Result<String> {
     // Signed first: a name that is none, or a time that is none, changes nothing.
-    let asked = json!({"name": user, "seconds": args.lifetime.as_secs()});
+    let asked = json!({"name": user, "seconds": duration::whole_seconds(args.lifetime)});
     let issued = connection.write(Method::POST, "/gaggle/v1/users", JSON, &asked).await?;
     let token = issued["token"].as_str().context("the daemon's answer has no token")?;
     if let Some(role) = &args.role {

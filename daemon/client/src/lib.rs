@@ -9,6 +9,7 @@ mod dashboard;
 mod delete;
 mod describe;
 mod discovery;
+pub mod duration;
 mod evict;
 mod exec;
 pub mod failure;
@@ -40,7 +41,6 @@ mod workflow;
 
 pub use follow::lines;
 pub use kubectl::advice as kubectl_advice;
-pub use pause::parse_span;
 
 use clap::{Args, Subcommand};
 use failure::Usage;

@@ -6,8 +6,9 @@ use super::discovery::{Catalogue, ResourceType};
 use super::failure::{Tally, Usage};
 use super::follow::list;
 use super::output::take_items;
-use super::target::{NamespaceArgs, Query, check_name, parse_duration, parse_single};
+use super::target::{NamespaceArgs, Query, check_name, parse_single};
 use super::workflow::text;
+use crate::duration;
 use anyhow::{Context, bail, ensure};
 use axum::http::Method;
 use futures::StreamExt;
@@ -52,7 +53,7 @@ pub struct LogsArgs {
     #[arg(long)]
     timestamps: bool,
     /// Only lines newer than this (30s, 5m, 1h)
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     since: Option<Duration>,
     /// Maximum number of bytes to print
     #[arg(long, value_name = "N")]
@@ -123,7 +124,7 @@ fn query(args: &LogsArgs, container: Option<String>) -> Query {
         .with_some("previous", flag(args.previous))
         .with_some("timestamps", flag(args.timestamps))
         .with_some("tailLines", (args.tail >= 0).then(|| args.tail.to_string()))
-        .with_some("sinceSeconds", args.since.map(|since| since.as_secs().max(1).to_string()))
+        .with_some("sinceSeconds", args.since.map(|since| duration::whole_seconds(since).max(1).to_string()))
         .with_some("limitBytes", args.limit_bytes.map(|limit| limit.to_string()))
 }
 

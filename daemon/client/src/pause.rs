@@ -2,17 +2,11 @@
 
 use super::Place;
 use super::connection::{Connection, JSON};
-use super::target::parse_duration;
+use crate::duration;
 use axum::http::Method;
 use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
-
-/// A bare number is refused: `--for 2` hardly means seconds.
-pub fn parse_span(text: &str) -> anyhow::Result<Duration> {
-    anyhow::ensure!(text.parse::<u64>().is_err(), "add a unit: {text}m, {text}h or {text}d");
-    parse_duration(text)
-}
 
 /// Take this node back: freeze its pods and keep new ones away
 ///
@@ -20,7 +14,7 @@ pub fn parse_span(text: &str) -> anyhow::Result<Duration> {
 #[derive(clap::Args, Debug)]
 pub struct PauseArgs {
     /// Resume after this long, such as 2h [default: at `gaggle resume`]
-    #[arg(long = "for", value_name = "DURATION", value_parser = parse_span)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration::parse_with_unit)]
     span: Option<Duration>,
 }
 
@@ -29,7 +23,7 @@ pub struct PauseArgs {
 pub struct ResumeArgs {}
 
 pub async fn pause(place: &Place, args: PauseArgs) -> anyhow::Result<()> {
-    let seconds = args.span.map(|span| span.as_secs());
+    let seconds = args.span.map(duration::whole_seconds);
     let node = set(place, true, seconds).await?;
     let span = seconds
         .map(|seconds| format!(" for {}", super::describe::age::span(seconds.try_into().unwrap_or(0))));

@@ -3,7 +3,6 @@
 use super::connection::Connection;
 use super::discovery::{Catalogue, ResourceType};
 use super::failure::Usage;
-use anyhow::Context;
 use std::fmt::Write;
 
 /// The namespace that objects are looked for in.
@@ -121,33 +120,6 @@ impl Query {
     }
 }
 
-/// A span of time as people write it: `30s`, `5m`, `1h30m`, or plain seconds.
-pub fn parse_duration(text: &str) -> anyhow::Result<std::time::Duration> {
-    let refused = || format!("\"{text}\" is not a time span: write 30s, 5m or 1h30m");
-    if let Ok(seconds) = text.parse::<u64>() {
-        return Ok(std::time::Duration::from_secs(seconds));
-    }
-    let mut total = 0u64;
-    let mut digits = String::new();
-    for c in text.chars() {
-        if c.is_ascii_digit() {
-            digits.push(c);
-            continue;
-        }
-        let unit = match c {
-            's' => 1,
-            'm' => 60,
-            'h' => 3600,
-            'd' => 86400,
-            _ => anyhow::bail!(refused()),
-        };
-        let amount: u64 = std::mem::take(&mut digits).parse().with_context(refused)?;
-        total = amount.checked_mul(unit).and_then(|span| total.checked_add(span)).with_context(refused)?;
-    }
-    anyhow::ensure!(digits.is_empty() && !text.is_empty(), refused());
-    Ok(std::time::Duration::from_secs(total))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -164,15 +136,5 @@ mod tests {
             assert!(check_name(name).is_err(), "{name:?} was taken");
         }
         assert!(check_name("system:node.pc-1").is_ok());
-    }
-
-    #[test]
-    fn time_spans() {
-        for (text, seconds) in [("30", 30), ("30s", 30), ("5m", 300), ("1h30m", 5400), ("0s", 0)] {
-            assert_eq!(parse_duration(text).unwrap().as_secs(), seconds);
-        }
-        for text in ["", "s", "5x", "m5", "5m3", "99999999999999999999s"] {
-            assert!(parse_duration(text).is_err(), "{text:?} was taken");
-        }
     }
 }

@@ -2,9 +2,9 @@
 
 use super::Place;
 use super::connection::{Connection, JSON};
-use super::pause::parse_span;
 use super::table::Columns;
 use super::target::{Query, check_name};
+use crate::duration;
 use gaggle_base::totals::{Item, ROOT, Total, Totals};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -28,7 +28,7 @@ pub struct UsageArgs {
     #[arg(short, long)]
     namespace: Option<String>,
     /// How far back; it counts from the start of that day in UTC
-    #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = parse_span)]
+    #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration::parse_with_unit)]
     since: Duration,
     /// Count what pods requested, as a cloud bills it, and not what they used
     #[arg(long)]

@@ -7,7 +7,8 @@ use super::failure::{Tally, Usage};
 use super::follow::{follow_one, list};
 use super::output::take_items;
 use super::table::text;
-use super::target::{NamespaceArgs, Query, parse_duration, parse_targets};
+use super::target::{NamespaceArgs, Query, parse_targets};
+use crate::duration;
 use gaggle_model::format::jsonpath::JsonPath;
 use kube::core::Status;
 use serde_json::Value;
@@ -30,7 +31,7 @@ pub struct WaitArgs {
     #[arg(long = "for", value_name = "STATE")]
     state: Goal,
     /// How long to wait for all of them together
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration::parse)]
     timeout: Duration,
     #[command(flatten)]
     namespace: NamespaceArgs,

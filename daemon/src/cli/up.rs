@@ -10,7 +10,7 @@ use crate::options::{
 };
 use crate::owner::Share;
 use anyhow::Context;
-use gaggle_client::parse_span;
+use gaggle_client::duration;
 use std::ffi::OsString;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -113,7 +113,7 @@ pub struct OwnerArgs {
 }
 
 fn parse_sleep_after(text: &str) -> anyhow::Result<Duration> {
-    let after = parse_span(text)?;
+    let after = Duration::from_secs(duration::whole_seconds(duration::parse_with_unit(text)?));
     anyhow::ensure!(
         (LEAST_SLEEP_AFTER..=LONGEST_SLEEP_AFTER).contains(&after),
         "write a time between 10s and 365d"

@@ -4,10 +4,11 @@ use super::client::{Client, WORKFLOWS};
 use super::{say, text, tree, watch};
 use crate::connection::JSON;
 use crate::describe::age;
+use crate::duration;
 use crate::failure::{Tally, Usage};
 use crate::output::{OutputFormat, write_object};
 use crate::table::Columns;
-use crate::target::{Query, parse_duration};
+use crate::target::Query;
 use anyhow::Result;
 use axum::http::Method;
 use clap::Args;
@@ -33,18 +34,11 @@ struct Filter {
     #[arg(long)]
     running: bool,
     /// Only workflows that finished longer ago than this, such as 3h or 7d
-    #[arg(long, value_name = "AGE", value_parser = parse_age)]
+    #[arg(long, value_name = "AGE", value_parser = duration::parse)]
     older: Option<Duration>,
     /// Only workflows created within this time
-    #[arg(long, value_name = "AGE", value_parser = parse_age)]
+    #[arg(long, value_name = "AGE", value_parser = duration::parse)]
     since: Option<Duration>,
-}
-
-fn parse_age(text: &str) -> Result<Duration> {
-    match text.strip_suffix('d') {
-        Some(days) => Ok(Duration::from_secs(86_400) * days.parse::<u32>()?),
-        None => parse_duration(text),
-    }
 }
 
 #[derive(Args, Debug)]

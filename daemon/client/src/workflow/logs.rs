@@ -3,9 +3,10 @@
 use super::client::{Client, WORKFLOWS};
 use super::{items, text, watch};
 use crate::connection::JSON;
+use crate::duration;
 use crate::failure::Tally;
 use crate::follow;
-use crate::target::{Query, parse_duration};
+use crate::target::Query;
 use anyhow::Result;
 use axum::http::Method;
 use futures::channel::mpsc;
@@ -38,7 +39,7 @@ pub struct LogsArgs {
     #[arg(long, value_name = "LINES")]
     tail: Option<u64>,
     /// Only lines newer than this, such as 5m
-    #[arg(long, value_name = "AGE", value_parser = parse_duration)]
+    #[arg(long, value_name = "AGE", value_parser = duration::parse)]
     since: Option<Duration>,
     /// Begin each line with its time
     #[arg(long)]
@@ -134,7 +135,7 @@ async fn print_log(client: &Client, pod: String, args: &LogsArgs) -> Result<()> 
         .with("follow", args.follow.to_string())
         .with("timestamps", args.timestamps.to_string())
         .with_some("tailLines", args.tail.map(|lines| lines.to_string()))
-        .with_some("sinceSeconds", args.since.map(|since| since.as_secs().to_string()));
+        .with_some("sinceSeconds", args.since.map(|since| duration::whole_seconds(since).max(1).to_string()));
     let path = query.on(&format!("/api/v1/namespaces/{}/pods/{pod}/log", client.namespace));
     let mut log = StreamReader::new(client.connection.stream(Method::GET, &path, "*/*").await?);
     loop {

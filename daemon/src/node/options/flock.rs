@@ -1,6 +1,7 @@
 //! How the flock decides: who votes at most, and when less than half go on.
 
 use super::OptionError;
+use gaggle_client::duration;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -38,15 +39,8 @@ impl FromStr for Autonomy {
 
     fn from_str(text: &str) -> Result<Self, OptionError> {
         let refused = || OptionError::Autonomy(text.to_owned());
-        let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
-        let seconds = match &text[digits.len()..] {
-            "s" => 1,
-            "m" => 60,
-            "h" => 3_600,
-            _ => return Err(refused()),
-        };
-        let count: u64 = digits.parse().map_err(|_| refused())?;
-        let after = Duration::from_secs(count.checked_mul(seconds).ok_or_else(refused)?);
+        let after = duration::parse_with_unit(text).map_err(|_| refused())?;
+        let after = Duration::from_secs(duration::whole_seconds(after));
         if after < LEAST_AUTONOMY { Err(refused()) } else { Ok(Self(after)) }
     }
 }
@@ -74,12 +68,12 @@ mod tests {
 
     #[test]
     fn a_time_of_autonomy_has_a_unit_and_is_not_too_short() {
-        for (text, seconds) in [("30s", 30), ("5m", 300), ("2h", 7_200)] {
+        for (text, seconds) in [("30s", 30), ("5m", 300), ("2h", 7_200), ("1.5m", 90), ("1d", 86_400)] {
             let autonomy: Autonomy = text.parse().unwrap();
             assert_eq!(autonomy.0.as_secs(), seconds);
             assert_eq!(autonomy.to_string().parse(), Ok(autonomy));
         }
-        for text in ["29s", "0s", "60", "", "s", "1d", "1.5m", "99999999999999999h", "-5m", "ä"] {
+        for text in ["29s", "0s", "60", "", "s", "99999999999999999h", "-5m", "ä"] {
             let error = text.parse::<Autonomy>().unwrap_err().to_string();
             assert!(error.contains("30s"), "{error}");
         }
