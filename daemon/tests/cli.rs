@@ -122,14 +122,24 @@ fn a_phrase_goes_through_the_new_process_and_into_no_message() {
     let secret = "ivory canal seven lantern otter";
     let ran = run(dir.path(), &[&["up", secret][..], &refused].concat());
     assert!(ran.code == 2 && !ran.err.contains("lantern"), "{ran:?}");
-    let ran =
-        Ran::from(gaggle(dir.path()).env("GAGGLE_PHRASE", secret).arg("up").args(refused).output().unwrap());
+    let variables = ["GAGGLE_PASSPHRASE", "GAGGLE_PHRASE"];
+    let with = |given: &[(&str, &str)]| {
+        Ran::from(gaggle(dir.path()).envs(given.iter().copied()).arg("up").args(refused).output().unwrap())
+    };
+    for variable in variables {
+        let ran = with(&[(variable, secret)]);
+        assert!(ran.code == 2 && !ran.err.contains("lantern"), "{ran:?}");
+        with(&[(variable, "a\u{7}b")]).says(&["control character"]);
+    }
+    let ran = with(&[(variables[0], secret), (variables[1], "another lantern")]);
     assert!(ran.code == 2 && !ran.err.contains("lantern"), "{ran:?}");
+    ran.says(&["different passphrases"]);
 
     let file = dir.path().join("phrase");
     std::fs::write(&file, " \n").unwrap();
-    let ran = run(dir.path(), &["up", "--phrase-file", file.to_str().unwrap()]);
-    ran.says(&["phrase", "empty"]);
+    for flag in ["--passphrase-file", "--phrase-file"] {
+        run(dir.path(), &["up", flag, file.to_str().unwrap()]).says(&["phrase", "empty"]);
+    }
     let missing = run(dir.path(), &["up", "--phrase-file", "/nonexistent/phrase"]);
     missing.expect(1, "").says(&["/nonexistent/phrase"]);
     for number in ["2", "x", "99"] {
@@ -261,11 +271,19 @@ fn wait_ends_with_the_condition_or_the_time() {
 }
 
 #[test]
+fn a_misspelt_workflow_kind_is_named() {
+    let api = FakeApi::start();
+    let manifest = b"apiVersion: argoproj.io/v1alpha1\nkind: Workflow.\nmetadata: {name: w}\n";
+    let ran = run_with_input(api.data_dir(), &["workflow", "submit", "-"], manifest);
+    ran.expect(1, "").says(&["found no workflows", "only the kind \"Workflow.\""]);
+}
+
+#[test]
 fn the_daemons_own_endpoints() {
     let api = FakeApi::start();
     api.put("/gaggle/v1/status", json!({"cluster": "c", "group": "g", "leader": "pc1", "quorum": true,
         "nodes": [{"name": "pc1", "ready": true, "role": "leader", "addresses": ["10.0.0.1"], "revision": 9}]}));
-    let status = run(api.data_dir(), &["status"]);
+    let status = run(api.data_dir(), &["status", "-v"]);
     assert!(status.out.contains("pc1    yes     leader   10.0.0.1   9"), "{}", status.out);
     let status = run(api.data_dir(), &["status", "-o", "json"]);
     let parsed: serde_json::Value = serde_json::from_str(&status.out).unwrap();

@@ -1,4 +1,4 @@
-//! `gaggle status`: who is here, who leads, and whether the cluster can act.
+//! `gaggle status`: whether the cluster works, and what its nodes offer.
 
 use super::Place;
 use super::connection::{Connection, JSON};
@@ -7,18 +7,22 @@ use super::table::Columns;
 use super::volume::{fetch_health, storage_problems};
 use clap::ValueEnum;
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::io::Write;
 
 /// `gaggle describe node` has the rest of a longer note.
 const NOTE_WIDTH: usize = 60;
 
-/// Show the nodes, the leader, and whether the cluster has quorum
+/// Show whether the cluster works, and each node's CPUs, memory and pods
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct StatusArgs {
     /// json: everything, for scripts
     #[arg(short, long, value_name = "FORMAT")]
     output: Option<StatusFormat>,
+    /// Also show the cluster's ID, the Raft group, its epoch and term, and revisions
+    #[arg(short, long)]
+    verbose: bool,
 }
 
 const EXAMPLES: &str = "\
@@ -26,7 +30,8 @@ Examples:
   gaggle status
   gaggle status -o json | jq -r .leader
 
-Roles: the leader schedules pods, voters commit writes with it, and followers are non-voting replicas.";
+CPUS and MEMORY are what a node offers to pods. PODS leaves out finished pods. OWNER says whether a person is using
+the machine. Roles: the leader schedules pods, voters commit writes with it, and followers are non-voting replicas.";
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum StatusFormat {
@@ -51,9 +56,19 @@ struct ClusterStatus {
     waiting: String,
     voters: Vec<String>,
     nodes: Vec<NodeStatus>,
+    /// By node name.
+    capacity: BTreeMap<String, Capacity>,
     /// Sentences of the daemon about what is wrong.
     problems: Vec<String>,
     storage: gaggle_base::health::Health,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Capacity {
+    cpu_millis: u64,
+    memory_bytes: u64,
+    active_pods: u64,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -64,23 +79,10 @@ struct NodeStatus {
     ready: bool,
     role: Option<String>,
     revision: u64,
-    pods: Option<u64>,
     on_battery: Option<bool>,
     owner_active: Option<bool>,
     /// Why it takes no pods.
     problem: String,
-}
-
-impl NodeStatus {
-    /// What speaks against its staying, as far as it is known.
-    fn usage(&self) -> String {
-        let signs = [(self.owner_active, "in use", "idle"), (self.on_battery, "on battery", "on mains")];
-        let signs = signs.iter().filter_map(|(sign, yes, no)| sign.map(|sign| if sign { *yes } else { *no }));
-        match signs.collect::<Vec<_>>().join(", ") {
-            none if none.is_empty() => "-".to_owned(),
-            signs => signs,
-        }
-    }
 }
 
 pub async fn run(place: &Place, args: StatusArgs) -> anyhow::Result<()> {
@@ -93,54 +95,39 @@ pub async fn run(place: &Place, args: StatusArgs) -> anyhow::Result<()> {
     match args.output {
         Some(StatusFormat::Json) => write_object(&mut out, &answer, &OutputFormat::Json)?,
         Some(StatusFormat::Yaml) => write_object(&mut out, &answer, &OutputFormat::Yaml)?,
-        None => show(&mut out, &serde_json::from_value(answer)?)?,
+        None => {
+            let status = serde_json::from_value(answer)?;
+            show(&mut out, &status, if args.verbose { Detail::Verbose } else { Detail::Plain })?;
+        }
     }
     Ok(())
 }
 
-fn show(out: &mut impl Write, status: &ClusterStatus) -> std::io::Result<()> {
-    let or_none = |text: &Option<String>| text.clone().unwrap_or_else(|| "none yet".to_owned());
-    writeln!(
-        out,
-        "cluster {}, group {} (epoch {}, term {}), leader {}, {}, revision {}",
-        or_none(&status.cluster),
-        or_none(&status.group),
-        status.epoch,
-        status.term,
-        or_none(&status.leader),
-        acting(status),
-        status.revision,
-    )?;
+#[derive(Clone, Copy, PartialEq)]
+enum Detail {
+    Plain,
+    Verbose,
+}
+
+fn show(out: &mut impl Write, status: &ClusterStatus, detail: Detail) -> std::io::Result<()> {
+    writeln!(out, "{}", summary(status))?;
     match status.may_fail {
-        Some(0) => writeln!(out, "no more nodes may fail without losing quorum")?,
-        Some(1) => writeln!(out, "1 more node may fail without losing quorum")?,
-        Some(count) => writeln!(out, "{count} more nodes may fail without losing quorum")?,
+        Some(0) => writeln!(out, "To keep it working, no more nodes may fail.")?,
+        Some(1) => writeln!(out, "It keeps working if 1 more node fails.")?,
+        Some(count) => writeln!(out, "It keeps working if {count} more nodes fail.")?,
         None => {}
     }
-    writeln!(out)?;
-    let with_pods = status.nodes.iter().any(|node| node.pods.is_some());
-    let mut header = vec!["NAME", "READY", "ROLE", "ADDRESS"];
-    header.extend(with_pods.then_some("PODS"));
-    let with_usage = status.nodes.iter().any(|node| node.usage() != "-");
-    header.extend(with_usage.then_some("DESKTOP"));
-    header.push("REVISION");
-    let with_notes = status.nodes.iter().any(|node| !node.problem.is_empty());
-    header.extend(with_notes.then_some("NOTE"));
-    let mut rows: Vec<Vec<String>> = vec![header.into_iter().map(str::to_owned).collect()];
-    for node in &status.nodes {
-        let mut row = vec![
-            node.name.clone(),
-            if node.ready { "yes" } else { "NO" }.to_owned(),
-            node.role.clone().unwrap_or_else(|| "-".to_owned()),
-            node.addresses.first().cloned().unwrap_or_else(|| "-".to_owned()),
-        ];
-        row.extend(with_pods.then(|| node.pods.map_or_else(|| "-".to_owned(), |pods| pods.to_string())));
-        row.extend(with_usage.then(|| node.usage()));
-        row.push(node.revision.to_string());
-        row.extend(with_notes.then(|| console::truncate_str(&node.problem, NOTE_WIDTH, "…").into_owned()));
-        rows.push(row);
+    if detail == Detail::Verbose {
+        let ClusterStatus { epoch, term, revision, .. } = status;
+        let [cluster, group, leader] = [&status.cluster, &status.group, &status.leader]
+            .map(|name| name.as_deref().unwrap_or("none yet"));
+        writeln!(
+            out,
+            "cluster {cluster}, group {group} (epoch {epoch}, term {term}), leader {leader}, revision {revision}"
+        )?;
     }
-    Columns::default().print(out, &rows)?;
+    writeln!(out)?;
+    Columns::default().print(out, &table(status, detail))?;
     let problems = [problems(status), storage_problems(&status.storage)].concat();
     if !problems.is_empty() {
         writeln!(out)?;
@@ -151,20 +138,77 @@ fn show(out: &mut impl Write, status: &ClusterStatus) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Whether the cluster acts, and with how many behind it.
-fn acting(status: &ClusterStatus) -> String {
-    let count = match status.roster {
-        0 => String::new(),
-        roster => format!(" with {} of {roster} nodes", status.there),
+fn summary(status: &ClusterStatus) -> String {
+    let ClusterStatus { there, roster, .. } = status;
+    let up = format!("{there} of {roster} {} up", if *there == 1 { "nodes is" } else { "nodes are" });
+    if !status.quorum {
+        return match roster {
+            0 => "The cluster has not formed yet.".to_owned(),
+            _ => format!("The cluster cannot start new work: {up}, and it has no quorum."),
+        };
+    }
+    let ready: Vec<_> = status
+        .nodes
+        .iter()
+        .filter(|node| node.ready)
+        .filter_map(|node| status.capacity.get(&node.name))
+        .collect();
+    if !status.nodes.iter().any(|node| node.ready) {
+        return format!("The cluster cannot run pods: {up}, but none is ready.");
+    }
+    if ready.is_empty() {
+        return format!("The cluster is working: {up}.");
+    }
+    let millis = ready.iter().map(|node| node.cpu_millis).sum();
+    let unit = if millis == 1000 { "CPU" } else { "CPUs" };
+    let memory = memory(ready.iter().map(|node| node.memory_bytes).sum());
+    format!("The cluster is working: {up}, with {} {unit} and {memory} of memory for pods.", cpus(millis))
+}
+
+fn cpus(millis: u64) -> String {
+    (millis as f64 / 1000.0).to_string()
+}
+
+fn memory(bytes: u64) -> String {
+    format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30))
+}
+
+/// The header and one row for each node. A column that is unknown for every node is left out.
+fn table(status: &ClusterStatus, detail: Detail) -> Vec<Vec<String>> {
+    let cells = |node: &NodeStatus| {
+        let capacity = status.capacity.get(&node.name);
+        let either =
+            |known: Option<bool>, yes: &str, no: &str| known.map(|is| if is { yes } else { no }.to_owned());
+        [
+            Some(node.name.clone()),
+            either(Some(node.ready), "yes", "NO"),
+            capacity.map(|capacity| cpus(capacity.cpu_millis)),
+            capacity.map(|capacity| memory(capacity.memory_bytes)),
+            capacity.map(|capacity| capacity.active_pods.to_string()),
+            either(node.owner_active, "present", "away"),
+            either(node.on_battery, "battery", "mains"),
+            node.role.clone(),
+            node.addresses.first().cloned(),
+            (detail == Detail::Verbose).then(|| node.revision.to_string()),
+            (!node.problem.is_empty())
+                .then(|| console::truncate_str(&node.problem, NOTE_WIDTH, "…").into_owned()),
+        ]
     };
-    if status.quorum { format!("quorum{count}") } else { format!("WAITING{count}") }
+    let header =
+        ["NAME", "READY", "CPUS", "MEMORY", "PODS", "OWNER", "POWER", "ROLE", "ADDRESS", "REVISION", "NOTE"];
+    let nodes: Vec<_> = status.nodes.iter().map(cells).collect();
+    let shown: Vec<_> =
+        (0..header.len()).filter(|column| nodes.iter().any(|row| row[*column].is_some())).collect();
+    let rows = [header.map(|title| Some(title.to_owned()))].into_iter().chain(nodes);
+    rows.map(|mut row| shown.iter().map(|column| row[*column].take().unwrap_or_else(|| "-".into())).collect())
+        .collect()
 }
 
 /// What a user should know before trusting the table, the daemon's own sentences first.
 fn problems(status: &ClusterStatus) -> Vec<String> {
     let mut problems = status.problems.clone();
     if status.group.is_none() {
-        problems.push("no group has formed yet: the node is still looking for its peers".to_owned());
+        problems.push("this node is still looking for the others".to_owned());
     } else if !status.quorum {
         let why = if status.waiting.is_empty() { "there is no active leader" } else { &status.waiting };
         problems.push(format!(
@@ -200,54 +244,70 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn shown(status: serde_json::Value) -> String {
+    fn shown(status: &serde_json::Value, detail: Detail) -> String {
         let mut out = Vec::new();
-        show(&mut out, &serde_json::from_value(status).unwrap()).unwrap();
+        show(&mut out, &serde_json::from_value(status.clone()).unwrap(), detail).unwrap();
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn a_healthy_cluster_is_a_line_and_a_table() {
-        let text = shown(json!({"cluster": "c1", "group": "g1", "epoch": 1, "term": 2, "revision": 30,
-            "leader": "pc1", "quorum": true, "there": 1, "roster": 1, "voters": ["pc1"], "nodes": [
-            {"name": "pc1", "id": "x", "addresses": ["10.0.0.1:7474"], "ready": true, "role": "leader",
-             "revision": 30}]}));
+    fn a_healthy_cluster_is_a_sentence_and_a_table_and_ids_need_verbose() {
+        let status = json!({"cluster": "c1", "group": "g1", "epoch": 1, "term": 2, "revision": 30, "leader": "pc1",
+            "quorum": true, "there": 2, "roster": 3, "may_fail": 0, "voters": ["pc1"],
+            "nodes": [
+                {"name": "pc1", "addresses": ["10.0.0.1"], "ready": true, "role": "leader", "revision": 30, "pods": 20,
+                 "owner_active": true},
+                {"name": "pc2", "addresses": ["10.0.0.2"], "ready": true, "role": "voter", "owner_active": false,
+                 "on_battery": true},
+                {"name": "pc3", "role": "off"}],
+            "capacity": {
+                "pc1": {"cpu_millis": 8000, "memory_bytes": 16_u64 << 30, "active_pods": 2},
+                "pc2": {"cpu_millis": 1500, "memory_bytes": 512 << 20, "active_pods": 0},
+                "pc3": {"cpu_millis": 4000, "memory_bytes": 1 << 30, "active_pods": 0}}});
         assert_eq!(
-            text,
-            "cluster c1, group g1 (epoch 1, term 2), leader pc1, quorum with 1 of 1 nodes, revision 30\n\n\
-             NAME   READY   ROLE     ADDRESS         REVISION\n\
-             pc1    yes     leader   10.0.0.1:7474   30\n"
+            shown(&status, Detail::Plain),
+            "The cluster is working: 2 of 3 nodes are up, with 9.5 CPUs and 16.5 GiB of memory for pods.\n\
+             To keep it working, no more nodes may fail.\n\n\
+             NAME   READY   CPUS   MEMORY     PODS   OWNER     POWER     ROLE     ADDRESS\n\
+             pc1    yes     8      16.0 GiB   2      present   -         leader   10.0.0.1\n\
+             pc2    yes     1.5    0.5 GiB    0      away      battery   voter    10.0.0.2\n\
+             pc3    NO      4      1.0 GiB    0      -         -         off      -\n"
+        );
+        let verbose = shown(&status, Detail::Verbose);
+        assert!(
+            verbose.contains("cluster c1, group g1 (epoch 1, term 2), leader pc1, revision 30"),
+            "{verbose}"
+        );
+        assert!(verbose.contains("REVISION"), "{verbose}");
+    }
+
+    #[test]
+    fn a_cluster_without_a_ready_node_is_not_called_working() {
+        let status =
+            json!({"group": "g1", "quorum": true, "there": 1, "roster": 1, "nodes": [{"name": "pc1"}]});
+        assert!(
+            shown(&status, Detail::Plain).starts_with("The cluster cannot run pods: 1 of 1 nodes is up, but")
         );
     }
 
     #[test]
-    fn batteries_and_owners_are_shown_where_they_are_known() {
-        let text = shown(json!({"group": "g1", "quorum": true, "nodes": [
-            {"name": "pc1", "ready": true, "on_battery": null, "owner_active": true},
-            {"name": "pc2", "ready": true, "on_battery": true, "owner_active": false},
-            {"name": "pc3", "ready": true}]}));
-        let column = |name: &str| {
-            let line = text.lines().find(|line| line.starts_with(name)).unwrap();
-            line.split("   ").map(str::trim).filter(|cell| !cell.is_empty()).nth(4).unwrap().to_owned()
-        };
-        assert_eq!(["NAME", "pc1", "pc2", "pc3"].map(column), ["DESKTOP", "in use", "idle, on battery", "-"]);
-    }
-
-    #[test]
     fn what_is_wrong_is_said() {
-        let text = shown(json!({"cluster": "c1", "group": "g1", "leader": null, "quorum": false,
-            "there": 1, "roster": 3, "waiting": "1 of 3 desktops are here: more than half are needed",
-            "voters": ["pc1", "pc9"], "nodes": [{"name": "pc1", "ready": false}]}));
+        let text = shown(
+            &json!({"cluster": "c1", "group": "g1", "leader": null, "quorum": false,
+            "there": 1, "roster": 3, "waiting": "1 of 3 nodes are reachable: more than half are needed",
+            "voters": ["pc1", "pc9"], "nodes": [{"name": "pc1", "ready": false}]}),
+            Detail::Verbose,
+        );
         for said in [
-            "WAITING with 1 of 3",
+            "cannot start new work: 1 of 3 nodes is up",
             "leader none yet",
-            "! 1 of 3 desktops are here",
+            "! 1 of 3 nodes are reachable",
             "! not ready: pc1",
             "! voters",
             "pc9",
         ] {
             assert!(text.contains(said), "{said} is missing in {text}");
         }
-        assert!(shown(json!({})).contains("! no group"));
+        assert!(shown(&json!({}), Detail::Plain).contains("! this node is still looking"));
     }
 }

@@ -8,6 +8,7 @@ use super::Place;
 use super::up::UpArgs;
 use crate::options::{MAX_PHRASE_BYTES, OptionError, Phrase};
 use anyhow::Context;
+use gaggle_client::failure::Usage;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -16,8 +17,8 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 
-/// Gives the phrase where an argument is not wanted.
-pub const PHRASE_VARIABLE: &str = "GAGGLE_PHRASE";
+/// Each gives the passphrase where an argument is not wanted. The second is the older name.
+const VARIABLES: [&str; 2] = ["GAGGLE_PASSPHRASE", "GAGGLE_PHRASE"];
 /// The number of the inherited pipe's reading end.
 const PIPE_VARIABLE: &str = "GAGGLE_PHRASE_FD";
 /// Permission bits of the group and of everybody.
@@ -28,21 +29,31 @@ const READABLE_BY_OTHERS: u32 = 0o044;
 pub fn take_phrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Phrase>> {
     if let Some(number) = std::env::var_os(PIPE_VARIABLE) {
         forget(PIPE_VARIABLE);
-        forget(PHRASE_VARIABLE);
+        VARIABLES.into_iter().for_each(forget);
         return receive(&number).map(Some);
     }
     if args.phrase.is_empty() {
         if let Some(file) = &args.phrase_file {
-            forget(PHRASE_VARIABLE);
+            VARIABLES.into_iter().for_each(forget);
             return read_phrase_file(file).map(Some);
         }
-        return match std::env::var(PHRASE_VARIABLE) {
-            Ok(text) if !text.is_empty() => replace_process(place, args, &Phrase::new(&text)?),
-            Ok(_) | Err(std::env::VarError::NotPresent) => Ok(None),
-            Err(std::env::VarError::NotUnicode(_)) => Err(OptionError::UnprintablePhrase.into()),
-        };
+        return from_environment()?.map_or(Ok(None), |phrase| replace_process(place, args, &phrase));
     }
     replace_process(place, args, &Phrase::new(&args.phrase.join(" "))?)
+}
+
+fn from_environment() -> anyhow::Result<Option<Phrase>> {
+    let read = |variable| -> Result<_, OptionError> {
+        let Some(text) = std::env::var_os(variable).filter(|text| !text.is_empty()) else { return Ok(None) };
+        Phrase::new(text.to_str().ok_or(OptionError::UnprintablePhrase)?).map(Some)
+    };
+    let [current, older] = VARIABLES;
+    match (read(current)?, read(older)?) {
+        (Some(one), Some(other)) if one != other => {
+            Err(Usage(format!("{current} and {older} hold different passphrases: unset one")).into())
+        }
+        (one, other) => Ok(one.or(other)),
+    }
 }
 
 fn read_phrase_file(file: &PathBuf) -> anyhow::Result<Phrase> {
@@ -73,7 +84,7 @@ fn decode(bytes: Vec<u8>) -> Option<String> {
 
 /// Starts the same program again, in this process, with the phrase in a pipe.
 fn replace_process(place: &Place, args: &UpArgs, phrase: &Phrase) -> anyhow::Result<Option<Phrase>> {
-    let hidden = "cannot hide the passphrase from the process list; give it with --phrase-file FILE";
+    let hidden = "cannot hide the passphrase from the process list; give it with --passphrase-file FILE";
     // A pipe holds far more than a phrase, so that this does not block; unlike std's, its ends are inherited.
     let (reading, writing) = nix::unistd::pipe().context(hidden)?;
     File::from(writing).write_all(phrase.expose().as_bytes()).context(hidden)?;
@@ -91,8 +102,10 @@ pub fn own_command(place: &Place, args: &UpArgs) -> std::process::Command {
     let mut command = std::process::Command::new(program);
     command
         .arg0(own_arguments.next().unwrap_or_else(|| OsString::from("gaggle")))
-        .args(args.without_phrase(place))
-        .env_remove(PHRASE_VARIABLE);
+        .args(args.without_phrase(place));
+    for variable in VARIABLES {
+        command.env_remove(variable);
+    }
     command
 }
 

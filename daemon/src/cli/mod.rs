@@ -6,6 +6,7 @@ mod doctor;
 mod down;
 mod guard;
 mod hand_over;
+mod help;
 mod log;
 mod reset;
 mod saved_options;
@@ -14,7 +15,7 @@ mod up;
 
 use crate::options::OptionError;
 use anyhow::Context;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use gaggle_client::{Place, failure};
 use log::Lines;
 use std::path::PathBuf;
@@ -30,31 +31,13 @@ const DAEMON_THREADS: usize = 2;
 
 /// A masterless cluster of ordinary desktops.
 #[derive(Debug, Parser)]
-#[command(name = "gaggle", version, after_help = EXAMPLES, arg_required_else_help = true)]
+#[command(name = "gaggle", version, after_help = help::EXAMPLES, arg_required_else_help = true)]
 struct Cli {
     #[command(flatten)]
     place: Place,
     #[command(subcommand)]
     command: Command,
 }
-
-const EXAMPLES: &str = "\
-Quick start:
-  gaggle up                                 on the first node; prints the line for the others
-  gaggle up 'five words that it printed'    on every other node
-  gaggle status                             list the nodes and the leader
-  gaggle doctor                             check this machine and its way to the others
-  gaggle map --help                         run a command on each of many files
-  gaggle dashboard                          see the cluster in a browser
-  gaggle apply -f job.yaml                  run something (Kubernetes manifests)
-  gaggle get pods -o wide                   see where it runs
-  gaggle logs -f job/hello                  follow its logs
-  gaggle exec -it web -- sh                 open a shell in a pod
-  gaggle down                               leave the cluster
-
-kubectl works too: gaggle kubeconfig > ~/.kube/gaggle && KUBECONFIG=~/.kube/gaggle kubectl get nodes
-
-Exit codes: 0 success, 1 failure, 2 usage error. exec returns its command's exit code.";
 
 /// Which versions of the wire and disk formats this process pretends to know, for rehearsing an upgrade.
 const FORMATS_VARIABLE: &str = "GAGGLE_FORMATS";
@@ -93,7 +76,7 @@ enum NodeCommand {
 pub fn main() -> ExitCode {
     let Cli { place, command } = match gaggle_client::parse_as_argo() {
         Some((place, command)) => Cli { place, command: Command::Client(command) },
-        None => match Cli::try_parse() {
+        None => match parse() {
             Ok(cli) => cli,
             Err(error) => {
                 return report(&gaggle_client::kubectl_advice(&error).unwrap_or_else(|| error.exit()));
@@ -104,6 +87,10 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => report(&error),
     }
+}
+
+fn parse() -> Result<Cli, clap::Error> {
+    Cli::from_arg_matches(&help::by_task(Cli::command()).try_get_matches()?)
 }
 
 /// Prints an error and chooses the exit code.

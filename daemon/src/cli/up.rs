@@ -25,7 +25,7 @@ use std::time::Duration;
 /// Without a passphrase, a node rejoins its last cluster, and a new node generates and prints a passphrase.
 ///
 /// Anyone with the passphrase has root access to every node. The passphrase is read from the
-/// argument (which is hidden from the process list at once), else --phrase-file, else GAGGLE_PHRASE.
+/// argument (which is hidden from the process list at once), else --passphrase-file, else GAGGLE_PASSPHRASE.
 ///
 /// Options that describe the node are saved, and apply until they are given again or reset.
 ///
@@ -35,10 +35,10 @@ use std::time::Duration;
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct UpArgs {
     /// The passphrase of the cluster: five words or more, in quotes or not
-    #[arg(value_name = "PHRASE", hide_possible_values = true)]
+    #[arg(value_name = "PASSPHRASE", hide_possible_values = true)]
     pub phrase: Vec<String>,
     /// Read the passphrase from FILE, which should be readable by you alone
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "passphrase-file", alias = "phrase-file", value_name = "FILE")]
     pub phrase_file: Option<PathBuf>,
     /// Ask for the passphrase on the terminal, without showing it
     #[arg(long, conflicts_with_all = ["phrase", "phrase_file"])]
@@ -47,7 +47,7 @@ pub struct UpArgs {
     #[arg(long)]
     pub service: bool,
     /// Accept a guessable passphrase: for local experiments only
-    #[arg(long)]
+    #[arg(long = "force-weak-passphrase", alias = "force-weak-phrase")]
     pub force_weak_phrase: bool,
     /// The name of this node [default: the host name]
     #[arg(long, value_name = "NAME")]
@@ -124,9 +124,9 @@ fn parse_sleep_after(text: &str) -> anyhow::Result<Duration> {
 const EXAMPLES: &str = "\
 Examples:
   gaggle up                                          create a cluster, or rejoin the last one
-  gaggle up 'ivory canal seven lantern otter'        join with the passphrase that the first node printed
-  gaggle up --phrase-file /etc/gaggle.phrase         the same from a file
-  sudo gaggle up --service PHRASE                    join in the background, now and at every boot
+  gaggle up ivory-canal-seven-lantern-otter-maple    join with the passphrase that the first node printed
+  gaggle up --passphrase-file /etc/gaggle.secret     the same from a file
+  sudo gaggle up --service PASSPHRASE                join in the background, now and at every boot
   gaggle up --peer pc7.lab.example                   reach a cluster on another network
   gaggle up --cpu 4 --memory 8Gi --label gpu=yes     limit the offered resources and add a label";
 
@@ -181,7 +181,7 @@ impl UpArgs {
             option("--kubeconfig", file.into());
         }
         if let Some(file) = &self.phrase_file {
-            option("--phrase-file", file.into());
+            option("--passphrase-file", file.into());
         }
         if let Some(name) = &self.name {
             option("--name", name.to_string().into());
@@ -228,7 +228,7 @@ impl UpArgs {
         let flags = [
             ("--ask", self.ask),
             ("--service", self.service),
-            ("--force-weak-phrase", self.force_weak_phrase),
+            ("--force-weak-passphrase", self.force_weak_phrase),
             ("--reset-options", self.reset_options),
         ];
         line.extend(flags.into_iter().filter(|(_, given)| *given).map(|(flag, _)| flag.into()));
@@ -318,7 +318,7 @@ fn ask_for_phrase() -> anyhow::Result<Phrase> {
     let terminal = console::Term::stderr();
     anyhow::ensure!(
         terminal.is_term(),
-        "--ask needs a terminal: give the passphrase with --phrase-file FILE"
+        "--ask needs a terminal: give the passphrase with --passphrase-file FILE"
     );
     terminal.write_str("Cluster passphrase: ")?;
     Ok(Phrase::new(&terminal.read_secure_line()?)?)
@@ -359,6 +359,7 @@ mod tests {
                 "--autonomy",
                 "2m",
             ],
+            &["up", "x", "--passphrase-file", "/p", "--force-weak-passphrase"],
             &["up", "x", "--phrase-file", "/p", "--data-port", "7500", "--service"],
         ] {
             let (place, args) = parse(line);

@@ -75,6 +75,7 @@ struct StatusAnswer {
     report: StatusReport,
     /// How many more nodes may fail without the cluster losing quorum; `null` without quorum.
     may_fail: Option<usize>,
+    capacity: std::collections::BTreeMap<String, status::Capacity>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     problems: Vec<String>,
 }
@@ -86,8 +87,14 @@ async fn status(
     let flock = state.flock.borrow().clone();
     let members = state.members.borrow().clone();
     let report = state.view.read(|store| status::report(&state.cluster, &flock, &members, store));
+    let capacity = state.view.read(status::capacities);
     let problems = problems.map(|axum::Extension(Problems(problems))| problems.borrow().clone());
-    Json(StatusAnswer { may_fail: status::may_fail(&flock), report, problems: problems.unwrap_or_default() })
+    Json(StatusAnswer {
+        may_fail: status::may_fail(&flock),
+        report,
+        capacity,
+        problems: problems.unwrap_or_default(),
+    })
 }
 
 async fn leave(State(state): State<ControlState>) -> Response {

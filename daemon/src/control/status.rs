@@ -4,8 +4,10 @@ use crate::flock::FlockStatus;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Role};
 use gaggle_sched::controller::node;
+use gaggle_sched::scheduler::quantity;
 use gaggle_sched::scheduler::sleep::Sleep;
 use gaggle_sched::state::{Resource, Store};
+use k8s_openapi::api::core::v1::Node;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -57,6 +59,28 @@ pub struct NodeStatus {
     /// Its owner is using it; `null` where that cannot be told.
     #[serde(default)]
     pub owner_active: Option<bool>,
+}
+
+/// What a node offers to pods, and how many it has. [`NodeStatus`] cannot gain fields without breaking its users.
+#[derive(Debug, Serialize)]
+pub(super) struct Capacity {
+    cpu_millis: i64,
+    memory_bytes: i64,
+    /// Unlike [`NodeStatus::pods`], this leaves out the finished ones.
+    active_pods: usize,
+}
+
+/// By node name. It is read from the Node objects, so it is also known of nodes that are off.
+pub(super) fn capacities(store: &Store) -> BTreeMap<String, Capacity> {
+    let nodes = store.list(&Resource::fixed("nodes"), None).filter_map(|(key, object)| {
+        let node = object.typed::<Node>()?;
+        let offered = node.status.as_ref()?.allocatable.as_ref()?;
+        let amount = |name| offered.get(name).map_or(0, |offer| quantity::amount(name, offer));
+        let pods = store.on_node(&key.name).filter_map(|key| store.get(key));
+        let active_pods = pods.filter(|pod| !matches!(pod.phase(), "Succeeded" | "Failed")).count();
+        Some((key.name, Capacity { cpu_millis: amount("cpu"), memory_bytes: amount("memory"), active_pods }))
+    });
+    nodes.collect()
 }
 
 /// Quorum needs more than half of all members, whichever of them vote.

@@ -6,11 +6,12 @@ use crate::connection::{Connection, JSON, RequestError};
 use crate::follow;
 use crate::manifests::{self, MAX_MANIFEST_BYTES, Manifest, ManifestArgs};
 use crate::target::{Query, check_name};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
 use axum::http::Method;
 use gaggle_base::web;
 use gaggle_workflow::submit::{collection, plural};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 pub const WORKFLOWS: &str = "workflows";
 /// A table's rows carry the objects without `status.nodes`, which may be large.
@@ -123,14 +124,26 @@ impl Client {
         let is_wanted = |manifest: &Manifest| {
             plural(manifest.kind()).is_some_and(|plural| wanted.is_none_or(|wanted| wanted == plural))
         };
-        for other in found.extract_if(.., |manifest| !is_wanted(manifest)) {
+        let others: Vec<_> = found.extract_if(.., |manifest| !is_wanted(manifest)).collect();
+        if found.is_empty() {
+            let kinds: BTreeSet<_> = others.iter().map(|other| format!("{:?}", other.kind())).collect();
+            let instead = if kinds.is_empty() {
+                String::new()
+            } else {
+                format!(
+                    ", only the kind {}: check the spelling of `kind`",
+                    Vec::from_iter(kinds).join(" and ")
+                )
+            };
+            bail!("found no {} in {}{instead}", wanted.unwrap_or(WORKFLOWS), sources.join(", "));
+        }
+        for other in others {
             eprintln!(
                 "Warning: skipped the {} in {}: create it with `gaggle apply -f`",
                 other.kind(),
                 other.source
             );
         }
-        ensure!(!found.is_empty(), "found no {} in {}", wanted.unwrap_or(WORKFLOWS), sources.join(", "));
         for manifest in &mut found {
             manifests::settle_namespace(manifest, self.asked.as_deref(), &self.namespace)?;
         }
