@@ -87,3 +87,11 @@ pub static ALL: &[Review] = &[
         question: Question::LocalAccess,
     },
 ];
+
+impl Review {
+    /// Where it is asked, as the router writes paths.
+    pub fn route(&self) -> String {
+        let inside = if self.scope == Scope::Namespaced { "namespaces/{namespace}/" } else { "" };
+        format!("/apis/{}/{VERSION}/{inside}{}", self.group, self.plural)
+    }
+}

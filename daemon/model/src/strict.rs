@@ -179,7 +179,7 @@ mod tests {
     fn yaml_is_read_also_where_it_is_json() {
         let told = from_yaml(format!("a: {}{}", "[".repeat(200), "]".repeat(200)).as_bytes()).unwrap_err();
         assert_eq!(told, "error converting YAML to JSON: it is nested deeper than 128 levels");
-        let read = |text: &str| from_yaml(text.as_bytes()).unwrap();
+        let read = |text: &str| from_yaml(text.as_bytes()).map(|(value, twice, _)| (value, twice)).unwrap();
         assert_eq!(read("a: 1\na: 2"), (json!({"a": 2}), vec!["a".to_owned()]));
         assert_eq!(read("{\"a\": 1, \"a\": 2}"), (json!({"a": 2}), vec!["a".to_owned()]));
         assert_eq!(read("{\"a\": b}"), (json!({"a": "b"}), Vec::new()));

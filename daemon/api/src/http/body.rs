@@ -199,10 +199,11 @@ fn drop_nulls(value: &mut Value) {
 mod tests {
     use super::*;
     use crate::model::kinds;
+    use crate::model::typing::Typing;
 
     fn check_yaml(text: &str, validation: FieldValidation) -> Result<(Value, Vec<String>), String> {
         let kind = kinds::find("apps", "v1", "deployments").unwrap();
-        let decoded = decode("application/yaml", text.as_bytes()).unwrap();
+        let decoded = decode("application/yaml", text.as_bytes(), Typing::Unknown).unwrap();
         check(kind, decoded, validation).map_err(|error| error.message)
     }
 
@@ -226,7 +227,8 @@ mod tests {
         let kind = kinds::find("", "v1", "pods").unwrap();
         let listed = |body: &str, element: &str| {
             let elements = vec![element; strict::LISTED + 1].join(",");
-            let decoded = decode("application/json", body.replace('@', &elements).as_bytes()).unwrap();
+            let decoded =
+                decode("application/json", body.replace('@', &elements).as_bytes(), Typing::Unknown).unwrap();
             let checked = check(kind, decoded, FieldValidation::Strict);
             checked.map(drop).map_err(|error| (error.code, error.message))
         };
@@ -246,7 +248,7 @@ mod tests {
     fn base64_may_be_wrapped() {
         let kind = kinds::find("", "v1", "secrets").unwrap();
         let text = "data: {a: \"aGVs\\nbG8=\\n\", b: }";
-        let decoded = decode("application/yaml", text.as_bytes()).unwrap();
+        let decoded = decode("application/yaml", text.as_bytes(), Typing::Unknown).unwrap();
         let (value, _) = check(kind, decoded, FieldValidation::Strict).unwrap();
         assert_eq!(value["data"], serde_json::json!({"a": "aGVsbG8=", "b": ""}));
     }

@@ -12,7 +12,7 @@ use crate::http::target::Target;
 use crate::model::kinds::{self, Kind, Scope, Subresource};
 use crate::model::status::{ApiError, json_response};
 use crate::model::typing::Typing;
-use crate::model::validate::{Problems, metadata};
+use crate::model::validate::Problems;
 use crate::model::value::{as_map, child, is_set, items, pairs, text};
 use crate::state::ApiState;
 use crate::verbs::commit::{CommitError, Intent, Pending, commit};

@@ -55,12 +55,13 @@ where
     };
     let mut router = Router::new();
     for review in review_kinds::ALL {
-        let answer =
-            move |State(state): State<ApiState>,
-                  Extension(user): Extension<User>,
-                  uri: Uri,
-                  headers: HeaderMap,
-                  body: Body| async move { review.answer(&state, &user, &uri, &headers, body).await };
+        let answer = move |State(state): State<ApiState>,
+                           Extension(user): Extension<User>,
+                           uri: Uri,
+                           headers: HeaderMap,
+                           body: Body| async move {
+            reviews::answer(review, &state, &user, &uri, &headers, body).await
+        };
         router = router.route(&review.route(), post(answer));
     }
     // Some clients end these with a slash.

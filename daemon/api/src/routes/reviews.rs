@@ -7,7 +7,6 @@ use super::discovery::Answered;
 use crate::access::{Attributes, Policy};
 use crate::http::auth::User;
 use crate::http::body;
-use crate::model::kinds::Scope;
 use crate::model::review_kinds::{ALL, Question, Review, VERSION};
 use crate::model::status::{ApiError, json_response};
 use crate::model::typing::Typing;
@@ -146,62 +145,53 @@ impl Asking<'_> {
     }
 }
 
-impl Review {
-    /// Where it is asked, as the router writes paths.
-    pub fn route(&self) -> String {
-        let inside = if self.scope == Scope::Namespaced { "namespaces/{namespace}/" } else { "" };
-        format!("/apis/{}/{VERSION}/{inside}{}", self.group, self.plural)
+/// `POST` of such an object.
+pub async fn answer(
+    asked: &Review,
+    state: &ApiState,
+    user: &User,
+    uri: &Uri,
+    headers: &HeaderMap,
+    body: Body,
+) -> Response {
+    match evaluate(asked, state, user, uri, headers, body).await {
+        Ok(answer) => json_response(201, &answer),
+        Err(error) => error.into_response(),
     }
+}
 
-    /// `POST` of such an object.
-    pub async fn answer(
-        &self,
-        state: &ApiState,
-        user: &User,
-        uri: &Uri,
-        headers: &HeaderMap,
-        body: Body,
-    ) -> Response {
-        match self.answered(state, user, uri, headers, body).await {
-            Ok(answer) => json_response(201, &answer),
-            Err(error) => error.into_response(),
-        }
+async fn evaluate(
+    asked: &Review,
+    state: &ApiState,
+    user: &User,
+    uri: &Uri,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Value, ApiError> {
+    let bytes = body::read(body).await?;
+    let mut review = body::decode(body::media_type(headers), &bytes, Typing::FieldNames)?.value;
+    if !review.is_object() {
+        return Err(ApiError::bad_request("the body is not an object"));
     }
-
-    async fn answered(
-        &self,
-        state: &ApiState,
-        user: &User,
-        uri: &Uri,
-        headers: &HeaderMap,
-        body: Body,
-    ) -> Result<Value, ApiError> {
-        let bytes = body::read(body).await?;
-        let mut review = body::decode(body::media_type(headers), &bytes, Typing::FieldNames)?.value;
-        if !review.is_object() {
-            return Err(ApiError::bad_request("the body is not an object"));
+    let api_version = format!("{}/{VERSION}", asked.group);
+    for (field, expected) in [("kind", asked.kind), ("apiVersion", api_version.as_str())] {
+        let found = text(&review, &format!("/{field}"));
+        if !found.is_empty() && found != expected {
+            let message =
+                format!("the {field} in the data ({found}) does not match the expected {field} ({expected})");
+            return Err(ApiError::bad_request(message));
         }
-        let api_version = format!("{}/{VERSION}", self.group);
-        for (field, expected) in [("kind", self.kind), ("apiVersion", api_version.as_str())] {
-            let found = text(&review, &format!("/{field}"));
-            if !found.is_empty() && found != expected {
-                let message = format!(
-                    "the {field} in the data ({found}) does not match the expected {field} ({expected})"
-                );
-                return Err(ApiError::bad_request(message));
-            }
-            set(&mut review, field, expected);
-        }
-        let attributes = Attributes::of(&Method::POST, uri);
-        let asking = Asking {
-            review: self,
-            state,
-            user,
-            namespace: attributes.namespace(),
-            spec: review.get("spec").unwrap_or(&Value::Null),
-        };
-        let status = asking.status()?;
-        set(&mut review, "status", status);
-        Ok(review)
+        set(&mut review, field, expected);
     }
+    let attributes = Attributes::of(&Method::POST, uri);
+    let asking = Asking {
+        review: asked,
+        state,
+        user,
+        namespace: attributes.namespace(),
+        spec: review.get("spec").unwrap_or(&Value::Null),
+    };
+    let status = asking.status()?;
+    set(&mut review, "status", status);
+    Ok(review)
 }

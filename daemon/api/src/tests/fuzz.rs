@@ -4,11 +4,11 @@
 //!
 //! A seed makes all choices. `GAGGLE_FUZZ_SEED` and `GAGGLE_FUZZ_CASES` go on where the tests end.
 
+use super::protobuf::{enveloped, number, sized};
 use super::server::{Server, TOKEN};
 use crate::http::body::{self, Decoded};
 use crate::http::query::FieldValidation;
 use crate::model::kinds::{self, Kind};
-use crate::model::protobuf::tests::{enveloped, number, sized};
 use crate::model::schema::{self, Definitions};
 use axum::body::Body;
 use axum::http::Request;

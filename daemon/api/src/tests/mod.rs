@@ -20,6 +20,8 @@ mod metrics;
 mod monitoring;
 mod openapi;
 mod pod_security;
+#[path = "../../../model/src/protobuf/encode.rs"]
+mod protobuf;
 mod proxy;
 mod refusals;
 mod schemas;

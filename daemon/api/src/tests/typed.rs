@@ -1,7 +1,7 @@
 //! Clients in Go: what they read into types and write back, as JSON and as protobuf.
 
+use super::protobuf::{enveloped, number, sized};
 use super::server::{Server, token_of};
-use crate::model::protobuf::tests::{enveloped, number, sized};
 use gaggle_sched::state::{Expect, Key, Resource, Write};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use crate::http::body::{self, Decoded};
 use crate::http::query::FieldValidation;
 use crate::model::kinds::Kind;
 use crate::model::schema::{self, Definitions};
-use crate::model::validate::{Problems, metadata};
+use crate::model::validate::Problems;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};

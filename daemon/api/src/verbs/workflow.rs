@@ -8,7 +8,7 @@ use crate::model::kinds::{self, Kind, argo};
 use crate::model::patch::Patch;
 use crate::model::status::{ApiError, Cause};
 use crate::model::typing::Typing;
-use crate::model::validate::{self, Problems, metadata};
+use crate::model::validate::{self, Problems};
 use crate::model::value::{items, remove, text};
 use crate::model::{schema, strict};
 use crate::state::ApiState;

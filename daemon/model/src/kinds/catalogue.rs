@@ -24,12 +24,15 @@ pub struct Catalogue {
     defined: Vec<Arc<Kind>>,
     /// By definition, so that a change of one costs the others nothing.
     made: HashMap<String, (Revision, Vec<Arc<Kind>>)>,
-    /// The OpenAPI documents of what is defined, made when somebody asks first.
-    /// The OpenAPI route owns their type.
-    pub documents: OnceLock<Box<dyn Any + Send + Sync>>,
+    documents: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl Catalogue {
+    /// The cache for the OpenAPI documents of the defined kinds. The API server owns their type.
+    pub fn documents(&self) -> &OnceLock<Box<dyn Any + Send + Sync>> {
+        &self.documents
+    }
+
     /// Every kind, in the order in which discovery lists them.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Kind>> {
         TABLE.iter().chain(&self.defined)

@@ -261,4 +261,6 @@ fn time(of: &str, bytes: &[u8]) -> Result<Value, ProtobufError> {
 }
 
 #[cfg(test)]
-pub mod tests;
+mod encode;
+#[cfg(test)]
+mod tests;

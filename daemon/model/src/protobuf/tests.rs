@@ -1,27 +1,6 @@
+use super::encode::{enveloped, number, sized};
 use super::*;
 use proptest::prelude::*;
-
-/// A field with a length.
-pub fn sized(number: u8, bytes: &[u8]) -> Vec<u8> {
-    let mut out = vec![number << 3 | 2];
-    let mut length = bytes.len();
-    while length >= 0x80 {
-        out.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    out.push(length as u8);
-    out.extend(bytes);
-    out
-}
-
-pub fn number(number: u8, value: u8) -> Vec<u8> {
-    vec![number << 3, value]
-}
-
-pub fn enveloped(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
-    let meta = [sized(1, api_version.as_bytes()), sized(2, kind.as_bytes())].concat();
-    [MAGIC.to_vec(), sized(1, &meta), sized(2, raw)].concat()
-}
 
 #[test]
 fn a_deployment_is_read_with_inlined_and_special_messages() {

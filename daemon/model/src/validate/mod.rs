@@ -26,6 +26,7 @@ pub mod vertical;
 mod volume;
 pub mod workload;
 
+use crate::names;
 pub use crate::names::{label, label_1035, label_value, path_segment, qualified_name, subdomain};
 pub use crate::problems::Problems;
 pub use quantity::FORM as QUANTITY_FORM;

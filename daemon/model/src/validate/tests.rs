@@ -1,5 +1,6 @@
 use super::*;
 use crate::defaults;
+use serde_json::Value;
 use serde_json::json;
 
 fn deployment() -> Value {

@@ -1,5 +1,6 @@
 use super::*;
 use proptest::prelude::*;
+use std::path::Path;
 
 #[test]
 fn a_phrase_is_trimmed_bounded_and_never_shown() {

@@ -192,12 +192,10 @@ static AROUND: LazyLock<Map<String, Value>> = LazyLock::new(|| {
     components::closure(&schema::definitions(), names)
 });
 
-impl Catalogue {
-    /// The OpenAPI documents of the groups that people defined.
-    pub fn documents(&self) -> &Documents {
-        let cached = self.documents.get_or_init(|| Box::new(Documents::of_defined(self)));
-        cached.downcast_ref().expect("only this method fills the cache")
-    }
+/// The OpenAPI documents of the groups that people defined.
+fn defined_documents(catalogue: &Catalogue) -> &Documents {
+    let cached = catalogue.documents().get_or_init(|| Box::new(Documents::of_defined(catalogue)));
+    cached.downcast_ref().expect("only this function fills the cache")
 }
 
 impl Documents {
@@ -224,28 +222,28 @@ impl All {
         let all = tokio::task::spawn_blocking(move || {
             let catalogue = kinds.now();
             LazyLock::force(&OF_TABLE);
-            catalogue.documents();
+            defined_documents(&catalogue);
             Self(catalogue)
         });
         all.await.map_err(ApiError::internal)
     }
 
     fn iter(&self) -> impl Iterator<Item = (&String, &Document)> {
-        OF_TABLE.by_path.iter().chain(&self.0.documents().by_path)
+        OF_TABLE.by_path.iter().chain(&defined_documents(&self.0).by_path)
     }
 
     fn get(&self, name: &str) -> Option<&Document> {
-        OF_TABLE.by_path.get(name).or_else(|| self.0.documents().by_path.get(name))
+        OF_TABLE.by_path.get(name).or_else(|| defined_documents(&self.0).by_path.get(name))
     }
 
     fn version_2(&self) -> &Document {
         let documents = self.iter().map(|(_, document)| document.read());
-        self.0.documents().version_2.get_or_init(|| Document::new(&version_2::document(documents)))
+        defined_documents(&self.0).version_2.get_or_init(|| Document::new(&version_2::document(documents)))
     }
 
     fn gnostic(&self) -> &Document {
         let written = || Document::written(V2_ANSWERED, &gnostic::document(&self.version_2().read()));
-        self.0.documents().gnostic.get_or_init(written)
+        defined_documents(&self.0).gnostic.get_or_init(written)
     }
 }
 
