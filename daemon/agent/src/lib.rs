@@ -25,6 +25,7 @@ pub mod workflow;
 pub use engine::EngineError;
 use engine::{Caps, Docker, Engine, Facts};
 pub use gaggle_base::accounts::PodTokens;
+use gaggle_common::tasks;
 pub use hold::noted;
 pub use identities::Identities;
 pub use images::{ImageArchive, ImageOffer, ImageRequest};
@@ -221,7 +222,7 @@ impl Agent {
         let (left, stop) = (CancellationToken::new(), CancellationToken::new());
         let note = heard_file(&config.dir);
         let hold = hold::Hold::new(heard.clone(), hold::noted(&note));
-        tokio::spawn(hold::note_forever(note, heard));
+        tasks::spawn("fencing timestamp", hold::note_forever(note, heard));
         let owner = identity::Owner { cluster: config.cluster, node: config.node };
         // Docker takes absolute paths only.
         let dir = std::path::absolute(&config.dir).unwrap_or(config.dir);
@@ -267,7 +268,7 @@ impl Agent {
             engine: engine_sender,
             pods: pods_sender,
         };
-        let task = tokio::spawn(Shell::run(inputs));
+        let task = tasks::spawn("agent", Shell::run(inputs));
         Self {
             engine_state,
             images,
@@ -405,7 +406,8 @@ impl Agent {
     /// Starts to keep usage totals, to enforce storage limits and to evict pods under pressure. Call it once.
     pub fn monitor(&self) -> watch::Receiver<Pressure> {
         let (pressure, watched) = watch::channel(Pressure::default());
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(self.monitor.clone().run(pressure)));
+        let monitor = self.stop.clone().run_until_cancelled_owned(self.monitor.clone().run(pressure));
+        tasks::spawn("usage monitor", monitor.map(drop));
         watched
     }
 

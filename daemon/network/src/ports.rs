@@ -4,6 +4,7 @@
 
 use crate::lock;
 use crate::services::{Entry, Frontend, Protocol};
+use gaggle_common::tasks;
 use gaggle_sched::state::Key;
 use rand::seq::IndexedRandom;
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,7 +100,10 @@ impl Ports {
             (None, Protocol::Udp) => Held::Udp { _socket: UdpSocket::bind(place.1)? },
             (None, Protocol::Tcp) => {
                 let (listener, targets) = (TcpListener::bind(place.1).await?, Targets::default());
-                Held::Tcp(Listening(tokio::spawn(relay_forever(listener, targets.clone()))), targets)
+                Held::Tcp(
+                    Listening(tasks::spawn("port relay", relay_forever(listener, targets.clone()))),
+                    targets,
+                )
             }
         };
         if let Held::Tcp(_, targets) = &held {

@@ -38,6 +38,7 @@ use anyhow::Context;
 use facts::Offer;
 use gaggle_base::network::API_SERVICE;
 pub use gaggle_base::now;
+use gaggle_common::tasks::{self, Supervisor};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::Membership;
 use gaggle_gossip::transport::Transport;
@@ -54,6 +55,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// How often what helps a restart (peers' addresses) is written down.
 const REMEMBER_EVERY: Duration = Duration::from_secs(10);
+
+const AFTER_FAILURE: &str = "This is a bug in gaggle. The daemon stops so that other nodes can take over. Start it \
+                             again with `gaggle up`; a service restarts by itself";
 
 /// What a person in front of `gaggle up` should see.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,11 +103,20 @@ pub async fn run(
 
 /// As [`run`]. With `sleep_after`, [`Resumed`] also asks the caller to start the process again.
 pub async fn run_with(
-    mut options: UpOptions,
+    options: UpOptions,
     more: MoreOptions,
     report: impl Fn(Milestone) + Send + Sync + 'static,
 ) -> anyhow::Result<()> {
-    let report = Arc::new(report);
+    let supervisor = Supervisor::default();
+    supervisor.scope(run_supervised(options, more, Arc::new(report), &supervisor)).await
+}
+
+async fn run_supervised(
+    mut options: UpOptions,
+    more: MoreOptions,
+    report: Arc<impl Fn(Milestone) + Send + Sync + 'static>,
+    supervisor: &Supervisor,
+) -> anyhow::Result<()> {
     descriptors::take_all();
     let (dir, key) = join::enrol(&options, &*report).await?;
     options.name = name::substitute(&options)?.unwrap_or(options.name);
@@ -114,8 +127,8 @@ pub async fn run_with(
         cluster: key.cluster_id(),
         node: options.name.to_string(),
     });
-    let daemon = Daemon::start(options, more, dir, key, guard, report.clone()).await?;
-    let outcome = daemon.run(report.clone()).await;
+    let daemon = Daemon::start(options, more, dir, key, guard, &*report).await?;
+    let outcome = daemon.run(report.clone(), supervisor).await;
     report(Milestone::Stopped);
     outcome
 }
@@ -148,7 +161,11 @@ struct Daemon {
 }
 
 impl Daemon {
-    async fn run(mut self, report: Arc<impl Fn(Milestone) + Send + Sync + 'static>) -> anyhow::Result<()> {
+    async fn run(
+        mut self,
+        report: Arc<impl Fn(Milestone) + Send + Sync + 'static>,
+        supervisor: &Supervisor,
+    ) -> anyhow::Result<()> {
         let mut status = self.flock.status.clone();
         let mut engine = self.agent.engine();
         let mut images = self.agent.images();
@@ -189,14 +206,19 @@ impl Daemon {
         let mut alone = Box::pin(alone);
         self.publish_facts();
         self.membership.publish_images(images.borrow_and_update().clone());
-        let progress = AbortOnDropHandle::new(tokio::spawn(progress::report_forever(
-            self.view.clone(),
-            status.clone(),
-            self.options.name.to_string(),
-            report.clone(),
-        )));
+        let progress = AbortOnDropHandle::new(tasks::spawn(
+            "start-up progress",
+            progress::report_forever(
+                self.view.clone(),
+                status.clone(),
+                self.options.name.to_string(),
+                report.clone(),
+            ),
+        ));
         let request = loop {
             tokio::select! {
+                // As in a crash: the leases run out, and the fencing watchdog stays.
+                failure = supervisor.failure() => anyhow::bail!("{failure}. {AFTER_FAILURE}"),
                 changed = status.changed() => changed.context("the flock's task ended")?,
                 changed = engine.changed() => { changed.context("the agent's task ended")?; self.publish_facts(); }
                 changed = images.changed() => {

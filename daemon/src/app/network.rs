@@ -3,6 +3,7 @@
 use crate::options::UpOptions;
 use crate::pods::Connection;
 use crate::remote::data_port::{DataPort, Incoming};
+use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Membership};
 use gaggle_network::{Carrier, Config, Network, PROTOCOL, Peer};
@@ -92,7 +93,7 @@ fn peers(membership: &Membership, me: PeerId) -> watch::Receiver<Vec<Peer>> {
         })
     };
     let (mut members, (sender, receiver)) = (membership.members(), watch::channel(Vec::new()));
-    tokio::spawn(async move {
+    tasks::spawn("network peers", async move {
         while !sender.is_closed() {
             let now: Vec<Peer> = members.borrow_and_update().iter().filter_map(peer).collect();
             sender.send_if_modified(|last| std::mem::replace(last, now) != *last);

@@ -2,6 +2,7 @@
 
 use crate::agent::{Agent, Pressure};
 use crate::owner::{Pause, Presence, Share, local_minute};
+use gaggle_common::tasks;
 use gaggle_sched::controller::node::{DISK_PRESSURE_LABEL, MEMORY_PRESSURE_LABEL, SHARING_LABEL, Sharing};
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;
@@ -46,7 +47,7 @@ pub async fn watch(
     };
     let first = *pause.borrow();
     let (sender, receiver) = watch::channel(look(first, Pressure::default()).await);
-    tokio::spawn(async move {
+    tasks::spawn("sharing policy", async move {
         while !sender.is_closed() {
             tokio::select! {
                 Ok(()) = pause.changed() => {}

@@ -5,6 +5,7 @@ use crate::flock::Flock;
 use crate::pods::{Connection, PodStreams};
 use crate::remote::data_port::DataPort;
 use anyhow::Context;
+use gaggle_common::tasks;
 use gaggle_gossip::membership::{Members, Membership};
 use gaggle_sched::claims::SHARED_VOLUMES_LABEL;
 use gaggle_sched::controller::Note;
@@ -107,7 +108,7 @@ pub fn label(report: impl Fn(String)) -> (String, String) {
 fn serve(storage: Arc<Storage>, port: &DataPort) -> io::Result<()> {
     let mut incoming = port.accept(PROTOCOL, WAITING_CONNECTIONS)?;
     let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    tokio::spawn(async move {
+    tasks::spawn_forever("storage server", async move {
         while let Ok(slot) = slots.clone().acquire_owned().await
             && let Some((peer, connection)) = incoming.next().await
         {

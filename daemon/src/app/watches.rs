@@ -2,6 +2,7 @@
 
 use crate::flock::{self, Flock, FlockStatus};
 use gaggle_base::now;
+use gaggle_common::tasks;
 use gaggle_gossip::membership::Membership;
 use gaggle_sched::controller::Settings;
 use gaggle_sched::controller::node::NodeConfig;
@@ -22,7 +23,7 @@ pub(super) fn derived(
     fact: fn(&FlockStatus) -> bool,
 ) -> watch::Receiver<bool> {
     let (sender, receiver) = watch::channel(fact(&status.borrow()));
-    tokio::spawn(async move {
+    tasks::spawn_forever("cluster status", async move {
         while status.changed().await.is_ok() {
             let now = fact(&status.borrow_and_update());
             sender.send_if_modified(|last| std::mem::replace(last, now) != now);
@@ -35,7 +36,7 @@ pub(super) fn derived(
 /// election, a desktop that is held up) is waited for by whoever brings a write.
 pub(super) fn lasting_quorum(mut status: watch::Receiver<FlockStatus>) -> watch::Receiver<bool> {
     let (sender, receiver) = watch::channel(false);
-    tokio::spawn(async move {
+    tasks::spawn_forever("quorum status", async move {
         loop {
             if status.wait_for(|status| status.quorum).await.is_err() {
                 return;
@@ -64,7 +65,7 @@ pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Se
     let (status, whole) = (flock.status.clone(), flock.clone());
     let (nodes_tx, nodes) = watch::channel(Arc::default());
     let (images_tx, images) = watch::channel(Arc::default());
-    tokio::spawn(async move {
+    tasks::spawn_forever("node reports", async move {
         // Reports carry times ("dead for"), so they are made anew also when nothing else changes.
         let mut again = tokio::time::interval(Duration::from_millis(500));
         let mut restarts = flock::Restarts::default();

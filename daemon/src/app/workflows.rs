@@ -4,6 +4,7 @@
 use axum::Router;
 use gaggle_api::ApiState;
 use gaggle_api::argo::{ArgoServer, REST_PORT, WorkflowRules, execute_forever, rest_router};
+use gaggle_common::tasks;
 use gaggle_sched::controller::Controller;
 use gaggle_sched::runner::Lead;
 use std::net::IpAddr;
@@ -27,8 +28,8 @@ pub fn start(
 ) -> Router {
     let router = gaggle_dashboard::on_node(api.clone(), rest_router(api.clone(), state.tokens.clone()));
     let server = ArgoServer { router, tls, stop };
-    tokio::spawn(execute_forever(state, api.clone(), lead));
-    tokio::spawn(serve(address, server.clone()));
+    tasks::spawn_forever("workflow executor", execute_forever(state, api.clone(), lead));
+    tasks::spawn("Argo server", serve(address, server.clone()));
     api.layer(axum::Extension(server))
 }
 

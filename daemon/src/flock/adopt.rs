@@ -10,6 +10,7 @@ use super::adoption::{
     conflict_notes, differing, doc_key, may_run_already, noted, object_key, outlives,
 };
 use crate::documents::{DocumentError, Documents, Trouble, wish_of};
+use gaggle_common::panics::contain_async;
 use gaggle_gossip::intent::{Beyond, Change, Heads, Intent, IntentError, Keeper, PrepareError};
 use gaggle_sched::controller::{Note, notes};
 use gaggle_sched::runner::Lead;
@@ -270,8 +271,7 @@ pub(crate) async fn adopt_pausable(
                 again = true;
                 break;
             }
-            let doc = &found.doc;
-            let Some(key) = object_key(doc) else { continue };
+            let Some(key) = object_key(&found.doc) else { continue };
             if view.read(|store| may_run_already(store, &key)) {
                 let seen = strangers.entry(key.clone()).or_insert_with(Instant::now);
                 if seen.elapsed() >= RUNNER_SPEAKS_WITHIN && *paused.borrow() && found.adopted.is_none() {
@@ -283,41 +283,10 @@ pub(crate) async fn adopt_pausable(
                     continue;
                 }
             }
-            let object = match intent.value(doc).await {
-                Ok(object) => object,
-                Err(error) => {
-                    tracing::error!(%key, %error, "a document cannot be read");
-                    continue;
-                }
-            };
-            if let Some(there) = view.read(|store| outlives(store, &key, object.as_ref(), &found)) {
-                again |= begin_anew(&intent, &*propose, &key, &there, &found).await;
-                continue;
-            }
-            let since = found.adopted.clone().unwrap_or_default();
-            let conflicts = intent.conflicts(doc, &since).await.unwrap_or_default();
-            // With the order goes what was ordered: whoever holds the one could else wait for ever for the other, if
-            // this desktop and the one that kept the edit are lost.
-            let change = intent.changes_beyond(doc, &since, CARRIED_BYTES).await.ok().flatten();
-            let (change, now) = (change.unwrap_or_default(), gaggle_base::now());
-            let Some(txn) = view.read(|store| adoption(store, &key, object, &found, change, &now)) else {
-                continue;
-            };
-            // What was made anew takes the place of the old one as soon as that is gone.
-            again |= !txn.writes.iter().any(adopts);
-            match propose.propose(txn).await {
-                Ok(Ok(applied)) => {
-                    tracing::info!(%key, revision = %applied.revision, "adopted an edit made without a quorum");
-                    tell(&view, &*propose, conflict_notes(&key, &conflicts)).await;
-                }
-                // Somebody was faster, or the group is busy: the document still is ahead.
-                Ok(Err(refused)) => {
-                    again = true;
-                    tracing::debug!(%refused, "an adoption was refused");
-                }
-                Err(error) => {
-                    again = true;
-                    tracing::debug!(%error, "an adoption did not happen");
+            match contain_async(&key.name, adopt_one(&view, &intent, &*propose, &key, &found)).await {
+                Ok(is_due) => again |= is_due,
+                Err(panic) => {
+                    tell(&view, &*propose, vec![Note::panicked(&key, "offline-writes", &panic)]).await
                 }
             }
         }
@@ -330,6 +299,48 @@ pub(crate) async fn adopt_pausable(
             () = tokio::time::sleep(next_look) => {}
         }
     }
+}
+
+/// Commits the offline writes to one object. Returns whether to look again at once.
+async fn adopt_one(view: &View, intent: &Intent, propose: &dyn Propose, key: &Key, found: &Ahead) -> bool {
+    let doc = &found.doc;
+    let object = match intent.value(doc).await {
+        Ok(object) => object,
+        Err(error) => {
+            tracing::error!(%key, %error, "a document cannot be read");
+            return false;
+        }
+    };
+    if let Some(there) = view.read(|store| outlives(store, key, object.as_ref(), found)) {
+        return begin_anew(intent, propose, key, &there, found).await;
+    }
+    let since = found.adopted.clone().unwrap_or_default();
+    let conflicts = intent.conflicts(doc, &since).await.unwrap_or_default();
+    // With the order goes what was ordered: whoever holds the one could else wait for ever for the other, if
+    // this desktop and the one that kept the edit are lost.
+    let change = intent.changes_beyond(doc, &since, CARRIED_BYTES).await.ok().flatten();
+    let (change, now) = (change.unwrap_or_default(), gaggle_base::now());
+    let Some(txn) = view.read(|store| adoption(store, key, object, found, change, &now)) else {
+        return false;
+    };
+    // What was made anew takes the place of the old one as soon as that is gone.
+    let mut again = !txn.writes.iter().any(adopts);
+    match propose.propose(txn).await {
+        Ok(Ok(applied)) => {
+            tracing::info!(%key, revision = %applied.revision, "adopted an edit made without a quorum");
+            tell(view, propose, conflict_notes(key, &conflicts)).await;
+        }
+        // Somebody was faster, or the group is busy: the document still is ahead.
+        Ok(Err(refused)) => {
+            again = true;
+            tracing::debug!(%refused, "an adoption was refused");
+        }
+        Err(error) => {
+            again = true;
+            tracing::debug!(%error, "an adoption did not happen");
+        }
+    }
+    again
 }
 
 /// Gives an object that is there a document again; whether that is to be tried again at once.

@@ -6,6 +6,7 @@ use super::raft_net::{RaftNetwork, serve_group};
 use super::shell::{Inlets, Outlets, Shell, Surroundings};
 use super::tell::Tell;
 use super::{FlockStatus, Part, ToLeader, follow};
+use gaggle_common::tasks;
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::{Member, Membership};
 use gaggle_gossip::transport::Transport;
@@ -151,7 +152,7 @@ impl Flock {
         let (recover_tx, recover) = mpsc::channel(1);
         let (errands_tx, errands) = mpsc::channel(ERRANDS);
 
-        tokio::spawn({
+        tasks::spawn("raft server", {
             let (transport, view, part) = (transport.clone(), view.clone(), part.clone());
             async move {
                 if let Err(error) = serve_group(transport, view, part, invitations_tx).await {
@@ -159,11 +160,14 @@ impl Flock {
                 }
             }
         });
-        tokio::spawn(follow::serve_followers(transport.clone(), view.clone(), part.clone()));
-        tokio::spawn(serve_presence(transport.clone(), promises.clone(), errands_tx));
-        tokio::spawn(super::clones::serve_witness(transport.clone()));
+        tasks::spawn(
+            "replica server",
+            follow::serve_followers(transport.clone(), view.clone(), part.clone()),
+        );
+        tasks::spawn("lease server", serve_presence(transport.clone(), promises.clone(), errands_tx));
+        tasks::spawn("clone detection", super::clones::serve_witness(transport.clone()));
         let paused = leader.paused();
-        tokio::spawn(leader.run(promises.clone(), part.clone()));
+        tasks::spawn("leader leases", leader.run(promises.clone(), part.clone()));
         let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), part));
         let merger = Merger {
             carry_over: carry_over.clone(),
@@ -173,14 +177,14 @@ impl Flock {
             status: status.clone(),
             of: of_tx.subscribe(),
         };
-        tokio::spawn(merger.run());
+        tasks::spawn("result merging", merger.run());
         let outlets = Outlets { part: part_tx, of: of_tx, status: status_tx, lead: lead_tx };
         let inlets = Inlets { invitations, errands, recover, stop };
         let surroundings =
             Surroundings { transport, membership: membership.clone(), view: view.clone(), network, tell };
         let (led, leading) = (promises.led(), leases.leading());
         let shell = Shell::new(config, surroundings, intent, promises, leases, outlets, aside);
-        tokio::spawn(shell.run(inlets));
+        tasks::spawn("consensus", shell.run(inlets));
         Ok(Self {
             status,
             lead,

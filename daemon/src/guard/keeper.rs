@@ -3,6 +3,7 @@
 use super::GuardConfig;
 use super::pipe::{Teller, pipe};
 use super::watch::DAEMON_FIRST_MS;
+use gaggle_common::tasks::supervised;
 use std::ffi::OsStr;
 use std::process::Stdio;
 use std::time::Duration;
@@ -38,7 +39,7 @@ impl Guard {
     pub fn start(config: GuardConfig) -> Self {
         let (feed, fed) = mpsc::channel(1);
         let (farewell, leaving) = oneshot::channel();
-        let task = tokio::spawn(Keeper::new(config).run(fed, leaving));
+        let task = tokio::spawn(supervised("watchdog keeper", Keeper::new(config).run(fed, leaving)));
         Self { feed, farewell, task }
     }
 

@@ -1,6 +1,7 @@
 //! The ports and clocks of the other nodes, for `gaggle doctor`.
 
 use crate::wire::{read_frame, write_frame};
+use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Members};
 use gaggle_gossip::transport::Transport;
@@ -49,13 +50,16 @@ impl Checkup {
     /// Also answers other nodes, until the transport ends.
     pub fn start(transport: Transport, members: watch::Receiver<Members>, data_port: u16) -> Self {
         let listening = transport.listening();
-        tokio::spawn(super::serve(transport.clone(), PROTOCOL, super::SERVED, move |mut stream| {
-            let peer_port = listening.borrow().first().map(|address| address.port());
-            async move {
-                write_frame(&mut stream, &Answer { now_ms: now_ms(), peer_port, data_port }).await?;
-                stream.shutdown().await
-            }
-        }));
+        tasks::spawn(
+            "checkup server",
+            super::serve(transport.clone(), PROTOCOL, super::SERVED, move |mut stream| {
+                let peer_port = listening.borrow().first().map(|address| address.port());
+                async move {
+                    write_frame(&mut stream, &Answer { now_ms: now_ms(), peer_port, data_port }).await?;
+                    stream.shutdown().await
+                }
+            }),
+        );
         Self { transport, members }
     }
 

@@ -5,6 +5,7 @@ use crate::commit::{self, Queued};
 use crate::disk::Disk;
 use crate::peers::Pool;
 use crate::{Cluster, upkeep};
+use gaggle_common::tasks;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::{Key, Propose, View};
 use gaggle_sched::storage::{Error, NodeId, Records, Snapshot};
@@ -47,8 +48,8 @@ impl Storage {
         let (queue, queued) = mpsc::channel(QUEUED_OPERATIONS);
         let storage =
             Arc::new(Self { config, disk, pool: Pool::default(), transfers: Transfers::default(), queue });
-        tokio::spawn(commit::run(storage.clone(), queued));
-        tokio::spawn(upkeep::run(storage.clone()));
+        tasks::spawn("volume commits", commit::run(storage.clone(), queued));
+        tasks::spawn("volume upkeep", upkeep::run(storage.clone()));
         Ok(storage)
     }
 

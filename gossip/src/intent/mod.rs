@@ -43,6 +43,7 @@ pub use store::StoreError;
 pub use sync::{Keeper, Peers, Syncer};
 pub use wire::MAX_MESSAGE_BYTES;
 
+use gaggle_common::tasks;
 use held::Held;
 use index::Index;
 use reader::{Job, Reader, Sent};
@@ -184,8 +185,9 @@ impl Intent {
             reader: reader.clone(),
             changed,
         };
-        let mut start = |name: &str, run: Box<dyn FnOnce() + Send>| {
-            let thread = std::thread::Builder::new().name(name.to_owned()).spawn(run);
+        let mut start = |name: &'static str, run: Box<dyn FnOnce() + Send>| {
+            let thread =
+                std::thread::Builder::new().name(name.to_owned()).spawn(tasks::supervised_thread(name, run));
             inner.threads.push(thread.map_err(|error| IntentError::Thread(Arc::new(error)))?);
             Ok::<_, IntentError>(())
         };

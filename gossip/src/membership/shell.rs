@@ -3,6 +3,7 @@
 //!
 //! Owns chitchat and every task that serves it. Decides nothing about members: the roll does.
 
+use gaggle_common::tasks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future;
 use std::net::SocketAddr;
@@ -119,7 +120,7 @@ pub(super) async fn start(
     };
     shell.publish().await;
     shell.call_roll().await;
-    tokio::spawn(shell.run(acceptor, requests));
+    tasks::spawn("membership", shell.run(acceptor, requests));
     Ok(seen)
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Decides nothing while it runs: that is the shell's (`shell`).
 
+use gaggle_common::tasks;
 use std::net::SocketAddr;
 use std::num::NonZeroU8;
 use std::sync::Arc;
@@ -120,7 +121,7 @@ pub(super) fn start(
     let (evicted_sender, evicted) = watch::channel(None);
     // Nobody else takes this protocol: the behaviour is new.
     if let Ok(incoming) = control.clone().accept(notice::PROTOCOL) {
-        tokio::spawn(notice::listen(incoming, evicted_sender));
+        tasks::spawn("eviction notices", notice::listen(incoming, evicted_sender));
     }
     let (own_key_sender, own_key_at) = watch::channel(Default::default());
     let watches = Watches {
@@ -134,7 +135,7 @@ pub(super) fn start(
     let reach = if loopback { Reach::Loopback } else { Reach::Network };
     let refusing = Refusing { peers: refused_seen, control: control.clone() };
     let shell = Shell::new(swarm, book, wanted, reach, watches, refusing);
-    tokio::spawn(shell.run(requests, refusals));
+    tasks::spawn("transport", shell.run(requests, refusals));
     let backend = Backend::Swarm { commands, control };
     Ok(Transport {
         local,

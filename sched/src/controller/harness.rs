@@ -204,6 +204,7 @@ impl World {
 
     fn apply(&mut self, plan: Plan) {
         let (apart, told): (Vec<Txn>, Vec<Option<Note>>) = plan.apart.into_iter().unzip();
+        assert!(!plan.events.iter().any(|note| note.reason == Note::INTERNAL_ERROR), "{:?}", plan.events);
         self.notes.extend(plan.events.into_iter().chain(told.into_iter().flatten()));
         plan.writes.into_iter().chain(apart).for_each(|txn| self.txn(txn));
     }

@@ -49,12 +49,16 @@ pub use pods::{DISRUPTION_TARGET, is_batch, is_of_job, is_ready, qos_class, says
 pub use replicaset::DELETION_COST;
 
 use crate::state::{Change, Key, Store, Txn, Write};
+use gaggle_common::panics::{Panic, contain};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::ReplicationController;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// A change of the object brings an earlier try.
+const RETRY_AFTER_PANIC: Duration = Duration::from_secs(60);
 
 /// What a controller wants to happen, and why.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -70,6 +74,15 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// The plan that `make` returns. If it panics, an Event on `about` and a later try.
+    pub(crate) fn contained(about: &Key, source: &'static str, make: impl FnOnce() -> Self) -> Self {
+        contain(&about.name, make).unwrap_or_else(|panic| Self {
+            events: vec![Note::panicked(about, source, &panic)],
+            requeue_after: Some(RETRY_AFTER_PANIC),
+            ..Self::default()
+        })
+    }
+
     /// Adds a transaction of its own for `write`.
     pub fn write(&mut self, write: Write) {
         self.writes.push(write.into());
@@ -117,6 +130,14 @@ pub struct Note {
 }
 
 impl Note {
+    /// The reason of [`Note::panicked`].
+    pub const INTERNAL_ERROR: &str = "InternalError";
+
+    pub fn panicked(about: &Key, source: &'static str, panic: &Panic) -> Self {
+        let message = format!("{source} panicked, which is a bug in gaggle: {panic}");
+        Self::warning(about, source, Self::INTERNAL_ERROR, message)
+    }
+
     pub fn normal(about: &Key, source: &'static str, reason: &str, message: impl Into<String>) -> Self {
         let (about, kind) = (about.clone(), NoteKind::Normal);
         Self { about, kind, reason: reason.to_owned(), message: message.into(), source }

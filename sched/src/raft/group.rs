@@ -16,6 +16,7 @@ use super::storage::{Storage, off_thread};
 use super::types::{Ballot, GroupId, Meta, Raft, RaftPeer};
 use crate::state::{Applied, Lineage, MAX_DEPTH, Propose, Refused, Store, Txn, Unavailable, View};
 use futures::future::BoxFuture;
+use gaggle_common::tasks::supervised;
 use openraft::RaftMetrics;
 use openraft::storage::RaftLogStorage;
 use std::collections::{BTreeMap, BTreeSet};
@@ -281,21 +282,23 @@ impl Group {
                 status: status_sender,
                 changing: Arc::clone(&changing),
             };
-            tasks.spawn(keeper.run(stop.clone()));
+            tasks.spawn(supervised("raft status", keeper.run(stop.clone())));
             let timings = &config.timings;
             let gate = (identity.lineage(), config.gate.clone());
-            tasks.spawn(proposer::run(
-                raft.clone(),
-                waiting,
-                status.clone(),
-                timings.clone(),
-                gate,
-                stop.clone(),
+            tasks.spawn(supervised(
+                "raft proposer",
+                proposer::run(raft.clone(), waiting, status.clone(), timings.clone(), gate, stop.clone()),
             ));
             let heartbeat = timings.heartbeat;
-            tasks.spawn(heart::run(raft.clone(), links.clone(), log.clone(), heartbeat, stop.clone()));
+            tasks.spawn(supervised(
+                "raft heartbeats",
+                heart::run(raft.clone(), links.clone(), log.clone(), heartbeat, stop.clone()),
+            ));
             let (me, timings) = (config.me.clone(), timings.clone());
-            tasks.spawn(election::run(raft.clone(), links.clone(), log.clone(), me, timings, stop.clone()));
+            tasks.spawn(supervised(
+                "raft elections",
+                election::run(raft.clone(), links.clone(), log.clone(), me, timings, stop.clone()),
+            ));
             tasks.close();
             let inner = Inner {
                 identity,

@@ -10,7 +10,8 @@ use crate::controller::node::{NodeConfig, NodeReport, reconcile_nodes};
 use crate::controller::{self, Controller, Note, Plan, Settings};
 use crate::scheduler::{self, Fencing, Round};
 use crate::state::{Change, Expired, Key, Seen, Store, Txn, resource_of};
-use k8s_openapi::api::core::v1::{ResourceQuota, ServiceAccount};
+use gaggle_common::panics::contain;
+use k8s_openapi::api::core::v1::{Event, Namespace, ResourceQuota, ServiceAccount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -68,6 +69,8 @@ pub struct Turn {
     /// How far the look at pending pods has come.
     round: Round,
     next_nodes: Duration,
+    /// Events about panics outside any plan. They go out with the next plans.
+    panics: Vec<Note>,
 }
 
 impl Turn {
@@ -82,6 +85,7 @@ impl Turn {
             next_placement: Duration::ZERO,
             round: Round::default(),
             next_nodes: Duration::ZERO,
+            panics: Vec::new(),
         }
     }
 
@@ -94,8 +98,9 @@ impl Turn {
     pub fn start_over(&mut self, store: &Store, now: Duration) {
         self.seen = store.seen();
         for (index, controller) in self.controllers.iter().enumerate() {
-            for key in controller.all(store) {
-                self.queue.add(index, key, now);
+            match contain("", || controller.all(store)) {
+                Ok(keys) => keys.into_iter().for_each(|key| self.queue.add(index, key, now)),
+                Err(panic) => self.panics.push(Note::panicked(&cluster(), controller.name(), &panic)),
             }
         }
         self.placement_stale = true;
@@ -115,8 +120,11 @@ impl Turn {
                 self.queue.hasten(&change.key.namespace, now);
             }
             for (index, controller) in self.controllers.iter().enumerate() {
-                for key in controller.concerned(store, change) {
-                    self.queue.add(index, key, now);
+                match contain("", || controller.concerned(store, change)) {
+                    Ok(keys) => keys.into_iter().for_each(|key| self.queue.add(index, key, now)),
+                    // An Event about an Event could cause the next one.
+                    Err(_) if change.key.resource == resource_of::<Event>() => {}
+                    Err(panic) => self.panics.push(Note::panicked(&change.key, controller.name(), &panic)),
                 }
             }
         }
@@ -143,7 +151,8 @@ impl Turn {
         self.next_nodes = now + NODES_EVERY;
         // This turn has been acting without a break.
         let config = NodeConfig { acting_for: now, ..*config };
-        let plan = reconcile_nodes(store, reports, time, &config);
+        let plan =
+            Plan::contained(&cluster(), "node-controller", || reconcile_nodes(store, reports, time, &config));
         if let Some(after) = plan.requeue_after {
             self.next_nodes = self.next_nodes.min(now + after);
         }
@@ -160,7 +169,8 @@ impl Turn {
                 self.queue.add(index, key, now);
                 continue;
             }
-            let plan = self.controllers[index].reconcile(store, &key, time);
+            let controller = &self.controllers[index];
+            let plan = Plan::contained(&key, controller.name(), || controller.reconcile(store, &key, time));
             let charges = quotas_of(&plan);
             if charges.iter().any(|quota| charged.contains(quota)) {
                 self.queue.add(index, key, now);
@@ -189,7 +199,12 @@ impl Turn {
         self.take_changes(store, now);
         // Who was looked at in vain before something changed is looked at again, but not before the round is over.
         self.placement_stale &= self.round.is_under_way();
-        let plan = scheduler::schedule(store, images, &self.fencing, time, &mut self.round);
+        let plan = contain("", || scheduler::schedule(store, images, &self.fencing, time, &mut self.round));
+        let plan = plan.unwrap_or_else(|panic| {
+            self.round = Round::default();
+            self.placement_stale = false;
+            Plan { events: vec![Note::panicked(&cluster(), "default-scheduler", &panic)], ..Plan::default() }
+        });
         let goes_on = self.placement_stale || plan.requeue_after.is_some();
         self.next_placement = if goes_on { now } else { now + PENDING_EVERY };
         self.sort(one_by_one(plan), now)
@@ -206,7 +221,7 @@ impl Turn {
     }
 
     fn sort(&mut self, plans: Vec<(Origin, Plan)>, now: Duration) -> Planned {
-        let mut planned = Planned::default();
+        let mut planned = Planned { proposals: Vec::new(), notes: std::mem::take(&mut self.panics) };
         for (origin, plan) in plans {
             if let (Origin::Key(index, key), Some(after)) = (&origin, plan.requeue_after) {
                 self.queue.add(*index, key.clone(), now + after);
@@ -237,6 +252,11 @@ impl Turn {
             Origin::Nodes => {}
         }
     }
+}
+
+/// The object that gets the Event of a panic that no single object caused.
+fn cluster() -> Key {
+    Key::of::<Namespace>("", "kube-system")
 }
 
 /// Placements do not rest on each other: each is proposed, and told of, by itself, so that they share a batch and
@@ -270,105 +290,4 @@ fn concerns_placement(change: &Change) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::controller::harness::World;
-    use crate::controller::pods;
-    use k8s_openapi::api::apps::v1::ReplicaSet;
-    use k8s_openapi::api::core::v1::Pod;
-    use serde_json::json;
-
-    #[test]
-    fn pods_that_can_have_no_node_hold_up_none_and_come_to_rest_though_one_call_is_not_enough() {
-        let mut world = World::with_nodes(2, 2);
-        let lead = Lead { group: "g".into(), epoch: 1, term: 1 };
-        let mut turn = Turn::new(&world.store, &lead, &Settings::default());
-        turn.round = Round::with_limit(1);
-        let term = json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "web"}}});
-        let apart = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
-        let pod = |world: &mut World, name: &str, app: &str| {
-            let affinity = if app == "web" { apart.clone() } else { json!({}) };
-            let spec = json!({"containers": [{"name": "m"}], "affinity": affinity});
-            world.create::<Pod>("default", name, json!({"metadata": {"labels": {"app": app}}, "spec": spec}))
-        };
-        for number in 0..5 {
-            pod(&mut world, &format!("web-{number}"), "web");
-        }
-        // The second time those without a node have been told so: nothing is written that would ask for another look.
-        for name in ["x-one", "x-two"] {
-            let last = pod(&mut world, name, "other");
-            turn.take_changes(&world.store, Duration::ZERO);
-            let mut calls = 0;
-            while turn.placement_is_due(Duration::ZERO) {
-                let planned = turn.place(&world.store, &BTreeMap::new(), &world.now, Duration::ZERO);
-                for txn in planned.proposals.iter().flat_map(|proposal| &proposal.txns) {
-                    world.store.apply(txn).unwrap();
-                }
-                calls += 1;
-                assert!(calls < 50, "it never comes to rest");
-                assert!(calls > 1 || turn.placement_is_due(Duration::ZERO), "the rest is due at once");
-            }
-            assert!(world.value(&last)["spec"]["nodeName"].is_string(), "{name}");
-        }
-        let placed = world.pods().iter().filter(|(_, pod)| pods::node_of(pod).is_some()).count();
-        assert_eq!(placed, 4);
-    }
-
-    #[test]
-    fn pods_wait_for_their_account_and_no_longer() {
-        let mut world = World::new(2);
-        world.run();
-        let lead = Lead { group: "g".into(), epoch: 1, term: 1 };
-        let mut turn = Turn::new(&world.store, &lead, &Settings::default());
-        let template = json!({"metadata": {"labels": {"app": "a"}},
-            "spec": {"serviceAccountName": "bot", "containers": [{"name": "m"}]}});
-        let spec = json!({"replicas": 1, "selector": {"matchLabels": {"app": "a"}}, "template": template});
-        world.create::<ReplicaSet>("default", "a", json!({"metadata": {}, "spec": spec}));
-        let mut round = |world: &mut World| {
-            turn.take_changes(&world.store, Duration::ZERO);
-            for proposal in turn.reconcile(&world.store, &world.now.clone(), Duration::ZERO).proposals {
-                for txn in &proposal.txns {
-                    world.store.apply(txn).unwrap();
-                }
-            }
-            world.pods().len()
-        };
-        for _ in 0..4 {
-            assert_eq!(round(&mut world), 0);
-        }
-        world.create::<ServiceAccount>("default", "bot", json!({"metadata": {}}));
-        assert_eq!(round(&mut world), 1);
-    }
-
-    #[test]
-    fn one_quota_is_charged_by_one_plan_in_a_round() {
-        let mut world = World::new(1);
-        let quota = json!({"metadata": {}, "spec": {"hard": {"pods": "50"}}});
-        let quota = world.create::<ResourceQuota>("default", "q", quota);
-        world.run();
-        let lead = Lead { group: "g".into(), epoch: 1, term: 1 };
-        let mut turn = Turn::new(&world.store, &lead, &Settings::default());
-        for name in ["a", "b", "c"] {
-            let template =
-                json!({"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "m"}]}});
-            let selector = json!({"matchLabels": {"app": name}});
-            let spec = json!({"replicas": 2, "selector": selector, "template": template});
-            world.create::<ReplicaSet>("default", name, json!({"metadata": {}, "spec": spec}));
-        }
-        for round in 1..=3 {
-            turn.take_changes(&world.store, Duration::ZERO);
-            let planned = turn.reconcile(&world.store, &world.now.clone(), Duration::ZERO);
-            let charging = planned.proposals.iter().flat_map(|proposal| &proposal.txns);
-            let charging = charging.filter(|txn| txn.writes.iter().any(|write| *write.key() == quota));
-            assert_eq!(charging.count(), 1, "round {round}");
-            for proposal in planned.proposals {
-                for txn in &proposal.txns {
-                    world.store.apply(txn).unwrap();
-                }
-                turn.happened(&proposal.origin);
-            }
-        }
-        assert_eq!(world.pods().len(), 6);
-        assert_eq!(world.value(&quota)["status"]["used"]["pods"], "6");
-    }
-}
+mod tests;

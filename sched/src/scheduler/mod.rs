@@ -30,6 +30,7 @@ use backlog::{ClassId, Position};
 use cluster::Cluster;
 use demand::Demand;
 use filter::{Architectures, PodClaims, Topology, Wishes};
+use gaggle_common::panics::contain;
 use host_paths::HostPaths;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -70,6 +71,8 @@ pub fn schedule(
     round: &mut Round,
 ) -> Plan {
     let mut plan = Plan::default();
+    plan.events
+        .extend(round.backlog.panicked(store).iter().map(|(pod, panic)| Note::panicked(pod, NAME, panic)));
     let backlog = round.backlog.current(store);
     // Marked, so that agents can tell whether the binding is still meant.
     for pod in backlog.unmarked.iter().filter_map(|key| Loaded::<Pod>::get(store, key)) {
@@ -99,11 +102,23 @@ pub fn schedule(
             plan.requeue(Duration::ZERO);
             return plan;
         }
-        let untried = Some(&position.key).filter(|key| !round.tried.contains(*key));
-        if let Some(pod) = untried.and_then(|key| Loaded::<Pod>::get(store, key))
-            && let Err(refusal) = admit(&pod, &awaited)
+        let mut attempt = || {
+            let pod = Loaded::<Pod>::get(store, &position.key)?;
+            admit(&pod, &awaited)
                 .and_then(|()| place(store, &mut cluster, &mut host_paths, &pod, fencing, now, &mut plan))
-        {
+                .err()
+        };
+        let attempted = if round.tried.contains(&position.key) {
+            Ok(None)
+        } else {
+            contain(&position.key.name, &mut attempt)
+        };
+        if let Err(panic) = &attempted {
+            // Transactions are added whole, and a node that counts the pod in vain does so only for this call.
+            plan.events.push(Note::panicked(&position.key, NAME, panic));
+            round.tried.insert(position.key.clone());
+        }
+        if let Ok(Some(refusal)) = attempted {
             if refusal.scope == Scope::Class {
                 class.report(&position, &refusal.message, |key| {
                     (plan.writes.len() < WRITE_LIMIT).then(|| refusal.report(store, key, now, &mut plan))
@@ -115,8 +130,8 @@ pub fn schedule(
                 round.refused.insert(id);
                 continue;
             }
-            refusal.report(store, &pod.key, now, &mut plan);
-            round.tried.insert(pod.key);
+            refusal.report(store, &position.key, now, &mut plan);
+            round.tried.insert(position.key.clone());
         }
         heads.extend(class.next(Some(&position)).map(|next| (next, id)));
     }

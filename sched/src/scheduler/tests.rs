@@ -39,6 +39,7 @@ pub(super) fn run(world: &mut World, images: &[(&str, &str)]) -> Plan {
         there.entry((*node).to_owned()).or_default().insert((*image).to_owned());
     }
     let plan = schedule(&world.store, &there, &fencing(), &world.now, &mut Round::default());
+    assert!(!plan.events.iter().any(|note| note.reason == Note::INTERNAL_ERROR), "{:?}", plan.events);
     plan.writes.iter().for_each(|txn| world.txn(txn.clone()));
     plan
 }

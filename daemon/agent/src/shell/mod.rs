@@ -213,7 +213,12 @@ impl Shell {
                     Some(question) => shell.answer(question),
                     None => questions_open = false,
                 },
-                Some(_) = shell.tasks.join_next() => {}
+                Some(ended) = shell.tasks.join_next() => {
+                    // Its pod would wait for a report for ever. A new agent starts from what Docker shows.
+                    if let Some(panic) = ended.err().and_then(|error| error.try_into_panic().ok()) {
+                        std::panic::resume_unwind(panic);
+                    }
+                }
                 confirmed = confirm::answer(&mut shell.confirming) => shell.confirmed(confirmed),
                 () = tokio::time::sleep(wake) => shell.woken(),
             }

@@ -11,8 +11,9 @@ use crate::offer::{self, Offer};
 use crate::planner::{self, Action, Hook, Input, PodNote, note_for, notes_between};
 use crate::spec::{self, Context, ImageWish, Source};
 use futures::FutureExt;
-use gaggle_sched::controller::deletion;
-use gaggle_sched::state::{Txn, Write};
+use gaggle_common::panics::contain;
+use gaggle_sched::controller::{Note, deletion};
+use gaggle_sched::state::{Key, Txn, Write};
 use k8s_openapi::api::core::v1::{LifecycleHandler, Pod};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeSet;
@@ -39,7 +40,14 @@ impl Shell {
         for uid in std::mem::take(&mut self.dirty) {
             let Some(entry) = self.entries.get(&uid) else { continue };
             match entry.wanted.clone() {
-                Some(wanted) => self.settle_pod(&uid, &wanted, now),
+                Some(wanted) => {
+                    let key = Key::of::<Pod>(entry.id.namespace.clone(), entry.id.name.clone());
+                    if let Err(panic) = contain(&key.name, || self.settle_pod(&uid, &wanted, now)) {
+                        self.note(Note::panicked(&key, "agent", &panic));
+                        // Fencing does not depend on the plan.
+                        self.settle_held(&uid, now);
+                    }
+                }
                 None if self.knows_all_wanted() => self.settle_orphan(&uid, now),
                 None => self.settle_held(&uid, now),
             }

@@ -1,7 +1,7 @@
 //! Runs the HorizontalPodAutoscalers on the leader: reads scales and usage, and writes what
 //! [`gaggle_sched::autoscale`] decides. Nothing is measured while there is no autoscaler.
 
-use super::vertical;
+use super::{report_panic, vertical};
 use crate::http::negotiate::Form;
 use crate::http::query::Query;
 use crate::http::target::Target;
@@ -12,6 +12,7 @@ use crate::routes::{metrics, scale};
 use crate::state::ApiState;
 use axum::http::Uri;
 use gaggle_base::usage::Measured;
+use gaggle_common::panics::{contain, contain_async};
 use gaggle_sched::autoscale::{self, Evaluation, History, Sample, TargetPod, Why};
 use gaggle_sched::controller::{Note, notes};
 use gaggle_sched::runner::Lead;
@@ -85,12 +86,21 @@ impl Leader<'_> {
             .view
             .read(|store| store.list(&resource, None).map(|(key, object)| (key, object.clone())).collect());
         self.known.retain(|uid, _| all.iter().any(|(_, object)| object.uid() == uid));
-        let targets: Vec<_> = all.iter().map(|(key, object)| self.read_target(key, object, &all)).collect();
-        let pods = targets.iter().flatten().flat_map(|scaled| scaled.pods.iter().flatten());
+        let targets: Vec<_> = all
+            .iter()
+            .map(|(key, object)| contain(&key.name, || self.read_target(key, object, &all)))
+            .collect();
+        let pods = targets.iter().flatten().flatten().flat_map(|scaled| scaled.pods.iter().flatten());
         let nodes: BTreeSet<String> = pods.filter_map(|pod| pod.node()).map(str::to_owned).collect();
         let samples = samples(&metrics::ask(self.state, nodes).await);
         for ((key, object), scaled) in all.iter().zip(targets) {
-            self.evaluate(key, object, scaled, &samples).await;
+            let outcome = match scaled {
+                Ok(scaled) => contain_async(&key.name, self.evaluate(key, object, scaled, &samples)).await,
+                Err(panic) => Err(panic),
+            };
+            if let Err(panic) = outcome {
+                report_panic(self.state, key, NAME, &panic).await;
+            }
         }
     }
 

@@ -1,14 +1,16 @@
 //! Runs the VerticalPodAutoscalers on the leader: reads usage, and writes what [`gaggle_sched::autoscale::vertical`] decides.
 
 use super::autoscale::samples;
+use super::report_panic;
 use crate::http::query::Query;
 use crate::model::now;
 use crate::model::value::text;
 use crate::routes::{metrics, resize};
 use crate::state::ApiState;
 use axum::http::Uri;
-use gaggle_sched::autoscale::TargetPod;
+use gaggle_common::panics::{contain, contain_async};
 use gaggle_sched::autoscale::vertical::{self, AUTOSCALERS, Autoscaler, History, Recommendations, Update};
+use gaggle_sched::autoscale::{Sample, TargetPod};
 use gaggle_sched::controller::{Note, notes};
 use gaggle_sched::state::{Key, Object, Store, Txn, Write, resource_of};
 use k8s_openapi::api::core::v1::Pod;
@@ -45,32 +47,60 @@ pub(super) async fn lead(state: &ApiState, is_paused: impl Fn() -> bool) {
         if is_paused() {
             continue;
         }
-        let targets: Vec<_> = all.iter().map(|(key, object)| read_pods(state, key, object, &all)).collect();
-        let nodes: BTreeSet<_> =
-            targets.iter().flatten().flatten().filter_map(|(_, pod)| pod.node()).map(str::to_owned).collect();
+        let targets: Vec<_> = all
+            .iter()
+            .map(|(key, object)| contain(&key.name, || read_pods(state, key, object, &all)))
+            .collect();
+        let nodes: BTreeSet<_> = targets
+            .iter()
+            .flatten()
+            .flatten()
+            .flatten()
+            .filter_map(|(_, pod)| pod.node())
+            .map(str::to_owned)
+            .collect();
         let samples = samples(&metrics::ask(state, nodes).await);
         for ((key, object), pods) in all.iter().zip(targets) {
-            let Some(autoscaler) = object.typed::<Autoscaler>() else { continue };
-            let known = known.entry(object.uid().to_owned()).or_insert_with(|| Known {
-                history: History::resume(&autoscaler, &Time(now())),
-                written: None,
-                warned: String::new(),
-            });
-            let sampled = |(_, pod): &(Key, Arc<Object>)| {
-                Some(TargetPod { pod: pod.typed()?, sample: samples.get(pod.uid()).cloned() })
+            let outcome = match pods {
+                Ok(pods) => {
+                    let evaluation = evaluate(state, (key, object), pods, &samples, &mut known, began);
+                    contain_async(&key.name, evaluation).await
+                }
+                Err(panic) => Err(panic),
             };
-            let mut sampled: Vec<_> = pods.iter().flatten().filter_map(sampled).collect();
-            known.history.observe(&sampled, PERIOD, began.elapsed());
-            let recommended = known.history.recommend(&autoscaler, began.elapsed());
-            let recommended = pods.as_ref().map(|_| recommended).map_err(String::as_str);
-            write_status(state, (key, object), &autoscaler, recommended, known).await;
-            sampled.retain(|it| {
-                it.pod.status.as_ref().is_none_or(|status| status.phase.as_deref() != Some("Failed"))
-            });
-            // The stored recommendation counts, since replacements get that one.
-            update_pods(state, key, &autoscaler, &sampled, known).await;
+            if let Err(panic) = outcome {
+                report_panic(state, key, NAME, &panic).await;
+            }
         }
     }
+}
+
+async fn evaluate(
+    state: &ApiState,
+    (key, object): (&Key, &Arc<Object>),
+    pods: Result<Pods, String>,
+    samples: &HashMap<String, Sample>,
+    known: &mut HashMap<String, Known>,
+    began: Instant,
+) {
+    let Some(autoscaler) = object.typed::<Autoscaler>() else { return };
+    let known = known.entry(object.uid().to_owned()).or_insert_with(|| Known {
+        history: History::resume(&autoscaler, &Time(now())),
+        written: None,
+        warned: String::new(),
+    });
+    let sampled = |(_, pod): &(Key, Arc<Object>)| {
+        Some(TargetPod { pod: pod.typed()?, sample: samples.get(pod.uid()).cloned() })
+    };
+    let mut sampled: Vec<_> = pods.iter().flatten().filter_map(sampled).collect();
+    known.history.observe(&sampled, PERIOD, began.elapsed());
+    let recommended = known.history.recommend(&autoscaler, began.elapsed());
+    let recommended = pods.as_ref().map(|_| recommended).map_err(String::as_str);
+    write_status(state, (key, object), &autoscaler, recommended, known).await;
+    sampled
+        .retain(|it| it.pod.status.as_ref().is_none_or(|status| status.phase.as_deref() != Some("Failed")));
+    // The stored recommendation counts, since replacements get that one.
+    update_pods(state, key, &autoscaler, &sampled, known).await;
 }
 
 /// The target's pods, but for those that succeeded and the queue of a batch.

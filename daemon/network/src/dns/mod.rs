@@ -5,6 +5,7 @@ pub mod zone;
 use crate::ports::ACCEPT_BACKOFF;
 use crate::services::Protocol;
 use gaggle_base::network::{CLUSTER_DOMAIN, DNS_ADDRESS, Resolver};
+use gaggle_common::tasks::supervised;
 use hickory_proto::op::{Edns, Message, MessageType, Metadata, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::SOA;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
@@ -46,8 +47,8 @@ impl Server {
         let udp = SocketAddrV4::new(address, socket.local_addr()?.port());
         let tcp = SocketAddrV4::new(address, listener.local_addr()?.port());
         let mut tasks = JoinSet::new();
-        tasks.spawn(serve_udp(Arc::new(socket), zones.clone()));
-        tasks.spawn(serve_tcp(listener, zones));
+        tasks.spawn(supervised("DNS over UDP", serve_udp(Arc::new(socket), zones.clone())));
+        tasks.spawn(supervised("DNS over TCP", serve_tcp(listener, zones)));
         Ok(Self { udp, tcp, _tasks: tasks })
     }
 }

@@ -9,6 +9,7 @@ use axum::http::{Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum_reverse_proxy::{HostBehaviour, ProxyPolicy, ReverseProxy};
 use gaggle_base::pods::Connection;
+use gaggle_common::tasks;
 use gaggle_sched::state::Key;
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -55,7 +56,10 @@ impl Proxy {
                 match TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await {
                     Ok(listener) => {
                         let server = Server::new(self.routes.subscribe(), port);
-                        self.listening.insert(port, Listening(tokio::spawn(server.accept_forever(listener))));
+                        self.listening.insert(
+                            port,
+                            Listening(tasks::spawn("ingress listener", server.accept_forever(listener))),
+                        );
                     }
                     Err(error) => {
                         refused.extend(

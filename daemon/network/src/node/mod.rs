@@ -8,6 +8,7 @@ use crate::rules;
 use crate::subnet::Peer;
 use crate::tunnel::{self, Carrier};
 use gaggle_base::network::PodNetwork;
+use gaggle_common::tasks::supervised;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::View;
 use reconcile::Node;
@@ -80,9 +81,9 @@ impl Network {
         let node = Node::new(config, links.clone(), pods.clone(), owners).await?;
         device.persist()?;
         let mut tasks = JoinSet::new();
-        tasks.spawn(node.run(reloads));
-        tasks.spawn(tunnel::receive_forever(device.clone(), carrier.clone()));
-        tasks.spawn(tunnel::send_forever(device, carrier, routed));
+        tasks.spawn(supervised("pod network", node.run(reloads)));
+        tasks.spawn(supervised("tunnel receiver", tunnel::receive_forever(device.clone(), carrier.clone())));
+        tasks.spawn(supervised("tunnel sender", tunnel::send_forever(device, carrier, routed)));
         Ok(Self { pods, links, tasks })
     }
 

@@ -7,6 +7,7 @@ use crate::boottime::boottime_ms;
 use crate::flock::roster;
 use crate::flock::rpc::Rpc;
 use crate::flock::tell::Tell;
+use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Membership};
 use gaggle_gossip::transport::{ConnectedPeers, Transport};
@@ -412,7 +413,7 @@ impl Leader {
         let Some(step) = step else { return };
         tracing::info!(why = step.why, "changing the roster");
         let (group, tell) = (group.clone(), self.tell.clone());
-        self.changing = Some(tokio::spawn(async move {
+        self.changing = Some(tasks::spawn("member change", async move {
             match group.propose(step.txn).await {
                 // The end of a joint stage is no news for people.
                 Ok(Ok(_)) if settles => {}

@@ -4,6 +4,7 @@
 use super::super::rpc::{Rpc, RpcError};
 use super::{ANSWER, Answer, Answers, REQUEST_TXNS, Request, unknown};
 use futures::future::join_all;
+use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use serde_bytes::ByteBuf;
 use std::pin::pin;
@@ -35,7 +36,7 @@ pub(super) struct Courier(mpsc::Sender<Parcel>);
 impl Courier {
     pub fn start(rpc: Rpc) -> Self {
         let (sender, parcels) = mpsc::channel(WAITING);
-        tokio::spawn(run(rpc, parcels));
+        tasks::spawn("write forwarding", run(rpc, parcels));
         Self(sender)
     }
 

@@ -2,6 +2,7 @@
 
 use super::{STALE, Shell};
 use crate::flock::follow::{self, Heard};
+use gaggle_common::tasks::supervised;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Role as GossipRole};
 use gaggle_sched::raft;
@@ -109,7 +110,8 @@ impl Shell {
             false => (self.view.clone(), self.of.borrow().clone()),
         };
         let task = follow::follow_peer(self.transport.clone(), from, view, expected, self.heard_tx.clone());
-        self.following = Some(Following { from, task: tokio::spawn(task), leaderless: None });
+        self.following =
+            Some(Following { from, task: tokio::spawn(supervised("replication", task)), leaderless: None });
     }
 
     /// Whom to follow, and whether it hears a quorum.

@@ -1,6 +1,7 @@
 //! What the leader does about who votes.
 
 use super::{Shell, millis};
+use gaggle_common::tasks;
 use gaggle_gossip::membership::{Member, NodeFacts};
 use gaggle_sched::controller::node;
 use gaggle_sched::electorate::{self, Candidate, Need, Steadiness, SteadinessRules, VoterRules};
@@ -96,7 +97,7 @@ impl Shell {
         }
         tracing::info!(voters = ?change.voters, why = change.why, "changing the electorate");
         let (tell, before) = (self.tell.clone(), status.voters);
-        self.changing = Some(tokio::spawn(async move {
+        self.changing = Some(tasks::spawn("voter change", async move {
             match group.set_voters(change.voters.clone()).await {
                 Ok(()) => tell.voters(&before, &change.voters, &change.why),
                 Err(error) => tracing::warn!(%error, "failed to change the voter set"),

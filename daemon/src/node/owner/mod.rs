@@ -13,6 +13,7 @@ pub use share::Share;
 pub(crate) use share::{Pause, local_minute};
 
 use activity::Activity;
+use gaggle_common::tasks;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::watch;
@@ -57,7 +58,7 @@ pub fn watch(sources: Sources) -> watch::Receiver<OwnerState> {
         active: activity.look(&sources.devices, &sources.groups, Instant::now(), SystemTime::now()),
     };
     let (told, seen) = watch::channel(look());
-    tokio::spawn(async move {
+    tasks::spawn("owner activity", async move {
         let mut tick = tokio::time::interval(LOOK_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

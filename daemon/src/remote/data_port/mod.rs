@@ -16,6 +16,7 @@ mod tls;
 use crate::pods::Connection;
 use crate::wire::{read_frame, write_frame};
 use anyhow::Context;
+use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::{Acceptor, OpenError, Transport};
 use serde::{Deserialize, Serialize};
@@ -105,7 +106,7 @@ impl DataPort {
             protocols: Mutex::default(),
             blocked: Mutex::default(),
         });
-        tokio::spawn(listen::run(shared.clone(), listener, locate));
+        tasks::spawn("data port", listen::run(shared.clone(), listener, locate));
         Ok(Self(shared))
     }
 

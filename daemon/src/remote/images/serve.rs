@@ -5,6 +5,7 @@ use crate::agent::{Agent, ImageRequest};
 use crate::pods::Connection;
 use crate::remote::{SERVED, request};
 use crate::wire::write_frame;
+use gaggle_common::tasks;
 use std::io;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -31,7 +32,7 @@ impl ClusterImages {
             small: Semaphore::new(SMALL_AT_ONCE),
         });
         let requests = Arc::new(Semaphore::new(SERVED));
-        tokio::spawn(async move {
+        tasks::spawn("image server", async move {
             while let Ok(permit) = requests.clone().acquire_owned().await
                 && let Some((peer, connection)) = incoming.next().await
             {

@@ -11,6 +11,7 @@ use futures::{StreamExt, TryStreamExt, future};
 use gaggle_base::pods::{
     ByteStream, Connection, LogOptions, PodRef, PodStreams, Process, ProcessOptions, Reach, StreamError,
 };
+use gaggle_common::tasks;
 use gaggle_sched::state::{Key, Object, Seen};
 use gaggle_sched::storage::{Error, Inode, Kind, LOGS, ROOT, log_name};
 use std::collections::BTreeSet;
@@ -51,7 +52,7 @@ fn ended_containers(pod: &Object) -> Vec<&str> {
 impl PodLogs {
     pub fn start(storage: Arc<Storage>, live: Arc<dyn PodStreams>) -> Arc<Self> {
         let logs = Arc::new(Self { storage, live, backlog: Mutex::default() });
-        tokio::spawn(logs.clone().run());
+        tasks::spawn("log storage", logs.clone().run());
         logs
     }
 

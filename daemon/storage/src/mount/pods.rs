@@ -9,6 +9,7 @@ use crate::storage::{blocking, locked};
 use gaggle_base::LOG_VARIABLE;
 use gaggle_base::pods::{ByteStream, PodRef};
 use gaggle_base::storage::{ArtifactError, DrainError, PodStorage};
+use gaggle_common::tasks;
 use gaggle_sched::storage::{Error, is_valid_handle};
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
@@ -56,7 +57,7 @@ impl PodMounts {
         let (child, broken, missing_since) = Default::default();
         let mounts = Arc::new(Self { storage, socket, child, broken, missing_since });
         let checked = mounts.clone();
-        tokio::spawn(async move {
+        tasks::spawn("mount checks", async move {
             loop {
                 tokio::time::sleep(CHECK_EVERY).await;
                 if let Err(error) = checked.check(MISSING_FOR).await {

@@ -3,6 +3,7 @@
 use crate::peers::FRAME_BYTES;
 use crate::storage::locked;
 use gaggle_base::wire::{read_frame, write_frame};
+use gaggle_common::tasks;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs::File;
@@ -42,7 +43,7 @@ impl Socket {
         // If a leftover cannot be removed, binding reports it.
         let _ = std::fs::remove_file(self.path());
         let listener = UnixListener::bind(self.path())?;
-        tokio::spawn(async move {
+        tasks::spawn("mount socket", async move {
             loop {
                 match listener.accept().await {
                     Ok((stream, _)) => drop(tokio::spawn(serve(BufReader::new(stream)))),

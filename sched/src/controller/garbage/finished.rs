@@ -1,7 +1,7 @@
 //! Finished pods are kept for their logs and exit codes, but not without bound.
 
 use super::super::deletion::{self, Grace};
-use super::super::{Controller, Plan, instant::remaining, job};
+use super::super::{Controller, Note, Plan, instant::remaining, job};
 use crate::state::{Change, Index, Key, Object, Resource, Store, Tracked};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -76,6 +76,9 @@ impl Controller for FinishedPodCollector {
     fn reconcile(&self, store: &Store, _: &Key, now: &Time) -> Plan {
         let mut plan = Plan::default();
         let mut finished = self.finished.lock().unwrap_or_else(PoisonError::into_inner);
+        plan.events.extend(
+            finished.panicked(store).iter().map(|(pod, panic)| Note::panicked(pod, self.name(), panic)),
+        );
         let finished = finished.current(store);
         if finished.ends.len() <= FINISHED_POD_LIMIT {
             return plan;

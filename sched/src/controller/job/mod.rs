@@ -20,7 +20,7 @@ use super::deletion::{self, Grace};
 use super::instant::{remaining, seconds};
 use super::loaded::Loaded;
 use super::owners::{self, controller_of};
-use super::{Controller, Plan, pods};
+use super::{Controller, Note, Plan, pods};
 use crate::state::{Change, Key, Object, Resource, Store, Tracked, resource_of};
 use k8s_openapi::api::batch::v1::{Job, JobCondition, JobSpec, JobStatus};
 use k8s_openapi::api::core::v1::Pod;
@@ -79,6 +79,13 @@ impl Controller for JobController {
             return plan;
         }
         let mut ledgers = self.ledgers.lock().unwrap_or_else(PoisonError::into_inner);
+        // A pod that the ledger lacks would be replaced over and over, so its Job waits until it changes or is deleted.
+        let is_own =
+            |pod: &Key| store.get(pod).is_some_and(|pod| pod.owner_uids().any(|uid| uid == job.object.uid()));
+        if let Some((_, panic)) = ledgers.panicked(store).iter().find(|(pod, _)| is_own(pod)) {
+            plan.events.push(Note::panicked(key, NAME, panic));
+            return plan;
+        }
         let ledgers = ledgers.current(store);
         let (ledger, claimed) = (ledgers.of(&job), ledgers.claim(store, &job));
         let unsettled =

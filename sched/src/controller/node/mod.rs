@@ -140,7 +140,9 @@ pub fn reconcile_nodes(store: &Store, reports: &[NodeReport], now: &Time, config
         for other in claimants.iter().filter(|other| other.alive && other.peer != holder.peer) {
             plan.events.push(name_taken(&key, &holder.peer, &other.peer));
         }
-        let needs = reconcile(store, &key, node.as_ref(), holder, claimants, now, config);
+        let needs = Plan::contained(&key, NAME, || {
+            reconcile(store, &key, node.as_ref(), holder, claimants, now, config)
+        });
         if let Some(node) = node.filter(|_| holder.alive && needs.writes.is_empty()) {
             beats.extend(object::heard(&node, now));
             beats.extend(lease::renewed(store, &node, now));
@@ -151,20 +153,22 @@ pub fn reconcile_nodes(store: &Store, reports: &[NodeReport], now: &Time, config
         let Some(node) = Loaded::<Node>::get(store, &Key::new(NODES, "", name.clone())) else { continue };
         let is_evicted = node.object.annotation(PEER).is_some_and(|peer| evicted.contains_key(peer));
         let is_its = |report: &NodeReport| report.alive && node.object.annotation(PEER) == Some(&report.peer);
-        plan.merge(if is_evicted || !is_switched_off(&node.object) {
-            unreported(store, &node, is_evicted, now, config)
-        } else if reports.iter().any(is_its) {
-            remove(
-                store,
-                &node,
-                "returned under another name",
-                object::not_ready_for(&node, now),
-                now,
-                config,
-            )
-        } else {
-            switched_off(store, &node, object::not_ready_for(&node, now), now, config)
-        });
+        plan.merge(Plan::contained(&node.key, NAME, || {
+            if is_evicted || !is_switched_off(&node.object) {
+                unreported(store, &node, is_evicted, now, config)
+            } else if reports.iter().any(is_its) {
+                remove(
+                    store,
+                    &node,
+                    "returned under another name",
+                    object::not_ready_for(&node, now),
+                    now,
+                    config,
+                )
+            } else {
+                switched_off(store, &node, object::not_ready_for(&node, now), now, config)
+            }
+        }));
     }
     plan.merge(collect_pods_of_no_node(store, &known, &by_name, now, config));
     plan.transaction(beats);

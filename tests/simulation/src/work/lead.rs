@@ -267,6 +267,7 @@ impl World<'_> {
         if said.is_empty() {
             return;
         }
+        assert!(!said.iter().any(|note| note.reason == Note::INTERNAL_ERROR), "{said:?}");
         self.stats.conflicts += said.iter().filter(|note| note.reason == "ConflictingEdits").count() as u64;
         let time = self.work.time(node, self.queue.now());
         let events = notes::record(&self.work.life(node).store, said, &time, "leader");

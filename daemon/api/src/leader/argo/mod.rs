@@ -3,14 +3,18 @@
 mod data;
 mod resource;
 
+use crate::model::value::text;
 use crate::state::ApiState;
 use axum::Router;
 use gaggle_base::web;
+use gaggle_common::panics::contain_async;
+use gaggle_common::tasks;
 use gaggle_sched::runner::Lead;
 use gaggle_sched::state::{Key, Object};
 use gaggle_workflow::action;
 use gaggle_workflow::expr::Env;
 use gaggle_workflow::limits::MAX_OUTPUT_BYTES;
+use gaggle_workflow::names::WORKFLOWS;
 use gaggle_workflow::record::{Kind, NODES, Node, Values};
 use gaggle_workflow::spec::Http;
 use gaggle_workflow::task::{Report, Request};
@@ -58,7 +62,9 @@ async fn execute_all(state: &ApiState, api: &Router) {
             }) {
                 Some(record) => {
                     let work = execute(state.clone(), api.clone(), key.clone(), record, slots.clone());
-                    running.entry(key).or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(work)));
+                    running
+                        .entry(key)
+                        .or_insert_with(|| AbortOnDropHandle::new(tasks::spawn("workflow request", work)));
                 }
                 None => _ = running.remove(&key),
             }
@@ -72,16 +78,26 @@ async fn execute_all(state: &ApiState, api: &Router) {
 async fn execute(state: ApiState, api: Router, key: Key, record: Arc<Object>, slots: Arc<Semaphore>) {
     let Some(node) = record.typed::<Node>() else { return };
     let Some(request) = &node.request else { return };
-    let report = if node.kind == Kind::Http {
-        let _slot = slots.acquire().await;
-        http(request).await
-    } else if node.kind == Kind::Data {
-        let _slot = slots.acquire().await;
-        data::run(&state.view, &key.namespace, request).await
-    } else {
-        let owners = &record.value()["metadata"]["ownerReferences"];
-        let id = format!("{}.{}", key.name, node.started);
-        resource::Call { state: &state, api, namespace: &key.namespace, request, owners, id }.run().await
+    let owners = &record.value()["metadata"]["ownerReferences"];
+    let workflow = Key::new(WORKFLOWS, &key.namespace, text(&owners[0], "/name"));
+    let run = async {
+        if node.kind == Kind::Http {
+            let _slot = slots.acquire().await;
+            http(request).await
+        } else if node.kind == Kind::Data {
+            let _slot = slots.acquire().await;
+            data::run(&state.view, &key.namespace, request).await
+        } else {
+            let id = format!("{}.{}", key.name, node.started);
+            resource::Call { state: &state, api, namespace: &key.namespace, request, owners, id }.run().await
+        }
+    };
+    let report = match contain_async(&key.name, run).await {
+        Ok(report) => report,
+        Err(panic) => {
+            super::report_panic(&state, &workflow, "workflow-executor", &panic).await;
+            Err(format!("internal error: {panic}"))
+        }
     };
     let report = report.unwrap_or_else(|why| Report { error: Some(why), ..Report::default() });
     while let Some(write) = state.view.read(|store| action::report(store, &key, report.clone())) {

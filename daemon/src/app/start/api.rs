@@ -1,0 +1,135 @@
+//! Start-up of the API server, and of the leader's loops that write through it.
+
+use super::Setup;
+use super::cluster::Cluster;
+use super::workloads::Workloads;
+use crate::api::{self, ApiState};
+use crate::app::unused::MarkUsed;
+use crate::app::watches::lasting_quorum;
+use crate::app::workflows;
+use crate::control::{self, ControlState, LeaveRequest};
+use crate::datadir::write_atomically;
+use crate::kubeconfig;
+use crate::options::admin_kubeconfig;
+use crate::pki::{Authority, ServerCertificate};
+use crate::remote::checkup::Checkup;
+use crate::tokens::AdminToken;
+use anyhow::Context;
+use axum::{Extension, Router};
+use gaggle_common::tasks;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+/// The API's port and certificate, before anything is served.
+pub struct Endpoint {
+    listener: TcpListener,
+    pub address: SocketAddr,
+    pub certificate: Arc<ServerCertificate>,
+}
+
+pub struct Server {
+    pub port: u16,
+    pub certificate: Arc<ServerCertificate>,
+    pub leave: mpsc::Receiver<LeaveRequest>,
+    pub stop: CancellationToken,
+    pub task: JoinHandle<()>,
+}
+
+impl Endpoint {
+    pub fn bind(setup: &Setup<'_>) -> anyhow::Result<Self> {
+        let wanted = setup.options.api_listen;
+        let listener = std::net::TcpListener::bind(wanted)
+            .and_then(|listener| listener.set_nonblocking(true).map(|()| listener))
+            .and_then(TcpListener::from_std)
+            .with_context(|| {
+                format!("the API cannot listen on {wanted} (choose another with --api-listen)")
+            })?;
+        let authority = Authority::from_seed(&setup.key.derive("api authority"))?;
+        let certificate = Arc::new(ServerCertificate::new(authority, &setup.node(), &[])?);
+        Ok(Self { address: listener.local_addr()?, listener, certificate })
+    }
+
+    /// Starts to serve, and writes the administrator's kubeconfig.
+    pub fn serve(
+        self,
+        setup: &Setup<'_>,
+        cluster: &Cluster,
+        workloads: &Workloads,
+    ) -> anyhow::Result<Server> {
+        let Self { listener, address, certificate } = self;
+        let Cluster { view, flock, .. } = cluster;
+        let data_dir = &setup.options.data_dir;
+        let state = ApiState {
+            view: view.clone(),
+            kinds: api::kinds::Kinds::new(view.clone()),
+            propose: Arc::new(MarkUsed::new(flock.propose.clone(), data_dir)),
+            documents: Arc::new(cluster.start_documents()),
+            usages: workloads.pods.clone(),
+            pods: workloads.storage.logs.clone(),
+            tokens: cluster.tokens.clone(),
+            node: setup.node(),
+            quorum: lasting_quorum(flock.status.clone()),
+        };
+        let (leave_sender, leave) = mpsc::channel(1);
+        let own = own_routes(setup, cluster, workloads, leave_sender);
+        let status = flock.status.clone();
+        let router =
+            api::router_with(state.clone(), own, move |page| control::measure(&status.borrow(), page));
+        tokio::task::spawn_blocking(api::schema::warm);
+
+        let autoscalers =
+            api::autoscale::autoscale_forever(state.clone(), flock.lead.clone(), flock.paused.clone());
+        tasks::spawn_forever("autoscalers", autoscalers);
+        let stop = CancellationToken::new();
+        let router = workflows::start(
+            state,
+            router,
+            flock.lead.clone(),
+            address.ip(),
+            certificate.tls_config(),
+            stop.clone(),
+        );
+        let task =
+            tasks::spawn("API server", api::serve(listener, certificate.tls_config(), router, stop.clone()));
+
+        let url = format!("https://127.0.0.1:{}", address.port());
+        let admin =
+            kubeconfig::render(&certificate, &AdminToken::of(setup.key), &url, &setup.key.cluster_id());
+        write_atomically(&admin_kubeconfig(data_dir), admin.as_bytes())?;
+        Ok(Server { port: address.port(), certificate, leave, stop, task })
+    }
+}
+
+/// The routes that are not Kubernetes'.
+fn own_routes(
+    setup: &Setup<'_>,
+    cluster: &Cluster,
+    workloads: &Workloads,
+    leave: mpsc::Sender<LeaveRequest>,
+) -> Router {
+    let Cluster { transport, data_port, membership, view, flock, .. } = cluster;
+    let state = ControlState {
+        cluster: setup.key.cluster_id(),
+        node: setup.node(),
+        flock: flock.status.clone(),
+        members: membership.members(),
+        view: view.clone(),
+        agent: workloads.agent.clone(),
+        propose: flock.propose.clone(),
+        leave,
+        recover: flock.clone(),
+    };
+    control::routes(state)
+        .merge(workloads.routes.clone())
+        .merge(control::peer_routes(Checkup::start(
+            transport.clone(),
+            membership.members(),
+            data_port.port(),
+        )))
+        .layer(Extension(workloads.images.clone()))
+        .layer(Extension(control::Problems(workloads.network.problems.clone())))
+}

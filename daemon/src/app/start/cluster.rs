@@ -1,0 +1,152 @@
+//! Start-up of what makes this node a member: transport, gossip, documents, Raft and the leader's loops.
+
+use super::Setup;
+use crate::app::gossip_thread::GossipThread;
+use crate::app::watches::{derived, runner_inputs};
+use crate::app::{Milestone, notes, revocations, workflows};
+use crate::flock::{self, Flock, FlockConfig, FlockDocuments};
+use crate::remote::data_port::DataPort;
+use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
+use anyhow::Context;
+use gaggle_common::tasks::{spawn_forever, supervised};
+use gaggle_gossip::intent::{Intent, KubernetesLists};
+use gaggle_gossip::membership::{Membership, MembershipConfig};
+use gaggle_gossip::transport::{Transport, TransportConfig};
+use gaggle_sched::controller::{Note, Settings};
+use gaggle_sched::runner;
+use gaggle_sched::state::View;
+use std::sync::Arc;
+use tokio::sync::{Notify, mpsc};
+
+/// Events that wait to be stored. More are dropped, since the log has them too.
+const EVENTS_WAITING: usize = 64;
+
+pub struct Cluster {
+    pub gossip_thread: GossipThread,
+    pub transport: Transport,
+    pub data_port: DataPort,
+    pub membership: Membership,
+    pub intent: Intent,
+    pub view: View,
+    pub flock: Flock,
+    pub tokens: Arc<TokenKeeper>,
+    pub events: mpsc::Sender<Note>,
+}
+
+impl Cluster {
+    /// Also returns the receiving end of `events`.
+    pub async fn start(setup: &Setup<'_>) -> anyhow::Result<(Self, mpsc::Receiver<Note>)> {
+        let Setup { options, more, dir, key, started_ms, report } = *setup;
+        let gossip_thread = GossipThread::start()?;
+        let transport = start_transport(setup, &gossip_thread)?;
+        let seed = key.derive("data port authority");
+        let data_port =
+            DataPort::start(transport.clone(), &seed, options.listen.ip(), more.data_port).await?;
+        tracing::info!(peer = %transport.local(), "node key loaded");
+        report(Milestone::Step(format!("starting node {} in cluster {}", options.name, key.cluster_id())));
+        let membership = Membership::start(transport.clone(), started_ms, MembershipConfig::lan());
+        let membership = gossip_thread.runtime.spawn(supervised("membership start", membership)).await??;
+
+        let intent = open_documents(setup, &transport)?;
+        let view = View::default();
+        let (events, waiting_events) = mpsc::channel(EVENTS_WAITING);
+        let config = FlockConfig {
+            raft: dir.path("raft"),
+            view: dir.path("view"),
+            word: dir.path("word"),
+            started_ms,
+            autonomy: options.autonomy.map(|autonomy| autonomy.0),
+            voters: options.voters.0,
+            notes: events.clone(),
+        };
+        let flock =
+            Flock::start(config, transport.clone(), membership.clone(), view.clone(), intent.clone()).await?;
+
+        let revoked = Revocations::default();
+        // Before the first request, so that a revocation holds over a restart, with or without quorum.
+        revocations::heed(&intent, &revoked).await;
+        spawn_forever("token revocations", revocations::heed_forever(intent.clone(), revoked.clone()));
+        let tokens = Arc::new(TokenKeeper::new(
+            AdminToken::of(key).known(),
+            SigningKey::of(key),
+            view.clone(),
+            revoked,
+        ));
+        let cluster =
+            Self { gossip_thread, transport, data_port, membership, intent, view, flock, tokens, events };
+        Ok((cluster, waiting_events))
+    }
+
+    /// Starts the replication of documents, and returns the API's access to them.
+    pub fn start_documents(&self) -> FlockDocuments {
+        let Self { transport, intent, view, flock, .. } = self;
+        let (keeper, exchange) = flock::exchange(transport.clone(), intent.clone());
+        let hurry = Arc::new(Notify::new());
+        spawn_forever("document exchange", exchange);
+        spawn_forever("document updates", flock::apply_forever(view.clone(), intent.clone(), hurry.clone()));
+        spawn_forever("document compaction", flock::compact_forever(intent.clone()));
+        let quorum = derived(flock.status.clone(), |status| status.quorum);
+        FlockDocuments::new(intent.clone(), keeper, view.clone(), quorum, hurry)
+    }
+
+    pub fn spawn_tasks(&self, setup: &Setup<'_>, authority_pem: Arc<str>, events: mpsc::Receiver<Note>) {
+        let Self { transport, membership, intent, view, flock, .. } = self;
+        let Flock { propose, status, lead, paused, .. } = flock;
+        spawn_forever(
+            "evicted peers",
+            flock::refuse_forever(view.clone(), transport.clone(), status.clone()),
+        );
+        let record = (setup.node(), setup.dir.path("evicted.json"));
+        let evictions =
+            flock::bring_forever(view.clone(), propose.clone(), membership.members(), status.clone(), record);
+        spawn_forever("eviction records", evictions);
+        let adopt = flock::adopt_pausable(
+            view.clone(),
+            intent.clone(),
+            propose.clone(),
+            lead.clone(),
+            paused.clone(),
+        );
+        spawn_forever("offline writes", adopt);
+        spawn_forever(
+            "cluster events",
+            notes::store_forever(view.clone(), propose.clone(), events, setup.node()),
+        );
+
+        let inputs =
+            runner_inputs(flock, membership, Settings { authority_pem, signer: Some(self.tokens.clone()) });
+        let more = || workflows::controllers().into_iter().chain(gaggle_network::controllers()).collect();
+        spawn_forever(
+            "controllers",
+            runner::run_pausable(view.clone(), propose.clone(), inputs, paused.clone(), more),
+        );
+    }
+}
+
+fn start_transport(setup: &Setup<'_>, thread: &GossipThread) -> anyhow::Result<Transport> {
+    let Setup { options, dir, key, .. } = *setup;
+    let config = TransportConfig {
+        listen: vec![options.listen],
+        peers: options.peers.iter().map(ToString::to_string).collect(),
+        remembered: dir.remembered().peers,
+        mdns: true,
+    };
+    let _on_its_thread = thread.runtime.enter();
+    Transport::start(config, key, dir.node_key()?).with_context(|| {
+        format!("cannot listen for other nodes on {} (choose another address with --listen)", options.listen)
+    })
+}
+
+fn open_documents(setup: &Setup<'_>, transport: &Transport) -> anyhow::Result<Intent> {
+    let actor = transport.local().to_string();
+    let (intent, damaged) =
+        Intent::open_or_begin_anew(&setup.dir.path("intent.redb"), &actor, KubernetesLists)?;
+    if let Some(aside) = damaged {
+        let aside = aside.display();
+        (setup.report)(Milestone::Problem(format!(
+            "the object database is damaged and was set aside in {aside}; fetching it from the other \
+             nodes. Writes that reached no other node are lost"
+        )));
+    }
+    Ok(intent)
+}

@@ -1,0 +1,127 @@
+//! Start-up of what runs pods: the pod network, storage, the agent, and their services to other nodes.
+
+use super::Setup;
+use super::api::Endpoint;
+use super::cluster::Cluster;
+use crate::agent::engine::Caps;
+use crate::agent::{Agent, AgentConfig, ApiPlace};
+use crate::app::watches::derived;
+use crate::app::{Milestone, network, notes, sharing, sleep, storage};
+use crate::control;
+use crate::guard::{Guard, agent_dir};
+use crate::remote::{self, ClusterImages, FlockPods};
+use axum::Router;
+use gaggle_common::tasks::spawn_forever;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+pub struct Workloads {
+    pub network: network::Service,
+    pub storage: storage::Service,
+    pub agent: Agent,
+    pub images: ClusterImages,
+    pub pods: Arc<FlockPods>,
+    pub availability: watch::Receiver<sharing::Availability>,
+    /// For volumes, artifacts, pausing and usage.
+    pub routes: Router,
+}
+
+impl Workloads {
+    pub async fn start(
+        setup: &Setup<'_>,
+        cluster: &Cluster,
+        api: &Endpoint,
+        guard: &Guard,
+    ) -> anyhow::Result<Self> {
+        let Setup { options, more, dir, key, .. } = *setup;
+        let Cluster { transport, data_port, membership, view, flock, events, .. } = cluster;
+        let node = setup.node();
+        let peer = transport.local().to_string();
+
+        let own = (transport.local(), api.address);
+        let network =
+            network::Service::start(options, own, view, membership, data_port, events.clone()).await?;
+        if network.network.is_none() {
+            network
+                .problems
+                .borrow()
+                .iter()
+                .for_each(|problem| (setup.report)(Milestone::Problem(problem.clone())));
+        }
+        let nodes = storage::Nodes::new(view, membership, flock, data_port);
+        let (store, mounts) = storage::start(nodes, flock, (&node, &peer), dir, events.clone())?;
+
+        let images = ClusterImages {
+            transport: transport.clone(),
+            membership: membership.clone(),
+            data_port: data_port.clone(),
+        };
+        let caps = Caps {
+            cluster: key.cluster_id(),
+            cpu_millis: options.cpu.map(|cpu| cpu.0),
+            memory_bytes: options.memory.map(|memory| memory.0),
+        };
+        let pause = control::pause::PauseState::load(node.clone(), dir.path("pause.json"));
+        let agent = Agent::start_with_network(
+            (agent_config(setup, api), Some(caps)),
+            view.clone(),
+            (derived(flock.status.clone(), |status| status.current), guard.pass_on(flock.led.clone()).await),
+            flock.propose_for_agent(),
+            Arc::new(images.clone()),
+            cluster.tokens.clone(),
+            (Some(mounts.clone()), network.network.as_ref().map(gaggle_network::Network::pods)),
+        );
+        agent.identify(peer);
+        let policy = (more.share, more.sleep_after.is_some());
+        let availability = sharing::watch(policy, pause.pause.subscribe(), agent.clone()).await;
+        images.serve(agent.clone())?;
+
+        let pods = Arc::new(FlockPods {
+            node,
+            agent: agent.clone(),
+            transport: transport.clone(),
+            membership: membership.clone(),
+        });
+        let routes = gaggle_storage::routes(store.clone())
+            .merge(gaggle_api::argo::artifact_routes(view.clone(), mounts.clone()))
+            .merge(control::pause::routes(pause))
+            .merge(control::totals::routes(view.clone(), pods.clone()));
+        let storage = storage::Service::new(store, mounts, pods.clone());
+        Ok(Self { network, storage, agent, images, pods, availability, routes })
+    }
+
+    pub fn spawn_tasks(&self, setup: &Setup<'_>, cluster: &Cluster) {
+        let Cluster { transport, view, flock, .. } = cluster;
+        let agent = &self.agent;
+        spawn_forever("log server", remote::serve_logs(transport.clone(), agent.clone()));
+        spawn_forever("stream server", remote::serve_streams(transport.clone(), agent.clone()));
+        spawn_forever("older image server", remote::serve_images(transport.clone(), agent.clone()));
+        spawn_forever("usage server", remote::serve_usage(transport.clone(), agent.clone()));
+        spawn_forever("totals server", remote::serve_totals(transport.clone(), agent.clone()));
+        spawn_forever("waking for pods", sleep::wake_neighbours_forever(view.clone(), setup.node()));
+        let store = self.storage.store.clone();
+        spawn_forever(
+            "waking for data",
+            sleep::wake_for_data_forever(view.clone(), flock.clone(), store, setup.node()),
+        );
+        if let Some(events) = agent.take_notes() {
+            spawn_forever(
+                "pod events",
+                notes::store_forever(view.clone(), flock.propose.clone(), events, setup.node()),
+            );
+        }
+    }
+}
+
+fn agent_config(setup: &Setup<'_>, api: &Endpoint) -> AgentConfig {
+    let authority_pem = api.certificate.authority().certificate_pem().into();
+    AgentConfig {
+        node: setup.node(),
+        cluster: setup.key.cluster_id(),
+        docker_host: Some(setup.options.docker_host.to_string()),
+        dir: agent_dir(&setup.options.data_dir),
+        dns: Vec::new(),
+        dns_search: Vec::new(),
+        api: Some(ApiPlace { listens: api.address, authority_pem }),
+    }
+}
