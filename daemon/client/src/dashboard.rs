@@ -45,7 +45,7 @@ pub async fn run(place: &Place, args: DashboardArgs) -> anyhow::Result<()> {
         format!("cannot listen on 127.0.0.1:{port}; choose another --port, or leave it out")
     })?;
     say(&server.link());
-    eprintln!("Anyone on this computer who has the link acts with your rights. Ctrl-C ends the dashboard.");
+    eprintln!("Anyone on this computer who has the link has your permissions. Ctrl-C ends the dashboard.");
     if var_os("SSH_CONNECTION").is_some() {
         eprintln!(
             "To open it on your own computer, run there: ssh -L {0}:127.0.0.1:{0} THIS-HOST",

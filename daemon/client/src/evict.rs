@@ -10,7 +10,7 @@ use std::io::{BufRead, IsTerminal, Write};
 
 /// Permanently remove a node, whether or not it is running
 ///
-/// Its pods are made again elsewhere, and its key is refused from now on: if it is still running, its daemon
+/// Its pods are recreated elsewhere, and its key is refused from now on: if it is still running, its daemon
 /// stops. A node that is only switched off for a while needs no eviction.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]

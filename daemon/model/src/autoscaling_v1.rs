@@ -147,7 +147,7 @@ pub fn validate(scaler: &Value, problems: &mut Problems) {
     for (_, _, annotation) in BESIDE {
         let Some(written) = annotations.and_then(|all| all.get(annotation)) else { continue };
         if serde_json::from_str::<Value>(written.as_str().unwrap_or_default()).is_err() {
-            let why = "is not JSON: it holds what autoscaling/v1 cannot say";
+            let why = "is not JSON: it must hold the fields that autoscaling/v1 lacks";
             return problems.invalid(&format!("metadata.annotations[{annotation}]"), written, why);
         }
     }

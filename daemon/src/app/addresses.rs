@@ -34,7 +34,7 @@ pub fn reachable(listening: &[IpAddr]) -> Vec<IpAddr> {
 /// As [`reachable`], given the addresses of connected peers. The first becomes the Node's InternalIP.
 pub fn best_first(listening: &[IpAddr], peers: &[IpAddr]) -> Vec<IpAddr> {
     let interfaces = nix::ifaddrs::getifaddrs().inspect_err(|error| {
-        tracing::warn!(%error, "the network interfaces cannot be listed: addresses of Docker's are announced too");
+        tracing::warn!(%error, "cannot list the network interfaces, so Docker's addresses are announced too");
     });
     let interface = |found: InterfaceAddress| {
         Some(Interface {

@@ -219,7 +219,7 @@ impl Daemon {
             tokio::select! {
                 // As in a crash: the leases run out, and the fencing watchdog stays.
                 failure = supervisor.failure() => anyhow::bail!("{failure}. {AFTER_FAILURE}"),
-                changed = status.changed() => changed.context("the flock's task ended")?,
+                changed = status.changed() => changed.context("the consensus task ended")?,
                 changed = engine.changed() => { changed.context("the agent's task ended")?; self.publish_facts(); }
                 changed = images.changed() => {
                     changed.context("the agent's task ended")?;
@@ -232,7 +232,7 @@ impl Daemon {
                         report(Milestone::Problem(refusal.to_string()));
                     }
                 }
-                changed = owner.changed() => { changed.context("the owner's watch ended")?; self.publish_facts(); }
+                changed = owner.changed() => { changed.context("the owner activity monitor ended")?; self.publish_facts(); }
                 Ok(()) = subnet.changed() => self.publish_facts(),
                 Ok(()) = availability.changed() => self.publish_facts(),
                 Ok(()) = sleep_request.changed() => self.publish_facts(),
@@ -355,7 +355,7 @@ fn cloned_key(options: &UpOptions, others: &std::collections::BTreeSet<std::net:
     let dir = options.data_dir.display();
     anyhow::Error::new(Excluded(format!(
         "this node's key is in use by another daemon {at}: the data directory was copied, perhaps with a disk \
-         image. On the copy, run `gaggle reset` or move {dir} away, then `gaggle up PHRASE` to join with a key of \
+         image. On the copy, run `gaggle reset` or move {dir} away, then `gaggle up PASSPHRASE` to join with a key of \
          its own"
     )))
 }

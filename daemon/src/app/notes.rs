@@ -28,7 +28,7 @@ pub async fn store_forever(
                 Ok(Ok(_)) => {}
                 Ok(Err(refused)) => tracing::debug!(%refused, "an event was not stored"),
                 Err(error) => {
-                    tracing::debug!(%error, "events are not stored now");
+                    tracing::debug!(%error, "cannot store Events at the moment");
                     tokio::time::sleep(AGAIN).await;
                     break;
                 }

@@ -12,7 +12,7 @@ pub async fn heed(intent: &Intent, revocations: &Revocations) -> bool {
             true
         }
         Err(error) => {
-            tracing::warn!(%error, "the document of revoked tokens cannot be read");
+            tracing::warn!(%error, "cannot read the local list of revoked tokens");
             false
         }
     }

@@ -4,7 +4,7 @@ use super::Place;
 use crate::guard::{self, GuardConfig};
 use anyhow::Context;
 
-/// Ends pods of which at most one may run when the daemon cannot; started by gaggle itself
+/// The fencing watchdog: stops at-most-once pods when the daemon cannot; started by gaggle itself
 #[derive(clap::Args, Debug)]
 pub struct GuardArgs {
     /// Where Docker listens
@@ -19,7 +19,7 @@ pub struct GuardArgs {
 }
 
 pub fn run(place: Place, args: GuardArgs) -> anyhow::Result<()> {
-    let data_dir = place.data_dir.context("a guard needs --data-dir")?;
+    let data_dir = place.data_dir.context("the fencing watchdog needs --data-dir")?;
     let GuardArgs { docker_host, cluster, node } = args;
     guard::run(&GuardConfig { data_dir, docker_host, cluster, node })
 }

@@ -17,7 +17,7 @@ use std::path::Path;
 /// A running node leaves its cluster first, as with `gaggle down`. Then its containers, keys, saved options, and its
 /// copies of objects and shared volumes are deleted. What no other node holds is lost. Images stay.
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment, after_help = "Example:\n  gaggle reset && gaggle up PHRASE")]
+#[command(verbatim_doc_comment, after_help = "Example:\n  gaggle reset && gaggle up PASSPHRASE")]
 pub struct ResetArgs {
     /// Do not ask for confirmation
     #[arg(short, long)]
@@ -25,10 +25,7 @@ pub struct ResetArgs {
 }
 
 pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
-    ensure!(
-        place.kubeconfig.is_none(),
-        Usage("reset acts only on this machine: leave --kubeconfig out".into())
-    );
+    ensure!(place.kubeconfig.is_none(), Usage("reset affects only this machine: omit --kubeconfig".into()));
     let path = std::path::absolute(place.data_dir()?)?;
     let unreadable = || format!("cannot read {}: run this as the user who ran `gaggle up`", path.display());
     if !path.join("lock").try_exists().with_context(unreadable)? {
@@ -56,7 +53,7 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
     }
     erase(&dir)?;
     saved_options::discard(&path)?;
-    say("erased this node's state. `gaggle up PHRASE` joins a cluster, and `gaggle up` creates one");
+    say("erased this node's state. `gaggle up PASSPHRASE` joins a cluster, and `gaggle up` creates one");
     Ok(())
 }
 

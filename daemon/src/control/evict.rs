@@ -77,7 +77,7 @@ async fn attempt(state: &ControlState, node: &str) -> Result<(String, String), R
         }
     }
     let why = last.map_or_else(String::new, |refused| format!(" ({refused})"));
-    let why = format!("{node} was not evicted: the cluster's state kept changing meanwhile{why}; try again");
+    let why = format!("{node} was not evicted: the cluster's state kept changing{why}; try again");
     Err(Refusal::new(StatusCode::CONFLICT, why))
 }
 
@@ -110,7 +110,7 @@ fn find(store: &Store, members: &[Member], node: &str) -> Result<(String, String
         (Some(found), None) => Ok(found),
         (Some(_), Some(_)) => {
             let why = format!(
-                "several nodes call themselves {node}: name the one to evict by its id (gaggle status -o json)"
+                "several nodes are named {node}: name the one to evict by its id (gaggle status -o json)"
             );
             Err(Refusal::new(StatusCode::CONFLICT, why))
         }

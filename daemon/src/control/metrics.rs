@@ -7,20 +7,20 @@ pub fn measure(flock: &FlockStatus, page: &mut Page) {
     for (name, help, value) in [
         (
             "gaggle_flock_quorum",
-            "Whether more than half of the desktops stand behind the leader.",
+            "Whether the leader holds leases from a majority of the nodes.",
             flock.quorum.into(),
         ),
-        ("gaggle_flock_desktops", "Desktops that belong to the group.", flock.roster as u64),
+        ("gaggle_flock_desktops", "Nodes in the member list.", flock.roster as u64),
         (
             "gaggle_flock_desktops_there",
-            "Those that stand behind the leader, or are here while there is none.",
+            "Nodes that grant the leader a lease, or reachable nodes while there is no leader.",
             flock.there as u64,
         ),
-        ("gaggle_flock_epoch", "How often the group was founded.", flock.epoch),
-        ("gaggle_raft_term", "The term of the leader that this desktop knows.", flock.term),
-        ("gaggle_raft_voters", "Desktops that order the group's decisions.", flock.voters.len() as u64),
-        ("gaggle_raft_leader", "Whether this desktop leads.", (flock.part == Part::Leader).into()),
-        ("gaggle_view_current", "Whether this desktop's view follows the group now.", flock.current.into()),
+        ("gaggle_flock_epoch", "The Raft group's epoch, which rises with each recovery.", flock.epoch),
+        ("gaggle_raft_term", "The leader's Raft term, as known to this node.", flock.term),
+        ("gaggle_raft_voters", "Nodes that are Raft voters.", flock.voters.len() as u64),
+        ("gaggle_raft_leader", "Whether this node is the leader.", (flock.part == Part::Leader).into()),
+        ("gaggle_view_current", "Whether this node's local replica is up to date.", flock.current.into()),
     ] {
         page.gauge(name, help, value);
     }

@@ -102,7 +102,7 @@ pub(super) fn report(cluster: &str, flock: &FlockStatus, members: &[Member], sto
         let (role, problem) = match (node::is_switched_off(object), Sleep::of(object)) {
             (true, Some(sleep)) => (OFF, sleep.as_str()),
             (true, None) => (OFF, node::SWITCHED_OFF),
-            (false, _) => ("gone", "not heard of"),
+            (false, _) => ("gone", "unreachable"),
         };
         nodes.insert(
             key.name.clone(),
@@ -134,8 +134,8 @@ pub(super) fn report(cluster: &str, flock: &FlockStatus, members: &[Member], sto
         }
         let shown = if taken { format!("{} ({})", facts.name, member.peer) } else { facts.name.clone() };
         let problem = match (member.alive, group.group == flock.group || group.group.is_empty()) {
-            (false, _) => "not heard of".to_owned(),
-            (true, false) => format!("of another group ({})", group.group),
+            (false, _) => "unreachable".to_owned(),
+            (true, false) => format!("in another Raft group ({})", group.group),
             (true, true) if facts.problem.is_empty() => {
                 node::hindrance(&facts.labels).unwrap_or_default().into()
             }

@@ -213,7 +213,7 @@ pub async fn compact_forever(intent: Intent) {
         let now_ms = gaggle_base::now().0.as_millisecond();
         match intent.compact(u64::try_from(now_ms).unwrap_or_default()).await {
             Ok(0) => {}
-            Ok(forgotten) => tracing::debug!(forgotten, "documents of deleted objects were reduced"),
+            Ok(forgotten) => tracing::debug!(forgotten, "compacted the documents of deleted objects"),
             Err(error) => tracing::warn!(%error, "failed to compact the documents of deleted objects"),
         }
     }
@@ -327,17 +327,17 @@ async fn adopt_one(view: &View, intent: &Intent, propose: &dyn Propose, key: &Ke
     let mut again = !txn.writes.iter().any(adopts);
     match propose.propose(txn).await {
         Ok(Ok(applied)) => {
-            tracing::info!(%key, revision = %applied.revision, "adopted an edit made without a quorum");
+            tracing::info!(%key, revision = %applied.revision, "committed an offline write");
             tell(view, propose, conflict_notes(key, &conflicts)).await;
         }
         // Somebody was faster, or the group is busy: the document still is ahead.
         Ok(Err(refused)) => {
             again = true;
-            tracing::debug!(%refused, "an adoption was refused");
+            tracing::debug!(%refused, "an offline write was refused");
         }
         Err(error) => {
             again = true;
-            tracing::debug!(%error, "an adoption did not happen");
+            tracing::debug!(%error, "failed to commit an offline write");
         }
     }
     again
@@ -361,7 +361,7 @@ async fn begin_anew(
     };
     match propose.propose(beginning(key, there, found, change)).await {
         Ok(Ok(_)) => {
-            tracing::info!(%key, "what was ordered outlives the end of its document, which it was not made from");
+            tracing::info!(%key, "keeping a committed object: the tombstone belongs to another object of that name");
             false
         }
         // Somebody was faster, or the group is busy.
@@ -401,10 +401,10 @@ async fn bury_these(view: &View, intent: &Intent, propose: &dyn Propose, gone: V
         let Some(ended) = ended else { continue };
         let write = Write::Delete { key: key.clone(), expect: Expect::Absent, intent: Some(ended) };
         match propose.propose(write.into()).await {
-            Ok(Ok(_)) => tracing::debug!(%key, "the document of a deleted object has ended"),
-            Ok(Err(refused)) => tracing::debug!(%refused, "somebody made the object anew"),
+            Ok(Ok(_)) => tracing::debug!(%key, "wrote a tombstone for a deleted object"),
+            Ok(Err(refused)) => tracing::debug!(%refused, "the object was recreated"),
             Err(error) => {
-                tracing::debug!(%error, "documents of deleted objects are ended later");
+                tracing::debug!(%error, "postponed writing tombstones for deleted objects");
                 return false;
             }
         }
@@ -426,7 +426,7 @@ async fn tell(view: &View, propose: &dyn Propose, notes: Vec<Note>) {
     let events = view.read(|store| notes::record(store, &notes, &gaggle_base::now(), "leader"));
     for event in events {
         if !matches!(propose.propose(event).await, Ok(Ok(_))) {
-            tracing::debug!("an event about two edits was not stored");
+            tracing::debug!("failed to store an Event about conflicting edits");
         }
     }
 }

@@ -139,10 +139,10 @@ pub async fn bring_forever(
             };
             match refused {
                 None => {
-                    tracing::info!(%name, %peer, "evicted here as well, as a group of this cluster had decided")
+                    tracing::info!(%name, %peer, "repeated an eviction that another Raft group of this cluster had committed")
                 }
                 Some(why) if complained.as_ref() == Some(peer) => {
-                    tracing::debug!(%name, %peer, why, "an eviction is brought again");
+                    tracing::debug!(%name, %peer, why, "repeating an eviction");
                 }
                 Some(why) => {
                     tracing::warn!(%name, %peer, why, "failed to repeat an eviction from a merged cluster; will retry")

@@ -53,7 +53,7 @@ async fn serve<P: Send + Sync + 'static>(
 ) {
     let mut acceptor = match transport.accept(FOLLOW, 64) {
         Ok(acceptor) => acceptor,
-        Err(error) => return tracing::error!(%error, "followers cannot be served"),
+        Err(error) => return tracing::error!(%error, "cannot serve non-voting replicas"),
     };
     let places = Arc::new(Semaphore::new(FOLLOWERS));
     while let Some((peer, stream)) = acceptor.next().await {
@@ -65,7 +65,7 @@ async fn serve<P: Send + Sync + 'static>(
             let _place = place;
             tokio::select! {
                 result = raft::follow::serve(view, status, stream) => {
-                    tracing::debug!(%peer, error = ?result.err(), "a follower is gone");
+                    tracing::debug!(%peer, error = ?result.err(), "a non-voting replica disconnected");
                 }
                 _ = ends.wait_for(Option::is_none) => {}
             }

@@ -39,7 +39,9 @@ async fn keep(changes: Changes, intent: &Intent) {
         Some(error) => {
             tracing::error!(%error, "failed to store writes from an abandoned Raft log")
         }
-        None if count > 0 => tracing::info!(count, "writes of a group that did not go on are kept as intent"),
+        None if count > 0 => {
+            tracing::info!(count, "writes from an abandoned Raft log are stored locally, not yet committed")
+        }
         None => {}
     }
 }

@@ -30,8 +30,10 @@ pub(super) fn step(store: &Store, leaving: &BTreeSet<String>, leases: &Leases, n
         return None;
     }
     let why = match &next.before {
-        Some(before) => format!("{} desktops belong instead of {}", next.members.len(), before.len()),
-        None => format!("{} desktops belong, and enough know it", next.members.len()),
+        Some(before) => {
+            format!("the member list changes to {} nodes from {}", next.members.len(), before.len())
+        }
+        None => format!("a majority acknowledged the member list of {} nodes", next.members.len()),
     };
     let write = Write::Put { key: Roster::key(), value: next.object(), expect, intent: None };
     Some(Step { txn: write.into(), why })

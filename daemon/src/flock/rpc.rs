@@ -108,7 +108,7 @@ impl Rpc {
                     .map_err(|error| unsent(error.to_string()))?;
                 if given_up.is_so() {
                     self.keep(peer, stream);
-                    return Err(unsent("nobody waits for the answer any more".to_owned()));
+                    return Err(unsent("the caller stopped waiting for the answer".to_owned()));
                 }
                 write_bytes(&mut stream, &request).await.map_err(|error| unsent(error.to_string()))?;
                 stream

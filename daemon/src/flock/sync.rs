@@ -58,7 +58,7 @@ pub fn exchange(transport: Transport, intent: Intent) -> (Keeper, impl Future<Ou
     let run = async move {
         let acceptor = match transport.accept(INTENT, 64) {
             Ok(acceptor) => acceptor,
-            Err(error) => return tracing::error!(%error, "intent documents cannot be exchanged"),
+            Err(error) => return tracing::error!(%error, "cannot exchange desired state with peers"),
         };
         let answering = serve(acceptor, FRAME_LIMIT, move |_, request| {
             let intent = intent.clone();

@@ -82,7 +82,7 @@ impl Tell {
 
     fn note(&self, note: Note) {
         if self.notes.try_send(note).is_err() {
-            tracing::debug!("a note is dropped: nobody takes them, or too many wait");
+            tracing::debug!("dropped an Event: the queue is full or closed");
         }
     }
 }

@@ -28,7 +28,7 @@ pub fn run(config: &GuardConfig) -> anyhow::Result<()> {
     let stdin = std::io::stdin();
     anyhow::ensure!(
         !stdin.is_terminal(),
-        "gaggle starts its guard by itself: there is nothing to do by hand"
+        "the daemon starts the fencing watchdog itself: run `gaggle up` instead"
     );
     let pipe = stdin.as_fd().try_clone_to_owned().context("the daemon's pipe")?;
     detach()?;
@@ -111,7 +111,7 @@ impl Guard {
                 self.told_of_silence = true;
                 tracing::warn!(%error, "lost contact with the leader, and Docker does not list the at-most-once pods; will retry");
             }
-            Err(error) => tracing::debug!(%error, "Docker does not answer the guard"),
+            Err(error) => tracing::debug!(%error, "Docker does not answer the fencing watchdog"),
             Ok(_) => self.told_of_silence = false,
         }
         found.unwrap_or(Found::Silence)

@@ -39,14 +39,14 @@ pub enum Strength {
 /// Why a phrase was not accepted. Never holds the phrase.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum PhraseError {
-    #[error("the passphrase is empty: give one, or leave it out on the first node to have one made")]
+    #[error("the passphrase is empty: give one, or omit it on the first node to generate one")]
     Empty,
-    #[error("the passphrase is {bytes} bytes long: the most is {LONGEST_BYTES}")]
+    #[error("the passphrase is {bytes} bytes long: the limit is {LONGEST_BYTES}")]
     TooLong { bytes: usize },
     #[error("the passphrase contains a control character: type it as plain words")]
     ControlCharacter,
     #[error(
-        "the passphrase is too easy to guess ({reason}): leave it out to have a good one made, or use five or more unrelated words"
+        "the passphrase is too easy to guess ({reason}): omit it to generate a strong one, or use five or more unrelated words"
     )]
     Weak { reason: String },
 }

@@ -28,7 +28,7 @@ pub enum CompareError {
     Slow,
     #[error("the peer refuses: {0}")]
     Refused(String),
-    #[error("the peer's answer does not fit the question")]
+    #[error("the peer's response does not match the request")]
     Unexpected,
     #[error("a message cannot be used")]
     Wire(#[from] WireError),
@@ -174,7 +174,7 @@ async fn pull(
         let (frames, partial): (Vec<_>, Vec<_>) =
             frames.map(|(key, frame, all)| ((key.clone(), frame.into_vec()), (!all).then_some(key))).unzip();
         for error in intent.apply_many(frames).await?.into_iter().filter_map(Result::err) {
-            tracing::warn!(%peer, %error, "a change from a peer is not taken");
+            tracing::warn!(%peer, %error, "rejected a change from a peer");
         }
         for key in partial.into_iter().flatten() {
             let now = held(intent, &key);
@@ -206,7 +206,9 @@ async fn push(
         }
         match call(peers, peer, &Question::Push { frames }).await? {
             Answer::Taken { refused: 0 } => {}
-            Answer::Taken { refused } => tracing::warn!(%peer, refused, "a peer does not take our changes"),
+            Answer::Taken { refused } => {
+                tracing::warn!(%peer, refused, "a peer rejected this node's changes")
+            }
             _ => return Err(CompareError::Unexpected),
         }
     }

@@ -50,7 +50,7 @@ pub enum DocumentError {
     ObjectTooLarge(usize),
     #[error("the change is of {0} bytes, more than {MAX_CHANGE_BYTES}: shorten the names of its fields")]
     ChangeTooLarge(usize),
-    #[error("the document has been changed too often: delete the object and create it anew")]
+    #[error("the document has been changed too often: delete the object and create it again")]
     WornOut,
     #[error(transparent)]
     Refused(#[from] vet::Refused),

@@ -127,7 +127,7 @@ pub enum IntentError {
     TooMany { key: DocKey },
     #[error("a key has from 1 to {MAX_KEY_BYTES} bytes, this one has {bytes}")]
     Key { bytes: usize },
-    #[error("the documents are closed, or failed in an unforeseen way that the log tells of")]
+    #[error("the document store is closed or has failed: see the daemon's log")]
     Stopped,
 }
 

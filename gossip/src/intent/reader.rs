@@ -44,7 +44,7 @@ impl Reader {
     pub fn answer<T>(&self, question: impl FnOnce(&Self) -> T) -> Option<T> {
         let answer = caught(|| question(self));
         if answer.is_none() {
-            tracing::error!("a question to the documents failed in an unforeseen way");
+            tracing::error!("a read of the document store panicked");
         }
         answer
     }

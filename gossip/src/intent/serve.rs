@@ -49,7 +49,7 @@ async fn serve(intent: &Intent, question: Question) -> Answer {
                 Ok(results) => {
                     let refused = results.iter().filter_map(|result| result.as_ref().err());
                     let refused = refused.inspect(|error| {
-                        tracing::warn!(%error, "a change that a peer sent is not taken");
+                        tracing::warn!(%error, "rejected a change that a peer sent");
                     });
                     Answer::Taken { refused: u32::try_from(refused.count()).unwrap_or(u32::MAX) }
                 }

@@ -60,7 +60,7 @@ pub enum Standing {
 pub enum PrepareError {
     #[error("this node does not hold its document yet")]
     Missing,
-    #[error("its document has not come to this node yet: edit it again in a moment, or through another node")]
+    #[error("its document has not reached this node yet: edit it again in a moment, or through another node")]
     Behind,
     #[error(transparent)]
     Document(#[from] DocumentError),
@@ -377,7 +377,7 @@ fn with(document: Box<Document>, object: &Value, schema: &dyn Schema) -> Box<Doc
         Ok::<_, DocumentError>(joined)
     };
     joined().unwrap_or_else(|error| {
-        tracing::warn!(uid = uid.unwrap_or_default(), %error, "an object that was made without a quorum does not fit into the document of its name");
+        tracing::warn!(uid = uid.unwrap_or_default(), %error, "an object created without quorum cannot be merged into the document of its name");
         document.clone()
     })
 }

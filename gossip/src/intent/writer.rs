@@ -69,7 +69,7 @@ impl Writer {
             while let Some(request) = next {
                 // Of a request that fails like this the asker hears that its answer is gone.
                 if caught(|| self.serve(request, &mut batch)).is_none() {
-                    tracing::error!("a request to the documents failed in an unforeseen way");
+                    tracing::error!("a write to the document store panicked");
                 }
                 let full = batch.frames >= BATCH_FRAMES || batch.bytes >= BATCH_BYTES;
                 next = if full { None } else { requests.try_recv().ok() };

@@ -120,7 +120,7 @@ pub(super) async fn read(mut stream: Stream, from: SocketAddr, arrivals: mpsc::S
                     return;
                 }
             }
-            None => tracing::trace!(%from, "a gossip message makes no sense"),
+            None => tracing::trace!(%from, "received a malformed gossip message"),
         }
     }
 }

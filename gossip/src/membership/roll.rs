@@ -198,7 +198,7 @@ fn fresh<'a>(read: &mut Option<u64>, value: Option<Value<'a>>) -> Option<&'a str
 /// What makes no sense changes nothing.
 fn keep<T>(read: Option<T>, before: Option<T>) -> Option<T> {
     if read.is_none() {
-        tracing::trace!("a gossiped fact makes no sense and is ignored");
+        tracing::trace!("ignoring malformed node metadata from gossip");
     }
     read.or(before)
 }

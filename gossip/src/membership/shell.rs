@@ -273,7 +273,10 @@ impl Shell {
                     match value {
                         Some(Some(value)) => chitchat.self_node_state().set(key, value),
                         Some(None) => {
-                            tracing::warn!(key, "too long to gossip, the others keep what they knew")
+                            tracing::warn!(
+                                key,
+                                "node metadata is too long to gossip; peers keep the previous value"
+                            )
                         }
                         None => {}
                     }
@@ -305,7 +308,7 @@ impl Shell {
         for (peer, alive) in update.turned.iter().filter(|(peer, _)| *peer != local) {
             match alive {
                 true => tracing::info!(%peer, "a member is alive"),
-                false => tracing::info!(%peer, "a member is not heard of any more"),
+                false => tracing::info!(%peer, "a member is unreachable"),
             }
         }
         if update.changed {
@@ -331,7 +334,7 @@ impl Shell {
         if newest > self.generation {
             tracing::warn!(
                 "a later run of this node is known: the clock went back, or its data directory was copied to \
-                 another desktop (then remove the node key there)"
+                 another machine (then remove the node key there)"
             );
         }
         self.generation = newest.saturating_add(1);

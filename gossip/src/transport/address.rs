@@ -92,7 +92,7 @@ impl Target {
                 }
                 Protocol::Tcp(number) => port = Some(number),
                 Protocol::P2p(id) => peer = Some(id),
-                _ => return Err("only TCP is spoken"),
+                _ => return Err("only TCP is supported"),
             }
         }
         match (host, port) {

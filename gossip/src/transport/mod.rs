@@ -135,7 +135,7 @@ pub enum OpenError {
     Unknown { peer: PeerId },
     #[error("{peer} cannot be reached ({why})")]
     Unreachable { peer: PeerId, why: String },
-    #[error("{peer} does not speak {protocol}: does it run an older version, or is it still starting?")]
+    #[error("{peer} does not support {protocol}: does it run an older version, or is it still starting?")]
     Unsupported { peer: PeerId, protocol: &'static str },
     #[error("{peer} did not take a stream for {protocol} in time")]
     Deadline { peer: PeerId, protocol: &'static str },

@@ -42,7 +42,7 @@ impl Notices {
         self.to.insert(peer);
         self.tasks.spawn(async move {
             if timeout(DEADLINE, send(control, peer)).await.is_err() {
-                tracing::debug!(%peer, "an evicted peer could not be told so");
+                tracing::debug!(%peer, "failed to notify a peer of its eviction");
             }
             peer
         });
@@ -65,7 +65,7 @@ impl Notices {
 async fn send(mut control: Control, peer: PeerId) {
     let Ok(stream) = control.open_stream(peer, PROTOCOL).await else { return };
     if let Err(error) = hand_over(stream).await {
-        tracing::debug!(%peer, %error, "an evicted peer did not read that it is");
+        tracing::debug!(%peer, %error, "a peer did not read its eviction notice");
     }
 }
 

@@ -88,7 +88,7 @@ pub(super) fn start(
     for text in &config.remembered {
         match Target::parse(text).ok().and_then(|target| Some((target.peer?, target.literal()?))) {
             Some((peer, address)) => book.learn(peer, address, now),
-            None => tracing::warn!("a remembered address makes no sense and is skipped"),
+            None => tracing::warn!("skipping an invalid saved address"),
         }
     }
 

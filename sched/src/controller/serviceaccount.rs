@@ -98,7 +98,7 @@ fn add(plan: &mut Plan, made: Result<Vec<crate::state::Write>, String>) {
     match made {
         Ok(writes) => plan.transaction(writes),
         Err(why) => {
-            tracing::debug!(why, "what a namespace should have is not made yet");
+            tracing::debug!(why, "failed to create a namespace's default objects");
             plan.requeue(FORBIDDEN_WAIT);
         }
     }

@@ -287,21 +287,21 @@ fn waits_for_its_leader(situation: &Situation, mine: &Mine) -> bool {
 
 fn keep_or_yield(situation: &Situation, mine: &Mine) -> Decision {
     if let Some(to) = way_out(situation, mine) {
-        let why = "nothing came of the group that this node followed, and none of its voters is here".into();
+        let why = "this node's Raft group never started, and none of its voters is reachable".into();
         return Decision::Yield { to, why };
     }
     if let Some(to) = gathering(situation, mine) {
         let why = match mine.muster {
-            Muster::Few => "too few of this node's own group are here, and enough of that one",
+            Muster::Few => "this node's Raft group has no reachable majority, and the other group has",
             Muster::Scattered | Muster::Together => {
-                "the members of this node's own group are of other groups now"
+                "the members of this node's Raft group have joined other groups"
             }
         };
         return Decision::Yield { to, why: why.into() };
     }
     let Some(to) = rival(situation) else { return Decision::Stay };
     if to.group == mine.lineage.group {
-        let why = "the group was founded anew while this node was away".into();
+        let why = "the cluster recovered into a new epoch while this node was away".into();
         return Decision::Yield { to, why };
     }
     let rules = situation.rules;
@@ -333,8 +333,11 @@ fn best_to_follow<'a>(situation: &Situation<'a>) -> Option<(&'a Seen, &'a Claim)
 
 fn assemble(situation: &Situation) -> Decision {
     if let Some((seen, claim)) = best_to_follow(situation) {
-        let why =
-            if claim.quorum { "its group acts" } else { "its group is known, and waits for its quorum" };
+        let why = if claim.quorum {
+            "its Raft group has quorum"
+        } else {
+            "its group is known, and waits for its quorum"
+        };
         return Decision::Follow { peer: seen.peer.clone(), lineage: claim.lineage.clone(), why: why.into() };
     }
     let alive = || situation.others.iter().filter(|seen| seen.alive);
@@ -345,12 +348,12 @@ fn assemble(situation: &Situation) -> Decision {
     }
     let quiet = situation.rules.founding_quiet_ms;
     if situation.quiet_for_ms < quiet || situation.up_for_ms < quiet {
-        return Decision::Wait { why: "listening for others".into() };
+        return Decision::Wait { why: "waiting for other nodes".into() };
     }
     let lowest = alive().filter(|seen| seen.connected).map(|seen| seen.peer.as_str()).min();
     match lowest.filter(|peer| *peer < situation.me) {
-        Some(peer) => Decision::Wait { why: format!("{peer} is the one to found the group") },
-        None => Decision::Found { why: "nobody speaks of a group, and no lower id is here".into() },
+        Some(peer) => Decision::Wait { why: format!("waiting for {peer} to bootstrap the Raft group") },
+        None => Decision::Found { why: "no peer has a Raft group, and this node has the lowest ID".into() },
     }
 }
 

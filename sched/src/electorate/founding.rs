@@ -115,7 +115,7 @@ pub fn next(situation: &Situation) -> Step {
         }
         _ => {
             let Count { there, of } = roster.count(there);
-            Step::Ask { why: format!("no leader is heard, and {there} of {of} desktops are here") }
+            Step::Ask { why: format!("there is no leader, and {there} of {of} nodes are reachable") }
         }
     }
 }
@@ -165,13 +165,13 @@ pub enum NoPledge {
     OtherGroup,
     #[error("this node has reached epoch {0} already")]
     Passed(u64),
-    #[error("a leader may still count on this node")]
+    #[error("a leader may still hold a lease from this node")]
     Led,
-    #[error("this node lost what it promised before")]
+    #[error("this node lost its stored promise")]
     Unsure,
-    #[error("this node holds more: {0:?}")]
+    #[error("this node has newer state: {0:?}")]
     Newer(Position),
-    #[error("this node knows of a newer roster, of revision {0}")]
+    #[error("this node has a newer member list, of revision {0}")]
     NewerRoster(Revision),
 }
 

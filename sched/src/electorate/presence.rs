@@ -198,9 +198,9 @@ pub enum NoLease {
     NoGroup,
     #[error("this node follows epoch {} of group {}", .0.epoch, .0.group)]
     Elsewhere(Lineage),
-    #[error("this node has gone on to epoch {0}")]
+    #[error("this node has moved to epoch {0}")]
     Passed(u64),
-    #[error("a leader of epoch {} of group {} may still count on this node", .0.epoch, .0.group)]
+    #[error("a leader of epoch {} of group {} may still hold a lease from this node", .0.epoch, .0.group)]
     Held(Lineage),
 }
 

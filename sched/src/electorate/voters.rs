@@ -185,7 +185,7 @@ impl<'a> Table<'a> {
         voters.remove(out);
         let Some(spare) = self.spares.first() else {
             let lost = self.candidate(out).is_some_and(|c| c.lost && !c.leaving);
-            let why = format!("{out} {why}: it is to come back in as a newcomer");
+            let why = format!("{out} {why}: it will rejoin as a new voter");
             return lost.then_some(VoterChange { voters, why, need: Need::Due });
         };
         voters.insert(spare.peer.clone());
@@ -241,7 +241,7 @@ impl<'a> Table<'a> {
             for peer in out.iter().take(surplus) {
                 voters.remove(*peer);
             }
-            let why = format!("the roster is down to what {} voters serve", voters.len());
+            let why = format!("the cluster has shrunk and needs only {} voters", voters.len());
             return Some(VoterChange { voters, why, need: Need::Due });
         }
         None

@@ -51,7 +51,7 @@ pub(super) async fn run(
             if race.runs() && (race.alone || unheard) && race.is_won_by(poll.fresh(timings.lease)) {
                 // Whoever said so may have voted by the time of the next round.
                 poll.granted.clear();
-                tracing::info!(group = %links.group, round, "no leader is heard: asking for votes");
+                tracing::info!(group = %links.group, round, "no contact with a leader; starting an election");
                 if raft.trigger().elect().await.is_err() {
                     return;
                 }

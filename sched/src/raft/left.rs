@@ -85,7 +85,7 @@ fn read(storage: &dyn Storage, dir: &Path) -> io::Result<Vec<Left>> {
         None => Ok(Vec::new()),
         Some(Ok(all)) => Ok(all),
         Some(Err(error)) if error.is_damage() => {
-            tracing::warn!(path = %path.display(), %error, "the terms of parts given up earlier are lost");
+            tracing::warn!(path = %path.display(), %error, "the terms of earlier local Raft instances are lost");
             Ok(Vec::new())
         }
         Some(Err(error)) => Err(io::Error::other(error)),

@@ -211,7 +211,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
             let encoded = began.elapsed();
             file.write(meta.last_log_id, &bytes)?;
             let (total, len) = (began.elapsed(), bytes.len());
-            tracing::debug!(bytes = len, ?encoded, ?total, upto = ?meta.last_log_id, "the state is written down");
+            tracing::debug!(bytes = len, ?encoded, ?total, upto = ?meta.last_log_id, "saved a snapshot");
             Ok(bytes)
         };
         let bytes = blocking(&*self.file.storage, build, unwritable).await?;

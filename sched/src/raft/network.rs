@@ -108,7 +108,7 @@ impl Link {
 }
 
 fn confused<E: std::error::Error>() -> CallError<E> {
-    RPCError::Network(NetworkError::new(&CallFailed("the answer is to another question".into())))
+    RPCError::Network(NetworkError::new(&CallFailed("the response is to another request".into())))
 }
 
 impl RaftNetwork<Types> for Link {

@@ -20,7 +20,7 @@ const WORD: &[u8] = b"word";
 const MAX_WORD_BYTES: u64 = 64 << 10;
 
 #[derive(Debug, thiserror::Error)]
-#[error("the saved view {} cannot be used; it can be deleted, the view comes back from the voters", path.display())]
+#[error("cannot use the saved replica {}; delete it to fetch the state from the voters", path.display())]
 pub struct PersistError {
     pub path: PathBuf,
     #[source]
@@ -98,7 +98,7 @@ pub fn load_word(path: &Path) -> Result<Option<Word>, WordError> {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("what this node promised ({}) cannot be used", path.display())]
+#[error("cannot use this node's stored promise ({})", path.display())]
 pub struct WordError {
     pub path: PathBuf,
     #[source]

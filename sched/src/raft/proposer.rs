@@ -31,7 +31,7 @@ const ORDERED_WITHIN: Duration = Duration::from_millis(1500);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Nothing was written.
-    #[error("this node does not lead; {}", match .0 { Some(peer) => format!("{peer} does"), None => "nobody is known to".into() })]
+    #[error("this node is not the leader; {}", match .0 { Some(peer) => format!("the leader is {peer}"), None => "no leader is known".into() })]
     NotLeader(Option<String>),
     /// Nothing was written.
     #[error("too few of the voters can be reached")]
@@ -115,7 +115,7 @@ pub(super) async fn run(
         let write = raft.client_write(Batch { txns: Arc::new(txns) });
         let result = tokio::select! {
             result = write => result.map(|response| response.data).map_err(|error| lost(&error)),
-            () = quorum_lost(&mut status) => Err(ProposeError::Unknown("the quorum was lost meanwhile")),
+            () = quorum_lost(&mut status) => Err(ProposeError::Unknown("quorum was lost during the write")),
             () = tokio::time::sleep(timings.propose_deadline) => Err(ProposeError::Unknown("it took too long")),
             () = stop.cancelled() => Err(ProposeError::Unknown("this node is stopping")),
         };
@@ -186,7 +186,7 @@ fn lost<N: openraft::NodeId, P: openraft::Node>(
 ) -> ProposeError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
-            ProposeError::Unknown("the leadership was lost meanwhile")
+            ProposeError::Unknown("leadership was lost during the write")
         }
         RaftError::APIError(_) => ProposeError::Unknown("the log refused it"),
         RaftError::Fatal(_) => ProposeError::Unknown("the group's log failed on this node"),

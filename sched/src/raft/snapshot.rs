@@ -135,7 +135,7 @@ impl SnapshotFile {
         let mut bytes = Vec::new();
         let room = usize::try_from(self.bytes().saturating_mul(ROOM)).unwrap_or_default();
         if let Err(error) = bytes.try_reserve_exact(room) {
-            tracing::debug!(%error, room, "there is no room to write the state down at once");
+            tracing::debug!(%error, room, "there is no room to save a snapshot now");
         }
         seal_in(bytes, KIND, &record).map_err(|error| self.error(error))
     }

@@ -105,17 +105,17 @@ pub(super) enum Rejected {
     OtherGroup { group: GroupId, epoch: u64 },
     #[error("{0} is not a member of this group")]
     NotAMember(String),
-    #[error("{0} speaks in another node's name")]
+    #[error("{0} sent a frame with another node's ID")]
     Impostor(String),
     #[error("the entries are not in order")]
     Disorder,
     #[error("this node has no log yet: it does not vote")]
     Blank,
-    #[error("this node has only just joined: it votes for nobody who lacks what is committed")]
+    #[error("this node has just joined: it does not vote for a candidate that lacks committed entries")]
     Filling,
-    #[error("that this node holds what is committed cannot be noted: {0}")]
+    #[error("cannot record that this node has caught up: {0}")]
     Unfilled(String),
-    #[error("this node is counted as a voter and has lost its log: vote it out, and in again")]
+    #[error("this voter has lost its log: the leader must remove it and add it again")]
     Lost,
     #[error("the group is stopping")]
     Stopping,

@@ -68,14 +68,19 @@ pub async fn run_pausable(
             Err(_) => return,
         };
         let Some(lead) = lead else { continue };
-        tracing::info!(group = lead.group, epoch = lead.epoch, term = lead.term, "acting as the leader");
+        tracing::info!(
+            group = lead.group,
+            epoch = lead.epoch,
+            term = lead.term,
+            "leading with quorum; starting the controllers"
+        );
         let mut turn = Acting::new(&view, &propose, &inputs, &lead);
         turn.turn.add_controllers(more());
         let mut ends = inputs.lead.clone();
         tokio::select! {
             () = turn.run(paused.clone()) => return,
             _ = ends.wait_for(|now| now.as_ref() != Some(&lead)) => {
-                tracing::info!(term = lead.term, "no longer acting");
+                tracing::info!(term = lead.term, "no longer leading with quorum; stopping the controllers");
             }
         }
     }

@@ -97,7 +97,7 @@ fn users_may_what_their_roles_say_until_they_are_revoked_or_their_time_is_over()
         for (wrong, why) in [
             ("--user system:masters", "cannot be a user's name"),
             ("--user x --role no-such", "there is no such ClusterRole"),
-            ("--user x --for 0s", "say for how long"),
+            ("--user x --for 0s", "the lifetime must be"),
         ] {
             let said = one.gaggle(&format!("kubeconfig {wrong}"))?.refused()?;
             ensure!(said.contains(why), "{wrong}: {said}");

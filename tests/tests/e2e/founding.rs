@@ -44,7 +44,9 @@ fn five_with_three_voters(bench: &Bench) -> Result<Flock> {
     let flock = together(bench, &[1, 2, 3, 4, 5], 3, Duration::from_secs(90))?;
     // While the roster grows, more than half of the smaller one is needed as well: each is to know that this is over.
     bench.wait_until(SOON, "a roster of five", || {
-        let over = |desktop: &Desktop| desktop.daemon_log().contains("5 desktops belong, and enough know it");
+        let over = |desktop: &Desktop| {
+            desktop.daemon_log().contains("a majority acknowledged the member list of 5 nodes")
+        };
         Ok(bench.desktops().iter().any(over).then_some(()))
     })?;
     bench.desktop(1).write("five")?;
@@ -228,7 +230,10 @@ fn full_one_of_three_waits_until_people_say_go_on() {
         ensure!(kept.success() && kept.stderr.contains("Warning"), "kept, and said to be: {kept}");
         bench.wait_until(SOON, "status to say what is missing and what can be done", || {
             let table = one.gaggle("status")?.ok()?;
-            ensure!(table.contains("1 of 3 desktops") && table.contains("gaggle recover"), "{table}");
+            ensure!(
+                table.contains("1 of 3 nodes are reachable") && table.contains("gaggle recover"),
+                "{table}"
+            );
             Ok(Some(()))
         })?;
         let pods = one.list("pods", "-l app=web")?;
@@ -317,10 +322,10 @@ fn full_a_leader_that_hears_nobody_is_replaced_and_one_that_a_single_desktop_doe
 /// What a founder says when it has taken a step: the others were asked, its own word is on the disk, it has the word of
 /// more than half, and the group's next epoch is begun and announced to nobody yet.
 const STEPS: [&str; 4] = [
-    "asking whether the group should be founded anew",
-    "pledged to founding the group anew, and asking the others",
-    "founding the group anew: its voters are lost",
-    "following a group group=",
+    "asking the other nodes whether to recover into a new epoch",
+    "promised the new epoch; asking the other nodes for their promises",
+    "recovering into a new epoch: the voters are lost",
+    "replicating from a Raft group group=",
 ];
 
 /// The one of these desktops that has said, after so many bytes of its log, that it has taken a step.
@@ -331,7 +336,7 @@ fn founder_after(bench: &Bench, rest: &[usize], logs: &[usize], step: &str) -> R
             let log = bench.desktop(index).daemon_log();
             // Those that follow say the last of these, too.
             let founded =
-                log.get(seen..).is_some_and(|log| log.contains(STEPS[2]) || !step.starts_with("following"));
+                log.get(seen..).is_some_and(|log| log.contains(STEPS[2]) || !step.starts_with("replicating"));
             if founded && log.get(seen..).is_some_and(|log| log.contains(step)) {
                 return Ok(index);
             }

@@ -137,7 +137,8 @@ fn full_a_registry_is_asked_first_and_the_flock_when_it_is_gone() {
         ensure!(id(two)? == id(three)?, "another image of the same name");
         let told = events(one, "second")?;
         ensure!(
-            told.iter().any(|(reason, message)| reason == "Pulled" && message.contains("another desktop")),
+            told.iter()
+                .any(|(reason, message)| reason == "Pulled" && message.contains("came from another node")),
             "{told:?}"
         );
 

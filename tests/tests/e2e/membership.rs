@@ -6,7 +6,7 @@ use gaggle_tests::kube::{RECOVERS, SOON, deployment, node_of, summary};
 use std::time::{Duration, Instant};
 
 /// What a daemon logs when it takes another one for dead.
-const DEAD: &str = "a member is not heard of any more";
+const DEAD: &str = "a member is unreachable";
 
 /// How often this desktop has taken another one for dead since it was started.
 fn deaths(desktop: &Desktop) -> usize {

@@ -93,7 +93,7 @@ fn full_versions_that_do_not_know_each_other_say_so_on_both_sides_and_harm_nothi
             Ok(Some(()))
         })?;
         ensure!(
-            !two.daemon_log().contains("founding a group"),
+            !two.daemon_log().contains("bootstrapping a Raft group"),
             "it must not go its own way: {}",
             two.daemon_log()
         );

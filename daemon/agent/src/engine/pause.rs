@@ -30,7 +30,7 @@ pub fn pause_image(arch: &str) -> Result<Vec<u8>, EngineError> {
         "aarch64" | "arm64" => elf(0xb7, &aarch64_code()),
         other => {
             return Err(EngineError::Refused(format!(
-                "this desktop's processor ({other}) is not one that the pause image is made for (x86_64, aarch64)"
+                "the pause image does not support this node's architecture ({other}); use an x86_64 or aarch64 machine"
             )));
         }
     };

@@ -36,7 +36,7 @@ pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
     interrupted.then(|| Verdict {
         reason: "Terminated".to_owned(),
         message:
-            "The pod was interrupted: Docker or the desktop was stopped, or no leader was heard for too long"
+            "The pod was interrupted: Docker or the node was stopped, or the node lost contact with the leader for too long"
                 .to_owned(),
         disrupted: true,
     })

@@ -230,7 +230,7 @@ fn told(status: &ContainerStatus) -> Option<Ended> {
             exit_code: KILLED,
             reason: Some("ContainerStatusUnknown".to_owned()),
             message: Some(
-                "The container could not be located on this desktop's Docker engine any more".to_owned(),
+                "The container could not be located on this node's Docker engine any more".to_owned(),
             ),
             started_at: running.started_at.clone(),
             ..Default::default()

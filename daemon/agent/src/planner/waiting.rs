@@ -10,9 +10,11 @@ pub fn wait(input: &Input, pod: &PodStanding, draft: &mut Draft) {
         May::Stop => {
             // The sandbox runs nothing of the pod's, and keeps its address for when the pod goes on.
             ending::stop_all(input, pod, draft);
-            "at most one of this pod may run, and no leader has been heard by this desktop for too long"
+            "this at-most-once pod is stopped because its node lost contact with the leader; see `gaggle status`"
         }
-        May::Keep | May::Run => "this desktop waits until the group tells whether the pod still belongs here",
+        May::Keep | May::Run => {
+            "waiting for the cluster to confirm that the pod is still bound to this node; see `gaggle status`"
+        }
     };
     let would_start = |standing: &&Standing| match &standing.current {
         Current::Running { .. } | Current::Starting { .. } => false,

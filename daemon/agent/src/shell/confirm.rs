@@ -91,7 +91,7 @@ impl Shell {
         self.inputs.hold.confirm(asked_ms);
         self.follow_all();
         if first {
-            tracing::debug!(%revision, "the group tells what belongs here");
+            tracing::debug!(%revision, "the cluster confirmed which pods are bound to this node");
         }
     }
 }

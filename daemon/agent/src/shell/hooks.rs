@@ -32,7 +32,7 @@ pub async fn run(subject: &Subject, handler: &LifecycleHandler) -> Result<(), St
         return Ok(());
     }
     // Kubernetes takes a `tcpSocket` here, and fails when it is to be used.
-    Err("Cannot run handler: invalid handler: exec, httpGet and sleep are what a hook can be".to_owned())
+    Err("Cannot run handler: invalid handler: a hook must be exec, httpGet or sleep".to_owned())
 }
 
 /// Whatever is answered is well: it is told, not asked.

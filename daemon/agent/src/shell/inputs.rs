@@ -432,7 +432,7 @@ impl Shell {
             }
             Ok(Source::Peer(why)) => vec![PodNote::normal(
                 "Pulled",
-                format!("Image \"{image}\" came from another desktop {how} Its registry: {why}"),
+                format!("Image \"{image}\" came from another node {how} Its registry: {why}"),
             )],
             Ok(Source::Present(why)) => vec![PodNote::normal(
                 "Pulled",

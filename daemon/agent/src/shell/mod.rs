@@ -332,7 +332,7 @@ impl Shell {
 
     fn note(&self, note: Note) {
         if self.inputs.notes.try_send(note).is_err() {
-            tracing::debug!("a note is dropped: nobody takes them, or too many wait");
+            tracing::debug!("dropped an Event: the queue is full or closed");
         }
     }
 }

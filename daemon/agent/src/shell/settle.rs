@@ -176,7 +176,7 @@ impl Shell {
         let status = entry.memory.status.as_ref();
         let made = self.inputs.view.read(|store| offer::offer(store, &last, status, &self.inputs.owner));
         if made == Offer::Never || now >= until {
-            tracing::info!(pod = %entry.id.name, "the group followed now does not want a pod that runs here");
+            tracing::info!(pod = %entry.id.name, "a running pod is not bound to this node in its new Raft group");
             entry.offered = None;
             return false;
         }
@@ -184,7 +184,7 @@ impl Shell {
         if let Offer::Make(write) = made
             && entry.retry_at.is_none_or(|at| Instant::now() >= at)
         {
-            tracing::info!(pod = %entry.id.name, "offering a running pod to the group followed now");
+            tracing::info!(pod = %entry.id.name, "offering a running pod to this node's new Raft group");
             entry.flying = true;
             let (propose, uid) = (self.inputs.propose.clone(), uid.to_owned());
             self.proposals.push(async move { (uid, propose.propose((*write).into()).await) }.boxed());

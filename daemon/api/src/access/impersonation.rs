@@ -34,7 +34,7 @@ pub fn wished(state: &ApiState, user: User, headers: &HeaderMap) -> Result<User,
         return match groups.is_empty() && uid.is_empty() && extra.is_empty() {
             true => Ok(user),
             false => Err(ApiError::bad_request(
-                "a group, a uid or more of a user is impersonated without the user: send Impersonate-User, too",
+                "cannot impersonate a group, UID or extra field without a user: also send Impersonate-User",
             )),
         };
     }
@@ -71,7 +71,7 @@ pub fn wished(state: &ApiState, user: User, headers: &HeaderMap) -> Result<User,
     if !groups.iter().any(|group| group == own) {
         groups.push(own.to_owned());
     }
-    tracing::info!(user = %user.name, r#as = %name, "a request is made as somebody else");
+    tracing::info!(user = %user.name, r#as = %name, "a request impersonates another user");
     let mut wished = User { name, groups, uid, ..User::default() };
     for (key, value) in extra {
         wished.extra.entry(key).or_default().push(value);

@@ -214,7 +214,7 @@ fn target_of(autoscaler: &Object) -> (&str, &str, &str) {
 async fn rescale(state: &ApiState, scaled: &Scaled, replicas: i32) -> Result<(), String> {
     let mut scale = scale::get(state, &scaled.target, Form::Object).map_err(|error| error.to_string())?;
     if scale["spec"] != scaled.scale["spec"] {
-        return Err("it was scaled meanwhile".into());
+        return Err("the target was scaled concurrently".into());
     }
     scale["spec"]["replicas"] = replicas.into();
     let write = async {

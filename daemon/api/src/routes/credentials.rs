@@ -52,7 +52,7 @@ pub async fn users(
         let name = name_of(&asked)?;
         let seconds = asked.get("seconds").and_then(Value::as_u64).and_then(|s| u32::try_from(s).ok());
         let seconds = seconds.filter(|seconds| (1..=LONGEST_S).contains(seconds)).ok_or_else(|| {
-            ApiError::bad_request(format!("seconds: say for how long, from 1 to {LONGEST_S} (a year)"))
+            ApiError::bad_request(format!("seconds: the lifetime must be from 1 to {LONGEST_S} (a year)"))
         })?;
         // Whoever has the token is that user.
         authorize(&state, &user, &Attributes::object("impersonate", "", "users", "", name))?;

@@ -28,7 +28,7 @@ const QUORUM: Check = Check { name: "quorum", trouble: no_quorum };
 static ALL: [(&str, &[Check]); 3] = [("healthz", &[PING]), ("livez", &[PING]), ("readyz", &[PING, QUORUM])];
 
 pub fn no_quorum(state: &ApiState) -> Option<&'static str> {
-    (!*state.quorum.borrow()).then_some("less than half of the cluster's desktops can be reached")
+    (!*state.quorum.borrow()).then_some("a majority of the cluster's nodes is not reachable")
 }
 
 /// For discovery.

@@ -147,7 +147,7 @@ pub async fn ask(state: &ApiState, nodes: impl IntoIterator<Item = String>) -> B
     let asked = nodes.into_iter().map(async |node| match state.usages.measured(&node).await {
         Ok(measured) => Some((node, measured)),
         Err(error) => {
-            tracing::debug!(node, %error, "a desktop does not say what it takes");
+            tracing::debug!(node, %error, "a node did not report its resource usage");
             None
         }
     });

@@ -100,7 +100,7 @@ impl Asking<'_> {
                 json!({"authenticated": true, "user": user.to_info(), "audiences": audiences})
             }
             None => {
-                json!({"user": {}, "error": "the token is not known, not for these audiences, or no longer good"})
+                json!({"user": {}, "error": "the token is unknown, not valid for these audiences, or no longer valid"})
             }
         })
     }

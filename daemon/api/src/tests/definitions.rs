@@ -87,7 +87,7 @@ async fn a_watch_ends_when_its_kind_is_defined_otherwise() {
     let metrics = definition().to_string().replace("stable.example.com", "metrics.k8s.io");
     let refused = server.post(DEFINITIONS, &serde_json::from_str(&metrics).unwrap()).await;
     assert_eq!(refused.code, 422);
-    assert!(message(&refused).contains("is served already"), "{}", message(&refused));
+    assert!(message(&refused).contains("is a built-in API group"), "{}", message(&refused));
 }
 
 #[tokio::test]

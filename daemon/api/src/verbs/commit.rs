@@ -155,7 +155,7 @@ async fn keep(
     let Some(adopted) = adopted else { return Err(ApiError::from_unavailable(&unavailable).into()) };
     let kept = state.documents.keep(key, &adopted).await;
     kept.map_err(|error| CommitError::Failed(ApiError::from_documents(&error)))?;
-    tracing::info!(%key, %unavailable, "a write was kept as intent");
+    tracing::info!(%key, %unavailable, "a write was stored locally, not yet committed");
     let warning = match unavailable {
         Unavailable::Unknown(_) => {
             "the leader's answer was lost: kept as intent (stored on the reachable nodes); the next \

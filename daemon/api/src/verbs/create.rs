@@ -140,7 +140,7 @@ fn managers_of(kind: &Kind, object: &Value, managed: &Managed<'_>) -> Vec<Manage
             let now = crate::model::now().to_string();
             let writing = Writing { author, of: kind.node(), now: &now };
             writing.made(object).unwrap_or_else(|error| {
-                tracing::debug!(%error, "a new object's managers are not known");
+                tracing::debug!(%error, "cannot determine a new object's field managers");
                 Vec::new()
             })
         }

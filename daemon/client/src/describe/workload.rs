@@ -47,7 +47,7 @@ fn replica_set_lines(page: &mut Page, deployment: &Value, replica_sets: &[Value]
     let current = text(&deployment["metadata"]["annotations"][REVISION]);
     let line = |set: &Value| {
         let (made, wanted) = (count(&set["status"]["replicas"]), count(&set["spec"]["replicas"]));
-        format!("{} ({made}/{wanted} pods made)", text(&set["metadata"]["name"]))
+        format!("{} ({made}/{wanted} pods created)", text(&set["metadata"]["name"]))
     };
     let (new, old): (Vec<&Value>, Vec<&Value>) = replica_sets
         .iter()

@@ -34,7 +34,7 @@ pub async fn follow(client: &Client, name: &str) -> Result<Value> {
             Err(error) if is_transient(&error) && answered.elapsed() < PATIENCE => {}
             Err(error) => {
                 return Err(error)
-                    .with_context(|| format!("lost track of {name}; repeat the command to go on"));
+                    .with_context(|| format!("lost track of {name}; repeat the command to continue"));
             }
         }
     }

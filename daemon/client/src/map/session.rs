@@ -46,7 +46,7 @@ pub async fn run(client: &Client, args: &MapArgs, plan: &Plan, target: &Target) 
             .await?;
         eprintln!("stopped {name}");
     }
-    eprintln!("interrupted; finished files are kept, so repeat the command to go on");
+    eprintln!("interrupted; finished files are kept, so repeat the command to continue");
     Err(Killed(SignalKind::interrupt()).into())
 }
 

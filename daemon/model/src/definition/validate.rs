@@ -56,7 +56,7 @@ fn check_group(definition: &Value, group: &str, problems: &mut Problems) {
         || review_kinds::ALL.iter().any(|review| review.group == group)
         || group == kinds::METRICS_GROUP;
     if is_served {
-        let why = "is a group of Kubernetes' own that is served already; choose another one";
+        let why = "is a built-in API group; choose another one";
         return problems.invalid("spec.group", &group.into(), why);
     }
     let is_protected = ["k8s.io", "kubernetes.io"]

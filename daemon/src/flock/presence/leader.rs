@@ -292,13 +292,7 @@ impl Leader {
         self.leading.send_if_modified(|last| {
             if last.acts != leading.acts {
                 let (there, of) = leading.count.map_or((0, 0), |count| (count.there, count.of));
-                tracing::info!(
-                    acts,
-                    leads = leading.of.is_some(),
-                    there,
-                    of,
-                    "whether this desktop may act for the flock"
-                );
+                tracing::info!(acts, leads = leading.of.is_some(), there, of, "this leader's quorum changed");
             }
             std::mem::replace(last, leading.clone()) != leading
         });
@@ -374,7 +368,7 @@ impl Leader {
         match heard.answer {
             Ok(Answer::Lease { noted, .. }) => self.leases.granted(&peer, heard.asked_ms, noted),
             Ok(Answer::NoLease(NoLease::Passed(epoch))) => {
-                tracing::debug!(%peer, epoch, "no lease: it has gone beyond this epoch");
+                tracing::debug!(%peer, epoch, "no lease: the peer has promised a newer epoch");
                 self.leases.passed(&peer, heard.asked_ms);
             }
             Ok(Answer::NoLease(NoLease::Elsewhere(of))) if self.is_older_than(&of) => {
@@ -411,15 +405,15 @@ impl Leader {
         let now_ms = boottime_ms();
         let step = self.view.read(|store| roster::step(store, &leaving, &self.leases, now_ms));
         let Some(step) = step else { return };
-        tracing::info!(why = step.why, "changing the roster");
+        tracing::info!(why = step.why, "changing the member list");
         let (group, tell) = (group.clone(), self.tell.clone());
         self.changing = Some(tasks::spawn("member change", async move {
             match group.propose(step.txn).await {
                 // The end of a joint stage is no news for people.
                 Ok(Ok(_)) if settles => {}
                 Ok(Ok(_)) => tell.roster(&step.why),
-                Ok(Err(refused)) => tracing::debug!(%refused, "the roster did not change"),
-                Err(error) => tracing::debug!(%error, "the roster did not change"),
+                Ok(Err(refused)) => tracing::debug!(%refused, "failed to change the member list"),
+                Err(error) => tracing::debug!(%error, "failed to change the member list"),
             }
         }));
     }

@@ -63,7 +63,7 @@ struct Kept {
 pub(in crate::flock) enum Unkept {
     #[error(transparent)]
     NoPledge(NoPledge),
-    #[error("the disk does not take it: {0}")]
+    #[error("cannot write the promise to disk: {0}")]
     Disk(String),
 }
 

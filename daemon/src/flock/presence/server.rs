@@ -23,7 +23,7 @@ pub(in crate::flock) async fn serve_presence(
 ) {
     let acceptor = match transport.accept(PRESENCE, 256) {
         Ok(acceptor) => acceptor,
-        Err(error) => return tracing::error!(%error, "leases cannot be given"),
+        Err(error) => return tracing::error!(%error, "cannot serve lease requests"),
     };
     serve(acceptor, FRAME_LIMIT, move |from, frame| {
         let (promises, errands) = (promises.clone(), errands.clone());
@@ -73,7 +73,7 @@ async fn answer(
 async fn hand_over(from: PeerId, request: Request, errands: &mpsc::Sender<Errand>) -> Answer {
     let (answer, answered) = oneshot::channel();
     if errands.try_send(Errand { from, request, answer }).is_err() {
-        return Answer::Unable("this node has too much to do".into());
+        return Answer::Unable("this node is overloaded".into());
     }
     answered.await.unwrap_or_else(|_| Answer::Unable("this node is stopping".into()))
 }

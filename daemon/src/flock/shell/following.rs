@@ -60,7 +60,7 @@ impl Shell {
         let Some(of) = of.filter(|of| followed && of.group == news.status.group.as_str()) else { return };
         if news.status.epoch > of.epoch {
             let to = Lineage { epoch: news.status.epoch, ..of };
-            self.yield_to(to, "the group was founded anew".into()).await;
+            self.yield_to(to, "the cluster recovered into a new epoch".into()).await;
             self.told_by = Some(news.from);
             return;
         }
@@ -81,7 +81,7 @@ impl Shell {
                 let news = self.unfollowed.replace(why.clone()).is_none_or(|before| before != why);
                 match news {
                     true => tracing::info!(peer = %ended.from, why, "following ended"),
-                    false => tracing::debug!(peer = %ended.from, why, "following ended again"),
+                    false => tracing::debug!(peer = %ended.from, why, "the replication stream ended again"),
                 }
             }
             self.follow_after = Instant::now() + FOLLOW_AGAIN;
@@ -96,7 +96,7 @@ impl Shell {
         let of = self.of.borrow().clone();
         let best = of.and_then(|of| self.best_source(&of, members));
         if let Some(left) = self.following.take_if(|following| following.is_left_for(best, now)) {
-            tracing::info!(peer = %left.from, "it knows no leader, and others do: following another voter");
+            tracing::info!(peer = %left.from, "the source voter knows no leader, but others do; replicating from another voter");
             left.task.abort();
         }
         if self.following.is_some() || now < self.follow_after {

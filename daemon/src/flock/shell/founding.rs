@@ -124,7 +124,7 @@ impl Shell {
             Step::Stay => self.founding.why.clear(),
             Step::TooFew(count) => {
                 self.founding.why = format!(
-                    "{} of {} desktops are here: more than half are needed (gaggle recover goes on with those who are)",
+                    "{} of {} nodes are reachable: more than half are needed (`gaggle recover` continues with the nodes present)",
                     count.there, count.of
                 );
                 let after = self.config.autonomy.map(|after| after.as_millis() as u64);
@@ -133,7 +133,10 @@ impl Shell {
                 }
             }
             Step::Wait { founder } => {
-                self.founding.why = format!("founding anew: {} begins", name_of(members, &founder));
+                self.founding.why = format!(
+                    "waiting for {} to recover the cluster into a new epoch",
+                    name_of(members, &founder)
+                );
             }
             Step::Ask { why } => {
                 if self.founding.attempts.is_due(millis(self.started)) {
@@ -229,7 +232,7 @@ impl Shell {
             told.chain([of.epoch, reached, self.founding.attempts.reached()]).max().unwrap_or_default();
         if highest >= MAX_EPOCH {
             self.founding.why = format!(
-                "the group's epochs are used up, the last is {MAX_EPOCH}: gaggle recover begins a new group"
+                "the Raft group has reached its last epoch, {MAX_EPOCH}: run `gaggle recover` to start a new group"
             );
             return;
         }
@@ -237,11 +240,15 @@ impl Shell {
         let ask = Ask { lineage, position: known.position, roster: known.roster_revision };
         self.founding.attempts.begin(rand::random(), millis(self.started));
         if let Err(no_pledge) = self.promises.preview(self.me, &ask).await {
-            tracing::debug!(%no_pledge, "this desktop would not pledge itself");
+            tracing::debug!(%no_pledge, "this node would refuse its own recovery proposal");
             return;
         }
-        self.founding.why = format!("founding anew: {why}");
-        tracing::info!(epoch = ask.lineage.epoch, why, "asking whether the group should be founded anew");
+        self.founding.why = format!("recovering into a new epoch: {why}");
+        tracing::info!(
+            epoch = ask.lineage.epoch,
+            why,
+            "asking the other nodes whether to recover into a new epoch"
+        );
         self.campaign(ask, known.roster, Stage::Preview);
     }
 
@@ -255,7 +262,7 @@ impl Shell {
     /// A round of asking is over.
     async fn weigh(&mut self, mut ask: Ask, roster: Roster, stage: Stage, tally: Tally, members: &[Member]) {
         for (peer, no_pledge) in tally.refused {
-            tracing::info!(peer = name_of(members, &peer), ?stage, %no_pledge, "no pledge");
+            tracing::info!(peer = name_of(members, &peer), ?stage, %no_pledge, "a node refused to promise the new epoch");
             match no_pledge {
                 NoPledge::Newer(position) => _ = self.founding.corrected.insert(peer, position),
                 NoPledge::Passed(epoch) => {
@@ -280,12 +287,12 @@ impl Shell {
             Ok(()) => {
                 tracing::info!(
                     epoch = ask.lineage.epoch,
-                    "pledged to founding the group anew, and asking the others"
+                    "promised the new epoch; asking the other nodes for their promises"
                 );
                 self.campaign(ask, known.roster, Stage::Pledge);
             }
             Err(unkept) => {
-                tracing::info!(%unkept, "this desktop does not found the group anew");
+                tracing::info!(%unkept, "this node abandoned its recovery into a new epoch");
                 self.take_up_again().await;
             }
         }
@@ -294,7 +301,7 @@ impl Shell {
     /// More than half of the roster has given its word.
     async fn found_anew(&mut self, ask: Ask, roster: &Roster, members: &[Member]) {
         let Ok(id) = ask.lineage.group.parse::<GroupId>() else { return };
-        tracing::info!(group = %id, epoch = ask.lineage.epoch, revision = %ask.position.revision, "founding the group anew: its voters are lost, and more than half of the desktops are here");
+        tracing::info!(group = %id, epoch = ask.lineage.epoch, revision = %ask.position.revision, "recovering into a new epoch: the voters are lost, and a majority of the nodes is reachable");
         if let Err(why) = self.settle_on_best().await {
             tracing::error!(why, "failed to recover into a new epoch");
             return;
@@ -372,7 +379,7 @@ impl Shell {
     async fn summoned(&mut self, from: PeerId, lineage: Lineage) {
         let of = self.of.borrow().clone();
         if of.is_some_and(|of| of.group == lineage.group && lineage.epoch > of.epoch) {
-            self.yield_to(lineage, "the group was founded anew".into()).await;
+            self.yield_to(lineage, "the cluster recovered into a new epoch".into()).await;
             self.told_by = Some(from);
         }
     }
@@ -390,7 +397,7 @@ impl Shell {
         let position = self.best_known().map(|known| known.position).unwrap_or_default();
         match self.promises.pledge(from, &ask, position).await {
             Ok(()) => {
-                tracing::info!(peer = %from, epoch = ask.lineage.epoch, "pledged to a founding of the group anew");
+                tracing::info!(peer = %from, epoch = ask.lineage.epoch, "promised a new epoch to another node");
                 Answer::Pledged
             }
             Err(unkept) => {
@@ -444,7 +451,7 @@ async fn collect(
         match answer {
             Ok(Answer::Pledged) => _ = tally.granted.insert(peer),
             Ok(Answer::NoPledge(no_pledge)) => tally.refused.push((peer, no_pledge)),
-            other => tracing::debug!(peer, ?other, "no answer about a founding"),
+            other => tracing::debug!(peer, ?other, "no answer to a recovery request"),
         }
         if roster.has_majority(|peer| peer == me || tally.granted.contains(peer)) {
             break;

@@ -201,7 +201,7 @@ impl Shell {
             change_after: now,
             revive_at: None,
             trouble: None,
-            why: "looking for other desktops".into(),
+            why: "looking for other nodes".into(),
         }
     }
 
@@ -389,7 +389,12 @@ impl Shell {
     /// From now on this node is of that group.
     fn turn_to(&mut self, lineage: Lineage, why: String) {
         if self.of.borrow().as_ref() != Some(&lineage) {
-            tracing::info!(group = lineage.group, epoch = lineage.epoch, why, "following a group");
+            tracing::info!(
+                group = lineage.group,
+                epoch = lineage.epoch,
+                why,
+                "replicating from a Raft group"
+            );
             self.stop_following();
             self.founding.abandon();
             (self.muster, self.apart_since) = (Muster::Few, None);
@@ -404,7 +409,7 @@ impl Shell {
 
     /// Gives up the present group for another. What its log holds for people is kept as their intent.
     async fn yield_to(&mut self, to: Lineage, why: String) {
-        tracing::info!(group = to.group, epoch = to.epoch, why, "this group yields to another");
+        tracing::info!(group = to.group, epoch = to.epoch, why, "this Raft group merges into another");
         self.stop_following();
         // Until the next tick the old group must not look current, or its replica would be merged into itself.
         self.status.send_modify(|status| (status.quorum, status.current) = (false, false));

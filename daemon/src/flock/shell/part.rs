@@ -30,7 +30,7 @@ impl Shell {
             let mut random = rand::rng();
             (GroupId::from_random(random.random()), random.random_range(1..FIRST_EPOCHS))
         };
-        tracing::info!(group = %id, epoch, why, "founding a group");
+        tracing::info!(group = %id, epoch, why, "bootstrapping a Raft group");
         let config = raft_config(&self.config, self.me, self.leases.gate());
         match Group::found(config, self.network.clone(), self.view.clone(), id.clone(), epoch).await {
             Ok(group) => {
@@ -38,7 +38,7 @@ impl Shell {
                 self.part.send_replace(Some(group));
             }
             Err(error) => {
-                self.why = format!("cannot found a group: {error}");
+                self.why = format!("cannot bootstrap a Raft group: {error}");
                 tracing::error!(%error, "failed to bootstrap the Raft group");
             }
         }
@@ -51,7 +51,7 @@ impl Shell {
         }
         let of = self.of.borrow().clone()?;
         if self.aside.is_some() || self.promises.has_passed(&of).await {
-            tracing::debug!(peer = %from, "this desktop has promised not to go on with this epoch");
+            tracing::debug!(peer = %from, "this node has promised a newer epoch");
             return None;
         }
         let status = self.known()?;
@@ -76,7 +76,7 @@ impl Shell {
         let (network, view) = (self.network.clone(), self.view.clone());
         match Group::join(config, network, view, status.group.clone(), of.epoch, voters).await {
             Ok(group) => {
-                tracing::info!(leader = %from, "joining the electorate");
+                tracing::info!(leader = %from, "becoming a voter");
                 self.part.send_replace(Some(group.clone()));
                 self.tenure = Tenure::default();
                 Some(group)
@@ -228,7 +228,7 @@ impl Shell {
         }
         match take_up(&self.config, self.me, self.leases.gate(), self.network.clone(), &self.view).await {
             Ok(group) => {
-                tracing::info!("this node's part in the group is taken up again");
+                tracing::info!("restarted the local Raft instance");
                 self.revive_at = None;
                 self.trouble = None;
                 self.part.send_replace(group);

@@ -71,7 +71,7 @@ impl Shell {
     /// What is waited for, for people; normally empty while the group acts.
     fn waits_for(&self, known: Option<&raft::Status>, count: Option<Count>, acts: bool) -> String {
         if let Some(failed) = known.and_then(|known| known.failed.as_ref()) {
-            return format!("this node's part in the group failed: {failed}");
+            return format!("the local Raft instance failed: {failed}");
         }
         if !self.why.is_empty() {
             return self.why.clone();
@@ -91,11 +91,11 @@ impl Shell {
             Some(count)
                 if leads && count.there * 2 <= count.of && millis(self.without_quorum_since) > LEASE_MS =>
             {
-                format!("{} of {} desktops are here: more than half are needed", count.there, count.of)
+                format!("{} of {} nodes are reachable: more than half are needed", count.there, count.of)
             }
-            _ if leads => "the leader gathers the desktops behind it".into(),
-            _ if known.is_some() => "a leader is being elected, or waited for".into(),
-            _ => "looking for the others of this group".into(),
+            _ if leads => "the leader is waiting for leases from a majority of the nodes".into(),
+            _ if known.is_some() => "waiting for a leader to be elected".into(),
+            _ => "looking for the other nodes of this cluster".into(),
         }
     }
 
@@ -141,7 +141,7 @@ impl Shell {
                 gathered: self.gathered,
                 why: match &self.unfollowed {
                     Some(why) if self.absent.is_none() => {
-                        format!("no voter of group {} can be followed: {why}", of.group)
+                        format!("cannot replicate from any voter of Raft group {}: {why}", of.group)
                     }
                     _ => why,
                 },

@@ -84,7 +84,7 @@ impl Shell {
             Ok(done) => {
                 tracing::warn!(done, "recovering without a majority because of --autonomy")
             }
-            Err(why) => tracing::debug!(why, "not going on alone"),
+            Err(why) => tracing::debug!(why, "not recovering without a majority"),
         }
     }
 
@@ -135,7 +135,7 @@ impl Shell {
             Cause::Autonomy => "--autonomy",
             Cause::Resume => "the nodes that stopped last are not back",
         };
-        let why = format!("{} of {} desktops go on by themselves ({said})", count.there, count.of);
+        let why = format!("{} of {} nodes continue without the others ({said})", count.there, count.of);
         self.begun = Some(Begun { of: to.clone(), reason: "GroupFoundedApart", why, missing });
         for peer in others {
             let (rpc, request) = (self.rpc.clone(), Request::Join { from: old.clone(), to: to.clone() });
@@ -143,13 +143,15 @@ impl Shell {
                 for _ in 0..CALLS {
                     match ask(&rpc, peer, &request, CALL_WITHIN).await {
                         Ok(Answer::Done(Ok(_))) => return,
-                        answer => tracing::info!(%peer, ?answer, "a desktop does not come along yet"),
+                        answer => {
+                            tracing::info!(%peer, ?answer, "a node has not joined the new Raft group yet")
+                        }
                     }
                     tokio::time::sleep(CALL_AGAIN).await;
                 }
             });
         }
-        Ok(format!("{} of {} desktops go on in group {}", count.there, count.of, to.group))
+        Ok(format!("{} of {} nodes continue in Raft group {}", count.there, count.of, to.group))
     }
 
     /// How many are here, and who of them holds the newest view.

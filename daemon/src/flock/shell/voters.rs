@@ -95,7 +95,7 @@ impl Shell {
         if change.need == Need::Steadier {
             tending.swapped_ms = now_ms;
         }
-        tracing::info!(voters = ?change.voters, why = change.why, "changing the electorate");
+        tracing::info!(voters = ?change.voters, why = change.why, "changing the voter set");
         let (tell, before) = (self.tell.clone(), status.voters);
         self.changing = Some(tasks::spawn("voter change", async move {
             match group.set_voters(change.voters.clone()).await {

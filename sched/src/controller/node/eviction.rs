@@ -81,7 +81,7 @@ impl Eviction {
 
     /// The name changes hands only when what its last holder ran is free.
     pub(super) fn replaced(config: &NodeConfig) -> Self {
-        Self::at_once(Manner::Forced, config.acting_for, "another desktop has taken its node's name")
+        Self::at_once(Manner::Forced, config.acting_for, "another node has taken its node's name")
     }
 
     /// However long a pod would tolerate it.
@@ -185,7 +185,7 @@ fn hold(pod: &Loaded<Pod>, node: &str, now: &Time) -> Plan {
         return plan;
     }
     let why = format!(
-        "node {node} does not answer and may still run it; it is made again elsewhere {} s after the node was last heard",
+        "node {node} does not answer and may still run it; it is recreated elsewhere {} s after the last contact with the node",
         IDENTITY_FREED_AFTER.as_secs()
     );
     let mut conditions = pod.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();

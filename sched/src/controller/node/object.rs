@@ -175,7 +175,7 @@ fn apply(value: &mut Value, node: &Node, report: &NodeReport, now: &Time) {
     set(value, &["status", "daemonEndpoints"], json!({"kubeletEndpoint": {"Port": report.api_port}}));
     let health = match report {
         NodeReport { leaving: true, .. } => {
-            Health::NotReady("NodeLeaving", "the desktop is leaving the cluster")
+            Health::NotReady("NodeLeaving", "the node is leaving the cluster")
         }
         NodeReport { ready: true, .. } => Health::Ready(&report.labels),
         _ if report.problem.is_empty() => Health::NotReady("KubeletNotReady", "the agent is not ready"),
@@ -224,7 +224,7 @@ enum Health<'a> {
 }
 
 fn apply_health(value: &mut Value, node: &Node, health: &Health<'_>, now: &Time) {
-    let silent = "the desktop does not answer";
+    let silent = "the node does not answer";
     let (status, reason, message) = match health {
         Health::Ready(_) => ("True", "KubeletReady", "the agent is ready"),
         Health::NotReady(reason, problem) => ("False", *reason, *problem),
@@ -247,7 +247,7 @@ fn apply_health(value: &mut Value, node: &Node, health: &Health<'_>, now: &Time)
         match (health, shortage) {
             (Health::Unreachable, _) => (type_, "Unknown", "NodeStatusUnknown", silent),
             (_, Some(shortage)) => (type_, "True", short, shortage.as_str()),
-            _ => (type_, "False", enough, "the desktop has enough"),
+            _ => (type_, "False", enough, "the node has enough of this resource"),
         }
     });
     let sharing = reported(SHARING_LABEL).and_then(|reason| Sharing::parse(reason)).map(|sharing| {

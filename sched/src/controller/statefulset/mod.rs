@@ -172,7 +172,7 @@ impl Work<'_> {
                     false
                 }
                 Some(pod) if pods::is_finished(pod) && !pods::is_terminating(pod) => {
-                    self.delete(pod, "it has ended and is made again");
+                    self.delete(pod, "it has ended and is recreated");
                     false
                 }
                 Some(pod) => self.serves(pod),

@@ -14,13 +14,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 #[derive(Debug, thiserror::Error)]
 pub enum FollowError {
     /// This node votes itself now, or follows on another stream: the view has another writer.
-    #[error("the view is written by another")]
+    #[error("the local replica has another writer")]
     Superseded,
-    #[error("the peer cannot be followed: {0}")]
+    #[error("cannot replicate from the peer: {0}")]
     Refused(String),
-    #[error("the follow stream broke")]
+    #[error("the replication stream broke")]
     Stream(#[from] io::Error),
-    #[error("the peer breaks the rules: {0}")]
+    #[error("the peer violated the protocol: {0}")]
     Protocol(String),
 }
 

@@ -89,7 +89,9 @@ where
         stream.write_all(&frame).await?;
         stream.flush().await
     };
-    tokio::time::timeout(WRITE_LIMIT, write).await.unwrap_or_else(|_| Err(late("the peer takes nothing")))
+    tokio::time::timeout(WRITE_LIMIT, write)
+        .await
+        .unwrap_or_else(|_| Err(late("the peer has stopped reading")))
 }
 
 /// Reads one frame. `silence` bounds the wait for each piece of it, so that a large one may take its time.
@@ -117,5 +119,5 @@ where
 
 async fn fill<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut [u8], silence: Duration) -> io::Result<()> {
     let read = tokio::time::timeout(silence, stream.read_exact(buffer)).await;
-    read.unwrap_or_else(|_| Err(late("the peer has fallen silent"))).map(|_| ())
+    read.unwrap_or_else(|_| Err(late("the peer has stopped sending"))).map(|_| ())
 }

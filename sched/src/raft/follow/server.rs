@@ -20,7 +20,7 @@ const AHEAD_LIMIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    #[error("the follow stream broke")]
+    #[error("the replication stream broke")]
     Stream(#[from] io::Error),
     #[error("the state does not encode: {0}")]
     Encode(String),

@@ -394,7 +394,7 @@ impl Disk {
                 if !matches!(full.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
                     return Err(error);
                 }
-                tracing::warn!(path = %self.path.display(), error = %full, "the log cannot be written anew");
+                tracing::warn!(path = %self.path.display(), error = %full, "cannot rewrite the log");
                 return Ok(());
             }
         };

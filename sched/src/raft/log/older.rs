@@ -33,12 +33,12 @@ pub(super) fn convert(storage: &Arc<dyn Storage>, log: &Path) -> Result<(), LogF
     match storage.exists(log).map_err(LogFault::Io)? {
         // It was written anew, and not yet removed.
         true if guarded(|| older.is_in(&Disk::open(storage, log)?))? => {}
-        true => return Err(LogFault::Damaged("an earlier version has gone on with it since".into())),
+        true => return Err(LogFault::Damaged("an earlier version has written to it since".into())),
         false => {
             let (_, marked) = Mark::open(&**storage, log).map_err(LogFault::Io)?;
             guarded(|| older.check(marked))?;
             Disk::create(storage, log, |put| guarded(|| older.copy(put)))?;
-            tracing::info!(from = %path.display(), to = %log.display(), "the log is kept in another form now");
+            tracing::info!(from = %path.display(), to = %log.display(), "converted the Raft log to the current format");
         }
     }
     drop(older);

@@ -42,8 +42,8 @@ async fn only_members_of_this_group_are_listened_to() {
     assert!(
         refused(ask(a, "mallory", &id, 1, append("mallory", true, vec![])).await).contains("not a member")
     );
-    assert!(refused(ask(a, "b", &id, 1, vote("c")).await).contains("another node's name"));
-    assert!(refused(ask(a, "b", &id, 1, append("b", false, vec![])).await).contains("another node's name"));
+    assert!(refused(ask(a, "b", &id, 1, vote("c")).await).contains("another node's ID"));
+    assert!(refused(ask(a, "b", &id, 1, append("b", false, vec![])).await).contains("another node's ID"));
     let entry = Entry { log_id: LogId::new(openraft::LeaderId::new(1, 1), 7), ..Entry::default() };
     assert!(refused(ask(a, "b", &id, 1, append("b", true, vec![entry])).await).contains("not in order"));
     for bytes in [&b""[..], b"\x01", b"\x07abc", &[0xff; 64], &vec![1; MAX_FRAME_BYTES + 1]] {
@@ -159,7 +159,7 @@ async fn who_joined_does_not_lead_before_it_holds_what_is_committed_and_elects_n
     let b = bench.restart("b").await;
     b.tell(set(&["a"]));
     for question in [vote("a"), Request::WouldVote { last_log_id: Some(id(4)) }] {
-        assert!(refused(ask(&b, "a", &group_id(), 1, question).await).contains("only just joined"));
+        assert!(refused(ask(&b, "a", &group_id(), 1, question).await).contains("has just joined"));
     }
     let question = Request::WouldVote { last_log_id: Some(id(5)) };
     assert!(

@@ -150,7 +150,7 @@ impl World<'_> {
             let answer = refused(why);
             let newer = |of: &Rc<Lineage>| of.group == lineage.group && lineage.epoch > of.epoch;
             if mine.as_ref().is_some_and(newer) {
-                self.yield_to(node, lineage.clone(), "the group was founded anew");
+                self.yield_to(node, lineage.clone(), "the cluster recovered into a new epoch");
                 self.process(node).told_by = Some(from);
             }
             return self.send(node, from, answer);

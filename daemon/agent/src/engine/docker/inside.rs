@@ -75,7 +75,7 @@ fn unknown(why: &str) -> io::Error {
 }
 
 fn on_this_desktop(docker: &Docker) -> io::Result<()> {
-    docker.is_local().then_some(()).ok_or_else(|| unknown("its engine is not on this desktop"))
+    docker.is_local().then_some(()).ok_or_else(|| unknown("its Docker engine is not on this node"))
 }
 
 /// The process, if it is certainly that container's.
@@ -84,7 +84,7 @@ fn own(docker: &Docker, id: &str, pid: i64) -> io::Result<Pid> {
     let pid = i32::try_from(pid).ok().filter(|pid| *pid > 1).ok_or_else(|| unknown("it does not run"))?;
     let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup"))?;
     if id.is_empty() || !groups.contains(id) {
-        return Err(unknown("its processes are not this desktop's to find"));
+        return Err(unknown("its processes are not visible from this node"));
     }
     Ok(Pid::from_raw(pid))
 }

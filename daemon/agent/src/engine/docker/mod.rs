@@ -155,7 +155,7 @@ impl Engine for Docker {
         facts.storage_bytes = match inside::storage_bytes(self, &root) {
             Ok(bytes) => Some(bytes),
             Err(error) => {
-                tracing::info!(%error, root, "how large Docker's disk is cannot be told");
+                tracing::info!(%error, root, "cannot determine the size of Docker's disk");
                 None
             }
         };
@@ -164,7 +164,7 @@ impl Engine for Docker {
         facts.gateway = match network {
             Ok(network) => translate::gateway(network),
             Err(error) => {
-                tracing::info!(%error, "Docker's usual network cannot be looked at: pods there are told of no API");
+                tracing::info!(%error, "cannot inspect Docker's default network; pods on it get no API address");
                 None
             }
         };

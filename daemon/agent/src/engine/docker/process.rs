@@ -169,7 +169,7 @@ impl Docker {
         };
         // A terminal of another size is better than none.
         if let Err(error) = resized {
-            tracing::debug!(%error, "a terminal keeps its size");
+            tracing::debug!(%error, "failed to resize a terminal");
         }
     }
 
@@ -186,7 +186,7 @@ impl Docker {
             }
         }
         Ended::Lost(match peer {
-            Peer::Command { .. } => "the command ended, and Docker does not say how".to_owned(),
+            Peer::Command { .. } => "the command ended, but Docker reports no exit code".to_owned(),
             Peer::Own(_) => "the connection to Docker ended before the container did".to_owned(),
         })
     }

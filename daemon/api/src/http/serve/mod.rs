@@ -101,7 +101,7 @@ pub async fn serve(
                 // Small answers must not wait for an acknowledgement; failing to ask for that is harmless.
                 let _ = stream.set_nodelay(true);
                 if let Err(error) = keep_alive(&stream) {
-                    tracing::debug!(%error, %from, "a client that goes without a word may not be noticed");
+                    tracing::debug!(%error, %from, "failed to enable TCP keepalive; a dead client may not be detected");
                 }
                 let connection = connection(stream, acceptor.clone(), router.clone(), shutdown.clone());
                 let abort = abort.clone();

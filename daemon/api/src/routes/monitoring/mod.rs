@@ -30,7 +30,7 @@ pub fn answer(state: &ApiState, requests: &Requests, own: impl Fn(&mut Page)) ->
 
 fn objects(state: &ApiState, page: &mut Page) {
     let name = "apiserver_storage_objects";
-    page.metric(name, Kind::Gauge, "Objects in this desktop's view, by resource.");
+    page.metric(name, Kind::Gauge, "Objects in this node's local replica, by resource.");
     let kinds = state.kinds.now();
     // A kind may be served in several versions.
     let counts: BTreeMap<String, usize> = state.view.read(|store| {
@@ -46,7 +46,7 @@ fn objects(state: &ApiState, page: &mut Page) {
 fn process(page: &mut Page) {
     if let Ok(taken) = clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID) {
         let name = "process_cpu_seconds_total";
-        page.metric(name, Kind::Counter, "Processor time that this daemon has taken, in seconds.");
+        page.metric(name, Kind::Counter, "CPU time used by this daemon, in seconds.");
         page.sample(name, &[], Duration::from(taken).as_secs_f64());
     }
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

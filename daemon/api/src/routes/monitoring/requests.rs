@@ -149,11 +149,7 @@ impl Requests {
     pub fn show(&self, page: &mut Page) {
         let all = self.series.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let name = "apiserver_request_total";
-        page.metric(
-            name,
-            Kind::Counter,
-            "Requests that were answered, by what they were about and the answer's code.",
-        );
+        page.metric(name, Kind::Counter, "Completed requests, by verb, resource and status code.");
         for ((about, code), series) in &all {
             let code = code.to_string();
             page.sample(name, &[&about.labels()[..], &[("code", code.as_str())]].concat(), series.count);
@@ -171,7 +167,7 @@ impl Requests {
             series.show(name, &about.labels(), page);
         }
         let name = "apiserver_current_inflight_requests";
-        page.metric(name, Kind::Gauge, "Requests that are being answered now, watches and streams aside.");
+        page.metric(name, Kind::Gauge, "Requests in flight, excluding watches and streams.");
         for (kind, running) in [("mutating", &self.writing), ("readOnly", &self.reading)] {
             page.sample(name, &[("request_kind", kind)], running.load(Ordering::Relaxed));
         }

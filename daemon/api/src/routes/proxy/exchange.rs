@@ -64,12 +64,13 @@ pub async fn exchange(
                     tracing::debug!(%error, "a connection to a pod's server ended early");
                 }
             }
-            () = ceased.cease(IDLE) => tracing::debug!("a pod's server has not said anything for hours"),
+            () = ceased.cease(IDLE) => tracing::debug!("closing a proxied connection that was idle for hours"),
         }
     }));
     let mut answer = sender.send_request(request).await.map_err(said)?;
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let client = client.ok_or_else(|| io::Error::other("it changes the protocol without being asked"))?;
+        let client =
+            client.ok_or_else(|| io::Error::other("it switched protocols without an Upgrade request"))?;
         let pod = hyper::upgrade::on(&mut answer);
         tokio::spawn(async move {
             let _held = (place, carried);

@@ -64,7 +64,7 @@ impl Listener {
             Ok(bytes) if is_text => Message::Text(STANDARD.encode(bytes).into()),
             Ok(bytes) => Message::Binary(bytes.into()),
             Err(error) => {
-                tracing::debug!(%error, "what a client was told broke off");
+                tracing::debug!(%error, "a response stream to a client was interrupted");
                 close(close_code::ERROR, "it broke off")
             }
         }))

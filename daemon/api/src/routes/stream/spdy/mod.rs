@@ -23,12 +23,12 @@ pub enum SpdyError {
     Version,
     #[error("a control frame of {0} bytes")]
     FrameSize(usize),
-    #[error("a control frame that is too short for what it says")]
+    #[error("a truncated control frame")]
     FrameContent,
     #[error("a header block that cannot be decompressed")]
     Compression,
     #[error("a header block of more than {} bytes", headers::BLOCK_BYTES)]
     HeaderSize,
-    #[error("a header block that does not hold what it says")]
+    #[error("a malformed header block")]
     HeaderContent,
 }
