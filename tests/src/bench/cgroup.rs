@@ -11,6 +11,8 @@ use std::time::Duration;
 const ROOT: &str = "/sys/fs/cgroup";
 /// Controllers that engines use, and that a desktop must find in its own hierarchy.
 const CONTROLLERS: [&str; 6] = ["cpuset", "cpu", "io", "memory", "pids", "hugetlb"];
+/// The cgroup of a node's own processes on cgroup v2, where a cgroup that delegates controllers can hold none.
+const LEAF: &str = "init";
 /// Killing ninety containers takes half a second on two cores.
 const KILLED_WITHIN: Duration = Duration::from_secs(30);
 
@@ -45,13 +47,18 @@ fn unified(layout: &Layout, index: usize) -> PathBuf {
 
 /// Makes the desktop's groups.
 pub fn create(layout: &Layout, index: usize) -> Result<()> {
+    if is_unified() {
+        // The last boot enabled controllers in it, after which it accepts no process.
+        let group = unified(layout, index);
+        super::poll(KILLED_WITHIN, "the last boot's cgroups to be empty", || remove(&group).map(Some))?;
+    }
     for hierarchy in hierarchies()? {
         let bench = hierarchy.join(&layout.name);
         let desktop = bench.join(Layout::port(index));
         std::fs::create_dir_all(&desktop).with_context(|| format!("making {}", desktop.display()))?;
         if is_unified() {
-            // An earlier run has left it with leaves; a namespace must be rooted above them.
-            remove_leaves(&desktop);
+            let leaf = desktop.join(LEAF);
+            std::fs::create_dir(&leaf).with_context(|| format!("making {}", leaf.display()))?;
             for parent in [&hierarchy, &bench] {
                 let available = std::fs::read_to_string(parent.join("cgroup.controllers"))?;
                 for controller in
@@ -75,27 +82,32 @@ pub fn create(layout: &Layout, index: usize) -> Result<()> {
     Ok(())
 }
 
-fn remove_leaves(group: &Path) {
-    for entry in std::fs::read_dir(group).into_iter().flatten().flatten() {
-        if entry.path().is_dir() {
-            remove_leaves(&entry.path());
-            let _ = std::fs::remove_dir(entry.path());
+/// Removes a cgroup and its descendants, if it exists.
+fn remove(group: &Path) -> Result<()> {
+    if !group.exists() {
+        return Ok(());
+    }
+    for entry in std::fs::read_dir(group)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            remove(&entry.path())?;
         }
     }
+    std::fs::remove_dir(group).with_context(|| format!("removing {}", group.display()))
+}
+
+/// The `cgroup.procs` files of the cgroups at which the node's cgroup namespace is rooted.
+pub fn roots(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
+    let file = Path::new(&layout.name).join(Layout::port(index)).join("cgroup.procs");
+    Ok(hierarchies()?.into_iter().map(|hierarchy| hierarchy.join(&file)).collect())
 }
 
 /// The files to write a process's id into so that it belongs to the desktop from its start.
 pub fn entrances(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
-    let found = hierarchies()?;
-    Ok(found
-        .into_iter()
-        .map(|hierarchy| hierarchy.join(&layout.name).join(Layout::port(index)))
-        .map(|group| {
-            // In the unified hierarchy only leaves hold processes; the desktop's start made this one.
-            let leaf = group.join("init");
-            if leaf.is_dir() { leaf } else { group }.join("cgroup.procs")
-        })
-        .collect())
+    if is_unified() {
+        return Ok(vec![unified(layout, index).join(LEAF).join("cgroup.procs")]);
+    }
+    roots(layout, index)
 }
 
 /// The file to write a process's id into so that it ends with the bench, though it is on no desktop.

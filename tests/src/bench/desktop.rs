@@ -106,11 +106,15 @@ impl Desktop {
         switch::plug(&self.layout, self.index)?;
         cgroup::create(&self.layout, self.index)?;
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.dir().join("init.log"))?;
-        let mut child = self
-            .joined()?
-            .args(["nsenter", &format!("--net=/run/netns/{}", self.layout.namespace(self.index))])
+        // The first process leaves the root cgroup before it forks: from inside the PID namespace it could not be moved.
+        let mut child = Command::new("sh")
+            .args(["-c", JOIN, "join"])
+            .args(cgroup::roots(&self.layout, self.index)?)
+            .args(["--", "unshare", "--cgroup", "sh", "-c", JOIN, "join"])
+            .args(cgroup::entrances(&self.layout, self.index)?)
+            .args(["--", "nsenter", &format!("--net=/run/netns/{}", self.layout.namespace(self.index))])
             .args(["unshare", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child"])
-            .args(["--uts", "--ipc", "--cgroup", "bash", "-c", INIT, "init", &self.name()])
+            .args(["--uts", "--ipc", "bash", "-c", INIT, "init", &self.name()])
             .arg(self.address().to_string())
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -261,7 +265,8 @@ impl Desktop {
         let file = self.dir().join("init.pid");
         let init =
             std::fs::read_to_string(file).with_context(|| format!("{} is not switched on", self.name()))?;
-        let mut command = self.joined()?;
+        let mut command = Command::new("sh");
+        command.args(["-c", JOIN, "join"]).args(cgroup::entrances(&self.layout, self.index)?).arg("--");
         for variable in NOT_ITS_OWN {
             command.env_remove(variable);
         }
@@ -288,12 +293,6 @@ impl Desktop {
             dirs.extend(std::env::split_paths(&path));
             command.env("PATH", std::env::join_paths(dirs).context("a path with a colon")?);
         }
-        Ok(command)
-    }
-
-    fn joined(&self) -> Result<Command> {
-        let mut command = Command::new("sh");
-        command.args(["-c", JOIN, "join"]).args(cgroup::entrances(&self.layout, self.index)?).arg("--");
         Ok(command)
     }
 

@@ -14,10 +14,9 @@ mount --bind /run/resolv.conf /etc/resolv.conf
 if [ "$(stat -fc %T $groups)" = cgroup2fs ]; then
     mount -t sysfs sysfs /sys
     mount -t cgroup2 cgroup2 $groups
-    # Processes live in leaves only, so that the engine may share the controllers out among its containers.
-    mkdir $groups/init
-    for pid in $(cat $groups/cgroup.procs); do echo "$pid" > $groups/init/cgroup.procs || true; done
-    for controller in $(cat $groups/cgroup.controllers); do echo "+$controller" > $groups/cgroup.subtree_control || true; done
+    # The engine's containers need the controllers. The kernel refuses this if a process is left in the root cgroup.
+    read -ra controllers < $groups/cgroup.controllers
+    echo "${controllers[*]/#/+}" > $groups/cgroup.subtree_control
 else
     mounts=$(awk '$3 == "cgroup" && $2 ~ "^/sys/fs/cgroup/" { print $2, $4 }' /proc/mounts)
     unified=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)
