@@ -6,13 +6,24 @@ use gaggle_tests::bench::{Desktop, Up, on_bench, poll};
 use gaggle_tests::kube::{SOON, pod};
 use serde_json::{Value, json};
 
-/// On this node only: a runtime that fails while `/run/broken` exists, and stand-ins for NVIDIA's programs.
+/// On this node only: stand-ins for NVIDIA's programs, and a runtime that fails while `/run/broken` exists. While
+/// `/run/refused` exists, it fails as runc does without a cgroup controller, for containers that match the pattern there.
 const SETUP: &str = r#"set -e
 mkdir -p /etc/docker
 mount -t tmpfs settings /etc/docker
 mount -t tmpfs programs /usr/local/sbin
 cd /usr/local/sbin
-printf '#!/bin/sh\n[ ! -e /run/broken ] && exec runc "$@"\n' > fragile
+cat > fragile << 'END'
+#!/bin/sh
+[ ! -e /run/broken ] || exit 1
+if [ -e /run/refused ] && grep -qsf /run/refused config.json; then
+    echo '{"level": "error", "msg": "runc create failed: unable to start container process: error during container init:' \
+        'error setting cgroup config for procHooks process: openat2 /sys/fs/cgroup/docker/'"${PWD##*/}/$(cat /run/file):" \
+        'no such file or directory"}' > log.json
+    exit 1
+fi
+exec runc "$@"
+END
 printf '#!/bin/sh\necho GPU-a; echo GPU-b\n' > nvidia-smi
 printf '#!/bin/sh\n' > nvidia-container-runtime-hook
 chmod +x *
@@ -30,13 +41,27 @@ fn a_node_is_ready_once_its_engine_runs_containers_and_then_offers_its_gpus() {
         node.start_engine()?;
         node.start_daemon(&Up::default())?;
         status_says(node, "node", "d1", "Docker cannot run a container with a mount")?;
-        let conditions = node.get("node", "d1")?["status"]["conditions"].take();
-        let is_not_ready = |one: &Value| one["type"] == "Ready" && one["status"] == "False";
-        ensure!(conditions.as_array().is_some_and(|all| all.iter().any(is_not_ready)), "{conditions}");
+        is_not_ready(node)?;
         node.apply(&pod("files", "test $(ulimit -n) = 4096"))?;
-        node.exec("rm /run/broken")?.ok()?;
+        // The memory controller is missing, then the CPU controller.
+        for (pattern, file) in [(r#""limit":[1-9]"#, "memory.max"), (r#""shares":[1-9]"#, "cpu.weight")] {
+            node.exec(&format!(
+                "echo {file} > /run/file; echo '{pattern}' > /run/refused; rm -f /run/broken"
+            ))?
+            .ok()?;
+            status_says(node, "node", "d1", &format!("{file}: no such file or directory"))?;
+            is_not_ready(node)?;
+        }
+        node.exec("rm /run/refused")?.ok()?;
         all([succeeds(node, "files"), each_gpu_goes_to_one_container(node)])
     });
+}
+
+fn is_not_ready(node: &Desktop) -> Result<()> {
+    let conditions = node.get("node", "d1")?["status"]["conditions"].take();
+    let is_not_ready = |one: &Value| one["type"] == "Ready" && one["status"] == "False";
+    ensure!(conditions.as_array().is_some_and(|all| all.iter().any(is_not_ready)), "{conditions}");
+    Ok(())
 }
 
 fn each_gpu_goes_to_one_container(node: &Desktop) -> Result<()> {

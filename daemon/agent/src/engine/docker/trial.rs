@@ -1,4 +1,4 @@
-//! Whether an engine that answers can run pods: its kind, and a trial container with a mount.
+//! Whether an engine that answers can run pods: its kind, and a trial container with a mount and resource limits.
 
 use super::{Docker, inside, translate};
 use crate::engine::{ContainerSpec, Engine, EngineError, Mount, PAUSE_IMAGE};
@@ -18,6 +18,12 @@ const SNAP: &str = "Docker from a snap is not supported, because it cannot mount
 /// allocate by it.
 const ENOUGH_OPEN_FILES: i64 = 1 << 16;
 const MAX_OPEN_FILES: i64 = 1 << 20;
+
+/// The trial's resources. It needs next to none, but each setting makes the runtime use a cgroup controller as pods do.
+const CPU_SHARES: i64 = 1024;
+const CPU_QUOTA_US: i64 = 100_000;
+const MEMORY_BYTES: i64 = 64 << 20;
+const OOM_SCORE_ADJ: i64 = 1000;
 
 /// Why this kind of engine cannot run pods, and the remedy.
 fn unsupported(version: &SystemVersion, info: &SystemInfo, selinux_enforces: bool) -> Option<String> {
@@ -70,8 +76,9 @@ impl Docker {
             EngineError::Unreachable { .. } => error,
             // The remedy comes first, because a Node's message is cut short.
             error => EngineError::Refused(format!(
-                "Docker cannot run a container with a mount from {}. Check that it runs on this machine, sees that \
-                 directory and has disk space. It said: {error}",
+                "Docker cannot run a container with a mount from {} and resource limits. Check that it runs on this \
+                 machine, sees that directory, and has disk space and the cpu and memory cgroup controllers. It \
+                 said: {error}",
                 dir.display()
             )),
         })
@@ -92,13 +99,17 @@ impl Docker {
                 read_only: true,
                 propagation: None,
             }],
+            cpu_shares: Some(CPU_SHARES),
+            cpu_quota_us: Some(CPU_QUOTA_US),
+            memory_bytes: Some(MEMORY_BYTES),
+            oom_score_adj: Some(OOM_SCORE_ADJ),
             no_new_privileges: true,
             ..ContainerSpec::default()
         });
         body.host_config.get_or_insert_default().network_mode = Some("none".to_owned());
         // A daemon that was killed may have left one.
         self.remove(&name).await?;
-        let id = self.create_from(&name, body).await?;
+        let id = self.create_from(&name, self.under_parent(body)).await?;
         let started = self.start(&id).await;
         if let Some(raised) =
             inside::limits(self, &id).await.ok().and_then(|limits| raised_open_files(&limits))
@@ -108,11 +119,16 @@ impl Docker {
         let removed = self.remove(&id).await;
         // Without the id, the message is the same at each try.
         started.map_err(|error| match error {
-            EngineError::Refused(why) => EngineError::Refused(why.replace(&id, &name)),
+            EngineError::Refused(why) => EngineError::Refused(cause(&why).replace(&id, &name)),
             error => error,
         })?;
         removed
     }
+}
+
+/// The runtime's own message, without the layers above it, which would push it out of a Node's condition.
+fn cause(message: &str) -> &str {
+    message.split_once("unable to start container process: ").map_or(message, |(_, cause)| cause)
 }
 
 /// The soft and hard limit to give containers, if the default in this `/proc/PID/limits` is too low.
