@@ -5,8 +5,8 @@
 //! without an answer (nobody knows), and to end with the first byte that is missing.
 
 use crate::bench::Bench;
+use crate::client::Credentials;
 use anyhow::{Context, Result, ensure};
-use base64::Engine;
 use nix::sched::{CloneFlags, setns};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -57,18 +57,12 @@ impl Access {
     pub fn to(bench: &Bench) -> Result<Self> {
         let first = bench.desktop(1);
         first.make_kubeconfig()?;
-        let text = std::fs::read_to_string(first.kubeconfig_file())?;
-        let field = |name: &str| {
-            let line = text.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix(": "));
-            line.map(str::trim).with_context(|| format!("a kubeconfig without {name}"))
-        };
-        let authority = base64::engine::general_purpose::STANDARD
-            .decode(field("certificate-authority-data")?)
-            .context("the kubeconfig's certificate-authority-data")?;
+        let credentials = Credentials::read(&first.kubeconfig_file())?;
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(&authority).context("the cluster's certificate")?)?;
-        let port = field("server")?.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
-        let port = port.context("a kubeconfig whose server names no port")?;
+        roots.add(
+            CertificateDer::from_pem_slice(&credentials.authority).context("the cluster's certificate")?,
+        )?;
+        let port = credentials.server.port_u16().context("a kubeconfig whose server names no port")?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
@@ -82,8 +76,8 @@ impl Access {
         });
         Ok(Self {
             tls: Arc::new(tls),
-            server_name: ServerName::try_from(field("tls-server-name")?.to_owned())?,
-            token: field("token")?.to_owned(),
+            server_name: ServerName::try_from(credentials.server_name)?,
+            token: credentials.token,
             desktops: desktops.collect::<Result<_>>()?,
         })
     }

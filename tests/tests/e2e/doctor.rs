@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Desktop, Outcome, Up, on_bench};
+use gaggle_tests::client::Credentials;
 
 /// Each pattern is a verdict, a subject and a text, all on one line of the output.
 fn finds(outcome: &Outcome, patterns: &[(&str, &str, &str)]) -> Result<()> {
@@ -16,14 +17,13 @@ fn finds(outcome: &Outcome, patterns: &[(&str, &str, &str)]) -> Result<()> {
 
 /// As Python does by default from 3.13 on.
 fn verify_strictly(node: &Desktop) -> Result<()> {
-    let script = "import base64, re, socket, ssl, sys
-authority = re.search('certificate-authority-data: (.*)', sys.stdin.read())[1]
-context = ssl.create_default_context(cadata=base64.b64decode(authority).decode())
+    let script = "import socket, ssl, sys
+context = ssl.create_default_context(cadata=sys.stdin.read())
 context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
 context.wrap_socket(socket.create_connection(('127.0.0.1', 6443)), server_hostname='gaggle')";
-    node.exec_with(&format!("/usr/bin/python3 -c \"{script}\""), &node.gaggle("kubeconfig")?.ok()?)?
-        .ok()
-        .map(drop)
+    node.make_kubeconfig()?;
+    let authority = String::from_utf8(Credentials::read(&node.kubeconfig_file())?.authority)?;
+    node.exec_with(&format!("/usr/bin/python3 -c \"{script}\""), &authority)?.ok().map(drop)
 }
 
 #[test]

@@ -116,8 +116,9 @@ unusable() { echo "$1" > parameters; exits 1 gaggle workflow submit workflow -f 
 unusable 'n: 5' 'in quotes'; unusable 'text:' 'text has no value'; unusable '' 'is empty'
 printf 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: wide}\n' | wide > map
 ok gaggle apply -f map; ok gaggle delete -f map
+gaggle kubeconfig > admin
 printf 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: body}\nimmutable: on\ndata: {k: !!binary aGk=}\n' | wide |
-    ok curl -sSk --noproxy '*' -H "Authorization: Bearer $(gaggle kubeconfig | sed -n 's/ *token: //p' | tr -d '"')" \
+    ok curl -sSk --noproxy '*' -H "Authorization: Bearer $(kubectl --kubeconfig admin config view --raw -o 'jsonpath={..token}')" \
     -H 'Content-Type: application/yaml' --data-binary @- https://127.0.0.1:6443/api/v1/namespaces/default/configmaps
 says '"immutable": true' '"k": "hi"'
 refused() { printf 'apiVersion: v1\nkind: Secret\nmetadata: {name: a}\n%s' "$1" > bad; exits 1 gaggle apply -f bad; }
