@@ -100,6 +100,7 @@ impl Desktop {
     }
 
     /// Waits until a pod has one of these phases, and returns it.
+    #[track_caller]
     pub fn pod_in(&self, name: &str, phases: &[&str]) -> Result<Value> {
         poll(SOON, &format!("pod {name} to be {phases:?}"), || {
             let pod = self.get("pod", name)?;
@@ -112,6 +113,7 @@ impl Desktop {
     }
 
     /// Waits until exactly so many pods of a Deployment are ready and no other is left, and returns them.
+    #[track_caller]
     pub fn replicas(&self, app: &str, wanted: usize, deadline: Duration) -> Result<Vec<Value>> {
         poll(deadline, &format!("{wanted} replicas of {app}"), || {
             let pods = self.list("pods", &format!("-l app={app}"))?;
@@ -134,6 +136,7 @@ impl Desktop {
     }
 
     /// Waits until this exists no more.
+    #[track_caller]
     pub fn gone(&self, kind: &str, selector: &str) -> Result<()> {
         poll(SOON, &format!("{kind} {selector} to be gone"), || {
             let left = self.kubectl(&format!("get {kind} {selector} -o name --ignore-not-found"))?.ok()?;
@@ -145,6 +148,7 @@ impl Desktop {
 
 impl Bench {
     /// Waits until each of these config maps is on each of these desktops.
+    #[track_caller]
     pub fn everywhere(&self, members: &[usize], names: &[String]) -> Result<()> {
         self.wait_until(SOON, "everything written to be on every desktop", || {
             for &index in members {

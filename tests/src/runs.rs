@@ -41,6 +41,7 @@ impl Desktop {
     }
 
     /// Waits until a Job has counted exactly this many successes.
+    #[track_caller]
     pub fn job_succeeded(&self, name: &str, count: usize) -> Result<()> {
         poll(RECOVERS, &format!("{count} successes of job {name}"), || {
             let job = self.get("job", name)?;

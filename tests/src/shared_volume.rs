@@ -22,6 +22,7 @@ impl Desktop {
     }
 
     /// Waits for the end of a pod that must succeed.
+    #[track_caller]
     pub fn log_of_succeeded(&self, name: &str) -> Result<String> {
         self.make_kubeconfig()?;
         // A watch: polling with kubectl would take the CPU from the pod.

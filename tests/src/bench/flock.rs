@@ -86,12 +86,14 @@ impl Bench {
     }
 
     /// Starts all daemons at once and waits until they are one flock.
+    #[track_caller]
     pub fn up(&self) -> Result<Flock> {
         self.each(|desktop| desktop.start_daemon(&Up::default()))?;
         self.assembled(&(1..=self.desktops.len()).collect::<Vec<_>>())
     }
 
     /// Waits until exactly these desktops are one flock with a full electorate, as each of them sees it.
+    #[track_caller]
     pub fn assembled(&self, members: &[usize]) -> Result<Flock> {
         let mut names: Vec<_> = members.iter().map(|&index| self.desktop(index).name()).collect();
         names.sort();

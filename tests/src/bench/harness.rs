@@ -1,8 +1,13 @@
 //! Test cluster setup and teardown. A test fails if its cluster cannot be started.
 
-use super::{Bench, BenchConfig, Image};
-use anyhow::Result;
+use super::{Bench, BenchConfig, Desktop, Image};
+use anyhow::{Context, Result};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
+
+/// A suspended node never answers.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+const MAX_EVENTS: usize = 60;
 
 /// What a bench needs on the machine.
 const PROGRAMS: [&str; 14] = [
@@ -25,7 +30,7 @@ const PROGRAMS: [&str; 14] = [
 /// Runs a test on so many desktops, with busybox on their engines and the daemons not yet started.
 ///
 /// # Panics
-/// When the test fails, with the end of every daemon's log, after everything was taken away.
+/// When the test fails, with the end of every daemon's log, the pods and the Events, after everything was taken away.
 pub fn on_bench(desktops: usize, test: impl FnOnce(&Bench) -> Result<()>) {
     with_bench(BenchConfig::desktops(desktops), |bench| {
         let image = bench.image(&Image::busybox())?;
@@ -47,17 +52,39 @@ pub fn with_bench(config: BenchConfig, test: impl FnOnce(&Bench) -> Result<()>) 
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
             let report = bench.report();
+            let objects = pods_and_events(&bench);
             drop(bench);
             // A wait that ran out has shown the logs already.
             let report = if format!("{error}").contains("--- d1") { "" } else { &report };
-            panic!("{error:#}{report}");
+            panic!("{error:#}{report}{objects}");
         }
         Err(panic) => {
-            eprintln!("{}", bench.report());
+            eprintln!("{}{}", bench.report(), pods_and_events(&bench));
             drop(bench);
             resume_unwind(panic);
         }
     }
+}
+
+/// The pods and the latest Events, from the first node that answers.
+fn pods_and_events(bench: &Bench) -> String {
+    let ask = |node: &Desktop| {
+        let line = format!(
+            "export KUBECONFIG='{}'; kubectl get pods -A -o wide 2>&1 && \
+             kubectl get events -A --sort-by=.lastTimestamp 2>&1 | tail -n {MAX_EVENTS}",
+            node.data_dir().join("admin.kubeconfig").display()
+        );
+        node.start(&line)?.wait(ANSWERS_WITHIN)?.context("no answer")?.ok()
+    };
+    let mut report = String::new();
+    for node in bench.desktops().iter().filter(|node| node.daemon().pid().is_some()) {
+        report += &format!("\n--- pods and Events on {} ---\n", node.name());
+        match ask(node) {
+            Ok(listed) => return report + &listed,
+            Err(error) => report += &format!("{error:#}"),
+        }
+    }
+    report
 }
 
 /// Why no bench can be made here, if so.

@@ -32,7 +32,7 @@ pub use layout::Layout;
 pub use outcome::{Outcome, Running};
 pub use reaper::{live, sweep};
 pub use registry::{LOGIN, Registry};
-pub use wait::poll;
+pub use wait::{poll, poll_timed};
 
 use anyhow::{Context, Result};
 use std::path::PathBuf;
@@ -175,6 +175,7 @@ impl Bench {
     }
 
     /// Waits until `done` says `Ok(Some(_))`. Its last answer, and the end of every daemon's log, are in the error.
+    #[track_caller]
     pub fn wait_until<T>(
         &self,
         deadline: Duration,

@@ -154,6 +154,7 @@ impl Running {
     }
 
     /// Waits until its output holds this text.
+    #[track_caller]
     pub fn wait_for(&self, wanted: &str, deadline: Duration) -> Result<()> {
         super::poll(deadline, &format!("`{}` printing {wanted:?}", self.line), || {
             let stdout = self.stdout();

@@ -106,6 +106,7 @@ impl<'a> Service<'a> {
     }
 
     /// Waits for its end.
+    #[track_caller]
     pub fn wait_end(&self, deadline: Duration) -> Result<()> {
         super::poll(deadline, &format!("the {} of {} to end", self.name, self.desktop.name()), || {
             Ok(self.pid().is_none().then_some(()))

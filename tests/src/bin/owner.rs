@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Parser;
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
+use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll_timed};
 use gaggle_tests::kube::{RECOVERS, SOON, deployment};
 use serde_json::json;
 use std::path::PathBuf;
@@ -50,7 +50,7 @@ fn busy_pods(node: &Desktop) -> Result<()> {
     );
     let began = Instant::now();
     node.gaggle("pause")?.ok()?;
-    poll(SOON, "the pods to freeze", || {
+    poll_timed(SOON, "the pods to freeze", || {
         Ok((node.docker("ps --quiet --filter status=paused")?.ok()?.lines().count() == 2 * cores)
             .then_some(()))
     })?;

@@ -8,7 +8,7 @@ mod swarm;
 pub use gaggle::Gaggle;
 pub use swarm::Swarm;
 
-use crate::bench::{Bench, BenchConfig, Desktop, Engines, Image, poll};
+use crate::bench::{Bench, BenchConfig, Desktop, Engines, Image, poll_timed};
 use crate::engine::Engine;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
@@ -167,7 +167,7 @@ impl Race<'_> {
                     return Ok(0.0);
                 }
                 let name = format!("{victim:?}-{fault:?}-{round}").to_lowercase();
-                poll(PATIENCE, "a write", || contender.write(ask, &name).map(Some))?;
+                poll_timed(PATIENCE, "a write", || contender.write(ask, &name).map(Some))?;
                 Ok(began.elapsed().as_secs_f64())
             });
             let run = running(&survivors, |count| count >= REPLICAS).map(|()| began.elapsed().as_secs_f64());
@@ -184,7 +184,7 @@ impl Race<'_> {
                 vec![(Quantity::LeaderPowerCutWrite, write), (Quantity::LeaderPowerCut, run)]
             }
         };
-        poll(PATIENCE, "the dead desktop to be known as dead", || {
+        poll_timed(PATIENCE, "the dead desktop to be known as dead", || {
             Ok((!contender.is_ready(ask, dead)?).then_some(()))
         })?;
         let began = Instant::now();
@@ -195,7 +195,7 @@ impl Race<'_> {
             let boot = contender.boot(dead);
             engine.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(boot)
         })?;
-        poll(PATIENCE, "the returned desktop to be ready", || {
+        poll_timed(PATIENCE, "the returned desktop to be ready", || {
             Ok(contender.is_ready(ask, dead)?.then_some(()))
         })?;
         figures.push((Quantity::Return, began.elapsed().as_secs_f64()));
@@ -213,17 +213,17 @@ impl Race<'_> {
             indexes.into_iter().partition(|index| bench.desktop(*index).name() == leader);
         let (alone, other) = (bench.desktop(without[0]), bench.desktop(without[1]));
         bench.cut(&[&[with[0], other.index()], &[alone.index()]])?;
-        poll(PATIENCE, "the one to know that it is alone", || {
+        poll_timed(PATIENCE, "the one to know that it is alone", || {
             Ok(contender.knows_it_is_alone(alone)?.then_some(()))
         })?;
         let mut names = vec![format!("many-{round}")];
-        poll(PATIENCE, "a write", || contender.write(other, &names[0]).map(Some))?;
+        poll_timed(PATIENCE, "a write", || contender.write(other, &names[0]).map(Some))?;
         if contender.write_alone(alone, &format!("alone-{round}"))? {
             names.push(format!("alone-{round}"));
         }
         let began = Instant::now();
         bench.heal()?;
-        poll(PATIENCE, "all desktops to know all", || {
+        poll_timed(PATIENCE, "all desktops to know all", || {
             for desktop in bench.desktops() {
                 let written = contender.written(desktop)?;
                 let missing = names.iter().find(|name| !written.contains(name));
@@ -235,7 +235,7 @@ impl Race<'_> {
     }
 
     fn all_ready(&self) -> Result<()> {
-        poll(PATIENCE, "all desktops to be ready", || {
+        poll_timed(PATIENCE, "all desktops to be ready", || {
             for desktop in self.bench.desktops() {
                 for ask in self.bench.desktops() {
                     let ready = self.contender.is_ready(ask, desktop)?;
@@ -256,7 +256,7 @@ impl Race<'_> {
 
 /// Waits until the engines together run as many containers as wanted.
 fn running(desktops: &[&Desktop], wanted: impl Fn(usize) -> bool) -> Result<()> {
-    poll(PATIENCE, "the containers", || {
+    poll_timed(PATIENCE, "the containers", || {
         let mut counts = Vec::new();
         for desktop in desktops {
             counts.push(Engine::at(desktop.engine_socket()).running(IMAGE)?);

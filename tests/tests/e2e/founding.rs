@@ -76,6 +76,7 @@ fn nothing_runs_twice(bench: &Bench, asked: &Desktop, app: &str, replicas: usize
 }
 
 /// Waits until Kubernetes' events say that somebody began the group's next epoch, why, and without whom.
+#[track_caller]
 fn told(bench: &Bench, asked: &Desktop, reason: &str, missing: &[usize]) -> Result<()> {
     bench.wait_until(SOON, &format!("an event {reason}"), || {
         let events = asked.kubectl("get events -A")?.ok()?;

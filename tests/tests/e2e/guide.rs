@@ -47,6 +47,7 @@ fn run_blocks(bench: &Bench, page: &str) -> Result<String> {
     Ok(output)
 }
 
+#[track_caller]
 fn wait_for_line(bench: &Bench, node: &Desktop, text: &str) -> Result<()> {
     bench.wait_until(SOON, text, || Ok(node.daemon_log().contains(text).then_some(())))
 }

@@ -7,6 +7,7 @@ use gaggle_tests::kube::{SOON, pod_on};
 const GENERATED: &str = "marble-tunnel-orchard-velvet-harbor-quiz";
 const SPACED: &str = "marble tunnel orchard velvet harbor quiz";
 
+#[track_caller]
 fn says(bench: &Bench, node: &Desktop, phrases: &[&str]) -> Result<()> {
     bench.wait_until(SOON, &format!("{} to say {phrases:?}", node.name()), || {
         let log = node.daemon_log();

@@ -40,6 +40,7 @@ fn finish_work(bench: &Bench, node: &Desktop, finished: &BTreeSet<String>) -> Re
     bench.expect_runs("done0 half0 half1 once")
 }
 
+#[track_caller]
 fn status_says(node: &Desktop, phrases: &[&str]) -> Result<()> {
     poll(SOON, &format!("the status of {} to say {phrases:?}", node.name()), || {
         let status = node.gaggle("status")?.ok()?;

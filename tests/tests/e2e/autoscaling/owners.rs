@@ -7,6 +7,7 @@ use gaggle_tests::kube::{RECOVERS, SOON, node_of};
 use serde_json::json;
 use std::time::Duration;
 
+#[track_caller]
 fn frozen(node: &Desktop, wanted: usize) -> Result<()> {
     poll(SOON, &format!("{wanted} frozen containers"), || {
         let paused = node.docker("ps --quiet --filter status=paused")?.ok()?;

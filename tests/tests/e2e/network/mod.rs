@@ -22,6 +22,7 @@ const APPLIES: Duration = Duration::from_secs(20);
 const CURL: &str = "curl -sS --noproxy '*' -m 3";
 
 /// Waits until the output has all these texts.
+#[track_caller]
 fn shows(wanted: &[&str], mut run: impl FnMut() -> Result<String>) -> Result<()> {
     poll(APPLIES, &format!("{wanted:?}"), || {
         let output = run()?;
@@ -31,11 +32,13 @@ fn shows(wanted: &[&str], mut run: impl FnMut() -> Result<String>) -> Result<()>
 }
 
 /// Waits until a script in the pod prints all these texts.
+#[track_caller]
 fn pod_shows(bench: &Bench, pod: &str, script: &str, wanted: &[&str]) -> Result<()> {
     shows(wanted, || bench.desktop(1).in_pod(pod, script)).with_context(|| format!("{pod}$ {script}"))
 }
 
 /// Waits until a script on a LAN host outside the cluster prints all these texts.
+#[track_caller]
 fn lan_shows(bench: &Bench, script: &str, wanted: &[&str]) -> Result<()> {
     let run = || Running::start(bench.visitor(script)?)?.wait(SOON)?.context("timed out")?.ok();
     shows(wanted, run).with_context(|| format!("lan$ {script}"))

@@ -13,6 +13,7 @@ fn pieces(node: &Desktop) -> Result<Vec<PathBuf>> {
     fs::read_dir(node.data_dir().join("storage/pieces"))?.map(|entry| Ok(entry?.path())).collect()
 }
 
+#[track_caller]
 fn await_copies(bench: &Bench, wanted: usize) -> Result<()> {
     bench.wait_until(SOON, &format!("{wanted} copies of pieces"), || {
         let found: Vec<_> = bench.desktops().iter().flat_map(pieces).flatten().collect();

@@ -125,6 +125,7 @@ fn only_the_lost_step_runs_again(bench: &Bench, dir: &Path) -> Result<()> {
     ends_without_repeating_the_first_step(bench, client, leader)
 }
 
+#[track_caller]
 fn logged(bench: &Bench, client: &Desktop, text: &str) -> Result<()> {
     bench.wait_until(PATIENCE, text, || {
         Ok(client.gaggle("workflow logs failover")?.stdout.contains(text).then_some(()))
