@@ -6,7 +6,7 @@ use gaggle_tests::kube::{RECOVERS, SOON, deployment};
 use gaggle_tests::seed::Seed;
 
 #[test]
-fn full_a_dead_voter_is_replaced_one_joins_meanwhile_and_the_leader_leaves() {
+fn a_dead_voter_is_replaced_one_joins_meanwhile_and_the_leader_leaves() {
     on_bench(5, |bench| {
         bench.each_of(&[1, 2, 3, 4], |desktop| desktop.start_daemon(&Up::default()))?;
         let flock = bench.assembled(&[1, 2, 3, 4])?;

@@ -24,7 +24,7 @@ fn promises_are_kept(desktops: usize, seed: u64) {
 }
 
 #[test]
-fn full_three_desktops_keep_their_promises() {
+fn three_desktops_keep_their_promises() {
     promises_are_kept(3, 9);
 }
 

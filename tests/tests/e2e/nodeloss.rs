@@ -90,6 +90,7 @@ fn never_twice(out: &Path) -> Result<usize> {
 }
 
 /// Waits until an identity is ready on another desktop than this one.
+#[track_caller]
 fn moved(bench: &Bench, asked: &Desktop, pod: &str, from: &str) -> Result<()> {
     bench.wait_until(RECOVERS, &format!("{pod} to be ready on another desktop than {from}"), || {
         let found = asked.get("pod", pod)?;
@@ -290,7 +291,7 @@ fn never_twice_although(fails: fn(&Desktop) -> Result<()>, comes_back: fn(&Deskt
 }
 
 #[test]
-fn full_an_identity_whose_daemon_is_killed_under_a_living_engine_never_runs_twice() {
+fn an_identity_whose_daemon_is_killed_under_a_living_engine_never_runs_twice() {
     never_twice_although(Desktop::kill_daemon, Desktop::restart_daemon);
 }
 

@@ -52,7 +52,7 @@ fn full_no_request_fails_during_a_rolling_update() {
 }
 
 #[test]
-fn full_traffic_outlives_daemons_nodes_and_quorum() {
+fn traffic_outlives_daemons_nodes_and_quorum() {
     const TALKER: &str = "
 import socket, time
 s = socket.create_connection(('web', 80)); f = s.makefile('rb')
