@@ -1,7 +1,8 @@
 //! Who may: users with roles by kubeconfigs of their own, taken back everywhere; programs in pods by their tokens.
 
-use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, Outcome, on_bench};
+use anyhow::{Result, ensure};
+use gaggle_tests::bench::{Bench, Desktop, Outcome, on_bench};
+use gaggle_tests::client::Credentials;
 use gaggle_tests::kube::{RECOVERS, SOON};
 use std::path::{Path, PathBuf};
 
@@ -81,7 +82,8 @@ fn users_may_what_their_roles_say_until_they_are_revoked_or_their_time_is_over()
         let bindings = one.kubectl("get clusterrolebindings,rolebindings -A -o wide")?.ok()?;
         ensure!(bindings.contains("gaggle-user:vera:view") && bindings.contains("eddie@lab"), "{bindings}");
         // Nothing of the administrator's has come along, and nothing of the daemon's is theirs.
-        ensure!(!std::fs::read_to_string(&viewer)?.contains(&token_of(one)?), "the administrator's token");
+        let administrators = Credentials::read(&one.kubeconfig_file())?.token;
+        ensure!(!std::fs::read_to_string(&viewer)?.contains(&administrators), "the administrator's token");
         let status = one.exec(&format!(
             "'{}' status --kubeconfig '{}'",
             bench.layout().binary.display(),
@@ -146,13 +148,6 @@ fn users_may_what_their_roles_say_until_they_are_revoked_or_their_time_is_over()
     });
 }
 
-/// The administrator's token of a desktop.
-fn token_of(desktop: &Desktop) -> Result<String> {
-    let text = desktop.gaggle("kubeconfig")?.ok()?;
-    let token = text.lines().find_map(|line| line.trim().strip_prefix("token: "));
-    Ok(token.context("no token in the kubeconfig")?.to_owned())
-}
-
 const PROGRAMS: &str = "apiVersion: v1
 kind: ServiceAccount
 metadata: {name: reader}
@@ -202,78 +197,74 @@ metadata:
 type: kubernetes.io/service-account-token
 ";
 
-#[test]
-fn programs_in_pods_speak_with_the_api_as_who_they_are() {
-    on_bench(1, |bench| {
-        bench.up()?;
-        let one = bench.desktop(1);
-        let found = one.exec("readlink -f \"$(command -v kubectl)\"")?.ok()?;
-        one.apply(&PROGRAMS.replace("KUBECTL", found.trim()))?;
-        for name in ["reader", "stranger", "mute"] {
-            one.pod_in(name, &["Running"])?;
-        }
-        // kubectl inside finds the API, knows it by its certificate, and says who it is.
-        let inside = |pod: &str, line: &str| one.kubectl(&format!("exec {pod} -- {line}"));
-        let listed = inside("reader", "kubectl get pods -o name")?.ok()?;
-        ensure!(listed.contains("pod/reader") && listed.contains("pod/mute"), "{listed}");
-        let who = inside("reader", "kubectl auth whoami")?.ok()?;
-        ensure!(who.contains("system:serviceaccount:default:reader") && who.contains("pod-name"), "{who}");
-        let refused = inside("reader", "kubectl delete pod mute")?.refused()?;
-        ensure!(refused.contains("pods \"mute\" is forbidden"), "{refused}");
-        let refused = inside("stranger", "kubectl get pods")?.refused()?;
-        let expected =
-            "pods is forbidden: User \"system:serviceaccount:default:default\" cannot list resource \"pods\"";
-        ensure!(refused.contains(expected), "{refused}");
-        // By its name, too, with what is mounted and nothing else.
-        let by_name = "kubectl --server=https://kubernetes.default.svc:$KUBERNETES_SERVICE_PORT \
-             --token=$(cat /var/run/secrets/kubernetes.io/serviceaccount/token) \
-             --certificate-authority=/var/run/secrets/kubernetes.io/serviceaccount/ca.crt get pods -o name";
-        let listed = inside("reader", &format!("sh -c '{by_name}'"))?.ok()?;
-        ensure!(listed.contains("pod/reader"), "{listed}");
-        ensure!(
-            !inside("mute", "ls /var/run/secrets/kubernetes.io/serviceaccount")?.success(),
-            "it was to have none"
-        );
+pub fn programs_in_pods_speak_with_the_api_as_who_they_are(bench: &Bench) -> Result<()> {
+    let one = bench.desktop(1);
+    let found = one.exec("readlink -f \"$(command -v kubectl)\"")?.ok()?;
+    one.apply(&PROGRAMS.replace("KUBECTL", found.trim()))?;
+    for name in ["reader", "stranger", "mute"] {
+        one.pod_in(name, &["Running"])?;
+    }
+    // kubectl inside finds the API, knows it by its certificate, and says who it is.
+    let inside = |pod: &str, line: &str| one.kubectl(&format!("exec {pod} -- {line}"));
+    let listed = inside("reader", "kubectl get pods -o name")?.ok()?;
+    ensure!(listed.contains("pod/reader") && listed.contains("pod/mute"), "{listed}");
+    let who = inside("reader", "kubectl auth whoami")?.ok()?;
+    ensure!(who.contains("system:serviceaccount:default:reader") && who.contains("pod-name"), "{who}");
+    let refused = inside("reader", "kubectl delete pod mute")?.refused()?;
+    ensure!(refused.contains("pods \"mute\" is forbidden"), "{refused}");
+    let refused = inside("stranger", "kubectl get pods")?.refused()?;
+    let expected =
+        "pods is forbidden: User \"system:serviceaccount:default:default\" cannot list resource \"pods\"";
+    ensure!(refused.contains(expected), "{refused}");
+    // By its name, too, with what is mounted and nothing else.
+    let by_name = "kubectl --server=https://kubernetes.default.svc:$KUBERNETES_SERVICE_PORT \
+         --token=$(cat /var/run/secrets/kubernetes.io/serviceaccount/token) \
+         --certificate-authority=/var/run/secrets/kubernetes.io/serviceaccount/ca.crt get pods -o name";
+    let listed = inside("reader", &format!("sh -c '{by_name}'"))?.ok()?;
+    ensure!(listed.contains("pod/reader"), "{listed}");
+    ensure!(
+        !inside("mute", "ls /var/run/secrets/kubernetes.io/serviceaccount")?.success(),
+        "it was to have none"
+    );
 
-        // A token for others is none for the API; kubectl makes more of them.
-        let vault = inside("reader", "cat /vault/token")?.ok()?;
-        let with = |token: &str| one.kubectl(&format!("--token '{}' get pods", token.trim()));
-        let asked = with(&vault)?;
-        ensure!(is_unauthorized(&asked), "{asked}");
-        let made = one.kubectl("create token reader --duration=10m")?.ok()?;
-        let own = inside("reader", "cat /var/run/secrets/kubernetes.io/serviceaccount/token")?.ok()?;
-        ensure!(with(&made)?.success() && with(&own)?.success(), "both are the ServiceAccount's");
-        // One that does not expire, for a program outside, in a Secret: with the certificate by which it knows the API.
-        one.apply(LONG_LIVED)?;
-        let entry = |entry: &str| {
-            let path = format!(
-                "get secret reader-token -o 'go-template={{{{index .data \"{entry}\" | base64decode}}}}'"
-            );
-            bench.wait_until(SOON, "the Secret's token", || {
-                let held = one.kubectl(&path)?;
-                Ok(Some(held.stdout.clone()).filter(|text| held.success() && !text.contains("no value")))
-            })
-        };
-        let (long_lived, certificate) = (entry("token")?, entry("ca.crt")?);
-        ensure!(certificate.contains("BEGIN CERTIFICATE"), "{certificate}");
-        let who = one.kubectl(&format!("--token '{}' auth whoami", long_lived.trim()))?.ok()?;
-        ensure!(who.contains("system:serviceaccount:default:reader"), "{who}");
-        // Gone with what they are bound to.
-        one.kubectl("delete pod reader --grace-period=0")?.ok()?;
-        ensure!(is_unauthorized(&with(&own)?), "its pod is gone");
-        ensure!(with(&made)?.success());
-        one.kubectl("delete serviceaccount reader")?.ok()?;
-        ensure!(is_unauthorized(&with(&made)?), "its account is gone");
-        ensure!(is_unauthorized(&with(&long_lived)?), "its account is gone");
-        bench.wait_until(SOON, "the Secret to go with its account", || {
-            Ok((!one.kubectl("get secret reader-token")?.success()).then_some(()))
-        })?;
-        // Every namespace has what its pods need.
-        one.kubectl("create namespace new")?.ok()?;
-        bench.wait_until(SOON, "the account and the certificate of a new namespace", || {
-            let there = one.kubectl("get -n new serviceaccount/default configmap/kube-root-ca.crt")?;
-            Ok(there.success().then_some(()))
-        })?;
-        Ok(())
-    });
+    // A token for others is none for the API; kubectl makes more of them.
+    let vault = inside("reader", "cat /vault/token")?.ok()?;
+    let with = |token: &str| one.kubectl(&format!("--token '{}' get pods", token.trim()));
+    let asked = with(&vault)?;
+    ensure!(is_unauthorized(&asked), "{asked}");
+    let made = one.kubectl("create token reader --duration=10m")?.ok()?;
+    let own = inside("reader", "cat /var/run/secrets/kubernetes.io/serviceaccount/token")?.ok()?;
+    ensure!(with(&made)?.success() && with(&own)?.success(), "both are the ServiceAccount's");
+    // One that does not expire, for a program outside, in a Secret: with the certificate by which it knows the API.
+    one.apply(LONG_LIVED)?;
+    let entry = |entry: &str| {
+        let path = format!(
+            "get secret reader-token -o 'go-template={{{{index .data \"{entry}\" | base64decode}}}}'"
+        );
+        bench.wait_until(SOON, "the Secret's token", || {
+            let held = one.kubectl(&path)?;
+            Ok(Some(held.stdout.clone()).filter(|text| held.success() && !text.contains("no value")))
+        })
+    };
+    let (long_lived, certificate) = (entry("token")?, entry("ca.crt")?);
+    ensure!(certificate.contains("BEGIN CERTIFICATE"), "{certificate}");
+    let who = one.kubectl(&format!("--token '{}' auth whoami", long_lived.trim()))?.ok()?;
+    ensure!(who.contains("system:serviceaccount:default:reader"), "{who}");
+    // Gone with what they are bound to.
+    one.kubectl("delete pod reader --grace-period=0")?.ok()?;
+    ensure!(is_unauthorized(&with(&own)?), "its pod is gone");
+    ensure!(with(&made)?.success());
+    one.kubectl("delete serviceaccount reader")?.ok()?;
+    ensure!(is_unauthorized(&with(&made)?), "its account is gone");
+    ensure!(is_unauthorized(&with(&long_lived)?), "its account is gone");
+    bench.wait_until(SOON, "the Secret to go with its account", || {
+        Ok((!one.kubectl("get secret reader-token")?.success()).then_some(()))
+    })?;
+    // Every namespace has what its pods need.
+    one.kubectl("create namespace new")?.ok()?;
+    bench.wait_until(SOON, "the account and the certificate of a new namespace", || {
+        let there = one.kubectl("get -n new serviceaccount/default configmap/kube-root-ca.crt")?;
+        Ok(there.success().then_some(()))
+    })?;
+    Ok(())
 }

@@ -1,19 +1,15 @@
 //! Claims on volumes that live on one node or outside the cluster: `local`, `hostPath` and `nfs`.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, on_bench, poll};
+use gaggle_tests::bench::{Bench, Desktop, poll};
 use gaggle_tests::kube::{SOON, node_of, pod_on};
 use serde_json::{Value, json};
 
-#[test]
-fn claims_are_bound_mounted_and_reclaimed() {
-    on_bench(2, |bench| {
-        bench.up()?;
-        a_stateful_set_keeps_its_local_volume(bench)?;
-        pods_meet_on_a_host_path_volume(bench)?;
-        an_ephemeral_volume_goes_with_its_pod(bench.desktop(1))?;
-        a_failed_nfs_mount_is_explained(bench.desktop(1))
-    });
+pub fn claims_are_bound_mounted_and_reclaimed(bench: &Bench) -> Result<()> {
+    a_stateful_set_keeps_its_local_volume(bench)?;
+    pods_meet_on_a_host_path_volume(bench)?;
+    an_ephemeral_volume_goes_with_its_pod(bench.desktop(1))?;
+    a_failed_nfs_mount_is_explained(bench.desktop(1))
 }
 
 fn claim_spec(class: &str) -> Value {
@@ -29,6 +25,7 @@ fn pod_with(name: &str, node: Option<&str>, mut volume: Value, line: &str) -> Re
     Ok(pod.to_string())
 }
 
+#[track_caller]
 fn until_output(desktop: &Desktop, command: &str, words: &str) -> Result<()> {
     poll(SOON, &format!("{words:?} from kubectl {command}"), || {
         let output = desktop.kubectl(command)?.ok()?;

@@ -204,15 +204,11 @@ fn full_an_image_that_nobody_has_is_said_so() {
     });
 }
 
-#[test]
-fn what_is_no_image_is_refused() {
-    on_bench(1, |bench| {
-        bench.up()?;
-        let desktop = bench.desktop(1);
-        for file in ["/etc/passwd", "/no/such/file", "/etc"] {
-            let said = desktop.gaggle(&format!("image load {file}"))?.refused()?;
-            ensure!(said.contains(file) && !said.contains("panicked"), "the error must name {file}: {said}");
-        }
-        Ok(())
-    });
+pub fn what_is_no_image_is_refused(bench: &Bench) -> Result<()> {
+    let desktop = bench.desktop(1);
+    for file in ["/etc/passwd", "/no/such/file", "/etc"] {
+        let said = desktop.gaggle(&format!("image load {file}"))?.refused()?;
+        ensure!(said.contains(file) && !said.contains("panicked"), "the error must name {file}: {said}");
+    }
+    Ok(())
 }

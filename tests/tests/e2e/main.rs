@@ -38,6 +38,7 @@ mod released;
 mod rust;
 mod scenario;
 mod schemas;
+mod shared;
 mod shutdown;
 mod skim;
 mod storage;

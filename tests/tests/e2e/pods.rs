@@ -1,42 +1,42 @@
 //! Pods, Deployments and Jobs, driven with kubectl from any desktop.
 
-use crate::scenario::{self, Scenario, scenarios};
+use crate::scenario::{self, scenarios};
+use crate::storage;
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, on_bench, poll};
+use gaggle_tests::bench::{Bench, poll};
 use gaggle_tests::kube::{RECOVERS, SOON, deployment, node_of, pod, pod_on};
 use std::time::Duration;
 
-/// A flock of three, all of them ready.
-fn on_flock(scenarios: &[Scenario]) {
-    on_bench(3, |bench| {
-        bench.up()?;
-        scenarios.iter().try_for_each(|&one| scenario::run(bench, one))
-    });
-}
-
 #[test]
-fn pods_run_as_specified() {
-    on_flock(scenarios![
-        every_desktop_serves_the_same_pods_and_their_logs,
-        logs_are_followed_across_desktops,
-        the_environment_is_what_the_manifest_says,
-        containers_of_a_pod_share_its_network_and_an_empty_dir,
-        restart_policies_and_reasons_of_death,
-        kubectl_shows_labels_waits_and_watches,
-        a_pod_gets_its_grace
-    ]);
+fn pods_run_as_specified_and_use_volumes() {
+    scenario::share(
+        3,
+        scenarios![
+            every_desktop_serves_the_same_pods_and_their_logs,
+            logs_are_followed_across_desktops,
+            the_environment_is_what_the_manifest_says,
+            containers_of_a_pod_share_its_network_and_an_empty_dir,
+            restart_policies_and_reasons_of_death,
+            kubectl_shows_labels_waits_and_watches,
+            a_pod_gets_its_grace,
+            storage::volumes_serve_pods_and_the_command_line,
+        ],
+    );
 }
 
 #[test]
 fn controllers_manage_workloads() {
-    on_flock(scenarios![
-        a_deployment_scales_rolls_out_and_back,
-        a_broken_rollout_keeps_the_old_replicas,
-        jobs_complete_and_fail_as_they_should,
-        a_cordoned_desktop_gets_no_pods_and_pending_ones_say_why,
-        a_namespace_takes_what_is_in_it_along,
-        gaggle_does_what_kubectl_does
-    ]);
+    scenario::share(
+        3,
+        scenarios![
+            a_deployment_scales_rolls_out_and_back,
+            a_broken_rollout_keeps_the_old_replicas,
+            jobs_complete_and_fail_as_they_should,
+            a_cordoned_desktop_gets_no_pods_and_pending_ones_say_why,
+            a_namespace_takes_what_is_in_it_along,
+            gaggle_does_what_kubectl_does,
+        ],
+    );
 }
 
 fn every_desktop_serves_the_same_pods_and_their_logs(bench: &Bench) -> Result<()> {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::{Stream, StreamExt, TryStreamExt, pin_mut};
-use gaggle_tests::bench::on_bench;
+use gaggle_tests::bench::Bench;
 use gaggle_tests::client::inside;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -23,12 +23,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 const SOON: Duration = Duration::from_secs(60);
 const OURS: &str = "of=rust";
 
-#[test]
-fn the_rust_client_lists_watches_informs_applies_and_streams() {
-    on_bench(2, |bench| {
-        bench.up()?;
-        inside(bench, bench.desktop(2), program)
-    });
+pub fn the_rust_client_lists_watches_informs_applies_and_streams(bench: &Bench) -> Result<()> {
+    inside(bench, bench.desktop(2), program)
 }
 
 async fn program(config: Config) -> Result<()> {

@@ -1,16 +1,24 @@
 //! Scenarios: checks that inject no fault and so can share one cluster.
 
 use anyhow::{Context, Result};
-use gaggle_tests::bench::Bench;
+use gaggle_tests::bench::{Bench, on_bench};
 use std::time::Instant;
 
 pub type Scenario = (&'static str, fn(&Bench) -> Result<()>);
 
 /// Pairs each function with its name.
 macro_rules! scenarios {
-    ($($function:ident),+ $(,)?) => { &[$((stringify!($function), $function)),+] };
+    ($($function:path),+ $(,)?) => { &[$((stringify!($function), $function)),+] };
 }
 pub(crate) use scenarios;
+
+/// Runs the scenarios in order on one new cluster, up to the first failure.
+pub fn share(nodes: usize, scenarios: &[Scenario]) {
+    on_bench(nodes, |bench| {
+        bench.up()?;
+        scenarios.iter().try_for_each(|&scenario| run(bench, scenario))
+    });
+}
 
 /// Runs a scenario, then deletes the workloads that it left in the default namespace.
 pub fn run(bench: &Bench, (name, scenario): Scenario) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Streams into pods: exec, attach, cp and port-forward, with kubectl and gaggle, to pods on any desktop.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, Image, on_bench, poll};
+use gaggle_tests::bench::{Bench, Desktop, Image, on_bench, poll};
 use gaggle_tests::kube::{RECOVERS, SOON, pod_on};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -112,44 +112,40 @@ fn listener(name: &str, node: &str, tty: bool) -> String {
     pod.to_string()
 }
 
-#[test]
-fn people_attach_to_what_runs() {
-    on_bench(2, |bench| {
-        bench.up()?;
-        let one = bench.desktop(1);
-        one.apply(&listener("plain", "d2", false))?;
-        one.apply(&listener("terminal", "d2", true))?;
-        one.pod_in("plain", &["Running"])?;
-        one.pod_in("terminal", &["Running"])?;
-        // Its input stays open for the next one.
-        for (typed, said) in [("one", "said one"), ("two", "said two")] {
-            let attached = one.start(&format!("(echo {typed}; sleep 1000) | kubectl attach -i plain"))?;
-            attached.wait_for(said, SOON)?;
-        }
-        // At a terminal, one thing after the other: what is typed too early is not for the process.
-        let keyboard = one.dir().join("keyboard").display().to_string();
-        let terminal = one.start(&format!(
-            "mkfifo '{keyboard}'; exec 3<>'{keyboard}'; script -qec 'kubectl attach -it terminal' /dev/null <&3"
-        ))?;
-        terminal.wait_for("press", SOON)?;
-        for (typed, said) in [("four\\n", "said four"), ("\\004", "over")] {
-            one.exec(&format!("printf '{typed}' > '{keyboard}'"))?.ok()?;
-            terminal.wait_for(said, SOON)?;
-        }
-        ensure!(terminal.wait(SOON)?.is_some(), "kubectl stays attached to what has ended");
-        one.pod_in("terminal", &["Failed"])?;
+pub fn people_attach_to_what_runs(bench: &Bench) -> Result<()> {
+    let one = bench.desktop(1);
+    one.apply(&listener("plain", "d2", false))?;
+    one.apply(&listener("terminal", "d2", true))?;
+    one.pod_in("plain", &["Running"])?;
+    one.pod_in("terminal", &["Running"])?;
+    // Its input stays open for the next one.
+    for (typed, said) in [("one", "said one"), ("two", "said two")] {
+        let attached = one.start(&format!("(echo {typed}; sleep 1000) | kubectl attach -i plain"))?;
+        attached.wait_for(said, SOON)?;
+    }
+    // At a terminal, one thing after the other: what is typed too early is not for the process.
+    let keyboard = one.dir().join("keyboard").display().to_string();
+    let terminal = one.start(&format!(
+        "mkfifo '{keyboard}'; exec 3<>'{keyboard}'; script -qec 'kubectl attach -it terminal' /dev/null <&3"
+    ))?;
+    terminal.wait_for("press", SOON)?;
+    for (typed, said) in [("four\\n", "said four"), ("\\004", "over")] {
+        one.exec(&format!("printf '{typed}' > '{keyboard}'"))?.ok()?;
+        terminal.wait_for(said, SOON)?;
+    }
+    ensure!(terminal.wait(SOON)?.is_some(), "kubectl stays attached to what has ended");
+    one.pod_in("terminal", &["Failed"])?;
 
-        // A pod for one command: its input, its output, its exit code, and nothing of it left.
-        let overrides = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "d2"}}});
-        let run = format!(
-            "run once --rm -i --restart=Never --image=busybox --image-pull-policy=IfNotPresent --overrides='{overrides}' \
-             -- sh -c 'read x; echo got $x; exit 9'"
-        );
-        let ran = one.kubectl_with(&run, "it\n")?;
-        ensure!(ran.stdout.contains("got it") && ran.code == 9, "{ran}");
-        one.gone("pods", "-l run=once")?;
-        Ok(())
-    });
+    // A pod for one command: its input, its output, its exit code, and nothing of it left.
+    let overrides = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "d2"}}});
+    let run = format!(
+        "run once --rm -i --restart=Never --image=busybox --image-pull-policy=IfNotPresent --overrides='{overrides}' \
+         -- sh -c 'read x; echo got $x; exit 9'"
+    );
+    let ran = one.kubectl_with(&run, "it\n")?;
+    ensure!(ran.stdout.contains("got it") && ran.code == 9, "{ran}");
+    one.gone("pods", "-l run=once")?;
+    Ok(())
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Replicas, pod sizes and nodes follow the load, and give way to owners.
 
-mod horizontal;
+pub mod horizontal;
 mod owners;
 mod pressure;
 mod sleep;
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 /// Waits until a kubectl command prints all of these, and returns its output.
+#[track_caller]
 fn shows(node: &Desktop, command: &str, wanted: &[&str]) -> Result<String> {
     poll(RECOVERS, command, || {
         // Pods have a lower weight than kubectl, which must leave them some CPU.

@@ -107,23 +107,20 @@ ok gaggle map --image $registry/pulled:1 -o out f -- cat {input}; says '1 done'
 "#;
 
 fn prepare(bench: &Bench) -> Result<()> {
-    bench.up()?;
     let image = |label: &str| bench.image(&Image { label: label.into(), ..Image::named(&["tool:1"]) });
     bench.desktop(2).gaggle(&format!("image load '{}'", image("1")?.display()))?.ok()?;
     script(bench.desktop(1), "", &format!("cp '{}' tool-2.tar", image("2")?.display())).map(drop)
 }
 
-#[test]
-fn map_runs_only_what_failed_or_changed() {
-    on_bench(2, |bench| {
-        prepare(bench)?;
-        scripts(bench.desktop(1), &[("names", NAMES), ("failures", FAILURES), ("changes", CHANGES)])
-    });
+pub fn map_runs_only_what_failed_or_changed(bench: &Bench) -> Result<()> {
+    prepare(bench)?;
+    scripts(bench.desktop(1), &[("names", NAMES), ("failures", FAILURES), ("changes", CHANGES)])
 }
 
 #[test]
 fn full_map_detaches_stops_and_pulls() {
     on_bench(2, |bench| {
+        bench.up()?;
         prepare(bench)?;
         let (node, registry) = (bench.desktop(1), bench.registry()?);
         let socket = node.engine_socket();

@@ -1,11 +1,11 @@
 //! gaggle's own commands, typed as people type them.
 
 mod manifests;
-mod map;
+pub mod map;
 mod verbs;
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, on_bench};
+use gaggle_tests::bench::{Bench, Desktop};
 use std::time::Instant;
 
 /// `ok` and `exits CODE` run a command and keep its output for `says`. `is TEXT FILE` compares a file. `soon` repeats.
@@ -51,10 +51,6 @@ fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn verbs_and_manifests_work_as_in_kubectl() {
-    on_bench(2, |bench: &Bench| {
-        bench.up()?;
-        all([manifests::side_by_side(bench.desktop(1)), verbs::check(bench)])
-    });
+pub fn verbs_and_manifests_work_as_in_kubectl(bench: &Bench) -> Result<()> {
+    all([manifests::side_by_side(bench.desktop(1)), verbs::check(bench)])
 }

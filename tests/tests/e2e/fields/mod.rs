@@ -4,7 +4,7 @@ mod engine;
 mod security;
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, on_bench, poll};
+use gaggle_tests::bench::{Bench, Desktop, poll};
 use gaggle_tests::kube::SOON;
 use serde_json::Value;
 
@@ -24,6 +24,7 @@ fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
 }
 
 /// Waits until an object's status has these words.
+#[track_caller]
 fn status_says(node: &Desktop, kind: &str, name: &str, words: &str) -> Result<()> {
     poll(SOON, &format!("{name} to say {words}"), || {
         let status = node.get(kind, name)?["status"].to_string();
@@ -38,21 +39,17 @@ fn succeeds(node: &Desktop, name: &str) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn pod_fields_are_honoured_or_reported_and_pod_security_is_enforced() {
-    on_bench(1, |bench| {
-        let node = bench.desktop(1);
-        node.exec_with("DOCKER_BUILDKIT=0 docker build --network none -t pond:1 -", POND)?.ok()?;
-        bench.up()?;
-        let checks: [Check; 5] = [
-            each_pod_ends_as_it_expects,
-            long_lines_stay_whole,
-            a_stop_signal_is_sent_and_a_nested_file_outlives_an_update,
-            deleted_pods_leave_no_volume,
-            security::an_editor_gets_only_confined_pods,
-        ];
-        all(checks.map(|check| check(node)))
-    });
+pub fn pod_fields_are_honoured_or_reported_and_pod_security_is_enforced(bench: &Bench) -> Result<()> {
+    let node = bench.desktop(1);
+    node.exec_with("DOCKER_BUILDKIT=0 docker build --network none -t pond:1 -", POND)?.ok()?;
+    let checks: [Check; 5] = [
+        each_pod_ends_as_it_expects,
+        long_lines_stay_whole,
+        a_stop_signal_is_sent_and_a_nested_file_outlives_an_update,
+        deleted_pods_leave_no_volume,
+        security::an_editor_gets_only_confined_pods,
+    ];
+    all(checks.map(|check| check(node)))
 }
 
 fn each_pod_ends_as_it_expects(node: &Desktop) -> Result<()> {

@@ -6,22 +6,18 @@ mod mounts;
 mod transfer;
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Outcome, on_bench, poll};
+use gaggle_tests::bench::{Bench, Desktop, Outcome, poll};
 use gaggle_tests::kube::SOON;
 
-#[test]
-fn volumes_serve_pods_and_the_command_line() {
-    on_bench(3, |bench| {
-        bench.up()?;
-        disks_are_private(bench)?;
-        bench.desktop(1).gaggle("volume create data")?.ok()?;
-        transfer::a_tree_goes_in_and_comes_out(bench)?;
-        transfer::no_path_leads_outside(bench)?;
-        transfer::access_follows_rbac(bench)?;
-        mounts::ordinary_programs_work(bench)?;
-        mounts::parallel_appends_lose_no_line(bench)?;
-        mounts::a_full_volume_stops_the_writer(bench)
-    });
+pub fn volumes_serve_pods_and_the_command_line(bench: &Bench) -> Result<()> {
+    disks_are_private(bench)?;
+    bench.desktop(1).gaggle("volume create data")?.ok()?;
+    transfer::a_tree_goes_in_and_comes_out(bench)?;
+    transfer::no_path_leads_outside(bench)?;
+    transfer::access_follows_rbac(bench)?;
+    mounts::ordinary_programs_work(bench)?;
+    mounts::parallel_appends_lose_no_line(bench)?;
+    mounts::a_full_volume_stops_the_writer(bench)
 }
 
 fn disks_are_private(bench: &Bench) -> Result<()> {
@@ -41,6 +37,7 @@ fn contains(text: String, wanted: &str) -> Result<()> {
     Ok(())
 }
 
+#[track_caller]
 fn eventually_says(node: &Desktop, command: &str, wanted: &str) -> Result<()> {
     poll(SOON, &format!("`gaggle {command}`"), || contains(node.gaggle(command)?.ok()?, wanted).map(Some))
 }

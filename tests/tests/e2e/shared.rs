@@ -1,0 +1,42 @@
+//! Scenarios of several suites, on shared clusters. Only workloads are deleted between two of them, so one that leaves
+//! something in the way of others comes last.
+
+use crate::scenario::{scenarios, share};
+use crate::{access, autoscaling, claims, commands, fields, images, rust, streams};
+
+#[test]
+fn images_service_accounts_and_pod_fields() {
+    share(
+        1,
+        scenarios![
+            images::what_is_no_image_is_refused,
+            access::programs_in_pods_speak_with_the_api_as_who_they_are,
+            // It restricts the default namespace.
+            fields::pod_fields_are_honoured_or_reported_and_pod_security_is_enforced,
+        ],
+    );
+}
+
+#[test]
+fn clients_claims_and_the_autoscaler() {
+    share(
+        2,
+        scenarios![
+            rust::the_rust_client_lists_watches_informs_applies_and_streams,
+            streams::people_attach_to_what_runs,
+            claims::claims_are_bound_mounted_and_reclaimed,
+            autoscaling::horizontal::load_through_a_service_scales_a_deployment_up_and_down,
+        ],
+    );
+}
+
+#[test]
+fn commands_and_map() {
+    share(
+        2,
+        scenarios![
+            commands::verbs_and_manifests_work_as_in_kubectl,
+            commands::map::map_runs_only_what_failed_or_changed,
+        ],
+    );
+}
