@@ -6,7 +6,7 @@ use super::outcome::Outcome;
 use super::service::Service;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Strong enough for gaggle's check, the same for all desktops of a bench unless a test says otherwise.
@@ -76,8 +76,13 @@ impl Desktop {
 
     /// Starts the daemon; it does not wait for anything.
     pub fn start_daemon(&self, up: &Up) -> Result<()> {
+        self.start_daemon_from(&self.layout.binary, up)
+    }
+
+    /// Starts the daemon of another build than the one under test.
+    pub fn start_daemon_from(&self, binary: &Path, up: &Up) -> Result<()> {
         let mut program = vec![
-            self.layout.binary.display().to_string(),
+            binary.display().to_string(),
             "up".to_owned(),
             format!("--name={}", self.name()),
             format!("--data-dir={}", self.data_dir().display()),
@@ -172,7 +177,7 @@ impl Desktop {
 }
 
 /// A file that only its owner reads.
-fn write_secret(file: &std::path::Path, text: &str) -> Result<()> {
+fn write_secret(file: &Path, text: &str) -> Result<()> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
     std::fs::OpenOptions::new()

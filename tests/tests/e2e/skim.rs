@@ -24,7 +24,7 @@ pub fn scratch() -> PathBuf {
     target.join("skim")
 }
 
-fn real_data() -> PathBuf {
+pub fn real_data() -> PathBuf {
     let data = std::env::var_os("GAGGLE_DATA").map_or_else(|| root().join("../shared/data"), PathBuf::from);
     let data = data.join("root");
     assert!(data.is_dir(), "{} not found: set GAGGLE_DATA", data.display());
@@ -37,11 +37,11 @@ fn python(script: &str, arguments: &[&Path]) -> Command {
     command
 }
 
-fn finish(command: Command, deadline: Duration) -> Result<String> {
+pub fn finish(command: Command, deadline: Duration) -> Result<String> {
     Running::start(command)?.wait(deadline)?.context("it took too long")?.ok()
 }
 
-fn prepare() -> Result<()> {
+pub fn prepare() -> Result<()> {
     let mut command = Command::new(root().join("examples/skim/prepare"));
     command.arg(scratch());
     finish(command, PREPARED_WITHIN).context("preparing Python and its image")?;
@@ -71,7 +71,7 @@ fn submit(bench: &Bench, data: &Path, work: &Path) -> Result<Running> {
 }
 
 /// The results must be those of one process that reads all files itself.
-fn same_as_direct(data: &Path, work: &Path) -> Result<String> {
+pub fn same_as_direct(data: &Path, work: &Path) -> Result<String> {
     let direct = work.join("direct");
     let mut command =
         python("skim.py", &[Path::new("direct"), Path::new("--files"), &work.join("files.txt")]);

@@ -1,21 +1,25 @@
-//! Data directories written by release e7928d8 open in this build.
+//! Data directories written by earlier releases open in this build: e7928d8 here, 47b1b39 in [`previous`].
 //!
-//! The fixtures are those of a voter (d1) and a non-voting replica (d2), both killed. Their keys belong to
-//! the test cluster's public passphrase. [`write_fixtures`] made them, with a build of that commit:
+//! Each release has the fixtures of a voter (d1) and a non-voting replica (d2), both killed. Their keys belong to
+//! the test cluster's public passphrase. The module's `write_fixtures` made them, with a build of that commit:
 //!
 //! ```text
-//! GAGGLE_BINARY=/path/to/old/gaggle cargo test --workspace --test e2e released::write_fixtures -- --ignored
+//! GAGGLE_BINARY=/path/to/old/gaggle cargo test --workspace --test e2e -- --ignored --exact released::write_fixtures
 //! ```
 
+mod previous;
+
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, Up, on_bench};
+use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
 use gaggle_tests::kube::{RECOVERS, SOON, deployment};
 use gaggle_tests::runs::{counted_job, counted_pod};
 use std::process::Command;
 
+const RELEASE: &str = "e7928d8";
+
 /// Runs `tar` between a node's data directory and its fixture.
-fn tar(desktop: &Desktop, arguments: &[&str]) -> Result<()> {
-    let fixture = format!("{}/fixtures/e7928d8-{}.tar.gz", env!("CARGO_MANIFEST_DIR"), desktop.name());
+fn tar(release: &str, desktop: &Desktop, arguments: &[&str]) -> Result<()> {
+    let fixture = format!("{}/fixtures/{release}-{}.tar.gz", env!("CARGO_MANIFEST_DIR"), desktop.name());
     std::fs::create_dir_all(desktop.data_dir())?;
     let status = Command::new("tar")
         .current_dir(desktop.data_dir())
@@ -26,11 +30,25 @@ fn tar(desktop: &Desktop, arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
+fn kill_and_pack(release: &str, bench: &Bench) -> Result<()> {
+    // The replica is saved every 5 s, peers every 10 s.
+    std::thread::sleep(std::time::Duration::from_secs(11));
+    bench.each(Desktop::kill_daemon)?;
+    // Both hold tokens, and are written again at the start.
+    bench.each(|desktop| tar(release, desktop, &["-c", "--exclude=admin.kubeconfig", "--exclude=pods", "."]))
+}
+
+fn reports_no_damage(node: &Desktop) -> Result<()> {
+    let log = node.daemon_log();
+    ensure!(!log.contains("damaged") && !log.contains("unreadable"), "{log}");
+    Ok(())
+}
+
 #[test]
 fn data_directories_of_the_release_open() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
-        bench.each(|desktop| tar(desktop, &["-x"]))?;
+        bench.each(|desktop| tar(RELEASE, desktop, &["-x"]))?;
         two.restart_daemon()?;
         // Alone, it can only know this from its saved replica.
         two.job_succeeded("done", 2)?;
@@ -41,9 +59,7 @@ fn data_directories_of_the_release_open() {
         two.kubectl("scale deployment web --replicas=2")?.ok()?;
         one.replicas("web", 2, RECOVERS)?;
         ensure!(one.succeeded_pods()?.len() == 3, "finished pods are missing");
-        for log in [one.daemon_log(), two.daemon_log()] {
-            ensure!(!log.contains("damaged") && !log.contains("unreadable"), "{log}");
-        }
+        bench.each(reports_no_damage)?;
         bench.expect_runs("")
     });
 }
@@ -66,10 +82,6 @@ fn write_fixtures() {
         two.replicas("web", 1, SOON)?;
         two.job_succeeded("done", 2)?;
         two.pod_in("once", &["Succeeded"])?;
-        // The replica is saved every 5 s, peers every 10 s.
-        std::thread::sleep(std::time::Duration::from_secs(11));
-        bench.each(Desktop::kill_daemon)?;
-        // Both hold tokens, and are written again at the start.
-        bench.each(|desktop| tar(desktop, &["-c", "--exclude=admin.kubeconfig", "--exclude=pods", "."]))
+        kill_and_pack(RELEASE, bench)
     });
 }

@@ -1,0 +1,182 @@
+//! A volume, a half-done workflow and `map` results of release 47b1b39 survive an upgrade to this build, both in its
+//! data directories and in a running cluster.
+
+use super::{kill_and_pack, reports_no_damage, tar};
+use crate::skim::{finish, root};
+use anyhow::{Context, Result, ensure};
+use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_tests::kube::{SOON, deployment};
+use nix::sys::signal::Signal;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+const RELEASE: &str = "47b1b39";
+const BUILT_WITHIN: Duration = Duration::from_secs(3000);
+const WORKFLOW: &str = include_str!("../../../workflows/half-done.yaml");
+
+/// The inputs of `map`, and the files in the volume.
+const FILES: &str = r#"
+rm -rf work; mkdir -p work/tree/sub; cd work
+echo one > tree/a; seq 500 > tree/sub/b; : > tree/empty; ln -s a tree/link
+printf '#!/bin/sh\n' > tree/run; chmod 755 tree/run
+map() { gaggle map --image "$image" -o out --reduce 'cat {inputs} | sort -n' tree/a tree/sub/b -- sh -c 'wc -l < {input}'; }
+"#;
+
+/// Results are keyed by the image's ID, which depends on the machine's busybox. So the ID is kept in the cluster.
+const START: &str = r#"
+gaggle volume create data; gaggle volume put tree data:
+image=$(docker image inspect --format '{{.Id}}' busybox)
+kubectl create configmap image --from-literal=id="$image"
+map
+"#;
+
+const CHECK: &str = r#"
+mkdir back; gaggle volume get data:tree back; diff -r --no-dereference tree back/tree; test -x back/tree/run
+image=$(kubectl get configmap image -o 'jsonpath={.data.id}')
+map | grep '0 done, 2 up to date, 0 failed'
+test "$(cat out/a out/sub/b out/reduced | xargs)" = '1 500 1 500'
+"#;
+
+/// Runs a script on d1, with this build of `gaggle`.
+fn script(bench: &Bench, binary: &Path, text: &str) -> Result<()> {
+    let node = bench.desktop(1);
+    node.make_kubeconfig()?;
+    let gaggle =
+        format!("gaggle() {{ '{}' --data-dir '{}' \"$@\"; }}", binary.display(), node.data_dir().display());
+    node.exec(&format!("{gaggle}; set -ex; cd{FILES}{text}"))?.ok().map(drop)
+}
+
+#[track_caller]
+fn logged(bench: &Bench, text: &str) -> Result<()> {
+    bench.wait_until(SOON, &format!("the workflow to log {text:?}"), || {
+        // With the fixtures it also reports the attempt whose container is gone, and exits with 1.
+        let log = bench.desktop(1).gaggle("workflow logs half-done")?;
+        ensure!(log.stdout.contains(text), "{log}");
+        Ok(Some(()))
+    })
+}
+
+fn start_work(bench: &Bench, released: &Path) -> Result<()> {
+    script(bench, released, START)?;
+    bench.desktop(1).apply(WORKFLOW)?;
+    logged(bench, "waiting")
+}
+
+fn finish_work(bench: &Bench) -> Result<()> {
+    script(bench, &bench.layout().binary, CHECK)?;
+    bench.each(Desktop::unblock_jobs)?;
+    bench.desktop(1).gaggle("workflow wait half-done")?.ok()?;
+    logged(bench, "first step's log")?;
+    logged(bench, "first step's artifact, first step's parameter")?;
+    bench.each(reports_no_damage)
+}
+
+#[test]
+fn data_directories_open_with_their_volume_workflow_and_map_results() {
+    on_bench(2, |bench| {
+        bench.each(|node| tar(RELEASE, node, &["-x"]))?;
+        bench.each(Desktop::restart_daemon)?;
+        bench.assembled(&[1, 2])?;
+        finish_work(bench)?;
+        bench.desktop(2).start_on_volume("reader", "data", "cat tree/link")?;
+        ensure!(bench.desktop(2).log_of_succeeded("reader")? == "one\n", "a pod reads other data");
+        bench.expect_runs("second")
+    });
+}
+
+#[test]
+#[ignore = "overwrites the fixtures"]
+fn write_fixtures() {
+    assert!(std::env::var_os("GAGGLE_BINARY").is_some(), "set GAGGLE_BINARY to the released build");
+    on_bench(2, |bench| {
+        bench.desktop(1).start_daemon(&Up::default())?;
+        bench.assembled(&[1])?;
+        bench.desktop(2).start_daemon(&Up::default())?;
+        bench.assembled(&[1, 2])?;
+        start_work(bench, &bench.layout().binary)?;
+        kill_and_pack(RELEASE, bench)
+    });
+}
+
+/// `GAGGLE_RELEASED_BINARY`, or a build from the Git history, which is kept in the target directory.
+fn released_binary() -> Result<PathBuf> {
+    const BUILD: &str = r#"
+        mkdir -p "$1/source"; git archive "$0" | tar -x -C "$1/source"; cd "$1"
+        CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 \
+            cargo build --quiet --locked --manifest-path source/Cargo.toml --target-dir build --bin gaggle --workspace
+        mv build/debug/gaggle .; rm -r source build"#;
+    if let Some(binary) = std::env::var_os("GAGGLE_RELEASED_BINARY") {
+        return Path::new(&binary).canonicalize().context("GAGGLE_RELEASED_BINARY");
+    }
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(RELEASE);
+    if !dir.join("gaggle").exists() {
+        let mut command = Command::new("bash");
+        command.args(["-o", "pipefail", "-ec", BUILD, RELEASE]).arg(&dir).current_dir(root());
+        finish(command, BUILT_WITHIN).with_context(|| {
+            format!(
+                "cannot build commit {RELEASE}: fetch the whole Git history, or set GAGGLE_RELEASED_BINARY"
+            )
+        })?;
+    }
+    Ok(dir.join("gaggle").canonicalize()?)
+}
+
+/// The running containers of all pods.
+fn containers(bench: &Bench) -> Result<Vec<String>> {
+    let list = |node: &Desktop| node.docker("ps --quiet --filter label=gaggle.dev/container=main")?.ok();
+    bench.desktops().iter().map(list).collect()
+}
+
+/// Every node commits a write, and its pod appends to a file through the mount that the released build made.
+fn every_node_writes(bench: &Bench, round: usize) -> Result<()> {
+    let mut names = Vec::new();
+    for node in bench.desktops() {
+        let name = format!("round-{round}-{}", node.name());
+        node.write(&name)?;
+        let next = bench.desktop(node.index() % 3 + 1);
+        next.in_pod(&format!("on-{}", node.name()), &format!("echo {name} >> /data/rounds"))?;
+        names.push(name);
+    }
+    bench.everywhere(&[1, 2, 3], &names)?;
+    let lines = bench.desktop(1).in_pod("on-d1", "cat /data/rounds")?;
+    ensure!(lines.lines().count() == 3 * (round + 1), "after round {round}: {lines}");
+    Ok(())
+}
+
+#[test]
+fn full_a_running_cluster_is_upgraded_node_by_node() -> Result<()> {
+    let released = released_binary()?;
+    on_bench(3, |bench| {
+        let one = bench.desktop(1);
+        bench.each(|node| node.start_daemon_from(&released, &Up::default()))?;
+        let before = bench.assembled(&[1, 2, 3])?;
+        start_work(bench, &released)?;
+        one.apply(&deployment("web", 3))?;
+        bench.each(|node| node.mount_volume(&format!("on-{}", node.name()), "data").map(drop))?;
+        one.replicas("web", 3, SOON)?;
+        let running = containers(bench)?;
+        every_node_writes(bench, 0)?;
+
+        // The leader is second, so that it leads an upgraded node and its successor leads an old one or is one.
+        let (leader, others) = bench.leader_and_others(&one.status()?)?;
+        for (upgraded, node) in [others[0], leader, others[1]].into_iter().enumerate() {
+            // As `systemctl restart` does.
+            node.daemon().signal(Signal::SIGUSR1)?;
+            node.daemon().wait_end(SOON)?;
+            node.restart_daemon()?;
+            let after = bench.assembled(&[1, 2, 3])?;
+            ensure!(
+                after.group == before.group && after.epoch == before.epoch,
+                "{before:?} became {after:?}"
+            );
+            every_node_writes(bench, upgraded + 1)?;
+            ensure!(containers(bench)? == running, "upgrading {} replaced a container", node.name());
+        }
+        finish_work(bench)?;
+        one.kubectl("scale deployment web --replicas=4")?.ok()?;
+        one.replicas("web", 4, SOON)?;
+        bench.expect_runs("first second")
+    });
+    Ok(())
+}
