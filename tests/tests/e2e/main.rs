@@ -46,4 +46,5 @@ mod streams;
 mod top;
 mod upgrades;
 mod verbs;
+mod vm;
 mod workflows;

@@ -1,0 +1,65 @@
+//! The test cluster on a stock Debian 13, with systemd and cgroup v2, in the virtual machine of `scripts/vm`.
+
+use crate::skim::{finish, prepare, real_data, root, same_as_direct, scratch};
+use anyhow::{Result, ensure};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+/// Enough to build the image, and for an emulated CPU that is tens of times slower than the host's.
+const ENDS_WITHIN: Duration = Duration::from_secs(3600);
+
+/// Runs a script in the guest, in `dir`, with this build's `gaggle`, `bench` and `e2e` on its PATH.
+fn in_guest(dir: &Path, script: &str) -> Result<String> {
+    let bench = Path::new(env!("CARGO_BIN_EXE_bench"));
+    let gaggle = std::env::var_os("GAGGLE_BINARY").map_or_else(|| bench.with_file_name("gaggle"), Into::into);
+    fs::create_dir(dir.join("bin"))?;
+    fs::copy(gaggle, dir.join("bin/gaggle"))?;
+    fs::copy(bench, dir.join("bin/bench"))?;
+    fs::copy(std::env::current_exe()?, dir.join("bin/e2e"))?;
+    let script = format!("test -e /sys/fs/cgroup/cgroup.controllers; cp bin/* /usr/local/bin; {script}");
+    let mut command = Command::new(root().join("scripts/vm"));
+    command.arg(dir).args(["bash", "-ec", &script]);
+    finish(command, ENDS_WITHIN)
+}
+
+#[test]
+#[ignore = "needs GAGGLE_DATA"]
+fn full_the_skim_reads_real_files() -> Result<()> {
+    prepare()?;
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let data = dir.path().join("data");
+    fs::create_dir(&data)?;
+    for name in ["nanoAOD_2015_CMS_Open_Data_ttbar.root", "nano_dimuon.root"] {
+        fs::copy(real_data().join(name), data.join(name))?;
+    }
+    for name in ["submit", "skim.py", "skim.yaml"] {
+        fs::copy(root().join("examples/skim").join(name), dir.path().join(name))?;
+    }
+    fs::copy(scratch().join("image.tar"), dir.path().join("image.tar"))?;
+    in_guest(
+        dir.path(),
+        r#"bench up --desktops 2 --hide /mnt --run '/mnt/submit --data /mnt/data --work /mnt/work --image /mnt/image.tar \
+           --gaggle "gaggle --kubeconfig $KUBECONFIG"'"#,
+    )?;
+    let counts = same_as_direct(&data, &dir.path().join("work"))?;
+    ensure!(
+        counts.lines().count() == 4 && !counts.contains("skipped"),
+        "a heading, two files, a total: {counts}"
+    );
+    Ok(())
+}
+
+#[test]
+fn full_faults_that_use_cgroups_work() -> Result<()> {
+    const TESTS: [&str; 3] = [
+        "faults::a_leader_that_loses_its_power_is_replaced",
+        "membership::full_a_suspended_desktop_is_dead_to_others_and_takes_nobody_for_dead_when_it_wakes",
+        "membership::a_starved_desktop_is_not_taken_for_dead_and_takes_nobody_for_dead",
+    ];
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let output = in_guest(dir.path(), &format!("e2e --exact {}", TESTS.join(" ")))?;
+    ensure!(output.contains(&format!("ok. {} passed", TESTS.len())), "a test was renamed: {output}");
+    Ok(())
+}
