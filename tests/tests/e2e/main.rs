@@ -31,6 +31,7 @@ mod lesson;
 mod membership;
 mod network;
 mod nodeloss;
+mod panics;
 mod partitions;
 mod pods;
 mod python;

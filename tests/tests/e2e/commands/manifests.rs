@@ -28,7 +28,7 @@ const SPECS: [&str; 13] = [
     "[y, Y, yEs, On, NO, off, n, True, tRUE, 'yes', nULL, Null, ~, '', =, <<, inf]",
     "[0644, 08, 0o17, 0b11, -0x1F, 1_000, _1, +1, -0, 0x, 0x-1, --1, 1:30, 9223372036854775807]",
     "[1e3, 1.0, 1., .5, +.5, 1.5_0, -.5e1, 1e999, 0x1p2, 1.10, 1.2.3, 2001-01-01, 2001-01-01 10:00:00]",
-    "{y: 1, 1.50: 2, 0x10: 3, '<<': 4, 3.14159265358979: 5, 'no': 6}",
+    "{true: 1, 1.50: 2, 0x10: 3, '<<': 4, 3.14159265358979: 5, 'no': 6}",
     "[&a {k: 1, l: 1}, {<<: *a, l: 2}, {l: 2, <<: *a}, {<<: [{k: 3}, *a]}, *a]",
     "[!!str 1, !!int '1', !!float 1, !!bool 'yes', ! 1, !!timestamp 2001-01-01, !!binary aGk=, !!seq [a]]",
     "\n  a: |+\n    x\n\n  b: >-\n    x\n    y\n\n    z\n  c: x\n    y\n  d: |2\n      x\n  ? e\n  : f",
@@ -113,23 +113,72 @@ spec: {entrypoint: a, suspend: yes, templates: [{name: a, suspend: {}}]}
 END
 ok gaggle workflow submit workflow -f parameters --dry-run -o json; says '"é"' '"8"' '"suspend": true'
 unusable() { echo "$1" > parameters; exits 1 gaggle workflow submit workflow -f parameters --dry-run; says "$2"; }
-unusable 'n: 5' 'in quotes'; unusable 'text:' 'text has no value'; unusable '' 'is empty'
+printf 'n: 5\ndebug: off\n' > parameters; ok gaggle workflow submit workflow -f parameters --dry-run -o json
+says '"name": "n"' 'debug: off is read as false'
+unusable 'text:' 'text has no value'; unusable '' 'is empty'
 printf 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: wide}\n' | wide > map
 ok gaggle apply -f map; ok gaggle delete -f map
 gaggle kubeconfig > admin
-printf 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: body}\nimmutable: on\ndata: {k: !!binary aGk=}\n' | wide |
+printf 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: body}\nimmutable: on\ndata: {k: !!binary aGk=, y: off}\n' | wide |
     ok curl -sSk --noproxy '*' -H "Authorization: Bearer $(kubectl --kubeconfig admin config view --raw -o 'jsonpath={..token}')" \
     -H 'Content-Type: application/yaml' --data-binary @- https://127.0.0.1:6443/api/v1/namespaces/default/configmaps
-says '"immutable": true' '"k": "hi"'
+says '"immutable": true' '"k": "hi"' '"y": "off"'
 refused() { printf 'apiVersion: v1\nkind: Secret\nmetadata: {name: a}\n%s' "$1" > bad; exits 1 gaggle apply -f bad; }
 refused 'data: {word: not_encoded!}'; says 'data.word must be base64'
-refused 'stringData: {country: NO}'; says 'stringData.country in quotes'
+refused 'stringData: {country: 47}'; says 'stringData.country in quotes'
 refused "data: $(printf '%2000s' | tr ' ' '[')"; says 'deeper than 128'
+"#;
+
+/// Unlike kubectl, gaggle reads these words by the type of their field.
+const WORDS: &str = r#"
+cat > words <<END
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: point}
+data: {x: "1", y: "2", n: "500"}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: env, labels: {gpu: yes}}
+spec:
+  hostNetwork: on
+  containers: [{name: c, image: busybox, env: [{name: DEBUG, value: off}]}]
+END
+ok gaggle apply --dry-run=server -o json -f words
+says '"y": "2"' '"n": "500"' '"gpu": "yes"' '"value": "off"' '"hostNetwork": true'
+ok gaggle apply -f - <<END
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: lamps.test.example}
+spec:
+  group: test.example
+  scope: Namespaced
+  names: {plural: lamps, kind: Lamp}
+  versions:
+    - name: v1
+      served: yes
+      storage: yes
+      schema:
+        openAPIV3Schema:
+          type: object
+          properties:
+            mode: {type: string, enum: [on, off]}
+            lit: {type: boolean}
+            open: {x-kubernetes-preserve-unknown-fields: true}
+END
+soon gaggle get lamps
+echo '{apiVersion: test.example/v1, kind: Lamp, metadata: {name: a, labels: {y: n}}, mode: off, lit: on, open: yes}' > lamp
+ok gaggle apply --dry-run=server -o json -f lamp
+says '"mode": "off"' '"lit": true' '"y": "n"' '"open": true' 'open: yes is read as true'
+ok curl -sSk --noproxy '*' -H "Authorization: Bearer $(kubectl config view --raw -o 'jsonpath={..token}')" \
+    -X PATCH -H 'Content-Type: application/apply-patch+yaml' --data-binary @lamp \
+    'https://127.0.0.1:6443/apis/test.example/v1/namespaces/default/lamps/a?fieldManager=test'
+says '"mode": "off"' '"lit": true' '"y": "n"'
 "#;
 
 pub fn side_by_side(node: &Desktop) -> Result<()> {
     script(node, "", DEFINITION)?;
     node.make_kubeconfig()?;
     let compared = files().into_iter().map(|(name, bytes)| compare(node, name, &bytes).context(name));
-    all(compared.chain([scripts(node, &[("readers", OTHER_READERS)])]))
+    all(compared.chain([scripts(node, &[("readers", OTHER_READERS), ("words", WORDS)])]))
 }
