@@ -416,6 +416,8 @@ fn full_a_data_directory_of_another_cluster_is_refused() {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         two.start_daemon(&Up::phrase("velvet-thunder-orchid-basalt-nimble-harbor"))?;
         bench.assembled(&[2])?;
+        // A cluster that was never used would give way to the other passphrase.
+        two.write("used")?;
         two.kill_daemon()?;
         one.start_daemon(&Up::default())?;
         bench.assembled(&[1])?;
