@@ -1,4 +1,4 @@
-//! The engine check: a container with a mount from the data directory, as every pod has.
+//! The engine check: a container with a mount from the data directory and resource limits, as every pod has.
 
 use super::{Finding, machine};
 use crate::agent::engine::{
@@ -25,7 +25,7 @@ async fn try_engine(options: &UpOptions) -> Result<String, String> {
             Ok(format!("version {} ran a container with a mount from {}", facts.version, dir.display()))
         }
         Err(error) => Err(format!(
-            "cannot run a container with a mount from {}: {error}\n    gaggle needs Docker Engine, running as root on \
+            "cannot run a container with a mount from {} and resource limits: {error}\n    gaggle needs Docker Engine, running as root on \
              this machine: install the package docker.io or docker-ce. The snap, rootless Docker and Docker Desktop \
              do not work. If you have the package, `journalctl -u docker` says more",
             dir.display()
@@ -62,6 +62,9 @@ async fn run_container(docker: &Docker, arch: &str, source: &Path) -> Result<(),
         name: format!("gaggle-doctor-{:08x}", rand::random::<u32>()),
         image: PAUSE_IMAGE.into(),
         mounts: vec![mount],
+        // These fail without the cgroup controllers that pods need.
+        cpu_shares: Some(1024),
+        memory_bytes: Some(64 << 20),
         // The snap fails on this.
         no_new_privileges: true,
         stop_signal: Some("SIGKILL".into()),
