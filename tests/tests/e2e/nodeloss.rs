@@ -3,9 +3,10 @@
 
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, is_ready, node_of, summary};
+use gaggle_tests::kube::{RECOVERS, SOON, is_ready, node_of, pod, summary};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -103,6 +104,41 @@ fn on_desktop(pods: &[serde_json::Value], desktop: &str) -> Result<String> {
     let pod = pods.iter().find(|pod| node_of(pod) == desktop);
     let pod = pod.with_context(|| format!("no pod on {desktop}: {}", summary(pods)))?;
     Ok(pod["metadata"]["name"].as_str().unwrap_or_default().to_owned())
+}
+
+#[test]
+fn a_long_task_outlasts_a_short_outage_and_moves_after_a_long_one() {
+    on_bench(3, |bench| {
+        let cluster = bench.up()?;
+        let (leader, _) = bench.leader_and_others(&cluster)?;
+        let task: Value = serde_json::from_str(&pod("task", "sleep 1000"))?;
+        let template = json!({"metadata": {"labels": task["metadata"]["labels"]}, "spec": task["spec"]});
+        let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "task"},
+            "spec": {"backoffLimit": 0, "template": template}});
+        leader.kubectl(&format!("cordon {}", leader.name()))?.ok()?;
+        leader.apply(&job.to_string())?;
+        let before = leader.replicas("task", 1, SOON)?.remove(0);
+        let name = node_of(&before);
+        let (worker, rest): (Vec<usize>, Vec<usize>) =
+            (1..=3).partition(|n| bench.desktop(*n).name() == name);
+        // After 40 s the pod waits 20 s for its node.
+        std::thread::sleep(Duration::from_secs(40));
+
+        bench.cut(&[&rest, &worker])?;
+        leader.kubectl(&format!("wait --for=condition=Ready=Unknown node/{name}"))?.ok()?;
+        std::thread::sleep(Duration::from_secs(4));
+        bench.heal()?;
+        bench.assembled(&[1, 2, 3])?;
+        let after = leader.replicas("task", 1, SOON)?.remove(0);
+        ensure!(after["status"]["containerStatuses"] == before["status"]["containerStatuses"], "{after}");
+
+        bench.desktop(worker[0]).crash()?;
+        bench.wait_until(RECOVERS, "the task to move", || {
+            Ok((node_of(&leader.replicas("task", 1, SOON)?[0]) != name).then_some(()))
+        })?;
+        ensure!(leader.get("job", "task")?["status"]["failed"].is_null(), "it used a retry");
+        Ok(())
+    });
 }
 
 #[test]

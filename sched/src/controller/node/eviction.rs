@@ -1,10 +1,9 @@
-//! What becomes of the pods of a node that cannot run them any more.
+//! Eviction of the pods of a node that cannot run them any more.
 //!
-//! Kubernetes gives every pod a toleration of 300 s for unreachable nodes, because in a data centre a silent
-//! node mostly comes back. Here a silent desktop was mostly switched off, and gossip has already waited; so
-//! nobody adds that toleration to pods that a controller makes again elsewhere. Those that nobody does gain nothing by haste,
-//! and lose everything where the desktop was only held up: they have Kubernetes' time. A `tolerationSeconds` that the pod
-//! states itself is waited for.
+//! Kubernetes lets every pod tolerate an unreachable node for 300 s, because a silent server usually returns. A silent
+//! desktop was usually switched off, so a pod without a toleration of its own waits according to what it would lose:
+//! a replica not at all, a pod of a Job or Workflow for half of the time that it has run, and a pod without a controller for
+//! the whole 300 s.
 
 use super::super::deletion::{self, Grace};
 use super::super::identity::{self, HELD, IDENTITY_FREED_AFTER};
@@ -26,9 +25,9 @@ const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 /// How long after its time a pod is given up whose node has no engine to end it.
 const OVERDUE: Duration = Duration::from_secs(60);
 
-/// How long a pod that nobody makes again waits for its node, as in Kubernetes.
+/// The longest default wait for a silent node, as in Kubernetes.
 /// <https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/#taint-based-evictions>
-const ALONE: Duration = Duration::from_secs(300);
+const DEFAULT_TOLERATION: Duration = Duration::from_secs(300);
 
 /// Kinds of owners that make a lost pod again.
 const REMADE: [&str; 6] =
@@ -42,6 +41,8 @@ pub(super) struct Eviction {
     /// For how long it has surely heard no leader: what identities wait for.
     silent_for: Duration,
     grace: Duration,
+    /// Whether the node's containers may still be running, so that batch pods wait for it.
+    may_return: bool,
     manner: Manner,
     why: &'static str,
 }
@@ -62,13 +63,25 @@ impl Eviction {
     pub(super) fn dead(since: Duration, config: &NodeConfig) -> Self {
         let (why, grace) = ("its node does not answer", config.dead_grace);
         let silent_for = since.min(config.acting_for);
-        Self { taint: UNREACHABLE, since, silent_for, grace, manner: Manner::Forced, why }
+        Self { taint: UNREACHABLE, since, silent_for, grace, may_return: true, manner: Manner::Forced, why }
+    }
+
+    pub(super) fn switched_off(since: Duration, config: &NodeConfig) -> Self {
+        Self { may_return: false, ..Self::dead(since, config) }
     }
 
     pub(super) fn not_ready(since: Duration, grace: Duration) -> Self {
         let why = "its node cannot run pods";
         let silent_for = Duration::ZERO;
-        Self { taint: NOT_READY, since, silent_for, grace, manner: Manner::Engineless, why }
+        Self {
+            taint: NOT_READY,
+            since,
+            silent_for,
+            grace,
+            may_return: false,
+            manner: Manner::Engineless,
+            why,
+        }
     }
 
     pub(super) fn leaving() -> Self {
@@ -86,7 +99,15 @@ impl Eviction {
 
     /// However long a pod would tolerate it.
     fn at_once(manner: Manner, silent_for: Duration, why: &'static str) -> Self {
-        Self { taint: "", since: Duration::ZERO, silent_for, grace: Duration::ZERO, manner, why }
+        Self {
+            taint: "",
+            since: Duration::ZERO,
+            silent_for,
+            grace: Duration::ZERO,
+            may_return: false,
+            manner,
+            why,
+        }
     }
 
     pub(super) fn run(&self, store: &Store, node: &Loaded<Node>, now: &Time) -> Plan {
@@ -96,7 +117,7 @@ impl Eviction {
             if pods::is_finished(&pod) && !pods::is_terminating(&pod) {
                 continue;
             }
-            let Some(patience) = self.patience(&pod) else { continue };
+            let Some(patience) = self.patience(&pod, now) else { continue };
             if let Some(wait) = patience.checked_sub(self.since).filter(|wait| !wait.is_zero()) {
                 plan.requeue(wait);
                 continue;
@@ -121,7 +142,7 @@ impl Eviction {
     }
 
     /// How long the pod stays; `None` for ever.
-    fn patience(&self, pod: &Pod) -> Option<Duration> {
+    fn patience(&self, pod: &Pod, now: &Time) -> Option<Duration> {
         // A pod that is being deleted anyway tolerates nothing.
         if self.taint.is_empty() || pods::is_terminating(pod) {
             return Some(self.grace);
@@ -130,10 +151,21 @@ impl Eviction {
         let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
         let mut fitting = tolerations.iter().filter(|toleration| tolerates(toleration, &taint)).peekable();
         if fitting.peek().is_none() {
-            return Some(if is_remade(pod) { self.grace } else { self.grace.max(ALONE) });
+            return Some(self.default_toleration(pod, now).max(self.grace));
         }
         let seconds = fitting.filter_map(|toleration| toleration.toleration_seconds).min()?;
         Some(instant::seconds(seconds).max(self.grace))
+    }
+
+    fn default_toleration(&self, pod: &Pod, now: &Time) -> Duration {
+        if !is_remade(pod) {
+            DEFAULT_TOLERATION
+        } else if self.may_return && pods::is_batch(pod) {
+            let before_silence = run_time(pod, now).saturating_sub(self.since);
+            (before_silence / 2).min(DEFAULT_TOLERATION)
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Gives a pod up that was asked to end long ago. An identity is waited for: what an engine still runs that answers nobody,
@@ -159,6 +191,18 @@ impl Eviction {
         }
         plan
     }
+}
+
+/// The time since the pod's first container started.
+fn run_time(pod: &Pod, now: &Time) -> Duration {
+    let lists =
+        pod.status.iter().flat_map(|status| [&status.init_container_statuses, &status.container_statuses]);
+    let starts = lists.flatten().flatten().filter_map(|container| {
+        let state = container.state.as_ref()?;
+        let running = state.running.as_ref().and_then(|running| running.started_at.as_ref());
+        running.or(state.terminated.as_ref().and_then(|ended| ended.started_at.as_ref()))
+    });
+    starts.min().map_or(Duration::ZERO, |start| instant::elapsed(now, start))
 }
 
 /// What asks a pod to end for a reason that is not its own; nothing if it was asked to end before.
@@ -294,4 +338,69 @@ fn set_conditions(value: &mut Value, pod: &Pod, reason: &str, why: &str, now: &T
         ..PodCondition::default()
     });
     set(value, &["status", "conditions"], to_json(&conditions));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::harness::World;
+    use crate::state::Key;
+
+    /// The seconds of silence after which a pod is lost that had run for `ran` seconds, or had not started.
+    fn lost_after(
+        owner: &str,
+        ran: Option<i64>,
+        tolerations: Value,
+        eviction: fn(Duration, &NodeConfig) -> Eviction,
+    ) -> u64 {
+        let mut world = World::with_nodes(1, 1);
+        let version = if owner == "Job" { "batch/v1" } else { "v1" };
+        let owner =
+            json!({"apiVersion": version, "kind": owner, "name": "o", "uid": "u", "controller": true});
+        let state = match ran {
+            Some(_) => json!({"running": {"startedAt": world.now}}),
+            None => json!({"waiting": {}}),
+        };
+        let pod = json!({"metadata": {"ownerReferences": [owner]},
+            "spec": {"nodeName": "desk-0", "containers": [], "tolerations": tolerations},
+            "status": {"startTime": world.now, "containerStatuses": [{"name": "main", "state": state}]}});
+        world.create::<Pod>("default", "task", pod);
+        world.advance(ran.unwrap_or(1000));
+        let node = Loaded::get(&world.store, &Key::of::<Node>("", "desk-0")).unwrap();
+        let lost = (1..1000).find(|silent| {
+            world.advance(1);
+            let plan =
+                eviction(Duration::from_secs(*silent), &world.config).run(&world.store, &node, &world.now);
+            assert_eq!(plan.requeue_after.is_some(), plan.writes.is_empty());
+            !plan.writes.is_empty()
+        });
+        lost.unwrap()
+    }
+
+    #[test]
+    fn a_batch_pod_waits_for_half_of_its_run_time_and_at_most_five_minutes() {
+        for owner in ["Job", "Workflow"] {
+            for (ran, wait) in [(None, 1), (Some(0), 1), (Some(40), 20), (Some(3 * 3600), 300)] {
+                assert_eq!(
+                    lost_after(owner, ran, json!([]), Eviction::dead),
+                    wait,
+                    "{owner} after {ran:?} s"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn replicas_and_the_pods_of_a_switched_off_node_do_not_wait() {
+        assert_eq!(lost_after("ReplicaSet", Some(3600), json!([]), Eviction::dead), 1);
+        assert_eq!(lost_after("Job", Some(3600), json!([]), Eviction::switched_off), 1);
+    }
+
+    #[test]
+    fn a_batch_pods_own_toleration_decides() {
+        for seconds in [5, 500] {
+            let stated = json!([{"key": UNREACHABLE, "operator": "Exists", "tolerationSeconds": seconds}]);
+            assert_eq!(lost_after("Job", Some(100), stated, Eviction::dead), seconds);
+        }
+    }
 }

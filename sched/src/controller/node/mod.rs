@@ -281,7 +281,7 @@ fn unreported(store: &Store, node: &Loaded<Node>, is_evicted: bool, now: &Time, 
     plan
 }
 
-/// Keeps the Node of a desktop that is switched off. Pods that it did not stop are treated as on a dead node.
+/// Keeps the Node of a desktop that is switched off. Pods that it did not stop are given up.
 fn switched_off(
     store: &Store,
     node: &Loaded<Node>,
@@ -298,7 +298,7 @@ fn switched_off(
         let message = format!("Node {} is switched off", node.key.name);
         plan.events.push(Note::normal(&node.key, NAME, shutdown::REASON, message));
     }
-    plan.merge(Eviction::dead(silent_for, config).run(store, node, now));
+    plan.merge(Eviction::switched_off(silent_for, config).run(store, node, now));
     plan
 }
 

@@ -32,6 +32,9 @@ fn an_owner_freezes_batch_pods_and_moves_served_ones() {
         other.kubectl("cordon d1")?.ok()?;
         let mut task = sized_pod("task", "sleep 1000", json!({}))?;
         task["spec"]["containers"][0]["livenessProbe"] = json!({"exec": {"command": ["true"]}, "periodSeconds": 1, "timeoutSeconds": 30, "failureThreshold": 1});
+        // The task is seconds old, so by default it would wait only seconds for the daemon that is restarted below.
+        task["spec"]["tolerations"] =
+            json!([{"key": "node.kubernetes.io/unreachable", "operator": "Exists"}]);
         other.apply(&job(&task, 1, 1))?;
         other.apply(&sized_deployment("web", 1, json!({}))?.to_string())?;
         other.kubectl("expose deployment web --port 80")?.ok()?;
