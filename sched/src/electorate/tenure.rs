@@ -55,7 +55,9 @@ impl Tenure {
     pub fn is_over(&mut self, own: Own, theirs: Option<Theirs>, rules: &TenureRules, now_ms: u64) -> bool {
         // A log that is still catching up may name this node as the voter that it was once: only what the leader says
         // as well makes it one, or it would be taken for voted out before it can ever be voted in.
-        self.has_voted |= own.names && theirs.is_none_or(|theirs| theirs.names);
+        // A status from before the change does not contradict it, and may be the last that a new voter receives.
+        self.has_voted |=
+            own.names && theirs.is_none_or(|theirs| theirs.names || theirs.applied < own.named_at);
         // Voted out and not gone yet, it is wanted again: whoever brings it in counts on what it is given now.
         self.has_voted &= own.names || !own.learns;
         let unnamed = match theirs {
@@ -108,6 +110,15 @@ mod tests {
         for now_ms in [1_000, 1_500] {
             assert!(!tenure.is_over(own(true, false, 5), word(false, 9), &RULES, now_ms));
         }
+        assert!(tenure.is_over(own(true, false, 5), word(false, 9), &RULES, 1_501));
+    }
+
+    #[test]
+    fn a_voter_that_is_removed_just_after_its_promotion_is_done_as_soon() {
+        let mut tenure = Tenure::default();
+        // It stopped following when it was promoted at index 5, so the last status that it has does not name it.
+        assert!(!tenure.is_over(own(true, true, 5), word(false, 4), &RULES, 0));
+        assert!(!tenure.is_over(own(true, false, 5), word(false, 9), &RULES, 1_000));
         assert!(tenure.is_over(own(true, false, 5), word(false, 9), &RULES, 1_501));
     }
 

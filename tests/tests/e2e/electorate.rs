@@ -101,3 +101,17 @@ fn full_nine_desktops_are_restarted_in_any_order_and_everything_is_there() {
         Ok(())
     });
 }
+
+#[test]
+fn a_new_voter_that_is_removed_at_once_keeps_its_replica_current() {
+    on_bench(3, |bench| {
+        let cluster = bench.up()?;
+        let (leader, others) = bench.leader_and_others(&cluster)?;
+        // Two nodes have one voter, so the other loses the vote that it got a moment ago.
+        leader.stop_daemon()?;
+        for node in others {
+            node.gaggle(&format!("volume create from-{}", node.name()))?.ok()?;
+        }
+        Ok(())
+    });
+}
