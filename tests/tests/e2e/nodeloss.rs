@@ -1,12 +1,12 @@
 //! What becomes of pods when desktops go silent and come back: what was moved ends, what stays is not touched, and a
 //! pod that has a name of its own never runs twice.
 
+use crate::autoscaling::job;
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, on_bench};
 use gaggle_tests::kube::{RECOVERS, SOON, is_ready, node_of, pod, summary};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -111,12 +111,8 @@ fn a_long_task_outlasts_a_short_outage_and_moves_after_a_long_one() {
     on_bench(3, |bench| {
         let cluster = bench.up()?;
         let (leader, _) = bench.leader_and_others(&cluster)?;
-        let task: Value = serde_json::from_str(&pod("task", "sleep 1000"))?;
-        let template = json!({"metadata": {"labels": task["metadata"]["labels"]}, "spec": task["spec"]});
-        let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "task"},
-            "spec": {"backoffLimit": 0, "template": template}});
         leader.kubectl(&format!("cordon {}", leader.name()))?.ok()?;
-        leader.apply(&job.to_string())?;
+        leader.apply(&job(&serde_json::from_str(&pod("task", "sleep 1000"))?, 1, 1))?;
         let before = leader.replicas("task", 1, SOON)?.remove(0);
         let name = node_of(&before);
         let (worker, rest): (Vec<usize>, Vec<usize>) =

@@ -37,7 +37,7 @@ fn sized_deployment(name: &str, replicas: usize, resources: Value) -> Result<Val
 }
 
 /// A Job of this pod, which may not fail.
-fn job(pod: &Value, completions: usize, parallelism: usize) -> String {
+pub fn job(pod: &Value, completions: usize, parallelism: usize) -> String {
     let template = json!({"metadata": {"labels": pod["metadata"]["labels"]}, "spec": pod["spec"]});
     let spec = json!({"backoffLimit": 0, "completions": completions, "parallelism": parallelism, "template": template});
     json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": pod["metadata"]["name"]}, "spec": spec}).to_string()
