@@ -71,14 +71,16 @@ for count in range(3000):
         pod_shows(bench, "client", &format!("{CURL} web"), &["web-"])?;
         let talker = gaggle_tests::network::tool_pod("talker", "talker", "d1", &["python3", "-c", TALKER]);
         one.deploy(&[patient(talker)])?;
+        let last =
+            || Ok::<_, anyhow::Error>(one.kubectl("logs talker --tail=1")?.ok()?.trim().parse::<u32>()?);
+        // A Ready talker may not have connected yet, and cannot resolve `web` while its node's daemon is down.
+        poll(SOON, "the talker to connect", || last().map(Some))?;
         // One of them is the leader, and two are the ends of the tunnel.
         for node in bench.desktops() {
             node.kill_daemon()?;
             node.restart_daemon()?;
             bench.assembled(&[1, 2, 3])?;
         }
-        let last =
-            || Ok::<_, anyhow::Error>(one.kubectl("logs talker --tail=1")?.ok()?.trim().parse::<u32>()?);
         let before = poll(SOON, "the talker's log", || last().map(Some))?;
         poll(SOON, "the connection to go on", || Ok((last()? > before + 5).then_some(())))?;
         ensure!(one.get("pod", "talker")?["status"]["containerStatuses"][0]["restartCount"] == 0);
