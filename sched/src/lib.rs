@@ -12,6 +12,7 @@ pub mod controller;
 pub mod electorate;
 pub mod images;
 pub mod raft;
+pub mod required_paths;
 pub mod results;
 pub mod runner;
 pub mod scheduler;

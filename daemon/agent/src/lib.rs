@@ -16,6 +16,7 @@ mod monitor;
 mod mounts;
 pub mod offer;
 pub mod planner;
+mod required_paths;
 mod shell;
 pub mod spec;
 mod talk;

@@ -4,6 +4,7 @@
 //! for the others, so a look at a queue costs one attempt per class however long the queue is.
 
 use super::demand::Demand;
+use super::shares::{Lanes, Recent, Share, Turns};
 use super::{ATTEMPT, NAME, PODS, SCHEDULED};
 use crate::claims;
 use crate::controller::{identity, pods};
@@ -15,12 +16,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A pod's place in the queue: the most important and then the oldest first.
+/// Orders pods by priority and then by age. [`Turns`] adds fair shares to that.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
-    priority: Reverse<i32>,
+    pub priority: Reverse<i32>,
     created: Option<Time>,
     pub key: Key,
+    pub share: Share,
 }
 
 pub(super) type ClassId = Arc<str>;
@@ -33,11 +35,15 @@ pub(super) struct Backlog {
     pub unmarked: BTreeSet<Key>,
     pub classes: BTreeMap<ClassId, Class>,
     pending: BTreeMap<Key, (ClassId, Arc<Position>)>,
+    /// Of the pods in `bound`.
+    shares: BTreeMap<Key, Share>,
+    recent: Recent,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Class {
     queue: BTreeSet<Arc<Position>>,
+    pub lanes: Lanes,
     /// Why the class was last refused.
     message: String,
     /// Pods whose condition may not say that yet.
@@ -51,15 +57,15 @@ impl Class {
         self.queue.range::<Position, _>((from, Bound::Unbounded)).next().cloned()
     }
 
-    /// Calls `report` for the pods from `first` on that may not show `message`, until it returns `None`. It returns
+    /// Calls `report` for the pods that may not show `message`, until it returns `None`. It returns
     /// whether the pod needed a write. Such a pod is called for again until its change arrives.
-    pub fn report(&mut self, first: &Position, message: &str, mut report: impl FnMut(&Key) -> Option<bool>) {
+    pub fn report(&mut self, message: &str, mut report: impl FnMut(&Key) -> Option<bool>) {
         if self.message != message {
             self.message = message.to_owned();
             self.outdated = self.queue.clone();
         }
-        let outdated = self.outdated.range::<Position, _>((Bound::Included(first), Bound::Unbounded));
-        let reported = outdated.map_while(|position| Some((position.clone(), report(&position.key)?)));
+        let reported =
+            self.outdated.iter().map_while(|position| Some((position.clone(), report(&position.key)?)));
         for (position, _) in reported.filter(|(_, written)| !written).collect::<Vec<_>>() {
             self.outdated.remove(&position);
         }
@@ -69,39 +75,55 @@ impl Class {
 impl Index for Backlog {
     const RESOURCE: Resource = PODS;
 
-    fn update(&mut self, _: &Store, key: &Key, object: Option<&Arc<Object>>) {
+    fn update(&mut self, store: &Store, key: &Key, object: Option<&Arc<Object>>) {
         self.bound.remove(key);
         self.unmarked.remove(key);
+        self.shares.remove(key);
         if let Some((id, position)) = self.pending.remove(key)
             && let Some(class) = self.classes.get_mut(&id)
         {
             class.queue.remove(&position);
+            class.lanes.remove(&position);
             class.outdated.remove(&position);
             if class.queue.is_empty() {
                 self.classes.remove(&id);
             }
+            if object.is_some_and(|object| object.node().is_some()) {
+                self.recent.started(&position.share);
+            }
         }
         let unfinished = object.filter(|object| !matches!(object.phase(), "Succeeded" | "Failed"));
-        let Some(pod) = unfinished.and_then(|object| object.typed::<Pod>()) else { return };
+        let Some(object) = unfinished else { return };
+        let Some(pod) = object.typed::<Pod>() else { return };
+        let share = Share::of(store, key, object, &pod);
         let demand = Demand::new(key.clone(), pod.clone());
         if pods::node_of(&pod).is_some() {
             self.bound.insert(key.clone(), Arc::new(demand));
+            self.shares.insert(key.clone(), share);
             let is_marked = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ATTEMPT));
             if pods::is_active(&pod) && !is_marked {
                 self.unmarked.insert(key.clone());
             }
         } else if pods::is_active(&pod) && is_ours(&pod) {
-            self.enqueue(&demand);
+            self.enqueue(&demand, share);
         }
     }
 }
 
 impl Backlog {
-    fn enqueue(&mut self, demand: &Demand) {
+    /// The pending pods in turn, except those of `refused` classes.
+    pub fn turns(&self, refused: &BTreeSet<ClassId>) -> Turns {
+        let classes = self.classes.iter().filter(|(id, _)| !refused.contains(*id));
+        let running = self.shares.values().zip(self.bound.values().map(|demand| demand.assumed_cpu));
+        Turns::new(classes, running, &self.recent)
+    }
+
+    fn enqueue(&mut self, demand: &Demand, share: Share) {
         let position = Arc::new(Position {
             priority: Reverse(demand.priority()),
             created: demand.pod.metadata.creation_timestamp.clone(),
             key: demand.key.clone(),
+            share,
         });
         let entry = self.classes.entry(class_of(demand));
         self.pending.insert(demand.key.clone(), (entry.key().clone(), position.clone()));
@@ -110,6 +132,7 @@ impl Backlog {
         if shown != Some(&class.message) {
             class.outdated.insert(position.clone());
         }
+        class.lanes.insert(&position);
         class.queue.insert(position);
     }
 }
@@ -130,6 +153,6 @@ fn class_of(demand: &Demand) -> ClassId {
     let claims: Vec<Key> = claims::claim_keys(pod).collect();
     let owns_claims = claims::pod_volumes(pod).any(|volume| volume.ephemeral.is_some());
     let storage = (claims, pod.metadata.uid.as_ref().filter(|_| owns_claims));
-    let needs = (&demand.requests, &demand.ports, &demand.images);
-    format!("{:?}", (needs, placement, storage, identity::is_single(pod))).into()
+    let needs = (&demand.requests, &demand.ports, &demand.images, &demand.required_paths);
+    format!("{:?}", (needs, placement, storage, identity::is_single(pod), pods::is_batch(pod))).into()
 }

@@ -5,6 +5,7 @@ use super::demand::{Amounts, Demand, HostPort, add};
 use super::quantity;
 use crate::controller::selector::Labels;
 use crate::controller::{node, pods};
+use crate::required_paths::{self, Findings};
 use crate::state::{Key, Store, resource_of};
 use k8s_openapi::api::core::v1::{Namespace, Node, Taint};
 use std::cell::Cell;
@@ -23,8 +24,11 @@ pub(super) struct Machine {
     pub ready: bool,
     /// Its owner lets it run pods now.
     pub shared: bool,
+    pub paths: Findings,
     pub offers: Amounts,
     pub used: Amounts,
+    /// What tasks must leave free: see [`super::holds`].
+    pub held: Amounts,
     /// For comparing nodes: see [`Demand::assumed_cpu`].
     pub assumed_cpu: i64,
     pub assumed_memory: i64,
@@ -50,7 +54,12 @@ impl Machine {
         let offers = status.and_then(|status| status.allocatable.as_ref().or(status.capacity.as_ref()));
         let offers = offers.into_iter().flatten();
         let offers = offers.map(|(name, quantity)| (name.clone(), quantity::amount(name, quantity)));
-        Self { offers: offers.collect(), images, ..Self::bare(name, node) }
+        Self {
+            offers: offers.collect(),
+            images,
+            paths: required_paths::of_node(node),
+            ..Self::bare(name, node)
+        }
     }
 
     /// A node that nobody asks for room: reading what it offers takes longer than all the rest.
@@ -85,7 +94,9 @@ impl Machine {
             cordoned: self.cordoned,
             ready: self.ready,
             shared: self.shared,
+            paths: self.paths.clone(),
             offers: self.offers.clone(),
+            held: self.held.clone(),
             ..Self::default()
         }
     }

@@ -46,6 +46,7 @@ pub(super) struct Demand {
     pub ports: BTreeSet<HostPort>,
     /// As engines list them.
     pub images: BTreeSet<String>,
+    pub required_paths: Vec<String>,
     /// For comparing nodes only: with a figure for pods that request nothing.
     pub assumed_cpu: i64,
     pub assumed_memory: i64,
@@ -64,6 +65,7 @@ impl Demand {
             controller_uid: pods::controller_uid(&pod),
             ports: ports(spec),
             images: containers(spec).filter_map(|one| one.image.as_deref()).map(familiar).collect(),
+            required_paths: crate::required_paths::of_pod(&pod),
             assumed_cpu: amount("cpu", ASSUMED_CPU_MILLIS),
             assumed_memory: amount("memory", ASSUMED_MEMORY_BYTES),
             requests,

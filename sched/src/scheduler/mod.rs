@@ -8,6 +8,7 @@ mod cluster;
 mod demand;
 mod explain;
 mod filter;
+mod holds;
 mod host_paths;
 pub mod hosting;
 mod image;
@@ -16,21 +17,23 @@ mod preempt;
 pub mod quantity;
 mod round;
 mod score;
+mod shares;
 pub mod sleep;
 
 pub(crate) use filter::tolerates;
 pub use filter::volume_allows_node;
 pub use image::familiar;
 pub use round::Round;
+pub use shares::USER;
 
 use crate::controller::loaded::{Loaded, set, to_json, unset};
 use crate::controller::{Note, Plan, identity, node, pods};
 use crate::state::{Key, Resource, Store};
-use backlog::{ClassId, Position};
 use cluster::Cluster;
 use demand::Demand;
 use filter::{Architectures, PodClaims, Topology, Wishes};
 use gaggle_common::panics::contain;
+use holds::{Crowded, Holds};
 use host_paths::HostPaths;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -60,7 +63,7 @@ pub struct Fencing {
     pub term: u64,
 }
 
-/// Binds every pending pod that fits somewhere, the most important and then the oldest first, each seeing where
+/// Binds every pending pod that fits somewhere, by priority and then by fair shares, each seeing where
 /// the earlier ones went; says of the others why they do not fit. `images` are the images that each node has. Where that
 /// is too much for one call, the plan asks for the next at once, which goes on with the same `round`.
 pub fn schedule(
@@ -83,10 +86,7 @@ pub fn schedule(
         };
         plan.writes.push(pod.edit(mark).into());
     }
-    let classes = backlog.classes.iter().filter(|(id, _)| !round.refused.contains(*id));
-    let mut heads: BTreeMap<Arc<Position>, ClassId> =
-        classes.filter_map(|(id, class)| Some((class.next(None)?, id.clone()))).collect();
-    if heads.is_empty() {
+    if backlog.classes.keys().all(|id| round.refused.contains(id)) {
         plan.merge(sleep::plan(store, backlog, now));
         round.finish();
         return plan;
@@ -94,19 +94,37 @@ pub fn schedule(
     let mut cluster = Cluster::with_pods(store, images, backlog.bound.values());
     let mut host_paths = HostPaths::new(store);
     let awaited = node::awaited(store).join(", ");
-    let placed = |cluster: &Cluster| cluster.machines.iter().map(|machine| machine.pods.len()).sum::<usize>();
-    let placed_before = placed(&cluster);
-    while let Some((position, id)) = heads.pop_first() {
+    let pods_in =
+        |cluster: &Cluster| cluster.machines.iter().map(|machine| machine.pods.len()).sum::<usize>();
+    let pods_before = pods_in(&cluster);
+    let mut turns = backlog.turns(&round.refused);
+    let mut placed = BTreeSet::new();
+    let mut holds = Holds::default();
+    while let Some((position, id)) = turns.next(&backlog.classes, &round.refused) {
         let Some(class) = backlog.classes.get_mut(&id) else { continue };
-        if plan.writes.len() >= WRITE_LIMIT || cluster.comparisons() >= round.comparison_limit {
+        if plan.writes.len() >= WRITE_LIMIT
+            || cluster.comparisons() + turns.comparisons >= round.comparison_limit
+        {
             plan.requeue(Duration::ZERO);
             return plan;
         }
         let mut attempt = || {
             let pod = Loaded::<Pod>::get(store, &position.key)?;
-            admit(&pod, &awaited)
-                .and_then(|()| place(store, &mut cluster, &mut host_paths, &pod, fencing, now, &mut plan))
-                .err()
+            let demand = Arc::new(Demand::new(pod.key.clone(), pod.shared()));
+            holds.hold_against(&demand, &position.share, &turns, &mut cluster);
+            let refusal = admit(&pod, &awaited)
+                .and_then(|()| {
+                    place(store, &mut cluster, &mut host_paths, (&pod, &demand), fencing, now, &mut plan)
+                })
+                .err();
+            if refusal.is_none() {
+                turns.charge(&position.share, demand.assumed_cpu);
+                placed.insert(pod.key.clone());
+            }
+            if let Some(Refusal { scope: Scope::Class, crowded, .. }) = &refusal {
+                holds.add(&position.share, Crowded { demand, machines: crowded.clone() });
+            }
+            refusal
         };
         let attempted = if round.tried.contains(&position.key) {
             Ok(None)
@@ -120,7 +138,10 @@ pub fn schedule(
         }
         if let Ok(Some(refusal)) = attempted {
             if refusal.scope == Scope::Class {
-                class.report(&position, &refusal.message, |key| {
+                class.report(&refusal.message, |key| {
+                    if placed.contains(key) || round.tried.contains(key) {
+                        return Some(true);
+                    }
                     (plan.writes.len() < WRITE_LIMIT).then(|| refusal.report(store, key, now, &mut plan))
                 });
                 if plan.writes.len() >= WRITE_LIMIT {
@@ -133,10 +154,9 @@ pub fn schedule(
             refusal.report(store, &position.key, now, &mut plan);
             round.tried.insert(position.key.clone());
         }
-        heads.extend(class.next(Some(&position)).map(|next| (next, id)));
     }
     // Otherwise the queue still has pods that found a node. Their change brings the next call.
-    if placed(&cluster) == placed_before {
+    if pods_in(&cluster) == pods_before {
         plan.merge(sleep::plan(store, backlog, now));
     }
     round.finish();
@@ -150,6 +170,8 @@ struct Refusal {
     scope: Scope,
     /// The node on which pods are stopped for it.
     nominated: Option<String>,
+    /// The machines that would do if pods on them ended.
+    crowded: Vec<usize>,
 }
 
 /// Which pods a refusal holds for.
@@ -161,7 +183,7 @@ enum Scope {
 
 impl Refusal {
     fn unschedulable(message: String, scope: Scope) -> Self {
-        Self { reason: UNSCHEDULABLE, message, scope, nominated: None }
+        Self { reason: UNSCHEDULABLE, message, scope, nominated: None, crowded: Vec::new() }
     }
 
     /// Says on the pod why it has no node; `false` if it says so already.
@@ -200,7 +222,7 @@ fn admit(pod: &Pod, awaited: &str) -> Result<(), Refusal> {
     }
     if pod.spec.iter().flat_map(|spec| spec.scheduling_gates.iter().flatten()).next().is_some() {
         let message = "Scheduling is blocked due to non-empty scheduling gates".to_owned();
-        return Err(Refusal { reason: "SchedulingGated", message, scope: Scope::Class, nominated: None });
+        return Err(Refusal { reason: "SchedulingGated", ..Refusal::unschedulable(message, Scope::Class) });
     }
     Ok(())
 }
@@ -210,18 +232,17 @@ fn place(
     store: &Store,
     cluster: &mut Cluster,
     host_paths: &mut HostPaths,
-    pod: &Loaded<Pod>,
+    (pod, demand): (&Loaded<Pod>, &Arc<Demand>),
     fencing: &Fencing,
     now: &Time,
     plan: &mut Plan,
 ) -> Result<(), Refusal> {
-    let demand = Arc::new(Demand::new(pod.key.clone(), pod.shared()));
     let claims = PodClaims::of(store, cluster, pod).map_err(|why| {
         let message = format!("0/{} nodes are available: {why}.", cluster.machines.len());
         Refusal::unschedulable(message, Scope::Class)
     })?;
-    let best = choose(store, &demand, &claims, host_paths, cluster).map_err(|refusal| {
-        let Some(node) = preempt::preempt(store, cluster, (&demand, &claims), now, plan) else {
+    let best = choose(store, demand, &claims, host_paths, cluster).map_err(|refusal| {
+        let Some(node) = preempt::preempt(store, cluster, (demand, &claims), now, plan) else {
             return refusal;
         };
         let message = format!("Waiting for pods of lower priority to stop on node {node}.");
@@ -229,7 +250,7 @@ fn place(
     })?;
     let mut writes = claims.bind(store, &cluster.machines[best], now);
     let node = cluster.machines[best].name.clone();
-    cluster.machines[best].place(demand);
+    cluster.machines[best].place(demand.clone());
     writes.push(pod.edit(|value| bind(value, pod, &node, fencing, now)));
     plan.transaction(writes);
     let message = format!("Successfully assigned {}/{} to {node}", pod.key.namespace, pod.key.name);
@@ -249,11 +270,15 @@ fn choose(
     let (mut candidates, mut rejections) = (Vec::new(), Vec::new());
     cluster.compared(cluster.machines.len());
     let architectures = Architectures::of(store, cluster, demand);
+    let mut crowded = Vec::new();
     for (index, machine) in cluster.machines.iter().enumerate() {
-        let fits = filter::check(demand, machine).and_then(|()| claims.check(machine));
-        match fits.and_then(|()| architectures.check(machine)) {
+        let suits = || claims.check(machine).and_then(|()| architectures.check(machine));
+        match filter::check(demand, machine).and_then(|()| suits()) {
             Ok(()) => candidates.push(index),
-            Err(rejection) => rejections.push(rejection),
+            Err(rejection) => {
+                crowded.extend((rejection.resolvable && suits().is_ok()).then_some(index));
+                rejections.push(rejection);
+            }
         }
     }
     let scope = if candidates.is_empty() { Scope::Class } else { Scope::Pod };
@@ -274,7 +299,7 @@ fn choose(
         [only] => Some(*only),
         several => score::best(demand, &cluster.machines, several, &Wishes::new(demand, cluster)),
     };
-    best.ok_or_else(|| Refusal::unschedulable(explain::explain(&rejections), scope))
+    best.ok_or_else(|| Refusal { crowded, ..Refusal::unschedulable(explain::explain(&rejections), scope) })
 }
 
 /// Gives a pod a node, whoever chose it. A leader marks the binding as its own afterwards, which [`schedule`] does.

@@ -69,6 +69,27 @@ fn a_binding_names_its_node_and_its_leader() {
 }
 
 #[test]
+fn a_pod_that_requires_a_directory_waits_for_a_node_that_has_found_it() {
+    use crate::required_paths::{ABSENT, REQUIRE, UNCHECKED, publish};
+    let mut world = World::new(1);
+    for name in ["a", "b"] {
+        node(&mut world, name, "4", |_| ());
+    }
+    let key = pod(&mut world, "one", json!({"volumes": [{"name": "v", "hostPath": {"path": "/cvmfs"}}]}));
+    world.edit(&key, |pod| pod["metadata"]["annotations"] = json!({REQUIRE: "true"}));
+    for (name, has_it) in [("a", false), ("b", true)] {
+        run(&mut world, &[]);
+        assert!(why(&world, &key).contains(&format!("{UNCHECKED} /cvmfs")));
+        assert_eq!(why(&world, &key).contains(ABSENT), name == "b");
+        let findings = [("/cvmfs".to_owned(), has_it)].into();
+        world.txn(publish(&world.store, name, &findings).unwrap().into());
+        assert_eq!(publish(&world.store, name, &findings), None);
+    }
+    run(&mut world, &[]);
+    assert_eq!(place_of(&world, &key).as_deref(), Some("b"));
+}
+
+#[test]
 fn a_pod_of_another_scheduler_waits_for_it_and_is_marked_when_it_is_bound() {
     let mut world = World::new(1);
     node(&mut world, "a", "4", |_| ());

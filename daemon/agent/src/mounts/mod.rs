@@ -6,6 +6,7 @@
 mod fs_group;
 pub mod local;
 pub mod nfs;
+pub mod propagation;
 
 use crate::engine::{ContainerSpec, Mount};
 use crate::files::pins;

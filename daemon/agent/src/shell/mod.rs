@@ -173,6 +173,13 @@ impl Shell {
             notes.clone(),
         ));
         shell.tasks.spawn(shell.inputs.builds.clone().run(shell.inputs.engine.subscribe(), current.clone()));
+        let node = shell.inputs.owner.node.clone();
+        shell.tasks.spawn(crate::required_paths::answer_forever(
+            node,
+            view.clone(),
+            current.clone(),
+            propose.clone(),
+        ));
         if let Some(network) = &shell.inputs.network {
             let (engine, owner) = (shell.inputs.engine.subscribe(), shell.inputs.owner.clone());
             shell.tasks.spawn(network::follow_subnet(network.subnet(), engine, owner));

@@ -7,7 +7,7 @@ use crate::files::pins::{self, Pin};
 use crate::files::{self, Upkeep};
 use crate::hold::May;
 use crate::identity::{self, PodId};
-use crate::mounts::PodMounts;
+use crate::mounts::{PodMounts, propagation};
 use crate::planner::PodNote;
 use crate::spec::{MessageFile, Needs, Source, SpecError, SubPath, Volume};
 use k8s_openapi::jiff::Timestamp;
@@ -83,6 +83,7 @@ impl Hands {
             let why = format!("cannot create a mount point inside another volume: {error}");
             return self.refused(pod, Some(name), CREATE_ERROR, why).await;
         }
+        self.settle_propagation(pod, &mut spec).await;
         let _permit = self.limits.container().await;
         let made = async {
             if let Some(image_user) = &image_user {
@@ -124,6 +125,24 @@ impl Hands {
                 self.note(pod, PodNote::warning("Failed", format!("Error: {error}"))).await;
                 self.start_failed(&id, &error).await;
             }
+        }
+    }
+
+    async fn settle_propagation(&self, pod: &PodId, spec: &mut ContainerSpec) {
+        if !spec.mounts.iter().any(|mount| matches!(mount, Mount::Bind { propagation: Some(_), .. })) {
+            return;
+        }
+        let mut mounts = spec.mounts.clone();
+        let checked =
+            tokio::task::spawn_blocking(move || (propagation::drop_impossible(&mut mounts), mounts));
+        let Ok((private, mounts)) = checked.await else { return };
+        spec.mounts = mounts;
+        for source in private {
+            let why = format!(
+                "{source} is on a private mount, so the container does not see what is mounted below it later. Run \
+                 `mount --make-rshared /` on the node"
+            );
+            self.note(pod, PodNote::warning("MountNotShared", why)).await;
         }
     }
 

@@ -16,7 +16,7 @@ pub use crate::tokens::{ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED};
 pub use attributes::{Asked, Attributes, verb_of};
 pub use gate::{authorize, guard};
 pub use grants::{check as check_grants, is_judged};
-pub use policy::{Policy, Verdict, is_program};
+pub use policy::{Policy, Verdict, is_master, is_program};
 
 /// Where roles and their bindings are.
 pub const GROUP: &str = "rbac.authorization.k8s.io";

@@ -115,6 +115,7 @@ async fn attempt(
     let managers = begin(state, kind, &target.namespace, &mut object, managed)?;
     workflow::admit(state, kind, &mut object)?;
     certificates::note_requester(kind, user, &mut object);
+    note_user(kind, user, &mut object);
     apply::write(&mut object, managers);
     let name = text(&object, "/metadata/name").to_owned();
     let key = kind.key(&target.namespace, &name);
@@ -131,6 +132,24 @@ async fn attempt(
     let pending =
         Pending { kind, key, object, before: None, base: None, expect, intent, charges, is_judged, run };
     commit(state, pending).await
+}
+
+/// Marks a workload with the person who created it, for fair shares. Administrators and programs may name anyone.
+fn note_user(kind: &Kind, user: &User, object: &mut Value) {
+    let is_workload = match kind.group.as_str() {
+        "" => matches!(kind.kind.as_str(), "Pod" | "ReplicationController"),
+        "apps" => kind.kind != "ControllerRevision",
+        "batch" => true,
+        gaggle_workflow::names::GROUP => matches!(kind.kind.as_str(), "Workflow" | "CronWorkflow"),
+        _ => false,
+    };
+    if is_workload && !access::is_master(user) && !access::is_program(user) {
+        set(
+            child(child(object, "metadata"), "annotations"),
+            gaggle_sched::scheduler::USER,
+            user.name.as_str(),
+        );
+    }
 }
 
 fn managers_of(kind: &Kind, object: &Value, managed: &Managed<'_>) -> Vec<Manager> {

@@ -1,7 +1,9 @@
-//! NodeResourcesFit and NodePorts: is there room.
+//! NodeResourcesFit and NodePorts: is there room, and are the required directories there.
 
 use super::super::EPHEMERAL_STORAGE;
 use super::Rejection;
+use crate::controller::pods;
+use crate::required_paths::{ABSENT, UNCHECKED};
 use crate::scheduler::cluster::Machine;
 use crate::scheduler::demand::Demand;
 
@@ -10,7 +12,8 @@ pub(super) fn resources(demand: &Demand, machine: &Machine) -> Result<(), Reject
     for (name, wanted) in demand.requests.iter().filter(|(_, wanted)| **wanted > 0) {
         // Not every desktop says how large its disk is: nothing is known against it then.
         let is_unknown = name == EPHEMERAL_STORAGE && !machine.offers.contains_key(name);
-        if is_unknown || *wanted <= machine.free(name) {
+        let held = machine.held.get(name).filter(|_| pods::is_batch(&demand.pod)).copied().unwrap_or(0);
+        if is_unknown || *wanted <= machine.free(name).saturating_sub(held) {
             continue;
         }
         rejection.reasons.push(match name.as_str() {
@@ -28,4 +31,12 @@ pub(super) fn ports(demand: &Demand, machine: &Machine) -> Result<(), Rejection>
         return Err(Rejection::resolvable("node(s) didn't have free ports for the requested pod ports"));
     }
     Ok(())
+}
+
+pub(super) fn paths(demand: &Demand, machine: &Machine) -> Result<(), Rejection> {
+    demand.required_paths.iter().try_for_each(|path| match machine.paths.get(path) {
+        Some(true) => Ok(()),
+        Some(false) => Err(Rejection::fixed(format!("{ABSENT} {path}"))),
+        None => Err(Rejection::fixed(format!("{UNCHECKED} {path}"))),
+    })
 }

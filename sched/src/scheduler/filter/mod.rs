@@ -50,6 +50,7 @@ pub(super) fn check(demand: &Demand, machine: &Machine) -> Result<(), Rejection>
     taints::taints(demand, machine)?;
     readiness(machine)?;
     affinity::node_affinity(demand, machine)?;
+    fit::paths(demand, machine)?;
     fit::ports(demand, machine)?;
     fit::resources(demand, machine)
 }
