@@ -11,6 +11,17 @@ use std::sync::Arc;
 /// Hidden objects, one per tag.
 pub const BUILDS: Resource = Resource::fixed("imagebuilds");
 
+/// An annotation of a pod: [`Pins`] as JSON. Its containers run these builds, even after their tags have moved on.
+pub const PINS: &str = "gaggle.dev/image-builds";
+
+/// [`Build::id`] by architecture, for each image as the pod's containers name it.
+pub type Pins = BTreeMap<String, BTreeMap<String, String>>;
+
+/// The name of one build of an image, in the form of a digest.
+pub fn pinned_name(image: &str, id: &str) -> String {
+    crate::scheduler::familiar(&format!("{image}@{id}"))
+}
+
 /// One image that a tag has named. Copies on other nodes keep the same `Build`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Build {

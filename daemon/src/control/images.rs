@@ -63,7 +63,7 @@ pub(super) struct Named {
     name: String,
 }
 
-/// The id of a tag's newest build for each architecture.
+/// The id of a tag's newest build for each architecture, and its entrypoint if a node that has it answers.
 pub(super) async fn current(
     State(state): State<ControlState>,
     peers: Option<Extension<ClusterImages>>,
@@ -80,12 +80,23 @@ pub(super) async fn current(
         let request = ImageRequest { name: name.clone(), architecture: String::new(), build: None };
         builds.extend(state.agent.offer_image(&request).await.ok().flatten().and_then(|offer| offer.build));
     }
-    if let Some(peers) = peers {
+    if let Some(peers) = &peers {
         builds.extend(peers.builds().await.into_values().filter_map(|mut tags| tags.remove(&name)));
     }
     builds.sort_by_key(|build| build.version);
     let newest: BTreeMap<_, _> = builds.into_iter().map(|build| (build.architecture, build.id)).collect();
-    Json(json!({"builds": newest}))
+    let pinned = newest.values().map(|id| images::pinned_name(&name, id));
+    let mut entrypoint = None;
+    for name in pinned.chain(newest.is_empty().then(|| name.clone())) {
+        entrypoint = match (state.agent.image_entrypoint(&name).await, &peers) {
+            (None, Some(peers)) => peers.entrypoint(&name).await,
+            (own, _) => own,
+        };
+        if entrypoint.is_some() {
+            break;
+        }
+    }
+    Json(json!({"builds": newest, "entrypoint": entrypoint}))
 }
 
 pub(super) async fn remove(

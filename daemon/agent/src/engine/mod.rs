@@ -394,6 +394,9 @@ pub trait Engine: Send + Sync + 'static {
     async fn image_details(&self, image: &str) -> Result<ImageDetails, EngineError> {
         Err(EngineError::Refused(format!("this engine cannot inspect {image}")))
     }
+    async fn image_entrypoint(&self, image: &str) -> Result<Vec<String>, EngineError> {
+        Err(EngineError::Refused(format!("this engine cannot inspect {image}")))
+    }
     /// Gives an image a further name.
     async fn tag_image(&self, image: &str, name: &str) -> Result<(), EngineError> {
         Err(EngineError::Refused(format!("this engine cannot tag {image} as {name}")))

@@ -6,7 +6,7 @@ mod collect;
 mod remove;
 
 pub(crate) use builds::Builds;
-pub(crate) use catalog::{Arrival, Catalog};
+pub(crate) use catalog::{Arrival, Catalog, is_tracked};
 
 use crate::{Agent, EngineError};
 use gaggle_base::pods::ByteStream;
@@ -65,13 +65,13 @@ impl Agent {
     /// The image here is an older build or for another architecture, or Docker does not answer.
     pub async fn offer_image(&self, request: &ImageRequest) -> Result<Option<ImageOffer>, String> {
         let engine = self.engine_now().map_err(|error| error.to_string())?;
-        for name in [request.name.clone()].into_iter().chain(digest_alias(&request.name)) {
+        for name in self.local_names(&request.name) {
             let details = match engine.image_details(&name).await {
                 Err(EngineError::NotFound(_)) => continue,
                 details => details.map_err(|error| error.to_string())?,
             };
             check_architecture(&details.architecture, &request.architecture)?;
-            if self.builds.catalog().build(&name, &details.id).is_none() {
+            if is_tracked(&name) && self.builds.catalog().build(&name, &details.id).is_none() {
                 self.builds.sync(&*engine).await.map_err(|error| error.to_string())?;
             }
             let catalog = self.builds.catalog();
@@ -82,6 +82,29 @@ impl Agent {
             return Ok(Some(ImageOffer { name, build, bytes: details.bytes }));
         }
         Ok(None)
+    }
+
+    /// What this node's Docker may call an image. A digest can also be the id of a build, which may have lost its tag.
+    fn local_names(&self, name: &str) -> Vec<String> {
+        let mut names = vec![name.to_owned()];
+        names.extend(digest_alias(name));
+        if let Some((_, build)) = name.split_once('@') {
+            let catalog = self.builds.catalog();
+            let copy = catalog.tags.values().find(|entry| entry.build.id == build);
+            names.push(copy.map_or(build, |entry| &entry.id).to_owned());
+        }
+        names
+    }
+
+    /// The entrypoint of an image; `None` if this node cannot tell.
+    pub async fn image_entrypoint(&self, name: &str) -> Option<Vec<String>> {
+        let engine = self.engine_now().ok()?;
+        for name in self.local_names(name) {
+            if let Ok(entrypoint) = engine.image_entrypoint(&name).await {
+                return Some(entrypoint);
+            }
+        }
+        None
     }
 
     /// The build behind each tag on this node.

@@ -3,8 +3,9 @@
 use super::backoff::{after, delay};
 use super::{Action, Draft, Input, PullState, Waiting};
 use crate::engine::Image;
-use crate::images::{Catalog, digest_alias};
+use crate::images::{Catalog, digest_alias, is_tracked};
 use crate::spec::ImageWish;
+use gaggle_sched::images::{self, PINS, Pins, pinned_name};
 use gaggle_sched::scheduler::familiar;
 use k8s_openapi::api::core::v1::Container;
 use std::collections::BTreeMap;
@@ -41,9 +42,17 @@ impl ImageIndex {
     }
 
     /// The name to create containers with, if the engine does not know the image by its digest.
-    pub(super) fn alias(&self, image: &str) -> Option<String> {
+    fn alias(&self, image: &str) -> Option<String> {
         let name = familiar(image);
         digest_alias(&name).filter(|_| !self.ids.contains_key(&name))
+    }
+
+    /// The id here of one build of an image. It differs from the build's own between Docker's two image stores.
+    fn find_build(&self, image: &str, build: &str) -> Option<&str> {
+        let tagged = self
+            .find(image)
+            .filter(|id| self.catalog.build(&familiar(image), id).is_some_and(|own| own.id == build));
+        tagged.or_else(|| self.find(build)).or_else(|| self.find(&pinned_name(image, build)))
     }
 
     /// An image as statuses name it, by its content id: what it can be pulled as, if a registry has it. (Kubernetes on
@@ -72,15 +81,68 @@ pub fn pull_policy(container: &Container) -> &str {
 
 /// For how long a failed pull is shown as such before it shows as a back-off.
 const FAILURE_SHOWN: Duration = Duration::from_secs(3);
+/// How soon a pod with a pinned build looks at the images again.
+const LISTED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Whether the image is there for this start; else why not, and a pull if one is due.
+/// The build of `image` that the pod has pinned for this node's architecture.
+fn pinned_build(input: &Input, image: &str) -> Result<Option<String>, Waiting> {
+    let annotations = input.context.pod.metadata.annotations.as_ref();
+    let Some(text) = annotations.and_then(|all| all.get(PINS)).filter(|_| is_tracked(image)) else {
+        return Ok(None);
+    };
+    let mut pins: Pins = serde_json::from_str(text).map_err(|error| {
+        Waiting::new(
+            "InvalidImageName",
+            format!("the annotation {PINS} must map images to architectures to ids: {error}"),
+        )
+    })?;
+    let architecture = &input.images.catalog.architecture;
+    if architecture.is_empty() {
+        // The engine's images are being listed for the first time.
+        return Err(Waiting::new("ContainerCreating", ""));
+    }
+    Ok(pins.get_mut(image).and_then(|builds| builds.remove(architecture)))
+}
+
+/// The name to create the container with, if its image is there for this start; else why not, and a pull if one is due.
 pub fn ready(
     input: &Input,
     container: &Container,
     restart_count: u32,
     draft: &mut Draft,
-) -> Result<(), Waiting> {
+) -> Result<String, Waiting> {
     let image = container.image.as_deref().unwrap_or_default();
+    let Some(build) =
+        pinned_build(input, image).inspect_err(|_| draft.wake(after(input.now, LISTED_WITHIN)))?
+    else {
+        fetch(input, container, image, restart_count, draft)?;
+        return Ok(input.images.alias(image).unwrap_or_else(|| image.to_owned()));
+    };
+    if let Some(id) = input.images.find_build(image, &build) {
+        // The tag could move before the container is created.
+        return Ok(id.to_owned());
+    }
+    // While the build is current, it is fetched under its tag, like any other.
+    let tag = familiar(image);
+    let current = images::current(input.context.store, &tag, &input.images.catalog.architecture);
+    let was_fetched = input.memory.pulls.get(&(container.name.clone(), restart_count));
+    let by_tag = current.is_some_and(|current| current.build.id == build)
+        && input.images.catalog.missing(input.context.store, &tag, input.images.find(image)).is_some()
+        && was_fetched.is_none_or(|pull| pull.state != PullState::Done);
+    let name = if by_tag { image.to_owned() } else { pinned_name(image, &build) };
+    fetch(input, container, &name, restart_count, draft)?;
+    draft.wake(after(input.now, LISTED_WITHIN));
+    Err(Waiting::new("ContainerCreating", ""))
+}
+
+/// Whether `image` is there; else why not, and a pull if one is due.
+fn fetch(
+    input: &Input,
+    container: &Container,
+    image: &str,
+    restart_count: u32,
+    draft: &mut Draft,
+) -> Result<(), Waiting> {
     let creating = || Waiting::new("ContainerCreating", "");
     if image.is_empty() || image.chars().any(|c| c.is_whitespace() || c.is_control()) {
         let message = format!("couldn't parse image name \"{image}\": invalid reference format");

@@ -265,12 +265,14 @@ impl Starts<'_, '_> {
         if let Some(why) = self.refusal(container) {
             return self.wait(standing, Waiting::new("CreateContainerConfigError", why));
         }
-        if let Err(waiting) = images::ready(self.input, container, count, self.draft) {
-            // The image comes while the sandbox starts.
-            self.needs_sandbox |= waiting.reason == "ContainerCreating";
-            self.wait(standing, waiting);
-            return;
-        }
+        let image = match images::ready(self.input, container, count, self.draft) {
+            Ok(image) => image,
+            Err(waiting) => {
+                // The image comes while the sandbox starts.
+                self.needs_sandbox |= waiting.reason == "ContainerCreating";
+                return self.wait(standing, waiting);
+            }
+        };
         if let Some(refusal) = self.input.memory.refusals.get(&Some(container.name.clone()))
             && self.input.now < refusal.retry_at()
         {
@@ -307,7 +309,7 @@ impl Starts<'_, '_> {
                 self.wait(standing, Waiting::new("ContainerCreating", message));
             }
             Ok((mut spec, needs)) => {
-                spec.image = self.input.images.alias(&spec.image).unwrap_or(spec.image);
+                spec.image = image;
                 match self.process_namespace(&container.name) {
                     Ok(namespace) => spec.pid = namespace.or(spec.pid),
                     Err(waiting) => return self.wait(standing, waiting),

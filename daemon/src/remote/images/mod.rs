@@ -16,6 +16,8 @@ use crate::agent::{ImageArchive, ImageOffer, ImagePeers, ImageRequest};
 use crate::pods::{ByteStream, Connection};
 use crate::wire::{read_frame, write_frame};
 use frames::SILENCE;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Membership;
 use gaggle_gossip::transport::{OpenError, Transport};
@@ -46,6 +48,8 @@ enum Request {
     List,
     /// Answered with whether the node had the image, or why it keeps it.
     Remove(String),
+    /// Answered with the image's entrypoint, if the node has the image. Release 0.2.0 hangs up.
+    Entrypoint(String),
 }
 
 type Answer = Result<ImageOffer, Refusal>;
@@ -88,6 +92,16 @@ impl ClusterImages {
             Some((node, list.ok()?.ok()?))
         });
         futures::future::join_all(lists).await.into_iter().flatten().collect()
+    }
+
+    /// The entrypoint of an image, from the first peer that has it.
+    pub async fn entrypoint(&self, name: &str) -> Option<Vec<String>> {
+        let ask = |(peer, _): (PeerId, String)| async move {
+            let mut stream = self.transport.open(peer, PROTOCOL).await.ok()?;
+            call(&mut stream, &Request::Entrypoint(name.into()), MAX_LIST_BYTES).await.ok().flatten()
+        };
+        let answers: FuturesUnordered<_> = self.peers().into_iter().map(ask).collect();
+        timeout(LIST_TIMEOUT, answers.filter_map(std::future::ready).next()).await.ok()?
     }
 
     /// Asks all connected peers to remove an image. Returns whether each had it, by node.

@@ -53,6 +53,9 @@ impl Server {
     async fn answer(&self, mut peer: Box<dyn Connection>) -> io::Result<()> {
         let wanted = match request(&mut peer).await? {
             Request::List => return write_frame(&mut peer, &self.agent.image_builds()).await,
+            Request::Entrypoint(name) => {
+                return write_frame(&mut peer, &self.agent.image_entrypoint(&name).await).await;
+            }
             Request::Remove(name) => {
                 return write_frame(&mut peer, &self.agent.remove_image(&name).await).await;
             }

@@ -368,6 +368,11 @@ impl Engine for Docker {
         Ok(inspected.config.and_then(|config| config.user).unwrap_or_default())
     }
 
+    async fn image_entrypoint(&self, image: &str) -> Result<Vec<String>, EngineError> {
+        let inspected = self.client.inspect_image(image).await.map_err(self.error_of())?;
+        Ok(inspected.config.and_then(|config| config.entrypoint).unwrap_or_default())
+    }
+
     async fn image_details(&self, image: &str) -> Result<ImageDetails, EngineError> {
         self.client.inspect_image(image).await.map(translate::image_details).map_err(self.error_of())
     }
