@@ -174,7 +174,8 @@ fn matches(records: Records, node: &Node, selector: &str) -> Result<bool, String
         let value = match field.trim_end_matches('!').trim() {
             "name" => name.clone(),
             "id" => names::node_id(&records.key.name, &node.path, 0),
-            "displayName" => node.display.clone().unwrap_or_else(|| name.clone()),
+            "displayName" => crate::status::display_name(node, records.program().as_deref())
+                .unwrap_or_else(|| name.clone()),
             "templateName" | "templateRef.template" => node.template.name.clone(),
             "templateRef.name" => node.template.scope.split('/').nth(1).unwrap_or_default().into(),
             "phase" => format!("{:?}", node.phase),

@@ -26,6 +26,8 @@ pub(crate) const CLUSTER_TEMPLATE: &str = "workflows.argoproj.io/cluster-workflo
 pub const NODE_NAME: &str = "workflows.argoproj.io/node-name";
 /// Annotates a pod with the name of its template.
 pub const POD_TEMPLATE: &str = "gaggle.dev/workflow-template";
+/// Annotates a template with the display name of its nodes, in which input parameters are substituted.
+pub const DISPLAY_NAME: &str = "workflows.argoproj.io/display-name";
 pub(crate) const SCHEDULED_TIME: &str = "workflows.argoproj.io/scheduled-time";
 /// Keeps a pod until the engine has recorded how it ended.
 pub(crate) const FINALIZER: &str = "gaggle.dev/workflow-tracking";

@@ -1,13 +1,17 @@
 //! A Workflow's status in Argo's form. The stored object has a summary; `status.nodes` is joined in on reading.
 
-use crate::names::{self, COMPLETED, PHASE};
+use crate::expr::{Env, clip};
+use crate::names::{self, COMPLETED, DISPLAY_NAME, PHASE};
 use crate::record::{Artifact, Kind, Node, Phase, Records, Run, Values, compact};
 use crate::spec::{Program, overlay};
 use crate::time;
 use gaggle_sched::state::Object;
 use serde_json::{Value, json};
+use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+
+const MAX_DISPLAY_NAME_BYTES: usize = 256;
 
 fn summary(run: &Run) -> Value {
     let condition = |name, holds| json!({"type": name, "status": if holds { "True" } else { "False" }});
@@ -168,7 +172,7 @@ impl<'a> Tree<'a> {
             }
         }
         let entries = shown().map(|node| {
-            let mut entry = self.entry(node);
+            let mut entry = self.entry(node, program);
             entry["children"] = json!(children.get(node.path.as_str()));
             entry["progress"] =
                 json!(progress.get(&node.path).map(|(done, total)| format!("{done}/{total}")));
@@ -184,10 +188,10 @@ impl<'a> Tree<'a> {
         entries.collect()
     }
 
-    fn entry(&self, node: &'a Node) -> Value {
+    fn entry(&self, node: &'a Node, program: Option<&Program>) -> Value {
         let name = format!("{}{}", self.workflow, node.path);
         let mut entry = json!({
-            "id": self.id(&node.path), "name": name, "displayName": node.display.as_ref().unwrap_or(&name),
+            "id": self.id(&node.path), "name": name, "displayName": display_name(node, program).unwrap_or_else(|| name.clone()),
             "type": if matches!(node.kind, Kind::Resource | Kind::Data) { Kind::Pod } else { node.kind },
             "phase": node.phase, "message": node.message,
             "boundaryID": node.boundary.as_ref().and_then(|path| self.id(path)),
@@ -211,6 +215,19 @@ impl<'a> Tree<'a> {
         }
         entry
     }
+}
+
+/// What the node's template calls it, or else its task. A name with a tag that has no value is not used.
+pub(crate) fn display_name(node: &Node, program: Option<&Program>) -> Option<String> {
+    let annotated = || {
+        let pattern = program?.templates.get(&node.template)?.annotations.get(DISPLAY_NAME)?;
+        let input =
+            |tag: &str| Some(json!(node.inputs.parameters.get(tag.strip_prefix("inputs.parameters.")?)?));
+        let name = Env::new(node.started, &Cell::default(), input).render(pattern).ok()?;
+        let attempt = node.attempt.map(|number| format!("({number})")).unwrap_or_default();
+        Some(format!("{}{attempt}", clip(&name, MAX_DISPLAY_NAME_BYTES)))
+    };
+    annotated().or_else(|| node.display.clone())
 }
 
 /// Shows which outputs a Suspend node waits for.

@@ -116,7 +116,10 @@ impl Monitor {
         let mut sampler = Sampler::default();
         loop {
             let engine = self.engine_after(SAMPLE_EVERY).await;
-            sampler.sample(&*engine, &self.pods(false).await, &self.ledger).await;
+            let samples = sampler.sample(&*engine, &self.pods(false).await, &self.ledger).await;
+            if !samples.is_empty() {
+                _ = self.questions.send(Question::Sampled(samples)).await;
+            }
         }
     }
 

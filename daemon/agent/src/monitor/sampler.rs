@@ -30,12 +30,14 @@ impl Default for Sampler {
 }
 
 impl Sampler {
+    /// Returns what the containers of workflows' pods use now, by the uid of the pod.
     pub(super) async fn sample(
         &mut self,
         engine: &dyn Engine,
         pods: &[Tracked],
         ledger: &std::sync::Arc<Ledger>,
-    ) {
+    ) -> Vec<(String, Total)> {
+        let mut of_workflows = Vec::new();
         let mut before = std::mem::take(&mut self.last);
         let containers: Vec<_> =
             pods.iter().flat_map(|pod| pod.containers.iter().map(move |it| (pod, it))).collect();
@@ -54,16 +56,18 @@ impl Sampler {
                 None => continue,
             };
             let cpu_seconds = counters.cpu_nanos.saturating_sub(cpu_before) as f64 / 1e9;
-            ledger.add(
-                owner(&pod.pod, container),
-                total(&pod.pod, container, seconds, cpu_seconds, counters.memory_bytes),
-            );
+            let owner = owner(&pod.pod, container);
+            let total = total(&pod.pod, container, seconds, cpu_seconds, counters.memory_bytes);
+            of_workflows
+                .extend(pod.pod.metadata.uid.clone().filter(|_| owner.kind == "Workflow").zip(Some(total)));
+            ledger.add(owner, total);
         }
         if self.saved.elapsed() >= SAVE_EVERY {
             self.saved = Instant::now();
             let ledger = ledger.clone();
             _ = tokio::task::spawn_blocking(move || ledger.save()).await;
         }
+        of_workflows
     }
 }
 

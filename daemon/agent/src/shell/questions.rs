@@ -26,6 +26,8 @@ pub enum Question {
     Address { pod: PodRef, reach: Reach, answer: Answer<Address> },
     /// From the monitor: which pods are here.
     Pods { with_finished: bool, answer: oneshot::Sender<Vec<crate::monitor::Tracked>> },
+    /// From the monitor: what containers use now, by the uid of their pod.
+    Sampled(Vec<(String, crate::monitor::Total)>),
     /// From the monitor: this pod must go.
     Evict { uid: String, eviction: crate::planner::Eviction },
 }
@@ -35,6 +37,7 @@ impl Shell {
     pub fn answer(&mut self, question: Question) {
         match question {
             Question::Pods { with_finished, answer } => _ = answer.send(self.tracked(with_finished)),
+            Question::Sampled(samples) => self.sampled(samples),
             Question::Evict { uid, eviction } => self.evict(uid, eviction),
             Question::Log { pod, options, answer } => {
                 let found = self.entry_for(&pod).and_then(|entry| {

@@ -2,6 +2,7 @@
 
 use super::{Report, Shell};
 use crate::identity::Role;
+use crate::monitor::Total;
 use crate::planner::{Action, Plan, PodNote};
 use crate::workflow::outputs::Container;
 use crate::workflow::{Stores, inputs};
@@ -15,9 +16,13 @@ use std::time::Duration;
 const RETRY_AFTER: Duration = Duration::from_secs(3);
 /// Keeps the report over a restart of the daemon, after which the pod's volumes may be gone.
 const REPORT_FILE: &str = "outputs.json";
+/// The condition in which a finished pod states the most that one of its containers used.
+const PEAK_USE: &str = "gaggle.dev/PeakUse";
 
 #[derive(Default)]
 pub struct TaskState {
+    /// `None` until the pod is sampled.
+    used: Option<Total>,
     task: Option<Arc<PodTask>>,
     is_busy: bool,
     is_staged: bool,
@@ -40,10 +45,35 @@ impl Shell {
         task.has_outputs() && state.report.is_none() && pod.metadata.deletion_timestamp.is_none()
     }
 
-    /// Adds the report to the plan's status, and stages the inputs instead of starting a container without them.
+    pub(super) fn sampled(&mut self, samples: Vec<(String, Total)>) {
+        for (uid, sample) in samples {
+            if let Some(entry) = self.entries.get_mut(&uid) {
+                entry.workflow.used.get_or_insert_default().add(&sample);
+            }
+        }
+    }
+
+    /// Adds the report and the peak use to the plan's status, and stages the inputs instead of starting a container without them.
     pub(super) fn amend_for_workflow(&mut self, uid: &str, plan: &mut Plan) {
         let Some(entry) = self.entries.get(uid) else { return };
         let state = &entry.workflow;
+        if let Some(used) =
+            state.used.filter(|_| matches!(plan.status.phase.as_deref(), Some("Succeeded" | "Failed")))
+        {
+            let conditions = plan.status.conditions.get_or_insert_default();
+            let message = format!(
+                "{}Mi of memory, {}m of CPU",
+                used.peak_bytes.div_ceil(1 << 20),
+                used.peak_millicores
+            );
+            conditions.retain(|condition| condition.type_ != PEAK_USE);
+            conditions.push(PodCondition {
+                type_: PEAK_USE.into(),
+                status: "True".into(),
+                message: Some(message),
+                ..PodCondition::default()
+            });
+        }
         if state.report.is_some() {
             let conditions = plan.status.conditions.get_or_insert_default();
             let ours = PodCondition {

@@ -108,3 +108,18 @@ fn a_large_loop_keeps_a_bounded_number_of_pods() {
     );
     assert_eq!((cluster.ran.len(), cluster.most_pods), (1100, 1000));
 }
+
+#[test]
+fn a_template_names_its_nodes_after_their_inputs() {
+    let cluster = Cluster::ending("Succeeded", "
+        templates:
+        - name: main
+          steps: [[{name: a, template: file, withItems: [x.root], arguments: {parameters: [{name: f, value: '{{item}}'}]}}]]
+        - name: file
+          annotations: {workflows.argoproj.io/display-name: 'skim {{inputs.parameters.f}}'}
+          inputs: {parameters: [{name: f}]}
+          retryStrategy: {limit: 1}
+          container: {image: i}");
+    assert_eq!(cluster.node("skim x.root")["type"], "Retry");
+    assert_eq!(cluster.node("skim x.root(0)")["name"], "w[0].a(0:x.root)(0)");
+}
