@@ -6,6 +6,7 @@ pub mod accounts;
 #[cfg(target_os = "linux")]
 pub mod boottime;
 pub mod bucket;
+pub mod capacity;
 pub mod documents;
 pub mod health;
 pub mod idle;

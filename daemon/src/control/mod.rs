@@ -1,5 +1,6 @@
 //! What a daemon answers about itself, beside the Kubernetes API and behind the same door: `/gaggle/v1`.
 
+mod capacity;
 mod evict;
 mod images;
 mod metrics;
@@ -62,6 +63,7 @@ pub fn routes(state: ControlState) -> Router {
         .route("/gaggle/v1/recover", post(recover))
         .route("/gaggle/v1/images", get(images::list).post(load_image).delete(images::remove))
         .route("/gaggle/v1/namespaces/{namespace}/image-builds", get(images::current))
+        .route("/gaggle/v1/namespaces/{namespace}/capacity", get(capacity::list))
         .with_state(state)
 }
 

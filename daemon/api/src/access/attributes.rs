@@ -42,10 +42,9 @@ pub enum Asked {
 impl Attributes {
     pub fn of(method: &Method, uri: &Uri) -> Self {
         let path = uri.path();
-        // A role in one namespace cannot grant paths. A pod's status would show the image's id too.
-        let namespace =
-            path.strip_prefix("/gaggle/v1/namespaces/").and_then(|rest| rest.strip_suffix("/image-builds"));
-        if let Some(namespace) = namespace {
+        // A role in one namespace cannot grant paths. Creating pods would reveal the same about images and nodes.
+        let within = path.strip_prefix("/gaggle/v1/namespaces/").and_then(|rest| rest.split_once('/'));
+        if let Some((namespace, "image-builds" | "capacity")) = within {
             return Self::object("create", "", "pods", namespace, "");
         }
         objects(method, uri, path).unwrap_or_else(|| Self {

@@ -1,0 +1,21 @@
+//! What a user who may create pods in one namespace is told about nodes, to know whether a pod could ever run.
+
+use serde::{Deserialize, Serialize};
+
+/// One entry in the answer of `/gaggle/v1/namespaces/NAMESPACE/capacity`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct NodeCapacity {
+    pub name: String,
+    pub ready: bool,
+    /// Whether it has all the labels of the query's `labels`, which is `NAME=VALUE,…`.
+    pub selected: bool,
+    /// What it offers to pods; 0 while it does not know.
+    pub cpu_millis: i64,
+    pub memory_bytes: i64,
+    pub gpus: i64,
+    /// Its unfinished pods, of all namespaces.
+    pub pods: usize,
+    /// Its `kubeletVersion`.
+    pub version: String,
+}
