@@ -41,6 +41,7 @@ const FILES: &[(&str, &str)] = embed![
     "workflow/artifacts.js",
     "workflow/graph.js",
     "workflow/model.js",
+    "workflow/run.js",
     "workflow/tasks.js",
     "workflow/timeline.js",
 ];

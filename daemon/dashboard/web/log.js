@@ -9,6 +9,9 @@ const TAIL_LINES = 2000;
 const MAX_CHARACTERS = 300_000;
 const TERMINAL_CODES = /\x1b\[[0-9;?]*[A-Za-z]/g;
 
+/** What is left of a line that a progress bar has redrawn. */
+const lastState = (line) => line.split("\r").findLast(Boolean) ?? "";
+
 /** The log is read again when `version` changes. */
 export function Log({ namespace, pod, container, version }) {
   const path = (options) => withQuery(pathOf("pods", namespace, pod, "log"), { container, ...options });
@@ -19,7 +22,7 @@ export function Log({ namespace, pod, container, version }) {
     publish(tail);
     for (let part; reader && !(part = await reader.read()).done; await sleep(30)) {
       tail = (tail + part.value).slice(-MAX_CHARACTERS);
-      publish(tail.replace(TERMINAL_CODES, ""));
+      publish(tail.replace(TERMINAL_CODES, "").split("\n").map(lastState).join("\n"));
     }
   });
   const box = useRef();

@@ -141,6 +141,40 @@ def keeps_files_inert(browser):
     assert refusal == "TypeError" and browser.driver.get_log("browser"), "the policy forbids innerHTML"
 
 
+def shows_a_map_run(browser):
+    files = [f"Run2012B_DoubleMuParked_0000000000{index}.root" for index in range(4)]
+    for index, file in enumerate(files):
+        pathlib.Path(file).write_text(str(index))
+    line = 'printf "10%%\\r100%%\\n" >&2; grep -v 3 {input} && sleep 3'
+    gaggle(f"map --image busybox --cpu 100m --name '{MARKUP}' -o out {' '.join(files)} -- sh -c '{line}'; [ $? = 1 ]")
+    browser.click("Workflows")
+    browser.find("input[type=search]").send_keys("grep ADMIN")
+    browser.see("1 workflow", MARKUP, "grep -v 3 {input}", "3 of 4", "1 attempt failed")
+    assert browser.js("return [...document.querySelectorAll('td .bar i')].map(i => i.className)") == ["good", "bad"]
+    browser.look("map-list")
+    browser.click(MARKUP)
+    browser.see(f"1 task failed: {files[3]}", "grep -v 3 {input}")
+    browser.see(*files, within=".graph")
+    browser.resize(390)
+    browser.see("3 done, 1 failed", within=".graph")
+    browser.resize(1280)
+    browser.click("Tasks")
+    browser.click(files[0])
+    browser.see("Peak use", "Mi of memory", "Run time", within=".selection")
+    until("the log's last state", lambda: browser.text(".log").strip() == "100%")
+    assert browser.js("return [...document.querySelectorAll('.table')].every(t => t.scrollWidth <= t.clientWidth)")
+    stays_text(browser)
+    browser.look("map-task")
+    browser.click("Open", ".selection a")
+    browser.click(files[0])
+    browser.see("0", within="pre")
+    browser.click("Workflows")
+    browser.click(MARKUP)
+    browser.click("Delete")
+    browser.driver.switch_to.alert.accept()
+    until("the run to leave the list", lambda: "shapes" in browser.text() and MARKUP not in browser.text())
+
+
 def a_viewer_changes_nothing(browser):
     gaggle("kubeconfig --user ann --role view > ann.kubeconfig")
     with dashboard("ann.kubeconfig") as (process, link):
@@ -222,6 +256,7 @@ run(
     stops_and_retries,
     collapses_only_large_fan_outs,
     keeps_files_inert,
+    shows_a_map_run,
     a_viewer_changes_nothing,
     the_link_is_needed,
     sudo_opens_the_users_own_browser,

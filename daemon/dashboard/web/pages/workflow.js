@@ -3,11 +3,12 @@
 import { html, useMemo } from "../vendor/htm-preact.js";
 import { pathOf, write } from "../api.js";
 import { ago, route, runTime } from "../format.js";
-import { useAllowed, useChanges, useNow, useObject } from "../live.js";
+import { useAllowed, useChanges, useEvent, useNow, useObject } from "../live.js";
 import { Action, Badge, Card, Empty, Facts, Heading, Notice, loaded, toneOf } from "../ui.js";
 import { Artifacts } from "../workflow/artifacts.js";
 import { Graph } from "../workflow/graph.js";
 import { graphOf, isFailure, isFinished, isTask, nodesOf, summary, withPods } from "../workflow/model.js";
+import { messageOf, runOf } from "../workflow/run.js";
 import { Selection, TaskBar, TaskList } from "../workflow/tasks.js";
 import { Timeline } from "../workflow/timeline.js";
 
@@ -15,6 +16,7 @@ const TABS = { "": "Graph", tasks: "Tasks", artifacts: "Artifacts" };
 
 function Actions({ workflow: { metadata, spec, status = {} } }) {
   const { namespace, name, uid } = metadata;
+  const mayDelete = useAllowed("delete", "workflows", namespace);
   const mayChange = useAllowed("patch", "workflows", namespace);
   if (!mayChange) return mayChange === false && html`<span class="muted">Read-only</span>`;
   const patch = (change) =>
@@ -26,8 +28,17 @@ function Actions({ workflow: { metadata, spec, status = {} } }) {
     );
   const stop = async () => confirm(`Stop ${name}? Its running tasks fail.`) && patch({ spec: { shutdown: "Stop" } });
   const retry = () => patch({ status: { action: { retry: { restart: "" } } } });
-  if (isFailure(status.phase)) return html`<${Action} key="retry" primary run=${retry}>Retry failed tasks<//>`;
-  if (isFinished(status.phase)) return null;
+  const remove = async () => {
+    if (!confirm(`Delete ${name} with its logs and artifacts? Files in volumes stay.`)) return;
+    await write("DELETE", pathOf("workflows", namespace, name), { preconditions: { uid } });
+    location.hash = "#/workflows";
+  };
+  if (isFinished(status.phase)) {
+    return html`
+      ${isFailure(status.phase) && html`<${Action} key="retry" primary run=${retry}>Retry failed tasks<//>`}
+      ${mayDelete && html`<${Action} key="delete" run=${remove}>Delete<//>`}
+    `;
+  }
   return spec.shutdown ? html`<span class="muted">Stopping…</span>` : html`<${Action} key="stop" run=${stop}>Stop<//>`;
 }
 
@@ -55,11 +66,13 @@ function Details({ workflow, parameters }) {
   const recorded = useMemo(() => nodesOf(workflow), [workflow]);
   const nodes = useMemo(() => withPods(recorded, pods ?? []), [recorded, pods]);
   const tasks = useMemo(() => nodes.filter(isTask), [nodes]);
-  const graph = useMemo(() => graphOf(nodes), [nodes]);
+  const isNarrow = useEvent(window, "resize", () => innerWidth <= 700);
+  const graph = useMemo(() => graphOf(nodes, isNarrow), [nodes, isNarrow]);
+  const run = runOf(workflow);
 
   const { tab = "", task } = parameters;
   const link = (more) => route(["workflows", namespace, name], { tab, ...more });
-  const selection = html`<${Selection} key=${task} id=${task} graph=${graph} tasks=${tasks} namespace=${namespace} link=${link} />`;
+  const selection = html`<${Selection} key=${task} id=${task} graph=${graph} tasks=${tasks} workflow=${workflow} link=${link} />`;
   const content = () => {
     if (tasks.length === 0) {
       const why = runs
@@ -69,25 +82,31 @@ function Details({ workflow, parameters }) {
     }
     if (tab === "artifacts")
       return html`<${Artifacts} workflow=${workflow} tasks=${tasks} parameters=${parameters} link=${link} />`;
-    if (tab === "tasks") return html`${selection}<${Card}><${TaskList} tasks=${tasks} link=${link} /><//>`;
+    if (tab === "tasks") return html`${selection}<${Card}><${TaskList} workflow=${workflow} tasks=${tasks} link=${link} /><//>`;
     return html`
-      <${Graph} graph=${graph} selected=${task} link=${link} />
+      <${Graph} graph=${graph} isVertical=${isNarrow} selected=${task} link=${link} />
       ${selection}
       <${Timeline} tasks=${tasks} end=${runs ? now : Date.parse(status.finishedAt)} link=${link} />
     `;
   };
   const facts = {
     Tasks: summary(tasks),
+    Workflow: run.title && name,
+    User: run.user,
     Namespace: namespace,
     Started: ago(status.startedAt),
     Duration: runTime(status),
     Volumes: volumeLinks(workflow),
+    Command: run.command && html`<code>${run.command}</code>`,
   };
+  const failed = tasks.filter((entry) => isFailure(entry.phase) && !entry.isSuperseded);
+  // The results of `gaggle map` are in its volume, and linked from the tasks.
+  const tabs = Object.entries(TABS).filter(([key]) => key !== "artifacts" || !run.volume);
   return html`
-    ${status.message && html`<${Notice} tone=${toneOf(status.phase)}>${status.message}<//>`}
+    ${status.message && html`<${Notice} tone=${toneOf(status.phase)}>${messageOf(workflow, failed)}<//>`}
     <${Card}><${Facts} facts=${facts} /><${TaskBar} tasks=${tasks} /><//>
     <nav class="tabs" aria-label="Views">
-      ${Object.entries(TABS).map(([key, label]) => html`<a href=${link({ tab: key })} aria-current=${key === tab ? "page" : null}>${label}</a>`)}
+      ${tabs.map(([key, label]) => html`<a href=${link({ tab: key })} aria-current=${key === tab ? "page" : null}>${label}</a>`)}
     </nav>
     ${content()}
   `;
@@ -97,7 +116,7 @@ export function Workflow({ namespace, name, parameters }) {
   const source = useObject("workflows", namespace, name);
   const badge = source.data && html`<${Badge} label=${source.data.status?.phase ?? "Pending"} />`;
   return html`
-    <${Heading} trail=${[["Workflows", "#/workflows"]]} title=${name} badge=${badge}>
+    <${Heading} trail=${[["Workflows", "#/workflows"]]} title=${(source.data && runOf(source.data).title) ?? name} badge=${badge}>
       ${source.data && html`<${Actions} workflow=${source.data} />`}
     <//>
     ${loaded(source, (workflow) =>

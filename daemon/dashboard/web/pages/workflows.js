@@ -1,37 +1,75 @@
 // The list of workflows, newest first.
 
-import { html } from "../vendor/htm-preact.js";
-import { ago, number, routeTo, runTime } from "../format.js";
+import { html, useState } from "../vendor/htm-preact.js";
+import { ago, count, number, routeTo, runTime } from "../format.js";
 import { useAllowed, useList, useNow } from "../live.js";
 import { Badge, Bar, Card, Empty, Heading, Table, loaded, namespaceColumn, toneOf } from "../ui.js";
+import { isFailure } from "../workflow/model.js";
+import { messageOf, runOf } from "../workflow/run.js";
 
 function progress({ status }) {
   const [done, total] = (status?.progress ?? "0/0").split("/").map(Number);
+  const parts = isFailure(status?.phase)
+    ? [
+        ["good", done],
+        ["bad", total - done],
+      ]
+    : [[toneOf(status?.phase), done]];
   return html`<span class="progress">
-    <${Bar} parts=${[[toneOf(status?.phase), done]]} total=${total} />${number(done)} of ${number(total)}
+    <${Bar} parts=${parts} total=${total} />${number(done)} of ${number(total)}
   </span>`;
+}
+
+function name(workflow) {
+  const { title, command } = runOf(workflow);
+  return html`<span>
+    <a href=${routeTo("workflows", workflow)}>${title ?? workflow.metadata.name}</a>
+    ${command && html`<code class="command" title=${command}>${command}</code>`}
+  </span>`;
+}
+
+function matches(workflow, filter) {
+  const { title, command, user } = runOf(workflow);
+  const text = [workflow.metadata.name, title, command, user, workflow.status?.phase].join(" ").toLowerCase();
+  return filter.split(" ").every((word) => text.includes(word.toLowerCase()));
 }
 
 export function Workflows({ namespace }) {
   useNow();
+  const [filter, setFilter] = useState("");
   const workflows = useList("workflows", namespace, { table: true });
   const maySubmit = useAllowed("create", "workflows", namespace || "default");
   const columns = {
-    Name: (workflow) => html`<a href=${routeTo("workflows", workflow)}>${workflow.metadata.name}</a>`,
+    Name: name,
+    User: workflows.data?.some((workflow) => runOf(workflow).user) && ((workflow) => runOf(workflow).user),
     Namespace: namespaceColumn(namespace),
     Status: ({ status }) => html`<${Badge} label=${status?.phase ?? "Pending"} />`,
     Tasks: progress,
     Started: ({ status }) => ago(status?.startedAt),
     Duration: ({ status }) => runTime(status ?? {}),
-    Message: ({ status }) => status?.message,
+    Message: (workflow) => messageOf(workflow),
   };
   const created = ({ metadata }) => Date.parse(metadata.creationTimestamp);
+  const list = (items) => {
+    const rows = items.filter((workflow) => matches(workflow, filter)).sort((a, b) => created(b) - created(a));
+    return html`
+      <div class="subheading">
+        <span class="muted">${count(rows.length, "workflow")}</span>
+        <input type="search" aria-label="Filter workflows" placeholder="Name, user, command or status" value=${filter} onInput=${(event) => setFilter(event.target.value)} />
+      </div>
+      ${
+        rows.length
+          ? html`<${Table} columns=${columns} rows=${rows} />`
+          : html`<${Empty} title="No workflow matches">Shorten or clear the filter.<//>`
+      }
+    `;
+  };
   return html`
     <${Heading} title="Workflows">${maySubmit && html`<a class="button primary" href="#/submit">Submit a workflow</a>`}<//>
     <${Card}>
       ${loaded(workflows, (items) =>
         items.length
-          ? html`<${Table} columns=${columns} rows=${items.toSorted((a, b) => created(b) - created(a))} />`
+          ? list(items)
           : html`<${Empty} title="No workflows">Start one with <code>gaggle workflow submit FILE</code> or <code>gaggle map</code>.<//>`,
       )}
     <//>

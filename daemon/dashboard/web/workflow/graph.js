@@ -3,7 +3,6 @@
 import dagre from "../vendor/dagre.js";
 import { html, useLayoutEffect, useMemo, useRef } from "../vendor/htm-preact.js";
 import { number, runTime } from "../format.js";
-import { useEvent } from "../live.js";
 import { Card, Empty, toneOf } from "../ui.js";
 import { MAX_BOXES, overallPhase, tally } from "./model.js";
 import { TaskBar } from "./tasks.js";
@@ -77,9 +76,8 @@ function Box({ box, x, y, selected, link }) {
   </a>`;
 }
 
-export function Graph({ graph: { boxes, edges }, selected, link }) {
+export function Graph({ graph: { boxes, edges }, isVertical, selected, link }) {
   const ids = [...boxes.keys()];
-  const isVertical = useEvent(window, "resize", () => innerWidth <= 700);
   const layout = useMemo(
     () => ids.length <= MAX_BOXES && layOut(ids, edges, isVertical),
     [JSON.stringify([ids, edges]), isVertical],

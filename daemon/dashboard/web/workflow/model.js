@@ -19,6 +19,9 @@ export const templateOf = (node) => node.templateName ?? node.templateRef?.templ
 const unitName = (name) => name.replace(ATTEMPT, "");
 const loopName = (name) => ITEM.test(unitName(name)) && unitName(name).replace(ITEM, "");
 
+const loopLabel = (name) => loopName(name).split(".").pop();
+const unitLabel = ({ name, displayName }) => (ATTEMPT.test(name) ? unitName(displayName) : displayName);
+
 /** The nodes by name. `isSuperseded` marks an attempt that was followed by another. */
 export function nodesOf(workflow) {
   const nodes = Object.values(workflow.status?.nodes ?? {}).sort((a, b) => naturalOrder(a.name, b.name));
@@ -40,9 +43,10 @@ export function withPods(nodes, pods) {
     let node = byName.get(name);
     // A new item of a collapsed loop needs no edges of its own.
     if (!node && loop && loops.get(loop)?.length > MAX_SIBLINGS && !metadata.deletionTimestamp) {
-      const { boundaryID, templateName, templateRef, displayName } = loops.get(loop)[0];
+      const { boundaryID, templateName, templateRef } = loops.get(loop)[0];
       const id = metadata.annotations["workflows.argoproj.io/node-id"];
-      const shown = loopName(displayName) + name.slice(loop.length);
+      const shown =
+        metadata.annotations["workflows.argoproj.io/display-name"] ?? loopLabel(name) + name.slice(loop.length);
       node = {
         id,
         name,
@@ -92,7 +96,7 @@ export function overallPhase(tasks) {
 }
 
 /** A function from a node to the box of its outermost large fan-out, if any. */
-function fanOuts(nodes, byId) {
+function fanOuts(nodes, byId, maxSiblings) {
   const parents = new Map(nodes.flatMap((node) => (node.children ?? []).map((child) => [child, node.id])));
   const families = new Map();
   const familyOf = new Map();
@@ -102,13 +106,13 @@ function fanOuts(nodes, byId) {
     if (!loop && !isSibling) continue;
     const id = loop ? `loop ${loop}` : `siblings ${templateOf(node)} ${parents.get(node.id)}`;
     if (!families.has(id))
-      families.set(id, { id, label: loop ? loopName(node.displayName) : templateOf(node), members: new Set() });
+      families.set(id, { id, label: loop ? loopLabel(node.name) : templateOf(node), members: new Set() });
     families.get(id).members.add(unitName(node.name));
     familyOf.set(unitName(node.name), families.get(id));
   }
   const outermost = (node) => {
     const family = node && familyOf.get(unitName(node.name));
-    return node && (outermost(byId.get(node.boundaryID)) || (family?.members.size > MAX_SIBLINGS && family));
+    return node && (outermost(byId.get(node.boundaryID)) || (family?.members.size > maxSiblings && family));
   };
   return outermost;
 }
@@ -139,10 +143,10 @@ function connect(nodes, byId, boxOf) {
 }
 
 /** A box is a task with its attempts, or a fan-out. If that gives too many, it is all tasks of a template. */
-export function graphOf(nodes) {
+export function graphOf(nodes, isNarrow) {
   const byId = new Map(nodes.map((node) => [node.id, node]));
-  const fanOut = fanOuts(nodes, byId);
-  const single = (node) => isTask(node) && { id: `task ${unitName(node.name)}`, label: unitName(node.displayName) };
+  const fanOut = fanOuts(nodes, byId, isNarrow ? 1 : MAX_SIBLINGS);
+  const single = (node) => isTask(node) && { id: `task ${unitName(node.name)}`, label: unitLabel(node) };
   const detailed = connect(nodes, byId, (node) => fanOut(node) || single(node));
   if (detailed.boxes.size <= MAX_BOXES) return detailed;
   return connect(

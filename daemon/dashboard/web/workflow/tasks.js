@@ -1,11 +1,19 @@
 // Lists of tasks, and the details of the selected task or box.
 
 import { html, useEffect, useRef, useState } from "../vendor/htm-preact.js";
+import { get, pathOf } from "../api.js";
 import { ago, route, runTime } from "../format.js";
+import { useLoad } from "../live.js";
 import { Log } from "../log.js";
 import { Badge, Bar, Card, Empty, Facts, Notice, Table, toneOf } from "../ui.js";
 import { artifactLink } from "./artifacts.js";
 import { isFailure, summary, tally, templateOf } from "./model.js";
+import { resultLink, runOf } from "./run.js";
+
+function result(workflow, task) {
+  const href = resultLink(workflow, task);
+  return href && html`<a href=${href}>Open</a>`;
+}
 
 export function TaskBar({ tasks }) {
   const parts = tally(tasks).map(([phase, amount]) => [toneOf(phase), amount]);
@@ -13,7 +21,7 @@ export function TaskBar({ tasks }) {
 }
 
 /** Failed tasks come first, then running ones. */
-export function TaskList({ tasks, link, first }) {
+export function TaskList({ workflow, tasks, link, first }) {
   const [filter, setFilter] = useState("");
   const words = filter.toLowerCase().split(" ");
   const matches = (task) =>
@@ -25,6 +33,7 @@ export function TaskList({ tasks, link, first }) {
     Status: (task) => html`<${Badge} label=${task.phase} />`,
     Node: (task) => task.hostNodeName,
     Duration: runTime,
+    Result: runOf(workflow).volume && ((task) => result(workflow, task)),
     Message: (task) => task.message,
   };
   return html`
@@ -57,13 +66,20 @@ function Values({ title, values = {}, artifact }) {
   </div>`;
 }
 
-function Task({ task, namespace, link }) {
+function Task({ workflow, task, link }) {
+  const { namespace } = workflow.metadata;
+  const path = task.podName && pathOf("pods", namespace, task.podName);
+  const pod = useLoad(path ? `${path} ${task.phase}` : null, (signal) => get(path, { signal })).data;
+  const ended = pod?.status.containerStatuses?.[0].state.terminated;
   const facts = {
     Status: html`<${Badge} label=${task.phase} />`,
     Node: task.hostNodeName,
     Template: templateOf(task),
     Started: ago(task.startedAt),
     Duration: runTime(task),
+    "Run time": ended && runTime(ended),
+    "Peak use": pod?.status.conditions?.find(({ type }) => type === "gaggle.dev/PeakUse")?.message,
+    Result: result(workflow, task),
     Pod: task.podName && html`<a href=${route(["pods", namespace, task.podName])}>${task.podName}</a>`,
   };
   return html`
@@ -77,7 +93,7 @@ function Task({ task, namespace, link }) {
   `;
 }
 
-export function Selection({ id, graph, tasks, namespace, link }) {
+export function Selection({ id, graph, tasks, workflow, link }) {
   const task = tasks.find((entry) => entry.id === id);
   const box = graph.boxes.get(id);
   const panel = useRef();
@@ -86,7 +102,7 @@ export function Selection({ id, graph, tasks, namespace, link }) {
   const close = (event) => event.key === "Escape" && (location.hash = link());
   return html`<div class="selection" tabindex="-1" ref=${panel} onKeyDown=${close}>
     <${Card} title=${task?.displayName ?? box.label} actions=${html`<a class="button" href=${link()}>Close</a>`}>
-      ${task ? html`<${Task} task=${task} namespace=${namespace} link=${link} />` : html`<${TaskList} tasks=${box.tasks} link=${link} first=${10} />`}
+      ${task ? html`<${Task} workflow=${workflow} task=${task} link=${link} />` : html`<${TaskList} workflow=${workflow} tasks=${box.tasks} link=${link} first=${10} />`}
     <//>
   </div>`;
 }
