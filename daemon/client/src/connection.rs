@@ -316,7 +316,7 @@ pub fn read_kubeconfig(place: &Place, file: &Path) -> anyhow::Result<String> {
     let said = match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory => format!(
             "no gaggle daemon has run with the data directory {}: start one with `gaggle up`, or name the \
-             directory of the one that runs with --data-dir DIR{}",
+             directory of the one that runs with --data-dir DIR{}. For a cluster elsewhere, pass --kubeconfig FILE",
             dir.display(),
             root_hint(place)
         ),

@@ -44,7 +44,7 @@ pub use kubectl::advice as kubectl_advice;
 
 use clap::{Args, Subcommand};
 use failure::Usage;
-use gaggle_base::paths::Account;
+use gaggle_base::paths::{Account, admin_kubeconfig};
 use std::path::PathBuf;
 
 /// Which daemon is meant.
@@ -54,7 +54,7 @@ pub struct Place {
     /// Where the node keeps its data [default: /var/lib/gaggle for root, else ~/.local/share/gaggle]
     #[arg(long, global = true, value_name = "DIR", env = "GAGGLE_DATA_DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Reach the API by this kubeconfig instead of the one in the data directory
+    /// Reach the API by this kubeconfig instead of the one in the data directory [default without a daemon: $KUBECONFIG]
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
 }
@@ -64,6 +64,19 @@ impl Place {
         let dir = self.data_dir.clone().or_else(|| Account::current().data_dir());
         let remedy = "there is no home directory to keep the node's data in: name one with --data-dir DIR";
         dir.ok_or_else(|| Usage(remedy.into()))
+    }
+
+    /// With the first file in `$KUBECONFIG`, unless a kubeconfig is named already.
+    fn with_kubeconfig_variable(mut self) -> Self {
+        let listed = || std::env::split_paths(&std::env::var_os("KUBECONFIG")?).find(|file| file.is_file());
+        self.kubeconfig = self.kubeconfig.or_else(listed);
+        self
+    }
+
+    /// Whether it names no data directory, and this user has never run a daemon here.
+    fn has_no_daemon(&self) -> bool {
+        let has_run = |dir: PathBuf| admin_kubeconfig(&dir).try_exists().unwrap_or(true);
+        self.data_dir.is_none() && !self.data_dir().is_ok_and(has_run)
     }
 }
 
@@ -102,6 +115,12 @@ pub fn parse_as_argo() -> Option<(Place, Command)> {
 }
 
 pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
+    // These two act on the node that answers, which must not be someone else's by accident.
+    let is_local = matches!(command, Command::Pause(_) | Command::Resume(_));
+    let place = &match place.has_no_daemon() && !is_local {
+        true => place.clone().with_kubeconfig_variable(),
+        false => place.clone(),
+    };
     match command {
         Command::Pause(args) => pause::pause(place, args).await,
         Command::Resume(args) => pause::resume(place, args).await,

@@ -10,6 +10,12 @@ pub fn invoker() -> Option<User> {
     User::from_uid(Uid::from_raw(uid)).ok()?
 }
 
+/// Whoever typed the command, unless that is root.
+pub fn login_name() -> Option<String> {
+    let user = invoker().or_else(|| User::from_uid(unistd::geteuid()).ok()?)?;
+    (!user.uid.is_root()).then_some(user.name)
+}
+
 /// As [`std::fs::create_dir_all`], and gives the new directories to the invoker.
 pub fn create_dir_all(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;

@@ -126,13 +126,18 @@ fn missing(totals: &Totals) -> Option<String> {
         .then(|| format!("these nodes did not answer and are not counted: {}", totals.missing.join(", ")))
 }
 
-/// A table of the peak use of a Job's or Workflow's containers. It is empty if there is none, or none to be had: an older
-/// daemon or a narrow role must not spoil the rest of the output.
-pub(super) async fn peaks(connection: &Connection, object: &Value) -> Vec<Vec<String>> {
+/// The use of a Job's or Workflow's containers. It is empty if there is none, or none to be had: an older daemon or a
+/// narrow role must not spoil the rest of the output.
+pub(super) async fn of_owner(connection: &Connection, object: &Value) -> Totals {
     let field = |name: &str| object["metadata"][name].as_str();
     let query =
         Query::default().with_some("owner", field("uid")).with_some("since", field("creationTimestamp"));
-    let totals = fetch(connection, field("namespace"), query).await.unwrap_or_default();
+    fetch(connection, field("namespace"), query).await.unwrap_or_default()
+}
+
+/// A table of the peaks in [`of_owner`].
+pub(super) async fn peaks(connection: &Connection, object: &Value) -> Vec<Vec<String>> {
+    let totals = of_owner(connection, object).await;
     let cpu = |millicores: u64| if millicores == 0 { "-".to_owned() } else { format!("{millicores}m") };
     let memory =
         |bytes: u64| if bytes == 0 { "-".to_owned() } else { format!("{}Mi", bytes.div_ceil(1 << 20)) };

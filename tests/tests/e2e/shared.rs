@@ -40,3 +40,19 @@ fn commands_and_map() {
         ],
     );
 }
+
+#[test]
+fn map_keys_and_random_edits() {
+    share(
+        2,
+        scenarios![
+            commands::map::cases::results_are_what_their_keys_say,
+            commands::map::model::random_edits_end_as_a_run_from_nothing,
+        ],
+    );
+}
+
+#[test]
+fn map_environment_and_control() {
+    share(2, scenarios![commands::map::cases::runs_have_an_environment_and_can_be_controlled]);
+}

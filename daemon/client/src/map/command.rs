@@ -1,8 +1,12 @@
 //! The user's command with its placeholders, and how text reaches the container unchanged. Pure.
 
-use super::inputs::{Input, Source};
-use std::ffi::{OsStr, OsString};
+use super::args::is_identifier;
+use super::grid::Item;
+use super::inputs::Source;
+use super::pod::Step;
+use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 
 const INPUT: &str = "{input}";
 const INPUTS: &str = "{inputs}";
@@ -13,70 +17,150 @@ const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ash", "zsh"];
 pub struct Command {
     pub words: Vec<String>,
     pub reduce: Option<String>,
-    /// A placeholder stands inside code, as in `sh -c 'cat {input}'`, where no quoting is right for every language.
-    is_script: bool,
+    /// The placeholders of the parameters that it uses, with their braces.
+    parameters: Vec<String>,
+    /// Placeholders that stand inside code, as in `sh -c 'cat {input}'`, where no quoting is right for every language.
+    in_code: Vec<String>,
 }
 
 impl Command {
-    pub fn parse(words: &[String], reduce: Option<&str>) -> Result<Self, String> {
-        if !words.iter().any(|word| has(word, INPUT)) {
-            return Err(
-                "the command must name its file with {input}, as in: -- python skim.py {input} {output}"
-                    .into(),
-            );
+    pub fn parse(
+        words: &[String],
+        reduce: Option<&str>,
+        parameters: &[&str],
+        has_inputs: bool,
+    ) -> Result<Self, String> {
+        let uses = |placeholder: &str| words.iter().any(|word| has(word, placeholder));
+        match (has_inputs, uses(INPUT)) {
+            (true, false) => {
+                return Err(
+                    "the command must name its file with {input}, as in: -- python skim.py {input} {output}"
+                        .into(),
+                );
+            }
+            (false, true) => return Err("the command has {input}, but no input file is named".into()),
+            _ => {}
         }
         if reduce.is_some_and(|line| !has(line, INPUTS)) {
             return Err(
                 "--reduce must name the results with {inputs}, as in: 'hadd {output} {inputs}'".into()
             );
         }
+        let mut parameters: Vec<_> = parameters.iter().map(|name| format!("{{{name}}}")).collect();
+        if let Some(name) = parameters.iter().find(|name| reduce.is_some_and(|line| has(line, name))) {
+            return Err(format!("--reduce runs once for all values, so it cannot use {name}"));
+        }
+        parameters.retain(|placeholder| uses(placeholder));
+        let all: Vec<_> = [INPUT, OUTPUT]
+            .into_iter()
+            .chain(parameters.iter().map(String::as_str))
+            .map(|name| (name, ""))
+            .collect();
         let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
-        let is_script = words.iter().enumerate().any(|(index, word)| {
-            let rest = fill(word, &[(INPUT, ""), (OUTPUT, "")], str::to_owned);
-            let before = &words[..index];
+        let code = words.iter().enumerate().filter(|(index, word)| {
+            let before = &words[..*index];
             let is_shell_line = before.iter().any(is_shell)
                 && before.last().is_some_and(|flag| flag.starts_with('-') && flag.ends_with('c'));
-            rest != *word && (is_shell_line || !is_plain(&rest))
+            is_shell_line || !is_plain(&fill(word, &all, str::to_owned))
         });
-        Ok(Self { words: words.to_vec(), reduce: reduce.map(str::to_owned), is_script })
+        let in_code = all.iter().filter(|(name, _)| code.clone().any(|(_, word)| has(word, name)));
+        let in_code = in_code.map(|(name, _)| (*name).to_owned()).collect();
+        Ok(Self { words: words.to_vec(), reduce: reduce.map(str::to_owned), parameters, in_code })
     }
 
-    /// Refuses an address that code could misread. A file gets a plain name instead.
-    pub fn check(&self, input: &Input) -> Result<(), String> {
-        match &input.source {
-            Source::Address(address) if self.is_script && !is_plain(address) => Err(format!(
-                "the address of {input} has characters that a script would misread; make {{input}} an argument \
-                 of its own, as in: sh -c 'curl \"$1\"' sh {{input}}"
+    /// The names of the parameters that it uses.
+    pub fn parameters(&self) -> impl Iterator<Item = &str> {
+        self.parameters.iter().map(|placeholder| &placeholder[1..placeholder.len() - 1])
+    }
+
+    pub fn uses(&self, parameter: &str) -> bool {
+        self.parameters().any(|name| name == parameter)
+    }
+
+    /// A `{name}` that looks like a placeholder and is none.
+    pub fn unknown_placeholder(&self, known: &[&str]) -> Option<&str> {
+        let opened =
+            self.words.iter().flat_map(|word| word.match_indices('{').map(move |(at, _)| word.split_at(at)));
+        let names = opened
+            .filter(|(before, _)| !before.ends_with('$'))
+            .filter_map(|(_, rest)| rest[1..].split_once('}'));
+        names
+            .map(|(name, _)| name)
+            .find(|name| is_identifier(name) && !matches!(*name, "input" | "output") && !known.contains(name))
+    }
+
+    fn is_in_code(&self, placeholder: &str) -> bool {
+        self.in_code.iter().any(|name| name == placeholder)
+    }
+
+    /// Refuses text that code could misread. An uploaded file gets a plain name instead.
+    pub fn check(&self, item: &Item) -> Result<(), String> {
+        let input = item.input.as_ref().and_then(|input| match &input.source {
+            Source::File(_) => None,
+            Source::Address(address) => Some((INPUT, address.as_str().into())),
+            Source::Volume(file) => Some((INPUT, file.path.to_string_lossy())),
+        });
+        let values = self
+            .parameters
+            .iter()
+            .zip(self.parameters())
+            .map(|(placeholder, name)| (placeholder.as_str(), item.value(name).into()));
+        let is_safe = |text: &str| !text.is_empty() && is_plain(&text.replace(char::is_alphanumeric, ""));
+        match input.into_iter().chain(values).find(|(name, text)| self.is_in_code(name) && !is_safe(text)) {
+            Some((name, _)) => Err(format!(
+                "{item}: {name} is empty or has characters that a script would misread; make it an argument of its \
+                 own, as in: sh -c 'program \"$1\"' sh {name}"
             )),
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 
-    /// The name that a file has in the container. It is never hidden, since results are found with `*`.
-    pub fn name_inside(&self, name: &OsStr) -> OsString {
+    /// The relative path that a file has in the container. No part is hidden, since results are found with `*`.
+    pub fn path_inside(&self, path: &Path) -> PathBuf {
+        let is_script = self.is_in_code(INPUT) || self.is_in_code(OUTPUT);
         let is_kept = |(index, byte): (usize, u8)| match byte {
             b'.' => index > 0,
-            _ => !self.is_script || byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+'),
+            _ => !is_script || byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+'),
         };
-        let bytes = name.as_bytes().iter().copied().enumerate();
-        OsStr::from_bytes(&bytes.map(|at| if is_kept(at) { at.1 } else { b'_' }).collect::<Vec<_>>()).into()
+        let plain = |name: &OsStr| {
+            let bytes = name.as_bytes().iter().copied().enumerate();
+            OsStr::from_bytes(&bytes.map(|at| if is_kept(at) { at.1 } else { b'_' }).collect::<Vec<_>>())
+                .to_owned()
+        };
+        path.iter().map(plain).collect()
     }
 
-    /// The file for standard output or `-`, and then the command. `input` and `output` are escaped already.
-    pub fn map_args(&self, input: &str, output: &str) -> Vec<String> {
-        let writes = self.words.iter().any(|word| has(word, OUTPUT));
-        let words =
-            self.words.iter().map(|word| fill(word, &[(INPUT, input), (OUTPUT, output)], escape_text));
-        [if writes { "-" } else { output }.to_owned()].into_iter().chain(words).collect()
+    /// Otherwise the step's standard output is its result.
+    pub fn writes_output(&self, step: Step) -> bool {
+        match step {
+            Step::Map => self.words.iter().any(|word| has(word, OUTPUT)),
+            Step::Reduce => self.reduce.iter().any(|line| has(line, OUTPUT)),
+        }
     }
 
-    /// The same for the reduce step. The file `list` holds one pattern for the results of each input.
-    pub fn reduce_args(&self, list: &str, output: &str) -> Option<Vec<String>> {
-        let line = self.reduce.as_ref()?.replace("\"{inputs}\"", INPUTS).replace("'{inputs}'", INPUTS);
-        let stdout = if has(&line, OUTPUT) { "-" } else { output };
+    /// The escaped command. `value` stands for a parameter, by its place in [`Self::parameters`]. All three are escaped already.
+    pub fn map_words(&self, input: &str, output: &str, value: impl Fn(usize) -> String) -> Vec<String> {
+        let values: Vec<_> = (0..self.parameters.len()).map(value).collect();
+        let parameters =
+            self.parameters.iter().zip(&values).map(|(name, value)| (name.as_str(), value.as_str()));
+        let all: Vec<_> = [(INPUT, input), (OUTPUT, output)].into_iter().chain(parameters).collect();
+        self.words.iter().map(|word| fill(word, &all, escape_text)).collect()
+    }
+
+    /// The same for the reduce step. The file `list` holds one pattern for the results of each task.
+    pub fn reduce_words(&self, list: &str, output: &str) -> Vec<String> {
+        let line = self
+            .reduce
+            .as_deref()
+            .unwrap_or_default()
+            .replace("\"{inputs}\"", INPUTS)
+            .replace("'{inputs}'", INPUTS);
         let line = fill(&line, &[(INPUTS, "\"$@\""), (OUTPUT, output)], str::to_owned);
-        let script = format!("read -r all < {list} || exit; set -- $all; {line}");
-        Some(vec![stdout.into(), "sh".into(), "-c".into(), escape_text(&script)])
+        vec![
+            "sh".into(),
+            "-c".into(),
+            escape_text(&format!("read -r all < {list} || exit; set -- $all; {line}")),
+        ]
     }
 }
 
@@ -132,7 +216,8 @@ mod tests {
     use super::*;
 
     fn command(words: &[&str]) -> Command {
-        Command::parse(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>(), None).unwrap()
+        Command::parse(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>(), None, &["n"], true)
+            .unwrap()
     }
 
     #[test]
@@ -145,14 +230,27 @@ mod tests {
             (&["/bin/bash", "-ec", "{input}"], "a___b_.txt"),
             (&["root", "-q", "skim.C(\"{output}\")", "{input}"], "a___b_.txt"),
         ] {
-            assert_eq!(command(words).name_inside("a $(b).txt".as_ref()), name, "{words:?}");
+            assert_eq!(command(words).path_inside("a $(b).txt".as_ref()), Path::new(name), "{words:?}");
         }
-        assert_eq!(command(&["cat", "{input}"]).name_inside(".a.b".as_ref()), "_a.b");
+        assert_eq!(command(&["cat", "{input}"]).path_inside(".d/.a.b".as_ref()), Path::new("_d/_a.b"));
     }
 
     #[test]
     fn only_placeholders_are_replaced() {
-        let args = command(&["x", "{{{input}}}", "${output} $(HOME)"]).map_args("{output}", "OUT");
-        assert_eq!(args, ["OUT", "x", r"\0173\0173{output}\0175\0175", r"$$\0173output\0175 $$(HOME)"]);
+        let command = command(&["x", "{{{input}}}", "${output} $(HOME)", "{n}{m}${k}"]);
+        let words = command.map_words("{n}", "OUT", |_| "{input}".into());
+        let last = r"{input}\0173m\0175$$\0173k\0175";
+        assert_eq!(words, ["x", r"\0173\0173{n}\0175\0175", r"$$\0173output\0175 $$(HOME)", last]);
+        assert_eq!(command.unknown_placeholder(&["n"]), Some("m"));
+    }
+
+    #[test]
+    fn a_value_that_code_would_misread_needs_an_argument_of_its_own() {
+        for (value, is_safe) in [("-1.5e3", true), ("µ", true), ("a b", false), ("$(x)", false), ("", false)]
+        {
+            let item = Item { values: vec![("n".into(), value.into())], ..Item::default() };
+            assert_eq!(command(&["sh", "-c", "x {n}", "{input}"]).check(&item).is_ok(), is_safe, "{value}");
+            assert_eq!(command(&["sh", "-c", "x {input}", "--n={n}"]).check(&item), Ok(()));
+        }
     }
 }

@@ -1,49 +1,60 @@
-//! Which build an image name stands for, so that a rebuilt image makes its results outdated.
+//! Which build an image name stands for, so that all tasks run it and a rebuilt image makes its results outdated.
 
 use super::MapArgs;
-use super::workflow::resources;
+use super::preflight::Preflight;
 use crate::connection::JSON;
-use crate::run::started;
 use crate::target::Query;
 use crate::workflow::client::Client;
-use crate::workflow::text;
-use anyhow::{Context, Result};
-use axum::http::Method;
-use serde_json::json;
+use crate::workflow::watch::printable;
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use std::collections::BTreeMap;
 
-/// `None` while no node has the image.
-pub async fn known_id(client: &Client, image: &str) -> Result<Option<String>> {
-    if image.contains("sha256:") {
-        return Ok(Some(image.into()));
-    }
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct Image {
+    /// Stands for the image in keys. Empty while no node has it.
+    #[serde(skip)]
+    pub id: String,
+    /// Ids by architecture. Empty for a name with a digest.
+    pub builds: BTreeMap<String, String>,
+    /// `None` if no node that has the image answers.
+    pub entrypoint: Option<Vec<String>>,
+}
+
+/// What the nodes know of the image now.
+pub async fn look_up(client: &Client, name: &str) -> Result<Image> {
     let path = format!("/gaggle/v1/namespaces/{}/image-builds", client.namespace);
-    let answer = client.connection.get(&Query::default().with("name", image).on(&path), JSON).await?;
-    let builds = &answer["builds"];
-    Ok(builds.as_object().is_some_and(|builds| !builds.is_empty()).then(|| builds.to_string()))
+    let mut image: Image = serde_json::from_value(
+        client.connection.get(&Query::default().with("name", name).on(&path), JSON).await?,
+    )?;
+    if name.contains("sha256:") {
+        image.id = name.into();
+    } else if !image.builds.is_empty() {
+        image.id = serde_json::to_string(&image.builds)?;
+    }
+    Ok(image)
 }
 
 /// Has a node pull the image if none has it. A misspelt name fails here, before anything is uploaded.
-pub async fn id(client: &Client, args: &MapArgs) -> Result<String> {
-    let image = &args.image;
-    if let Some(id) = known_id(client, image).await? {
-        return Ok(id);
+pub async fn resolve(client: &Client, args: &MapArgs, preflight: &Preflight<'_>) -> Result<Image> {
+    let name = &args.image;
+    let is_complete =
+        |image: &Image| !image.id.is_empty() && (image.entrypoint.is_some() || !args.keep_entrypoint);
+    let mut image = look_up(client, name).await?;
+    if !is_complete(&image) {
+        preflight.pull().await?;
+        image = look_up(client, name).await?;
     }
-    eprintln!("no node has {image} yet; pulling it");
-    let container =
-        json!({"name": "pull", "image": image, "command": ["sh", "-c", ":"], "resources": resources(args)});
-    let pod = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"generateName": "map-pull-"},
-        "spec": {"restartPolicy": "Never", "containers": [container]},
-    });
-    let (connection, pods) = (&client.connection, format!("/api/v1/namespaces/{}/pods", client.namespace));
-    let pod = connection.write(Method::POST, &pods, JSON, &pod).await?;
-    let name = text(&pod["metadata"]["name"]);
-    let pulled = started(connection, &pods, name).await;
-    connection.write(Method::DELETE, &format!("{pods}/{name}"), JSON, &json!({})).await?;
-    pulled.with_context(|| {
-        format!("cannot get the image {image}: build it on a node, or use `gaggle image load`")
-    })?;
-    known_id(client, image)
-        .await?
-        .with_context(|| format!("no node reports the image {image}; see `gaggle image ls`"))
+    ensure!(!image.id.is_empty(), "no node reports the image {name}; see `gaggle image ls`");
+    if args.keep_entrypoint {
+        image.entrypoint.as_ref().with_context(|| {
+            format!("no node tells the entrypoint of {name}; upgrade gaggle on the nodes")
+        })?;
+    } else if let Some(skipped) = image.entrypoint.as_ref().filter(|words| !args.command.starts_with(words)) {
+        eprintln!(
+            "the image's entrypoint ({}) is skipped; --keep-entrypoint runs the command through it",
+            printable(&skipped.join(" "))
+        );
+    }
+    Ok(image)
 }

@@ -1,85 +1,198 @@
 //! The inputs of a run, from the command line and from a list, and the names of their results.
 
+use super::digest::of_entry;
 use crate::manifests::{read_file, source_name};
-use crate::volume::printable;
+use crate::volume::{Remote, below, path_of, printable};
+use crate::workflow::client::Client;
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use gaggle_base::listing::Kind;
 use gaggle_model::format::document;
+use gaggle_sched::storage::is_valid_handle;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::mem::discriminant;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Source {
     File(PathBuf),
     /// The container reads it itself.
     Address(String),
+    Volume(VolumeFile),
+}
+
+/// A file that is in a shared volume already.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct VolumeFile {
+    pub volume: String,
+    pub path: PathBuf,
+    /// See [`of_entry`].
+    pub content: String,
 }
 
 #[derive(Debug)]
 pub struct Input {
     pub source: Source,
+    /// Its whole path, without an address's credentials and query, which may be secret.
+    pub origin: PathBuf,
     /// Its path below the directory that all inputs share. The result gets the same below `--output`.
     pub relative: PathBuf,
 }
 
-/// Without an address's credentials and query, which may be secret.
-impl fmt::Display for Input {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&printable(match &self.source {
-            Source::File(path) => path,
-            Source::Address(_) => &self.relative,
-        }))
+/// An argument, a line or a cell that names inputs.
+#[derive(Debug)]
+pub enum Named {
+    Input(Input),
+    InVolume { volume: String, pattern: PathBuf },
+}
+
+/// A file's device and inode.
+pub type FileId = (u64, u64);
+
+pub fn file_id(path: &Path) -> Option<FileId> {
+    std::fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()))
+}
+
+impl Input {
+    fn new(source: Source, origin: PathBuf) -> Self {
+        Self { source, relative: origin.clone(), origin }
+    }
+
+    /// The same however the input was spelt.
+    pub fn identity(&self) -> Source {
+        match &self.source {
+            Source::File(_) => Source::File(self.origin.clone()),
+            other => other.clone(),
+        }
     }
 }
 
-pub fn gather(files: &[PathBuf], list: Option<&Path>) -> Result<Vec<Input>> {
-    let mut inputs = files.iter().map(|file| locate(file)).collect::<Result<Vec<_>>>()?;
-    if let Some(list) = list {
-        let name = source_name(list);
-        let listed = parse_list(&read_file(list)?).with_context(|| name.clone())?;
-        ensure!(!listed.is_empty(), "{name} lists no input");
-        inputs.extend(listed);
-    }
-    let mut seen = HashSet::new();
-    inputs.retain(|input| {
-        let identity = match &input.source {
-            Source::File(_) => Source::File(input.relative.clone()),
-            address => address.clone(),
-        };
-        let is_new = seen.insert(identity);
-        if !is_new {
-            eprintln!("Warning: {input} is named more than once; it counts once");
+impl fmt::Display for Input {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.source {
+            Source::File(path) => f.write_str(&printable(path)),
+            Source::Address(_) => f.write_str(&printable(&self.relative)),
+            Source::Volume(file) => write!(f, "{}:{}", file.volume, printable(&file.path)),
         }
-        is_new
-    });
-    shorten(&mut inputs);
+    }
+}
+
+/// The inputs with their relative paths, each after the index of what names it.
+pub async fn resolve(named: Vec<Named>, client: &Result<Client>) -> Result<Vec<(usize, Input)>> {
+    let mut inputs = Vec::new();
+    for (index, named) in named.into_iter().enumerate() {
+        match named {
+            Named::Input(input) => inputs.push((index, input)),
+            Named::InVolume { volume, pattern } => {
+                let found = async {
+                    in_volume(client.as_ref().map_err(|error| anyhow!("{error:#}"))?, &volume, &pattern).await
+                };
+                let found =
+                    found.await.with_context(|| format!("cannot read {volume}:{}", printable(&pattern)))?;
+                inputs.extend(found.into_iter().map(|input| (index, input)));
+            }
+        }
+    }
+    shorten(inputs.iter_mut().map(|(_, input)| input).collect());
     Ok(inputs)
 }
 
-fn parse_list(bytes: &[u8]) -> Result<Vec<Input>> {
+/// The file of that name, or else those that match it as a shell's pattern, sorted.
+async fn in_volume(client: &Client, volume: &str, pattern: &Path) -> Result<Vec<Input>> {
+    let root = Remote::parse(&client.connection, &client.namespace, volume.as_ref())?;
+    let mut directory = pattern.to_owned();
+    let mut entries = root.join(pattern).list_if_present(0).await?;
+    if entries.is_empty() {
+        directory =
+            pattern.iter().take_while(|name| !name.to_string_lossy().contains(['*', '?', '['])).collect();
+        let rest = pattern.strip_prefix(&directory)?;
+        let glob = glob::Pattern::new(&rest.to_string_lossy())?;
+        let options = glob::MatchOptions {
+            require_literal_separator: true,
+            require_literal_leading_dot: true,
+            case_sensitive: true,
+        };
+        let is_deep = rest.iter().any(|name| name == "**");
+        entries = root
+            .join(&directory)
+            .list(if is_deep { u32::MAX } else { rest.iter().count().try_into()? })
+            .await?;
+        entries.retain(|entry| {
+            !entry.path.is_empty() && glob.matches_with(&path_of(&entry.path).to_string_lossy(), options)
+        });
+        ensure!(
+            !entries.is_empty(),
+            "no file matches; see `gaggle volume ls {volume}:{}`",
+            printable(&directory)
+        );
+        entries.sort_by(|a, b| a.path.cmp(&b.path));
+    }
+    let inputs = entries.iter().map(|entry| {
+        let path = below(&directory, &path_of(&entry.path));
+        let shown = format!("{volume}:{}", printable(&path));
+        ensure!(
+            entry.kind != Kind::Directory,
+            "{shown} is a directory; name its files, as in '{volume}:{}'",
+            printable(&path.join("*.root"))
+        );
+        ensure!(entry.kind == Kind::File, "{shown} is not a regular file");
+        let origin = Path::new(volume).join(&path);
+        Ok(Input::new(
+            Source::Volume(VolumeFile { volume: volume.into(), path, content: of_entry(entry) }),
+            origin,
+        ))
+    });
+    inputs.collect()
+}
+
+/// Reads a file with one entry a line.
+pub fn read_list<T>(list: &Path, parse: impl Fn(&str) -> Result<T>) -> Result<Vec<T>> {
+    let name = source_name(list);
+    let listed = parse_list(&read_file(list)?, parse).with_context(|| name.clone())?;
+    ensure!(!listed.is_empty(), "{name} lists no input");
+    Ok(listed)
+}
+
+fn parse_list<T>(bytes: &[u8], parse: impl Fn(&str) -> Result<T>) -> Result<Vec<T>> {
     let text = document::decode(bytes).map_err(|why| anyhow!(why))?;
     let unified = text.as_str().replace("\r\n", "\n");
     let lines = unified.split(['\n', '\r']).map(|line| line.trim_start_matches('\u{feff}').trim()).zip(1..);
-    let inputs =
+    let entries =
         lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')).map(|(line, number)| {
             ensure!(!text.is_damaged(line), "line {number}: not valid UTF-8; save the list as UTF-8");
             // A spreadsheet puts cells in quotes.
             let unquoted = line.strip_prefix('"').and_then(|line| line.strip_suffix('"'));
             let line = unquoted.filter(|inner| !inner.contains('"')).unwrap_or(line);
-            locate(Path::new(line)).with_context(|| format!("line {number}"))
+            parse(line).with_context(|| format!("line {number}"))
         });
-    inputs.collect()
+    entries.collect()
 }
 
-/// An input with its whole path as `relative`.
-fn locate(given: &Path) -> Result<Input> {
-    if let Some(address) = given.to_str().filter(|text| text.contains("://")) {
-        let relative = path_of_address(address).context(
+/// A local file wins over a volume's file of the same spelling.
+pub fn locate(given: &Path) -> Result<Named> {
+    let text = given.to_str().unwrap_or_default();
+    if text.contains("://") {
+        let path = path_of_address(text).context(
             "not one address such as root://host//path/a.root; write one a line, and a space as %20",
         )?;
-        return Ok(Input { source: Source::Address(address.into()), relative });
+        return Ok(Named::Input(Input::new(Source::Address(text.into()), path)));
     }
-    let (shown, unreadable) = (printable(given), || format!("cannot read {}", printable(given)));
+    if let Some((volume, path)) =
+        text.split_once(':').filter(|(volume, _)| is_valid_handle(volume) && !given.exists())
+    {
+        let steps = Path::new(path)
+            .components()
+            .filter(|step| !matches!(step, Component::RootDir | Component::CurDir));
+        return Ok(Named::InVolume { volume: volume.into(), pattern: steps.collect() });
+    }
+    let shown = printable(given);
+    let hint = if text.parse::<f64>().is_ok() || text.contains([' ', '\t', ',']) {
+        " (for values, use --param or --params)"
+    } else {
+        ""
+    };
+    let unreadable = || format!("cannot read {shown}{hint}");
     let metadata = std::fs::metadata(given).with_context(unreadable)?;
     if metadata.is_dir() {
         bail!("{shown} is a directory; name its files, as in {}", printable(&given.join("*")));
@@ -88,10 +201,10 @@ fn locate(given: &Path) -> Result<Input> {
     // A link keeps its own name.
     let directory =
         Path::new(".").join(given.parent().unwrap_or(given)).canonicalize().with_context(unreadable)?;
-    Ok(Input {
-        source: Source::File(given.into()),
-        relative: directory.join(given.file_name().unwrap_or_default()),
-    })
+    Ok(Named::Input(Input::new(
+        Source::File(given.into()),
+        directory.join(given.file_name().unwrap_or_default()),
+    )))
 }
 
 fn path_of_address(address: &str) -> Option<PathBuf> {
@@ -107,12 +220,12 @@ fn path_of_address(address: &str) -> Option<PathBuf> {
     (is_scheme && is_whole && path.file_name().is_some()).then_some(path)
 }
 
-/// Drops the directories that all files share, and those that all addresses share. Addresses that are then equal, such as
-/// those that differ in their query, get a hash before their name.
-fn shorten(inputs: &mut [Input]) {
-    let is_file = |input: &Input| matches!(input.source, Source::File(_));
-    for files in [true, false] {
-        let mut group: Vec<_> = inputs.iter_mut().filter(|input| is_file(input) == files).collect();
+/// Drops the directories that all inputs of one kind share. Addresses that are then equal, such as those that differ in
+/// their query, get a hash before their name.
+fn shorten(mut inputs: Vec<&mut Input>) {
+    for kind in inputs.iter().map(|input| discriminant(&input.source)).collect::<HashSet<_>>() {
+        let mut group: Vec<_> =
+            inputs.iter_mut().filter(|input| discriminant(&input.source) == kind).collect();
         let Some(first) = group.first().map(|input| input.relative.clone()) else { continue };
         let is_shared = |dir: &&Path| {
             group.iter().all(|input| input.relative.parent().is_some_and(|own| own.starts_with(dir)))
@@ -122,9 +235,11 @@ fn shorten(inputs: &mut [Input]) {
             input.relative = input.relative.components().skip(shared.components().count()).collect();
         }
     }
-    let mut uses = HashMap::<PathBuf, usize>::new();
-    inputs.iter().for_each(|input| *uses.entry(input.relative.clone()).or_default() += 1);
-    for input in inputs.iter_mut().filter(|input| uses[&input.relative] > 1) {
+    let mut uses = HashMap::<PathBuf, HashSet<Source>>::new();
+    for input in &inputs {
+        uses.entry(input.relative.clone()).or_default().insert(input.identity());
+    }
+    for input in inputs.into_iter().filter(|input| uses[&input.relative].len() > 1) {
         if let Source::Address(address) = &input.source {
             let name = input.relative.file_name().unwrap_or_default().to_string_lossy();
             let name = format!("{:.8}-{name}", blake3::hash(address.as_bytes()).to_hex().as_str());
@@ -138,8 +253,11 @@ mod tests {
     use super::*;
 
     fn names(list: impl AsRef<[u8]>) -> Result<Vec<String>> {
-        let mut inputs = parse_list(list.as_ref())?;
-        shorten(&mut inputs);
+        let mut inputs = parse_list(list.as_ref(), |line| match locate(line.as_ref())? {
+            Named::Input(input) => Ok(input),
+            other => panic!("{other:?}"),
+        })?;
+        shorten(inputs.iter_mut().collect());
         Ok(inputs.iter().map(ToString::to_string).collect())
     }
 

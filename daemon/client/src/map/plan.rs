@@ -1,134 +1,164 @@
 //! The tasks of a run. A task's key is a hash of everything that its result depends on.
 
+use super::MapArgs;
 use super::command::Command;
-use super::inputs::{Input, Source};
-use crate::volume::{below, printable, walk};
-use anyhow::{Context, Result, ensure};
+use super::digest::{Hashed, digest};
+use super::grid::Item;
+use super::image::Image;
+use super::includes::{self, Includes};
+use super::inputs::Source;
+use crate::volume::Local;
+use anyhow::Result;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use std::collections::{BTreeMap, HashSet};
-use std::ffi::OsString;
-use std::fs::{self, File};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 pub struct Plan {
     pub command: Command,
-    /// One per input, in their order. Inputs with equal names and contents share a key.
+    pub environment: Environment,
+    /// In the order of the inputs. Their keys are distinct.
     pub tasks: Vec<Task>,
     pub includes: Option<Includes>,
-    pub reduce_key: Option<String>,
-    /// Of each file when it was hashed.
-    stamps: BTreeMap<PathBuf, Stamp>,
+    pub hashed: Hashed,
+    by_key: HashMap<String, usize>,
+}
+
+/// What all tasks have in common, besides the command and the included files.
+pub struct Environment {
+    pub image: Image,
+    /// The words before the command.
+    pub entrypoint: Vec<String>,
+    pub variables: BTreeMap<String, Vec<u8>>,
+    /// A hash of those and of the mounts. `None` if there is nothing but the image.
+    options: Option<String>,
 }
 
 pub struct Task {
-    pub input: Input,
+    pub item: Item,
     pub key: String,
+    /// The key in release 0.2.0, which left out directories. A result under it counts if no other task has it too.
+    pub old_key: Option<String>,
     /// The hash of the file's content, or of the address.
     pub content: String,
-    /// Of the input and the output in the container.
-    pub name: OsString,
+    /// The result's path as the container sees it.
+    pub name: PathBuf,
 }
 
-pub struct Includes {
-    pub hash: String,
-    /// By their names in the working directory.
-    pub paths: BTreeMap<OsString, PathBuf>,
+/// The step that combines the results.
+pub struct Reduce {
+    pub key: String,
+    /// Names the list of the results.
+    pub list: String,
+    /// The key of each result, and the number of directories above its files.
+    pub parts: Vec<(String, usize)>,
 }
 
-type Stamp = (u64, SystemTime);
-
-fn stamp(path: &Path) -> std::io::Result<Stamp> {
-    fs::metadata(path).and_then(|metadata| Ok((metadata.len(), metadata.modified()?)))
-}
-
-/// 80 bits: keys appear in every item of the Workflow, whose size is limited.
-fn digest<T: AsRef<[u8]>>(parts: impl IntoIterator<Item = T>) -> String {
-    let mut hasher = blake3::Hasher::new();
-    for part in parts {
-        hasher.update(blake3::hash(part.as_ref()).as_bytes());
+impl Environment {
+    pub fn new(args: &MapArgs, image: Image) -> Self {
+        let entrypoint = image.entrypoint.clone().filter(|_| args.keep_entrypoint).unwrap_or_default();
+        let variables: BTreeMap<_, _> =
+            args.env.iter().map(|variable| (variable.name.clone(), variable.value.clone())).collect();
+        let mounts: BTreeSet<_> = args
+            .mount
+            .iter()
+            .map(|mount| digest([&mount.host_path, &mount.path, &mount.is_writable.to_string()]))
+            .collect();
+        let is_plain = entrypoint.is_empty() && variables.is_empty() && mounts.is_empty();
+        let values = digest(variables.iter().flat_map(|(name, value)| [name.as_bytes(), value]));
+        let options = (!is_plain).then(|| digest([digest(&entrypoint), values, digest(mounts)]));
+        Self { image, entrypoint, variables, options }
     }
-    hasher.finalize().to_hex()[..20].into()
 }
 
 impl Plan {
     /// Reads every file once.
-    pub fn new(command: Command, inputs: Vec<Input>, includes: &[PathBuf], image: &str) -> Result<Self> {
-        let bar = ProgressBar::new(inputs.len() as u64).with_finish(ProgressFinish::AndClear);
+    pub fn new(
+        command: Command,
+        environment: Environment,
+        items: Vec<Item>,
+        included: Vec<Local>,
+    ) -> Result<Self> {
+        let bar = ProgressBar::new(items.len() as u64).with_finish(ProgressFinish::AndClear);
         bar.set_style(ProgressStyle::with_template("reading {bar:32} {pos}/{len} files {eta}")?);
-        let mut plan =
-            Self { command, tasks: Vec::new(), includes: None, reduce_key: None, stamps: BTreeMap::new() };
-        if !includes.is_empty() {
-            plan.includes = Some(plan.hash_includes(includes)?);
-        }
-        let environment = digest([image, plan.includes.as_ref().map_or("", |includes| &includes.hash)]);
-        let words = digest(&plan.command.words);
-        for input in inputs {
-            let content = match &input.source {
-                Source::File(path) => plan.hash_file(path)?,
-                Source::Address(address) => digest(["address", address]),
+        let mut hashed = Hashed::default();
+        let includes = (!included.is_empty()).then(|| includes::hash(included, &mut hashed)).transpose()?;
+        let files =
+            digest([environment.image.id.as_str(), includes.as_ref().map_or("", |includes| &includes.hash)]);
+        let words = digest(&command.words);
+        let mut tasks = Vec::new();
+        for item in bar.wrap_iter(items.into_iter()) {
+            let source = item.input.as_ref().map(|input| &input.source);
+            let content = match source {
+                Some(Source::File(path)) => hashed.content(path)?,
+                Some(Source::Address(address)) => digest(["address", address]),
+                Some(Source::Volume(file)) => digest([
+                    file.volume.as_bytes(),
+                    file.path.as_os_str().as_bytes(),
+                    file.content.as_bytes(),
+                ]),
+                None => String::new(),
             };
-            let name = plan.command.name_inside(input.relative.file_name().unwrap_or_default());
-            let key = digest([environment.as_bytes(), words.as_bytes(), content.as_bytes(), name.as_bytes()]);
-            plan.tasks.push(Task { input, key, content, name });
-            bar.inc(1);
+            let name = command.path_inside(&item.result);
+            let hash = |rest: &[&[u8]]| {
+                digest([files.as_bytes(), words.as_bytes(), content.as_bytes()].iter().chain(rest))
+            };
+            let values =
+                digest(item.values.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
+            let options = environment.options.as_deref().unwrap_or_default();
+            let key = hash(&[item.result.as_os_str().as_bytes(), values.as_bytes(), options.as_bytes()]);
+            let old_key = (options.is_empty() && item.values.is_empty())
+                .then(|| hash(&[name.file_name().unwrap_or_default().as_bytes()]));
+            tasks.push(Task { item, key, old_key, content, name });
         }
-        let keys = plan.tasks.iter().map(|task| &task.key);
-        plan.reduce_key = plan.command.reduce.as_ref().map(|line| digest([line].into_iter().chain(keys)));
-        Ok(plan)
-    }
-
-    pub fn distinct_tasks(&self) -> Vec<&Task> {
-        let mut seen = HashSet::new();
-        self.tasks.iter().filter(|task| seen.insert(&task.key)).collect()
-    }
-
-    pub fn keys(&self) -> HashSet<&str> {
-        self.tasks.iter().map(|task| task.key.as_str()).chain(self.reduce_key.as_deref()).collect()
-    }
-
-    /// A file at or below `path` that has changed since it was hashed.
-    pub fn changed_below(&self, path: &Path) -> Option<&Path> {
-        let files = self.stamps.range(path.to_owned()..).take_while(|(file, _)| file.starts_with(path));
-        let mut changed = files.filter(|(file, then)| stamp(file).ok() != Some(**then));
-        changed.next().map(|(file, _)| file.as_path())
-    }
-
-    fn hash_file(&mut self, path: &Path) -> Result<String> {
-        let mut hash = || {
-            self.stamps.insert(path.into(), stamp(path)?);
-            std::io::Result::Ok(blake3::Hasher::new().update_reader(File::open(path)?)?.finalize())
-        };
-        Ok(digest([hash().with_context(|| format!("cannot read {}", printable(path)))?.as_bytes()]))
-    }
-
-    fn hash_includes(&mut self, given: &[PathBuf]) -> Result<Includes> {
-        let (mut paths, mut parts) = (BTreeMap::new(), BTreeMap::new());
-        for path in given {
-            let found = walk(path)?;
-            // "." stands for its contents.
-            let name = path.file_name().unwrap_or_default();
-            paths.insert(name.to_owned(), path.clone());
-            for (relative, metadata) in found.into_iter().filter(|(_, metadata)| !metadata.is_dir()) {
-                let (file, inside) = (below(path, &relative), below(name.as_ref(), &relative));
-                let content = match fs::read_link(&file) {
-                    Ok(target) if metadata.is_symlink() => digest([b"link", target.as_os_str().as_bytes()]),
-                    _ if metadata.is_file() => {
-                        format!("{} {}", self.hash_file(&file)?, metadata.mode() & 0o100)
-                    }
-                    _ => continue,
-                };
-                parts.insert(inside, content);
-            }
+        let mut uses = HashMap::<Option<String>, usize>::new();
+        tasks.iter().for_each(|task| *uses.entry(task.old_key.clone()).or_default() += 1);
+        for task in tasks.iter_mut().filter(|task| uses[&task.old_key] > 1) {
+            task.old_key = None;
         }
-        ensure!(
-            paths.len() == given.len(),
-            "two --include paths have the same name; include their directory"
-        );
-        let parts =
-            parts.iter().flat_map(|(path, content)| [path.as_os_str().as_bytes(), content.as_bytes()]);
-        Ok(Includes { hash: digest(parts), paths })
+        let by_key = tasks
+            .iter()
+            .enumerate()
+            .flat_map(|(index, task)| task.keys().map(move |key| (key.to_owned(), index)));
+        Ok(Self { by_key: by_key.collect(), command, environment, tasks, includes, hashed })
+    }
+
+    /// By either of its keys.
+    pub fn task(&self, key: &str) -> Option<&Task> {
+        self.by_key.get(key).map(|index| &self.tasks[*index])
+    }
+
+    /// `source` gives the key of a task's result and the workflow that produces it. Running a task again may give another
+    /// result under the same key, so the workflows are part of this step's key.
+    pub fn reduce<'a>(&'a self, source: impl Fn(&'a Task) -> (&'a str, &'a str)) -> Option<Reduce> {
+        let line = self.command.reduce.as_deref()?;
+        let (keys, workflows): (Vec<_>, Vec<_>) = self.tasks.iter().map(source).unzip();
+        let list = digest([line].into_iter().chain(keys.iter().copied()));
+        let tasks = || self.tasks.iter().zip(&keys);
+        let is_old = tasks().all(|(task, key)| task.key != *key);
+        Some(Reduce {
+            key: if is_old { list.clone() } else { digest([&list, &digest(workflows)]) },
+            list,
+            parts: tasks()
+                .map(|(task, key)| ((*key).to_owned(), task.directory(key).components().count()))
+                .collect(),
+        })
+    }
+
+    /// "1 file", "2 files", or "2 tasks" if there are parameters.
+    pub fn count(&self, count: usize) -> String {
+        let noun = if self.tasks.iter().all(|task| task.item.values.is_empty()) { "file" } else { "task" };
+        format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    }
+}
+
+impl Task {
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        [self.key.as_str()].into_iter().chain(self.old_key.as_deref())
+    }
+
+    /// Where its files are in the output directory of the result with that key.
+    pub fn directory(&self, key: &str) -> &Path {
+        self.name.parent().filter(|_| key == self.key).unwrap_or(Path::new(""))
     }
 }

@@ -1,115 +1,114 @@
-//! Following a run's workflow: a bar with an estimate on a terminal, and a line for each tenth in a pipe.
+//! A run's progress: a bar with an estimate on a terminal, and in a pipe a line for each tenth and whenever it stalls.
 
-use super::workflow::{self, State};
-use crate::connection::RequestError;
-use crate::workflow::client::{Client, WORKFLOWS};
-use crate::workflow::watch::{POLL, is_finished, printable};
-use anyhow::{Context, Result};
+use super::plan::Plan;
+use super::tracker::{Stage, Tracker};
+use crate::describe::age::span;
+use crate::workflow::watch::printable;
+use anyhow::Result;
 use indicatif::{HumanDuration, ProgressBar, ProgressFinish, ProgressStyle};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-/// A daemon that restarts is back within this.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// When nothing has run for this long, the reasons are printed.
-const STALL: Duration = Duration::from_secs(5);
-const MAX_REASONS: usize = 5;
+/// Tasks that are named, once they have run for this long.
+const MAX_SLOWEST: usize = 2;
+const SLOW_SECONDS: i64 = 3;
+/// A pipe gets a line after this long without one. The time doubles while nothing changes.
+const FIRST_REMINDER: Duration = Duration::from_secs(5);
 
-/// Returns the finished workflow with its nodes.
-pub async fn follow(client: &Client, name: &str) -> Result<Value> {
-    let mut workflow = client.get(WORKFLOWS, name).await?;
-    let mut display = Display::new(&workflow)?;
-    let mut states = workflow::states(&workflow);
-    let mut answered = Instant::now();
-    while !is_finished(&workflow) {
-        display.show(&states);
-        tokio::time::sleep(POLL).await;
-        match newer(client, name, &workflow).await {
-            Ok(Some(newer)) => {
-                (states, workflow, answered) = (workflow::states(&newer), newer, Instant::now())
-            }
-            Ok(None) => answered = Instant::now(),
-            Err(error) if is_transient(&error) && answered.elapsed() < PATIENCE => {}
-            Err(error) => {
-                return Err(error)
-                    .with_context(|| format!("lost track of {name}; repeat the command to continue"));
-            }
-        }
-    }
-    Ok(workflow)
-}
-
-async fn newer(client: &Client, name: &str, known: &Value) -> Result<Option<Value>> {
-    if client.summary(name).await?["metadata"]["resourceVersion"] == known["metadata"]["resourceVersion"] {
-        return Ok(None);
-    }
-    client.get(WORKFLOWS, name).await.map(Some)
-}
-
-fn is_transient(error: &anyhow::Error) -> bool {
-    !matches!(error.downcast_ref(), Some(RequestError::Refused(status)) if status.code < 500)
-}
-
-struct Display {
+pub struct Display<'a> {
+    plan: &'a Plan,
     bar: ProgressBar,
-    total: usize,
+    /// The workflow's keys, without that of the reduce step.
+    keys: HashSet<String>,
     /// The workflow's age when following began.
     head_start: Duration,
     /// The last count of ended tasks, when it was reached, and the time that then seemed left.
     estimate: Option<(usize, Instant, Duration)>,
     tenths: usize,
-    active: Instant,
-    reasons: HashSet<String>,
+    printed: Instant,
+    reminder: Duration,
 }
 
-impl Display {
-    fn new(workflow: &Value) -> Result<Self> {
-        let total = workflow::keys(workflow).len().max(1);
-        let bar = ProgressBar::new(total as u64).with_finish(ProgressFinish::AndClear);
-        bar.set_style(ProgressStyle::with_template("{bar:32} {elapsed_precise} {wide_msg}")?);
+impl<'a> Display<'a> {
+    pub fn new(plan: &'a Plan, workflow: &Value) -> Result<Self> {
+        let keys: HashSet<_> = super::workflow::task_keys(workflow).map(str::to_owned).collect();
+        let bar = ProgressBar::new(keys.len() as u64).with_finish(ProgressFinish::AndClear);
+        bar.set_style(ProgressStyle::with_template("{bar:20} {elapsed_precise} {wide_msg}")?);
         let created = workflow["metadata"]["creationTimestamp"].as_str().and_then(|at| at.parse().ok());
         let age = created.and_then(|created| Timestamp::now().duration_since(created).try_into().ok());
-        let (head_start, active) = (age.unwrap_or_default(), Instant::now());
-        Ok(Self { bar, total, head_start, estimate: None, tenths: 0, active, reasons: HashSet::new() })
+        let head_start = age.unwrap_or_default();
+        Ok(Self {
+            plan,
+            bar,
+            keys,
+            head_start,
+            estimate: None,
+            tenths: 0,
+            printed: Instant::now(),
+            reminder: FIRST_REMINDER,
+        })
     }
 
-    fn show(&mut self, states: &HashMap<String, State>) {
-        let count = |wanted: fn(&State) -> bool| states.values().filter(|state| wanted(state)).count();
-        let (failed, running) = (count(State::has_failed), count(|state| state.is_running));
-        let ended = failed + count(|state| state.phase == "Succeeded");
+    pub fn say(&self, line: &str) {
+        self.bar.suspend(|| eprintln!("{}", printable(line)));
+    }
+
+    /// What users know a task as.
+    pub fn name(&self, key: &str) -> String {
+        match self.plan.task(key) {
+            Some(task) => task.item.title(),
+            None if self.keys.contains(key) => "a task of another run".into(),
+            None => "--reduce".into(),
+        }
+    }
+
+    pub fn show(&mut self, tracker: &Tracker) {
+        let count =
+            |wanted: fn(&Stage) -> bool| tracker.count(|key, stage| wanted(stage) && self.keys.contains(key));
+        let done = count(|stage| matches!(stage, Stage::Succeeded(_)));
+        let failed = count(|stage| *stage == Stage::Failed);
+        let running = count(|stage| matches!(stage, Stage::Running(_)));
+        let ended = done + failed;
+        let total = self.keys.len();
         if ended > self.estimate.map_or(0, |(before, ..)| before) {
             let each = (self.head_start + self.bar.elapsed()).div_f64(ended as f64);
-            let left = each.mul_f64(self.total.saturating_sub(ended) as f64);
-            (self.estimate, self.active) = (Some((ended, Instant::now(), left)), Instant::now());
+            self.estimate = Some((ended, Instant::now(), each.mul_f64((total - ended) as f64)));
         }
-        let mut line = format!("{ended}/{} done, {running} running", self.total);
+        let mut line = format!("{done}/{total} done, {running} running");
         line.extend((failed > 0).then(|| format!(", {failed} failed")));
         let left = self.estimate.map(|(_, at, left)| left.saturating_sub(at.elapsed()));
         line.extend(
             left.filter(|left| left.as_secs() > 0)
                 .map(|left| format!(", about {} left", HumanDuration(left))),
         );
-        if self.bar.is_hidden() && ended * 10 / self.total > self.tenths {
-            self.tenths = ended * 10 / self.total;
+        line.extend(self.slowest(tracker).map(|names| format!("; slowest: {names}")));
+        let tenths = ended * 10 / total.max(1);
+        if self.bar.is_hidden() && (tenths > self.tenths || self.printed.elapsed() > self.reminder) {
+            self.reminder = if tenths > self.tenths { FIRST_REMINDER } else { self.reminder * 2 };
+            self.tenths = tenths;
+            self.printed = Instant::now();
             eprintln!("{line}");
         }
         self.bar.set_position(ended as u64);
         self.bar.set_message(line);
-        if running > 0 {
-            self.active = Instant::now();
-        } else if self.active.elapsed() > STALL {
-            self.explain(states);
-        }
     }
 
-    fn explain(&mut self, states: &HashMap<String, State>) {
-        let waiting = states.values().filter(|state| !state.has_failed() && state.phase != "Succeeded");
-        for state in waiting.filter(|state| !state.message.is_empty()) {
-            if self.reasons.len() < MAX_REASONS && self.reasons.insert(state.message.clone()) {
-                self.bar.suspend(|| eprintln!("waiting: {}", printable(&state.message)));
-            }
-        }
+    fn slowest(&self, tracker: &Tracker) -> Option<String> {
+        let running = tracker.attempts.iter().filter_map(|(key, attempt)| match attempt.stage {
+            Stage::Running(since) => Some((since, key)),
+            _ => None,
+        });
+        let mut running: Vec<_> = running.collect();
+        running.sort();
+        let ages = running
+            .into_iter()
+            .take(MAX_SLOWEST)
+            .map(|(since, key)| (Timestamp::now().duration_since(since).as_secs(), key));
+        let slow = ages.filter(|(seconds, _)| *seconds >= SLOW_SECONDS);
+        let names: Vec<_> =
+            slow.map(|(seconds, key)| format!("{} ({})", self.name(key), span(seconds))).collect();
+        (!names.is_empty()).then(|| names.join(", "))
     }
 }

@@ -1,37 +1,46 @@
 //! The local directory of results.
 
-use super::inputs::{Input, Source};
-use super::plan::Plan;
-use super::store::{Finished, Store};
+use super::grid::Item;
+use super::inputs::{FileId, Source, file_id};
+use super::plan::Task;
+use super::store::{Store, Stored};
 use super::workflow::REDUCED;
 use crate::failure::Usage;
-use crate::volume::{below, download_into, path_of, printable, walk};
+use crate::volume::{Progress, below, download_into, path_of, printable, walk};
 use anyhow::{Context, Result, bail};
-use gaggle_base::listing::Kind;
+use gaggle_base::listing::{Entry, Kind};
+use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 pub struct Target {
-    root: PathBuf,
-    /// The device and inode of each input file.
-    inputs: HashSet<(u64, u64)>,
+    pub root: PathBuf,
+    inputs: HashSet<FileId>,
+    /// The results that are in place: the workflow that produced each, by key.
+    delivered: RefCell<HashMap<String, String>>,
+    /// The name of the result that each file belongs to.
+    owners: RefCell<HashMap<PathBuf, PathBuf>>,
 }
 
-fn identity(path: &Path) -> Option<(u64, u64)> {
-    std::fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()))
-}
+/// A stored result and its task, which is `None` for the reduce step.
+pub type Delivery<'a> = (Option<&'a Task>, Rc<Stored>);
 
 impl Target {
-    pub fn new(root: &Path, inputs: &[Input]) -> Result<Self> {
-        let files = inputs.iter().filter_map(|input| match &input.source {
-            Source::File(path) => identity(path),
-            Source::Address(_) => None,
+    pub fn new(root: &Path, items: &[Item]) -> Result<Self> {
+        let files = items.iter().filter_map(|item| match &item.input.as_ref()?.source {
+            Source::File(path) => file_id(path),
+            _ => None,
         });
-        let target = Self { root: root.into(), inputs: files.collect() };
-        inputs.iter().try_for_each(|input| target.protect_input(&input.relative))?;
+        let target = Self {
+            root: root.into(),
+            inputs: files.collect(),
+            delivered: RefCell::default(),
+            owners: RefCell::default(),
+        };
+        items.iter().try_for_each(|item| target.protect_input(&item.result))?;
         Ok(target)
     }
 
@@ -40,9 +49,13 @@ impl Target {
             .with_context(|| format!("cannot use {} as a directory", self.root.display()))
     }
 
+    pub fn is_input(&self, path: &Path) -> bool {
+        file_id(path).is_some_and(|file| self.inputs.contains(&file))
+    }
+
     fn protect_input(&self, relative: &Path) -> Result<()> {
         let path = self.root.join(relative);
-        if identity(&path).is_some_and(|file| self.inputs.contains(&file)) {
+        if self.is_input(&path) {
             bail!(Usage(format!(
                 "a result would overwrite the input {}; choose another --output",
                 printable(&path)
@@ -51,39 +64,47 @@ impl Target {
         Ok(())
     }
 
-    /// Downloads the results that are missing or differ.
+    /// Downloads the files that are missing or differ.
     pub async fn download(
         &self,
         store: &Store<'_>,
-        plan: &Plan,
-        finished: &HashMap<String, Finished>,
+        results: &[Delivery<'_>],
+        progress: &Progress,
     ) -> Result<()> {
-        let tasks =
-            plan.tasks.iter().map(|task| (&task.key, task.name.as_os_str(), task.input.relative.as_path()));
-        let reduce = plan.reduce_key.iter().map(|key| (key, OsStr::new(REDUCED), Path::new(REDUCED)));
-        let (mut copies, mut owners, mut directories) = (Vec::new(), HashMap::new(), Vec::new());
-        for (key, inside, relative) in tasks.chain(reduce) {
-            for entry in finished.get(key).iter().flat_map(|task| &task.entries) {
-                let written = path_of(&entry.path);
-                let path = local_path(&written, inside, relative);
-                if let Some(other) = owners.insert(path.clone(), relative) {
-                    let (first, second, path) = (printable(other), printable(relative), printable(&path));
+        let results: Vec<_> = results
+            .iter()
+            .filter(|(_, stored)| self.delivered.borrow().get(&stored.key) != Some(&stored.workflow))
+            .collect();
+        let mut copies = Vec::new();
+        let mut directories = Vec::new();
+        for (task, stored) in &results {
+            let name = task.map_or(Path::new(REDUCED), |task| &task.item.result);
+            for (entry, path) in files(*task, stored) {
+                if let Some(other) =
+                    self.owners.borrow_mut().insert(path.clone(), name.into()).filter(|other| other != name)
+                {
                     bail!(
-                        "{first} and {second} both gave a result named {path}; write to {{output}} or {{output}}.SUFFIX"
+                        "{} and {} both gave a result named {}; write to {{output}} or {{output}}.SUFFIX",
+                        printable(&other),
+                        printable(name),
+                        printable(&path)
                     );
                 }
                 self.protect_input(&path)?;
                 directories.extend(
-                    (entry.kind == Kind::Directory && !entry.path.contains('/')).then(|| path.clone()),
+                    (entry.kind == Kind::Directory && path.parent() == name.parent()).then(|| path.clone()),
                 );
-                copies.push((store.output(key).join(&written), entry, path));
+                copies.push((store.output(&stored.key).join(path_of(&entry.path)), entry, path));
             }
         }
-        eprintln!("download: {}", download_into(&self.root, &copies).await?.summary());
+        download_into(&self.root, &copies, progress).await?;
+        self.delivered
+            .borrow_mut()
+            .extend(results.iter().map(|(_, stored)| (stored.key.clone(), stored.workflow.clone())));
         for directory in directories {
             let mut found =
-                walk(&self.root.join(&directory))?.into_iter().map(|(path, _)| below(&directory, &path));
-            if let Some(extra) = found.find(|path| !owners.contains_key(path)) {
+                walk(&self.root.join(&directory))?.into_iter().map(|file| below(&directory, &file.relative));
+            if let Some(extra) = found.find(|path| !self.owners.borrow().contains_key(path)) {
                 eprintln!(
                     "Warning: {} is not from this run; remove it if it is outdated",
                     printable(&self.root.join(extra))
@@ -92,6 +113,18 @@ impl Target {
         }
         Ok(())
     }
+}
+
+/// What a task wrote, each with its path below `--output`.
+pub fn files<'a>(task: Option<&'a Task>, stored: &'a Stored) -> impl Iterator<Item = (&'a Entry, PathBuf)> {
+    let directory = task.map_or(Path::new(""), |task| task.directory(&stored.key));
+    let inside = task.and_then(|task| task.name.file_name()).unwrap_or(REDUCED.as_ref());
+    let name = task.map_or(Path::new(REDUCED), |task| &task.item.result);
+    stored.entries.iter().filter_map(move |entry| {
+        let written = path_of(&entry.path);
+        let path = local_path(written.strip_prefix(directory).unwrap_or(&written), inside, name);
+        (!directory.starts_with(&written)).then_some((entry, path))
+    })
 }
 
 /// Where a file goes that a task wrote. The name `inside` that its `{output}` had becomes the input's own again.

@@ -1,188 +1,249 @@
 //! One run from start to end: attach to earlier workflows, submit what is left, download and report.
 
-use super::plan::Plan;
-use super::results::Target;
-use super::store::{Finished, Store};
-use super::workflow::{self, LABEL, State};
-use super::{MapArgs, files, progress};
-use crate::failure::{AlreadyReported, Killed};
+use super::cache::Cache;
+use super::follow::{Follower, terminate};
+use super::plan::{Plan, Reduce, Task};
+use super::preflight::{Preflight, has_quorum, require_quorum};
+use super::report::{History, Report};
+use super::results::{Delivery, Target};
+use super::secrets::{self, Secrets};
+use super::tracker::Tracker;
+use super::workflow::{self, LABEL};
+use super::{MapArgs, origins};
+use crate::connection::RequestError;
 use crate::target::Query;
+use crate::volume::Progress;
 use crate::workflow::client::{Client, WORKFLOWS};
-use crate::workflow::watch::{is_finished, printable};
+use crate::workflow::watch::{POLL, is_finished};
 use crate::workflow::{say, text};
 use anyhow::Result;
-use axum::http::Method;
-use futures::TryStreamExt;
-use gaggle_workflow::submit::Change;
+use indicatif::ProgressDrawTarget;
 use serde_json::Value;
-use std::cell::RefCell;
-use std::collections::{HashMap, HashSet};
-use tokio::signal::unix::SignalKind;
+use std::cell::{Cell, RefCell};
+use std::ops::ControlFlow;
 
-/// Failed files whose logs are shown, and how much of each.
-const MAX_LOGS: usize = 20;
-const LOG_LINES: &str = "10";
-const LINE_CHARS: usize = 300;
-
-struct Session<'a> {
-    client: &'a Client,
-    args: &'a MapArgs,
-    plan: &'a Plan,
-    store: Store<'a>,
-    /// The unfinished workflow that this process has submitted.
-    own: RefCell<Option<String>>,
+pub struct Session<'a> {
+    pub client: &'a Client,
+    pub args: &'a MapArgs,
+    pub plan: &'a Plan,
+    pub preflight: &'a Preflight<'a>,
+    pub target: &'a Target,
+    pub secrets: &'a Secrets,
+    pub cache: Cache<'a>,
+    pub state: SessionState,
 }
 
-pub async fn run(client: &Client, args: &MapArgs, plan: &Plan, target: &Target) -> Result<()> {
-    let store = Store::open(client, &args.volume).await?;
-    let session = Session { client, args, plan, store, own: RefCell::default() };
-    tokio::select! {
-        ended = session.run(target) => return ended,
-        interrupted = tokio::signal::ctrl_c() => interrupted?,
+pub struct SessionState {
+    /// The unfinished workflow that this process has submitted, or is about to.
+    own: RefCell<Option<String>>,
+    history: RefCell<History>,
+    downloads: Progress,
+}
+
+impl Default for SessionState {
+    fn default() -> Self {
+        let downloads = Progress::new(0);
+        // While tasks run, their own bar has the line.
+        downloads.bar.set_draw_target(ProgressDrawTarget::hidden());
+        Self { own: RefCell::default(), history: RefCell::default(), downloads }
     }
-    if let Some(name) = session.own.take() {
-        client
-            .patch(WORKFLOWS, &name, &Change::default().patch("terminate").map_err(anyhow::Error::msg)?)
-            .await?;
-        eprintln!("stopped {name}");
-    }
-    eprintln!("interrupted; finished files are kept, so repeat the command to continue");
-    Err(Killed(SignalKind::interrupt()).into())
 }
 
 impl Session<'_> {
-    async fn run(&self, target: &Target) -> Result<()> {
-        let keys = self.plan.keys();
+    pub async fn run(&self) -> Result<()> {
+        self.cache.refresh().await?;
+        origins::check(self.plan, &self.cache, self.target, has_quorum(self.client).await?).await?;
+        if self.attach().await?.is_break() || self.submit_missing().await?.is_break() {
+            return Ok(());
+        }
+        if self.args.detach {
+            return say("all is done; repeat the command without --detach to download the results");
+        }
+        let downloaded = self.download_rest().await;
+        let Self { client, args, plan, cache, .. } = self;
+        let reported = Report { client, args, plan, cache, history: self.state.history.take() }.print().await;
+        downloaded.and(reported)
+    }
+
+    /// After Ctrl-C: stops what this process has started.
+    pub async fn stop(&self) -> Result<()> {
+        let Some(name) = self.state.own.take() else { return Ok(()) };
+        match terminate(self.client, &name).await {
+            Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => return Ok(()),
+            stopped => stopped?,
+        }
+        eprintln!("stopped {name}");
+        if !self.args.secret.is_empty() {
+            secrets::delete(self.client, &name).await?;
+        }
+        Ok(())
+    }
+
+    /// Downloads the results that are not in place yet.
+    pub async fn download_rest(&self) -> Result<()> {
+        self.cache.refresh().await?;
+        let progress = &self.state.downloads;
+        progress.bar.set_draw_target(ProgressDrawTarget::stderr());
+        let mut results = self.stored_results();
+        results.extend(self.cache.reduced().map(|stored| (None, stored)));
+        self.target.download(&self.cache.store, &results, progress).await?;
+        eprintln!("download: {}", progress.summary());
+        Ok(())
+    }
+
+    fn stored_results(&self) -> Vec<Delivery<'_>> {
+        self.plan.tasks.iter().filter_map(|task| Some((Some(task), self.cache.result_of(task)?))).collect()
+    }
+
+    /// Follows the workflows that are at work on these tasks. Two must not work on one key at the same time.
+    async fn attach(&self) -> Result<ControlFlow<()>> {
+        let reduce = self.cache.reduce("").map(|reduce| reduce.key);
+        let is_ours = |key: &str| self.plan.task(key).is_some() || Some(key) == reduce.as_deref();
         let query = Query::default().with("labelSelector", format!("{LABEL}={}", self.args.volume));
-        let mut workflows = self.client.list(WORKFLOWS, query).await?;
-        workflows.retain(|workflow| workflow::keys(workflow).iter().any(|key| keys.contains(key)));
-        // The tasks that ran while this process watched. Two workflows must not work on one key at the same time.
-        let mut watched = HashMap::new();
-        for workflow in workflows.iter_mut().filter(|workflow| !is_finished(workflow)) {
-            let name = text(&workflow["metadata"]["name"]).to_owned();
-            if self.args.detach {
-                return say(format!("{name} is still at work on these files; nothing was submitted"));
+        for workflow in self.client.list(WORKFLOWS, query).await? {
+            let name = text(&workflow["metadata"]["name"]);
+            if !workflow::keys(&workflow).any(is_ours) {
+                continue;
+            } else if is_finished(&workflow) {
+                // One that was detached has nobody else to do this.
+                if workflow::has_secret(&workflow) && has_quorum(self.client).await? {
+                    secrets::delete(self.client, name).await?;
+                }
+                continue;
+            } else if self.args.detach {
+                say(format!("{name} is still at work on these files; nothing was submitted"))?;
+                return Ok(ControlFlow::Break(()));
             }
             eprintln!(
                 "{name} is at work on these files; following it. To end it: gaggle workflow terminate {name}"
             );
+            let history = self.follow(&workflow).await?;
             // What a workflow leaves undone that is being stopped already is for this run to do.
-            *workflow = match workflow["spec"]["shutdown"].is_string() {
-                true => progress::follow(self.client, &name).await?,
-                false => self.follow(&name, &mut watched).await?,
-            };
-        }
-        let mut finished = self.finished(&workflows).await?;
-
-        let is_open = |key: &str| !finished.contains_key(key) && !watched.contains_key(key);
-        let mut tasks = self.plan.distinct_tasks();
-        let has_failures = tasks.iter().any(|task| !finished.contains_key(&task.key) && !is_open(&task.key));
-        tasks.retain(|task| is_open(&task.key));
-        let reduce_key = self.plan.reduce_key.as_deref().filter(|key| is_open(key) && !has_failures);
-        if !tasks.is_empty() || reduce_key.is_some() {
-            let workflow = workflow::build(self.args, self.plan, &tasks, reduce_key)?;
-            self.store.upload(self.plan, &tasks, reduce_key).await?;
-            let created = self.client.create(&workflow, Query::default()).await?;
-            let name = text(&created["metadata"]["name"]);
-            eprintln!(
-                "workflow {name}: {}{}",
-                files(tasks.len()),
-                reduce_key.map_or("", |_| ", then --reduce")
-            );
-            if self.args.detach {
-                eprintln!("repeat the command without --detach to follow it and download the results");
-                return say(name);
+            if workflow["spec"]["shutdown"].is_null() {
+                self.state.history.borrow_mut().merge(history);
             }
-            self.own.replace(Some(name.into()));
-            let ended = self.follow(name, &mut watched).await?;
-            self.own.take();
-            finished = self.finished(&[ended]).await?;
-        } else if self.args.detach {
-            return say("all is done; repeat the command without --detach to download the results");
         }
-        let downloaded = target.download(&self.store, self.plan, &finished).await;
-        let reported = self.report(&finished, &watched).await;
-        downloaded.and(reported)
+        // A workflow may have ended between the first look at the volume and the list.
+        self.cache.refresh().await?;
+        Ok(ControlFlow::Continue(()))
     }
 
-    async fn follow(&self, name: &str, watched: &mut HashMap<String, State>) -> Result<Value> {
-        let workflow = progress::follow(self.client, name).await?;
-        let mut states = workflow::states(&workflow);
-        let message = format!("not run: {name} ended first ({})", text(&workflow["status"]["message"]));
-        for key in workflow::keys(&workflow) {
-            let state =
-                states.remove(key).unwrap_or_else(|| State { message: message.clone(), ..State::default() });
-            watched.insert(key.into(), state);
+    /// Runs the tasks without a result, in as many workflows as they need.
+    async fn submit_missing(&self) -> Result<ControlFlow<()>> {
+        let is_watched = |key: &str| self.state.history.borrow().states.contains_key(key);
+        let mut is_checked = self.args.force;
+        if self.args.force {
+            self.preflight.check().await?;
+            self.cache
+                .discard(self.plan.tasks.iter().flat_map(Task::keys).filter(|key| !is_watched(key)).collect())
+                .await?;
         }
-        Ok(workflow)
+        while self.state.history.borrow().stop.is_none() && self.failures_left() != Some(0) {
+            let missing = self.plan.tasks.iter().filter(|task| self.cache.result_of(task).is_none());
+            let (failed, open): (Vec<_>, Vec<_>) = missing.partition(|task| is_watched(&task.key));
+            let list = workflow::loop_items(self.plan, &open);
+            let (tasks, later) = open.split_at(list.len());
+            let name = workflow::unique_name(&workflow::prefix(self.args));
+            let reduce = self.cache.reduce(&name).filter(|_| failed.is_empty() && later.is_empty());
+            let reduce =
+                reduce.filter(|reduce| self.cache.get(&reduce.key).is_none() && !is_watched(&reduce.key));
+            if tasks.is_empty() && reduce.is_none() {
+                break;
+            }
+            match std::mem::replace(&mut is_checked, true) {
+                true => require_quorum(self.client).await?,
+                false => self.preflight.check().await?,
+            }
+            self.cache.store.upload(self.plan, tasks, reduce.as_ref()).await?;
+            let created = self.submit(&name, list, reduce.as_ref()).await?;
+            let then = match later.len() {
+                0 => reduce.map_or("", |_| ", then --reduce").to_owned(),
+                more => format!("; {more} more do not fit one workflow, and follow it"),
+            };
+            eprintln!("workflow {name}: {}{then}", self.plan.count(tasks.len()));
+            if self.args.detach {
+                let flags = if self.args.force { "--detach and --force" } else { "--detach" };
+                eprintln!("repeat the command without {flags} to follow it and download the results");
+                return say(name).map(ControlFlow::Break);
+            }
+            let history = self.follow(&created).await?;
+            self.state.own.take();
+            self.state.history.borrow_mut().merge(history);
+        }
+        Ok(ControlFlow::Continue(()))
     }
 
-    /// A pod fails after its command has succeeded if its files could not be stored. Such a result is discarded.
-    async fn finished(&self, workflows: &[Value]) -> Result<HashMap<String, Finished>> {
-        let mut finished = self.store.finished(self.plan).await?;
-        let authors: HashSet<_> = finished.values().map(|task| task.workflow.clone()).collect();
-        let failed = workflows.iter().filter(|workflow| workflow["status"]["phase"] != "Succeeded");
-        for name in
-            failed.map(|workflow| text(&workflow["metadata"]["name"])).filter(|name| authors.contains(*name))
-        {
-            for (key, state) in workflow::states(&self.client.get(WORKFLOWS, name).await?) {
-                if state.has_failed() && finished.get(&key).is_some_and(|task| task.workflow == name) {
-                    self.store.discard(&key).await?;
-                    finished.remove(&key);
+    async fn submit(&self, name: &str, list: Vec<Value>, reduce: Option<&Reduce>) -> Result<Value> {
+        let mut workflow = workflow::build(self.args, self.plan, list, reduce);
+        workflow["metadata"]["name"] = name.into();
+        self.state.own.replace(Some(name.into()));
+        let created = self.client.create(&workflow, Query::default()).await?;
+        if let Err(error) = self.secrets.create(self.client, &created).await {
+            self.stop().await?;
+            return Err(error);
+        }
+        Ok(created)
+    }
+
+    /// How many more tasks may fail.
+    fn failures_left(&self) -> Option<usize> {
+        let failed =
+            self.state.history.borrow().states.values().filter(|state| state.phase.is_failure()).count();
+        self.args.max_fails.map(|limit| (limit as usize).saturating_sub(failed))
+    }
+
+    /// Downloads results while the workflow runs.
+    async fn follow(&self, workflow: &Value) -> Result<History> {
+        let Self { client, args, plan, .. } = *self;
+        let name = text(&workflow["metadata"]["name"]);
+        let tracker = RefCell::new(Tracker::new(workflow::retries(workflow)));
+        let has_ended = Cell::new(false);
+        let following = async {
+            let ended = Follower { client, args, plan, tracker: &tracker, max_fails: self.failures_left() }
+                .run(workflow)
+                .await;
+            has_ended.set(true);
+            ended
+        };
+        let downloading = async {
+            if let Err(error) = self.download_until(&has_ended, name, &tracker).await {
+                eprintln!(
+                    "Warning: the remaining results are downloaded at the end, since this failed: {error:#}"
+                );
+            }
+        };
+        let (ended, ()) = tokio::join!(following, downloading);
+        let ended = ended?;
+        if workflow::has_secret(&ended) {
+            secrets::delete(client, name).await?;
+        }
+        self.cache.refresh().await?;
+        Ok(History::of(client, plan, &ended, tracker.take()).await)
+    }
+
+    async fn download_until(
+        &self,
+        has_ended: &Cell<bool>,
+        workflow: &str,
+        tracker: &RefCell<Tracker>,
+    ) -> Result<()> {
+        // With --force, these are about to be replaced.
+        let mut results = if self.args.force { Vec::new() } else { self.stored_results() };
+        while !has_ended.get() {
+            let succeeded = std::mem::take(&mut tracker.borrow_mut().succeeded);
+            for (key, task) in succeeded.iter().filter_map(|key| Some((key, self.plan.task(key)?))) {
+                self.cache.collect(key, workflow).await?;
+                results.extend(self.cache.get(key).map(|stored| (Some(task), stored)));
+            }
+            match results.is_empty() {
+                true => tokio::time::sleep(POLL / 5).await,
+                false => {
+                    self.target
+                        .download(&self.cache.store, &std::mem::take(&mut results), &self.state.downloads)
+                        .await?
                 }
             }
         }
-        Ok(finished)
-    }
-
-    async fn report(
-        &self,
-        finished: &HashMap<String, Finished>,
-        watched: &HashMap<String, State>,
-    ) -> Result<()> {
-        let (done, failed): (Vec<_>, Vec<_>) =
-            self.plan.tasks.iter().partition(|task| finished.contains_key(&task.key));
-        let new = done.iter().filter(|task| watched.contains_key(&task.key)).count();
-        say(format!(
-            "{}: {new} done, {} up to date, {} failed; results are in {}",
-            files(self.plan.tasks.len()),
-            done.len() - new,
-            failed.len(),
-            self.args.output.display()
-        ))?;
-        let mut failures: Vec<_> = failed.iter().map(|task| (task.input.to_string(), &task.key)).collect();
-        let unreduced = self.plan.reduce_key.as_ref().filter(|key| !finished.contains_key(*key));
-        match unreduced {
-            Some(key) if failures.is_empty() => failures.push(("--reduce".into(), key)),
-            Some(_) => eprintln!("--reduce was not run, because files failed"),
-            None => {}
-        }
-        if failures.is_empty() {
-            return Ok(());
-        }
-        eprintln!("Repeat the command to run only what failed. Earlier results of these were left in place.");
-        for (index, (name, key)) in failures.into_iter().enumerate() {
-            let state = watched.get(key).cloned().unwrap_or_default();
-            let why = state.message.trim_start_matches("main: ");
-            let why = if why.is_empty() { "its result is missing from the volume" } else { why };
-            let pod = state.pod.as_ref().map(|pod| format!(" [pod {pod}]")).unwrap_or_default();
-            eprintln!("FAILED {name}: {}{pod}", printable(why));
-            if let Some(pod) = state.pod.filter(|_| index < MAX_LOGS) {
-                let log =
-                    self.last_lines(&pod).await.unwrap_or_else(|error| vec![format!("(no log: {error})")]);
-                log.iter().for_each(|line| eprintln!("    {:.LINE_CHARS$}", printable(line)));
-            }
-        }
-        Err(AlreadyReported.into())
-    }
-
-    async fn last_lines(&self, pod: &str) -> Result<Vec<String>> {
-        let path = format!("/api/v1/namespaces/{}/pods/{pod}/log", self.client.namespace);
-        let path = Query::default().with("tailLines", LOG_LINES).with("limitBytes", "1048576").on(&path);
-        let log = self.client.connection.stream(Method::GET, &path, "*/*").await?;
-        let bytes: Vec<u8> = log.map_ok(Vec::from).try_concat().await?;
-        // Of a line that a progress bar has redrawn, the last state.
-        let visible = |line: &str| line.rsplit('\r').next().unwrap_or(line).to_owned();
-        Ok(String::from_utf8_lossy(&bytes).lines().map(visible).collect())
+        Ok(())
     }
 }

@@ -2,21 +2,26 @@
 //!
 //! | Path | Contents |
 //! |---|---|
-//! | `inputs/HASH/NAME` | An input file, or the reduce step's list |
+//! | `inputs/HASH/PATH` | An input file, or the reduce step's list |
 //! | `includes/HASH/` | A working directory |
 //! | `tasks/KEY/output/` | What a task wrote |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
+//! | `origins/HASH.json` | Which input each result in one local directory is from |
+//!
+//! Once its pod is known to have succeeded, a result is sealed: `done-WORKFLOW` becomes a link to the hash of the output.
 
+use super::digest::{digest, of_entry};
 use super::inputs::Source;
-use super::plan::{Plan, Task};
+use super::plan::{Plan, Reduce, Task};
+use super::preflight::require_quorum;
 use super::workflow::result_patterns;
 use crate::connection::{JSON, RequestError};
-use crate::volume::{Remote, claims, printable, upload};
+use crate::volume::{Remote, claims, printable, upload, walk};
 use crate::workflow::client::Client;
 use anyhow::{Result, bail, ensure};
 use axum::http::Method;
 use gaggle_base::listing::Entry;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 pub const INPUTS: &str = "inputs";
 pub const INCLUDES: &str = "includes";
@@ -24,34 +29,79 @@ pub const TASKS: &str = "tasks";
 pub const OUTPUT: &str = "output";
 pub const DONE: &str = "done-";
 pub const LIST: &str = "results.txt";
+const ORIGINS: &str = "origins";
 /// A limit, not a reservation.
 const SIZE: &str = "1Ti";
 
 pub struct Store<'a>(Remote<'a>);
 
-/// A task whose command has succeeded.
-#[derive(Default)]
-pub struct Finished {
+/// What a task left whose command has succeeded.
+#[derive(Clone, Default)]
+pub struct Stored {
+    pub key: String,
     pub workflow: String,
     /// With paths below its output directory, parents first.
     pub entries: Vec<Entry>,
+    seal: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Seal {
+    Missing,
+    Intact,
+    /// The output was changed afterwards.
+    Broken,
+}
+
+impl Stored {
+    /// `entry` is at `path` in the task's directory.
+    fn add(&mut self, path: &str, entry: &Entry) {
+        if let Some((OUTPUT, path)) = path.split_once('/') {
+            self.entries.push(Entry { path: path.into(), ..entry.clone() });
+        } else if let Some(workflow) = path.strip_prefix(DONE) {
+            self.workflow = workflow.into();
+            self.seal = entry.target.clone();
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        !self.workflow.is_empty() && (!self.entries.is_empty() || self.seal.is_some())
+    }
+
+    fn hash(&self) -> String {
+        let mut files: Vec<_> =
+            self.entries.iter().map(|entry| [entry.path.clone(), of_entry(entry)]).collect();
+        files.sort();
+        digest(files.concat())
+    }
+
+    pub fn seal(&self) -> Seal {
+        match &self.seal {
+            None => Seal::Missing,
+            Some(hash) if *hash == self.hash() => Seal::Intact,
+            Some(_) => Seal::Broken,
+        }
+    }
 }
 
 impl<'a> Store<'a> {
     pub async fn open(client: &'a Client, volume: &str) -> Result<Self> {
-        let (connection, namespace) = (&client.connection, &client.namespace);
+        let connection = &client.connection;
+        let namespace = &client.namespace;
         let root = Remote::parse(connection, namespace, volume.as_ref())?;
         match connection.get(&format!("{}/{volume}", claims::collection(namespace)), JSON).await {
             Ok(claim) => ensure!(
                 claim["metadata"]["deletionTimestamp"].is_null(),
                 "the volume {volume} is being deleted; delete the workflows that use it, or pass another --volume"
             ),
-            Err(error) if error.is_not_found() => match claims::create(connection, namespace, volume, SIZE)
-                .await
-            {
-                Err(error) if error.downcast_ref().map(RequestError::reason) == Some("AlreadyExists") => {}
-                created => created?,
-            },
+            Err(error) if error.is_not_found() => {
+                require_quorum(client).await?;
+                match claims::create(connection, namespace, volume, SIZE).await {
+                    Err(error) if error.downcast_ref().map(RequestError::reason) == Some("AlreadyExists") => {
+                    }
+                    created => created?,
+                }
+            }
             Err(error) => return Err(error.into()),
         }
         Ok(Self(root))
@@ -61,22 +111,35 @@ impl<'a> Store<'a> {
         self.0.join(TASKS).join(key).join(OUTPUT)
     }
 
-    /// The plan's finished tasks, by key.
-    pub async fn finished(&self, plan: &Plan) -> Result<HashMap<String, Finished>> {
-        let (keys, mut tasks) = (plan.keys(), HashMap::<String, Finished>::new());
+    pub fn origins(&self, hash: &str) -> Remote<'a> {
+        self.0.join(ORIGINS).join(format!("{hash}.json"))
+    }
+
+    /// The results whose keys are wanted.
+    pub async fn list(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Stored>> {
+        let mut tasks = HashMap::<String, Stored>::new();
         for entry in self.0.join(TASKS).list_if_present(u32::MAX).await? {
-            let Some((key, path)) = entry.path.split_once('/').filter(|(key, _)| keys.contains(key)) else {
-                continue;
-            };
-            let task = tasks.entry(key.into()).or_default();
-            if let Some((OUTPUT, path)) = path.split_once('/') {
-                task.entries.push(Entry { path: path.into(), ..entry.clone() });
-            } else if let Some(workflow) = path.strip_prefix(DONE) {
-                task.workflow = workflow.into();
+            if let Some((key, path)) = entry.path.split_once('/').filter(|(key, _)| is_wanted(key)) {
+                tasks
+                    .entry(key.into())
+                    .or_insert_with(|| Stored { key: key.into(), ..Stored::default() })
+                    .add(path, &entry);
             }
         }
-        tasks.retain(|_, task| !task.workflow.is_empty() && !task.entries.is_empty());
-        Ok(tasks)
+        Ok(tasks.into_values().filter(Stored::is_done).collect())
+    }
+
+    pub async fn get(&self, key: &str) -> Result<Option<Stored>> {
+        let mut stored = Stored { key: key.into(), ..Stored::default() };
+        for entry in self.0.join(TASKS).join(key).list_if_present(u32::MAX).await? {
+            stored.add(&entry.path, &entry);
+        }
+        Ok(stored.is_done().then_some(stored))
+    }
+
+    pub async fn seal(&self, stored: &Stored) -> Result<()> {
+        let marker = self.0.join(TASKS).join(&stored.key).join(format!("{DONE}{}", stored.workflow));
+        marker.change(Method::PUT, marker.query().with("target", stored.hash())).await
     }
 
     pub async fn discard(&self, key: &str) -> Result<()> {
@@ -84,29 +147,37 @@ impl<'a> Store<'a> {
     }
 
     /// Uploads what the tasks need and the volume lacks.
-    pub async fn upload(&self, plan: &Plan, tasks: &[&Task], reduce_key: Option<&str>) -> Result<()> {
-        let mut copies = Vec::new();
+    pub async fn upload(&self, plan: &Plan, tasks: &[&Task], reduce: Option<&Reduce>) -> Result<()> {
+        let mut trees = Vec::new();
+        let mut seen = HashSet::new();
         for task in tasks {
-            if let Source::File(path) = &task.input.source {
-                copies.push((path.as_path(), self.0.join(INPUTS).join(&task.content).join(&task.name)));
+            if let Some(input) = &task.item.input
+                && let Source::File(path) = &input.source
+                && let target =
+                    self.0.join(INPUTS).join(&task.content).join(plan.command.path_inside(&input.relative))
+                && seen.insert(target.path.clone())
+            {
+                trees.push((target, walk(path)?));
             }
         }
-        if let Some(includes) = &plan.includes {
-            let directory = self.0.join(INCLUDES).join(&includes.hash);
-            copies.extend(includes.paths.iter().map(|(name, path)| (path.as_path(), directory.join(name))));
-        }
-        let progress = upload(&copies).await?;
-        if !copies.is_empty() {
+        trees.extend(
+            plan.includes
+                .iter()
+                .map(|includes| (self.0.join(INCLUDES).join(&includes.hash), includes.files.clone())),
+        );
+        let progress = upload(&trees).await?;
+        if !trees.is_empty() {
             eprintln!("upload: {}", progress.summary());
         }
-        for (path, remote) in &copies {
-            if let Some(file) = plan.changed_below(path) {
-                remove(remote).await?;
-                bail!("{} changed while it was read; repeat the command", printable(file));
+        for (top, files) in &trees {
+            if let Some(file) = files.iter().find(|file| plan.hashed.has_changed(&file.source)) {
+                remove(&top.join(&file.relative)).await?;
+                bail!("{} changed while it was read; repeat the command", printable(&file.source));
             }
         }
-        if let Some(key) = reduce_key {
-            let (list, patterns) = (self.0.join(INPUTS).join(key).join(LIST), result_patterns(plan));
+        if let Some(reduce) = reduce {
+            let list = self.0.join(INPUTS).join(&reduce.list).join(LIST);
+            let patterns = result_patterns(reduce);
             list.upload(list.query(), patterns.len() as u64, patterns.into()).await?;
         }
         Ok(())
@@ -114,5 +185,8 @@ impl<'a> Store<'a> {
 }
 
 async fn remove(path: &Remote<'_>) -> Result<()> {
-    path.change(Method::DELETE, path.query().with("recursive", "true")).await
+    match path.change(Method::DELETE, path.query().with("recursive", "true")).await {
+        Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => Ok(()),
+        removed => removed,
+    }
 }

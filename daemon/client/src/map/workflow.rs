@@ -1,89 +1,126 @@
 //! The Argo Workflow of a run, and what its status says about each task. Pure.
 
+use super::MapArgs;
 use super::command::escape;
 use super::inputs::Source;
-use super::plan::{Plan, Task};
-use super::store::{DONE, INCLUDES, INPUTS, LIST, OUTPUT, TASKS};
-use super::{MapArgs, files};
+use super::plan::{Plan, Reduce, Task};
+use super::pod::{self, SECRETS, Step, TASK_DIRECTORY, VOLUMES_DIRECTORY};
+use super::store::{INPUTS, LIST, OUTPUT, TASKS};
 use crate::workflow::{items, text};
-use anyhow::{Result, ensure};
+use gaggle_sched::scheduler::USER;
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
+use gaggle_workflow::names::{API_VERSION, DISPLAY_NAME};
+use gaggle_workflow::record::Phase;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
 /// Its value is the volume's name.
 pub const LABEL: &str = "gaggle.dev/map";
+/// Annotations that the dashboard shows.
+const TITLE: &str = "workflows.argoproj.io/title";
+const COMMAND: &str = "gaggle.dev/command";
+const MAX_SHOWN_CHARS: usize = 1000;
 /// The name of the reduce step's `{output}`.
 pub const REDUCED: &str = "reduced";
 /// Finished workflows are kept for their logs. Results outlive them.
 const KEPT_SECONDS: u32 = 7 * 86_400;
+/// Leaves room for the rest of a pod's name.
+const MAX_PREFIX_CHARS: usize = 30;
 
-/// Runs the arguments in a clean task directory, and marks it done if they succeed. As process 1 it ends the container on
-/// SIGTERM, so that a program that is told to stop cannot pass for finished.
-fn wrapper() -> String {
-    format!(
-        r#"trap 'exit 143' TERM INT
-rm -rf /gaggle/task/{DONE}* /gaggle/task/{OUTPUT} && mkdir /gaggle/task/{OUTPUT} || exit
-for word do word=$(printf %bx "$word"); set -- "$@" "${{word%x}}"; shift; done
-stdout=$1; shift
-if [ "$stdout" = - ]; then "$@" & else "$@" > "$stdout" & fi
-wait $! || exit
-set -- /gaggle/task/{OUTPUT}/*
-[ -e "$1" ] || ! echo "the command wrote nothing to its {{output}}" >&2 || exit
-: > /gaggle/task/{DONE}{{{{workflow.name}}}}
-"#
-    )
+/// What a workflow's name begins with: `--name` as far as an object's name allows.
+pub fn prefix(args: &MapArgs) -> String {
+    let name: String = args.name.iter().flat_map(|name| name.chars()).take(MAX_PREFIX_CHARS).collect();
+    let words: Vec<_> =
+        name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    if words.is_empty() { "map".into() } else { words.join("-").to_ascii_lowercase() }
 }
 
-pub fn resources(args: &MapArgs) -> Value {
-    match &args.memory {
-        Some(memory) => {
-            json!({"requests": {"cpu": args.cpu, "memory": memory}, "limits": {"memory": memory}})
-        }
-        None => json!({"requests": {"cpu": args.cpu}}),
-    }
+/// As the API would generate it. An object whose name is known beforehand can be removed even if its creation is interrupted.
+pub fn unique_name(prefix: &str) -> String {
+    const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
+    let suffix: String = (0..6).map(|_| char::from(LETTERS[rand::random_range(0..LETTERS.len())])).collect();
+    format!("{prefix}-{suffix}")
 }
 
 /// The line that tells the reduce step where the results are.
-pub fn result_patterns(plan: &Plan) -> String {
-    let patterns = plan.tasks.iter().map(|task| format!("/gaggle/{TASKS}/{}/{OUTPUT}/* ", task.key));
+pub fn result_patterns(reduce: &Reduce) -> String {
+    let patterns = reduce
+        .parts
+        .iter()
+        .map(|(key, depth)| format!("/gaggle/{TASKS}/{key}/{OUTPUT}/{}* ", "*/".repeat(*depth)));
     patterns.collect::<String>() + "\n"
 }
 
-pub fn build(args: &MapArgs, plan: &Plan, tasks: &[&Task], reduce_key: Option<&str>) -> Result<Value> {
-    let (mut steps, mut templates) = (Vec::new(), Vec::new());
-    let output = |name: &str| format!("/gaggle/task/{OUTPUT}/{name}");
-    if !tasks.is_empty() {
-        let list: Value = tasks.iter().map(|task| item(task)).collect();
-        let (bytes, room) = (list.to_string().len(), MAX_VALUE_BYTES - 1024);
-        ensure!(
-            bytes <= room,
-            "{} are too many for one run, which takes about {} with such names; run them in parts, and then all \
-             together for --reduce",
-            files(tasks.len()),
-            tasks.len() * room / bytes
-        );
-        let names = ["key", "input", "name"];
-        let parameters = names.map(|name| json!({"name": name, "value": format!("{{{{item.{name}}}}}")}));
-        steps.push(json!([{"name": "map", "template": "map", "arguments": {"parameters": parameters}, "withItems": list}]));
-        let words =
-            plan.command.map_args("{{inputs.parameters.input}}", &output("{{inputs.parameters.name}}"));
-        templates.push(template(args, plan, "map", &names, &words));
+/// The loop items of as many of the first tasks as one workflow takes.
+pub fn loop_items(plan: &Plan, tasks: &[&Task]) -> Vec<Value> {
+    let mut list: Vec<_> = tasks.iter().map(|task| item(plan, task)).collect();
+    if list.iter().all(|item| item["title"] == item["name"]) {
+        list.iter_mut().filter_map(Value::as_object_mut).for_each(|item| drop(item.remove("title")));
     }
-    if let Some(key) = reduce_key
-        && let Some(words) =
-            plan.command.reduce_args(&format!("/gaggle/{INPUTS}/{key}/{LIST}"), &output(REDUCED))
-    {
-        let parameters = [json!({"name": "key", "value": key})];
-        steps
-            .push(json!([{"name": "reduce", "template": "reduce", "arguments": {"parameters": parameters}}]));
-        templates.push(template(args, plan, "reduce", &["key"], &words));
+    let mut bytes = 1024;
+    let fitting = list.iter().take_while(|item| {
+        bytes += item.to_string().len() + 1;
+        bytes <= MAX_VALUE_BYTES
+    });
+    list.truncate(fitting.count().max(1));
+    list
+}
+
+fn item(plan: &Plan, task: &Task) -> Value {
+    let escaped = |path: &Path| escape(path.as_os_str().as_bytes());
+    let title = task.item.title().replace("{{", "{ { ");
+    let mut item = json!({"key": task.key, "name": escaped(&task.name), "title": title});
+    if let Some(input) = &task.item.input {
+        item["input"] = match &input.source {
+            Source::File(_) => format!(
+                "/gaggle/{INPUTS}/{}/{}",
+                task.content,
+                escaped(&plan.command.path_inside(&input.relative))
+            ),
+            Source::Address(address) => escape(address.as_bytes()),
+            Source::Volume(file) => format!("{VOLUMES_DIRECTORY}/{}/{}", file.volume, escaped(&file.path)),
+        }
+        .into();
+    }
+    for (index, name) in plan.command.parameters().enumerate() {
+        item[format!("p{index}")] = escape(task.item.value(name).as_bytes()).into();
+    }
+    item
+}
+
+/// A Workflow without a name. `list` is from [`loop_items`].
+pub fn build(args: &MapArgs, plan: &Plan, list: Vec<Value>, reduce: Option<&Reduce>) -> Value {
+    let mut steps = Vec::new();
+    let mut templates = Vec::new();
+    let tag = |name: &str| format!("{{{{inputs.parameters.{name}}}}}");
+    let output = |name: &str| format!("{TASK_DIRECTORY}/{OUTPUT}/{name}");
+    if let Some(fields) = list.first().and_then(Value::as_object) {
+        let output = output(&tag("name"));
+        let words = plan.command.map_words(&tag("input"), &output, |index| tag(&format!("p{index}")));
+        let mut template = pod::template(args, plan, Step::Map, &output, words);
+        let title = tag(if fields.contains_key("title") { "title" } else { "name" });
+        template["annotations"][DISPLAY_NAME] = title.as_str().into();
+        template["metadata"]["annotations"][DISPLAY_NAME] = title.into();
+        let parameters = fields.keys().map(|name| (name.clone(), format!("{{{{item.{name}}}}}")));
+        let mut step = call(args, Step::Map, &mut template, &parameters.collect::<Vec<_>>());
+        step["withItems"] = list.into();
+        steps.push([step]);
+        templates.push(template);
+    }
+    if let Some(reduce) = reduce {
+        let output = output(REDUCED);
+        let words = plan.command.reduce_words(&format!("/gaggle/{INPUTS}/{}/{LIST}", reduce.list), &output);
+        let mut template = pod::template(args, plan, Step::Reduce, &output, words);
+        steps.push([call(args, Step::Reduce, &mut template, &[("key".into(), reduce.key.clone())])]);
+        templates.push(template);
     }
     templates.insert(0, json!({"name": "main", "steps": steps}));
     let mut workflow = json!({
-        "apiVersion": gaggle_workflow::names::API_VERSION, "kind": "Workflow",
-        "metadata": {"generateName": "map-", "labels": {LABEL: args.volume}},
+        "apiVersion": API_VERSION, "kind": "Workflow",
+        "metadata": {"labels": {LABEL: args.volume}, "annotations": annotations(args)},
         "spec": {
             "entrypoint": "main", "templates": templates,
             "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": args.volume}}],
@@ -96,69 +133,77 @@ pub fn build(args: &MapArgs, plan: &Plan, tasks: &[&Task], reduce_key: Option<&s
     if let Some(namespace) = &args.namespace.namespace {
         workflow["metadata"]["namespace"] = namespace.as_str().into();
     }
-    Ok(workflow)
+    workflow
 }
 
-fn item(task: &Task) -> Value {
-    let name = escape(task.name.as_bytes());
-    let input = match &task.input.source {
-        Source::File(_) => format!("/gaggle/{INPUTS}/{}/{name}", task.content),
-        Source::Address(address) => escape(address.as_bytes()),
-    };
-    json!({"key": task.key, "input": input, "name": name})
-}
-
-fn template(args: &MapArgs, plan: &Plan, name: &str, parameters: &[&str], words: &[String]) -> Value {
-    let read_only = |at: &str, from: &str| json!({"name": "data", "mountPath": format!("/gaggle/{at}"), "subPath": from, "readOnly": true});
-    let own = format!("{TASKS}/{{{{inputs.parameters.key}}}}");
-    let mut mounts =
-        vec![json!({"name": "data", "mountPath": "/gaggle/task", "subPath": own}), read_only(INPUTS, INPUTS)];
-    mounts.extend((name == "reduce").then(|| read_only(TASKS, TASKS)));
-    let mut container = json!({
-        // With `Always`, another build might run than the one in the keys.
-        "image": args.image, "imagePullPolicy": "IfNotPresent", "resources": resources(args),
-        "command": ["sh", "-c", wrapper(), name], "args": words,
-    });
-    if let Some(includes) = &plan.includes {
-        mounts.push(read_only("work", &format!("{INCLUDES}/{}", includes.hash)));
-        container["workingDir"] = "/gaggle/work".into();
-    }
-    container["volumeMounts"] = mounts.into();
-    let parameters: Value = parameters.iter().map(|name| json!({"name": name})).collect();
-    let mut template = json!({"name": name, "inputs": {"parameters": parameters}, "container": container});
+/// Completes a template, and returns the step that calls it.
+fn call(args: &MapArgs, step: Step, template: &mut Value, parameters: &[(String, String)]) -> Value {
+    template["name"] = step.name().into();
+    template["inputs"]["parameters"] = parameters.iter().map(|(name, _)| json!({"name": name})).collect();
     if args.retries > 0 {
         template["retryStrategy"] = json!({"limit": args.retries.to_string(), "retryPolicy": "Always"});
     }
-    template
+    let arguments: Value =
+        parameters.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+    json!({"name": step.name(), "template": step.name(), "arguments": {"parameters": arguments}})
+}
+
+fn annotations(args: &MapArgs) -> Value {
+    let quote = |word: &String| match !word.is_empty()
+        && word.chars().all(|c| c.is_alphanumeric() || "{}._-+/:=,@%".contains(c))
+    {
+        true => word.clone(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    };
+    let command = args.command.iter().map(quote).collect::<Vec<_>>().join(" ");
+    // The API replaces this with the name in a user's token. Those who share the administrator's differ by their login.
+    let user = crate::sudo::login_name();
+    let given = [(COMMAND, Some(command)), (TITLE, args.name.clone()), (USER, user)].into_iter();
+    given.filter_map(|(name, value)| Some((name, format!("{:.MAX_SHOWN_CHARS$}", value?)))).collect()
 }
 
 fn key_in(arguments: &Value) -> Option<&str> {
     items(&arguments["parameters"]).iter().find(|parameter| parameter["name"] == "key")?["value"].as_str()
 }
 
-/// The keys of a workflow that [`build`] has made.
-pub fn keys(workflow: &Value) -> Vec<&str> {
-    let steps = items(&workflow["spec"]["templates"][0]["steps"]).iter().map(|group| &group[0]);
-    let keys = steps.flat_map(|step| match step["withItems"].as_array() {
-        Some(list) => list.iter().map(|item| text(&item["key"])).collect(),
-        None => Vec::from_iter(key_in(&step["arguments"])),
-    });
-    keys.collect()
+fn steps(workflow: &Value) -> impl Iterator<Item = &Value> {
+    items(&workflow["spec"]["templates"][0]["steps"]).iter().map(|group| &group[0])
+}
+
+/// The keys of the tasks in a workflow that [`build`] has made.
+pub fn task_keys(workflow: &Value) -> impl Iterator<Item = &str> {
+    steps(workflow).flat_map(|step| items(&step["withItems"])).map(|item| text(&item["key"]))
+}
+
+/// Those and the key of its reduce step.
+pub fn keys(workflow: &Value) -> impl Iterator<Item = &str> {
+    let reduce = steps(workflow).filter(|step| step["withItems"].is_null());
+    task_keys(workflow).chain(reduce.filter_map(|step| key_in(&step["arguments"])))
+}
+
+/// How often the workflow tries a task again.
+pub fn retries(workflow: &Value) -> u32 {
+    text(&workflow["spec"]["templates"][1]["retryStrategy"]["limit"]).parse().unwrap_or(0)
+}
+
+/// Whether a Secret of the workflow's name belongs to it.
+pub fn has_secret(workflow: &Value) -> bool {
+    items(&workflow["spec"]["templates"][1]["volumes"]).iter().any(|volume| volume["name"] == SECRETS)
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct State {
     /// Over all attempts.
-    pub phase: String,
+    pub phase: Phase,
     /// These are of the latest attempt.
     pub pod: Option<String>,
     pub message: String,
-    pub is_running: bool,
 }
 
 impl State {
-    pub fn has_failed(&self) -> bool {
-        matches!(self.phase.as_str(), "Failed" | "Error")
+    /// Whether the workflow ended before the task had its turn, or cut it off.
+    pub fn was_stopped(&self) -> bool {
+        !self.phase.is_finished() || self.message.starts_with("Stopped with strategy")
     }
 }
 
@@ -172,11 +217,10 @@ pub fn states(workflow: &Value) -> HashMap<String, State> {
     for node in nodes {
         let Some(key) = key_in(&node["inputs"]) else { continue };
         let state = states.entry(key.into()).or_default();
-        state.phase = text(&node["phase"]).into();
+        state.phase = Phase::deserialize(&node["phase"]).unwrap_or_default();
         if node["type"] != "Retry" {
             state.pod = node["podName"].as_str().map(Into::into);
             state.message = text(&node["message"]).into();
-            state.is_running = node["phase"] == "Running";
         }
     }
     states

@@ -32,23 +32,26 @@ pub async fn run(source: &Remote<'_>, target: &Path) -> anyhow::Result<()> {
         let relative = path_of(&entry.path);
         (source.join(&relative), entry, below(top, &relative))
     });
-    Ok(download_into(root, &copies.collect::<Vec<_>>()).await?.finish()?)
+    let progress = Progress::new(0);
+    download_into(root, &copies.collect::<Vec<_>>(), &progress).await?;
+    Ok(progress.finish()?)
 }
 
 /// Copies each entry to its path below `root`.
 pub async fn download_into(
     root: &Path,
     copies: &[(Remote<'_>, &Entry, PathBuf)],
-) -> anyhow::Result<Progress> {
+    progress: &Progress,
+) -> anyhow::Result<()> {
     let root = Path::new(".").join(root);
     let dir =
         sudo::create_dir_all(&root).and_then(|()| Dir::open_ambient_dir(&root, cap_std::ambient_authority()));
     let dir = dir.with_context(|| format!("cannot use {} as a directory", root.display()))?;
 
     let files = copies.iter().map(|(_, entry, _)| entry).filter(|entry| entry.kind == Kind::File);
-    let progress = Progress::new(files.map(|entry| entry.size).sum());
+    progress.bar.inc_length(files.map(|entry| entry.size).sum());
     let copy = async |(source, entry, path): &(Remote<'_>, &Entry, PathBuf)| {
-        let copied = Download { source, entry, dir: &dir, path, progress: &progress }.run().await;
+        let copied = Download { source, entry, dir: &dir, path, progress }.run().await;
         copied.with_context(|| {
             format!(
                 "cannot copy {source} to {}",
@@ -66,7 +69,7 @@ pub async fn download_into(
         let given = copies.iter().try_for_each(|(.., path)| sudo::give(&user, &root, path));
         given.with_context(|| format!("cannot give the files in {} to {}", root.display(), user.name))?;
     }
-    Ok(progress)
+    Ok(())
 }
 
 async fn download(source: &Remote<'_>, to: &mut impl Write) -> anyhow::Result<()> {

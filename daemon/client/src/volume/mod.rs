@@ -10,7 +10,8 @@ mod remote;
 
 pub use get::download_into;
 pub use health::{fetch_health, storage_problems};
-pub use put::{upload, walk};
+pub use progress::Progress;
+pub use put::{Local, upload, walk};
 pub use remote::{Remote, below, path_of, printable};
 
 use super::Place;

@@ -38,7 +38,7 @@ impl Progress {
             .suspend(|| eprintln!("Warning: skipped {name}: it is not a file, directory or symbolic link"));
     }
 
-    pub fn summary(self) -> String {
+    pub fn summary(&self) -> String {
         self.bar.finish_and_clear();
         let (files, bytes) = self.copied.get();
         format!("{files} copied ({}), {} already there", HumanBytes(bytes), self.skipped.get())

@@ -28,23 +28,35 @@ pub async fn run(sources: &[PathBuf], target: &Remote<'_>) -> anyhow::Result<()>
     let into_directory = sources.len() > 1
         || own_name(&target.path).is_none()
         || target.list_if_present(0).await?.iter().any(|entry| entry.kind == Kind::Directory);
-    let copies = sources.iter().map(|source| {
+    let trees = sources.iter().map(|source| {
         let name = own_name(source).filter(|_| into_directory || source.is_dir());
-        (source.as_path(), target.join(name.unwrap_or_default()))
+        Ok((target.join(name.unwrap_or_default()), walk(source)?))
     });
-    Ok(upload(&copies.collect::<Vec<_>>()).await?.finish()?)
+    Ok(upload(&trees.collect::<anyhow::Result<Vec<_>>>()?).await?.finish()?)
 }
 
-/// Copies each file or directory to exactly the path beside it.
-pub async fn upload(copies: &[(&Path, Remote<'_>)]) -> anyhow::Result<Progress> {
+/// A local file, directory or link, and where it goes in a tree.
+#[derive(Clone)]
+pub struct Local {
+    pub relative: PathBuf,
+    pub source: PathBuf,
+    pub metadata: Metadata,
+}
+
+/// Copies each tree to the path before it.
+pub async fn upload(trees: &[(Remote<'_>, Vec<Local>)]) -> anyhow::Result<Progress> {
     let mut uploads = Vec::new();
-    for (source, top) in copies {
+    for (top, files) in trees {
         let present = top.list_if_present(u32::MAX).await?;
         let mut present: HashMap<_, _> =
             present.into_iter().map(|entry| (path_of(&entry.path), entry)).collect();
-        for (relative, metadata) in walk(source)? {
-            let (source, target) = (below(source, &relative), top.join(&relative));
-            uploads.push(Upload { source, metadata, target, present: present.remove(&relative) });
+        for Local { relative, source, metadata } in files.iter().cloned() {
+            uploads.push(Upload {
+                source,
+                metadata,
+                target: top.join(&relative),
+                present: present.remove(&relative),
+            });
         }
     }
     let mut targets = HashMap::new();
@@ -70,7 +82,7 @@ pub async fn upload(copies: &[(&Path, Remote<'_>)]) -> anyhow::Result<Progress> 
 }
 
 /// A source and all below it. A symbolic link is followed only if it is the source itself.
-pub fn walk(source: &Path) -> anyhow::Result<Vec<(PathBuf, Metadata)>> {
+pub fn walk(source: &Path) -> anyhow::Result<Vec<Local>> {
     let unreadable = |path: &Path| format!("cannot read {}", path.display());
     let top = fs::metadata(source).with_context(|| unreadable(source))?;
     anyhow::ensure!(
@@ -90,7 +102,7 @@ pub fn walk(source: &Path) -> anyhow::Result<Vec<(PathBuf, Metadata)>> {
                 ));
             }
         }
-        found.push((relative, metadata));
+        found.push(Local { source: below(source, &relative), relative, metadata });
     }
     Ok(found)
 }

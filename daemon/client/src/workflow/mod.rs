@@ -16,7 +16,7 @@ use clap::{Args, Parser, Subcommand};
 use client::{Client, WORKFLOWS};
 use gaggle_workflow::submit::{Change, pairs};
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Run and manage Argo Workflows
 #[derive(Args, Debug)]
@@ -148,11 +148,8 @@ struct Argo {
 /// Parses the command line if the program was started as `argo`, which heeds `KUBECONFIG` as kubectl does.
 pub fn parse_as_argo() -> Option<(Place, WorkflowArgs)> {
     std::env::args_os().next().filter(|program| Path::new(program).ends_with("argo"))?;
-    let Argo { mut place, args } = Argo::parse();
-    let listed: Option<PathBuf> = std::env::var_os("KUBECONFIG")
-        .and_then(|list| std::env::split_paths(&list).find(|file| file.is_file()));
-    place.kubeconfig = place.kubeconfig.or(listed);
-    Some((place, args))
+    let Argo { place, args } = Argo::parse();
+    Some((place.with_kubeconfig_variable(), args))
 }
 
 pub async fn run(place: &Place, args: WorkflowArgs) -> anyhow::Result<()> {

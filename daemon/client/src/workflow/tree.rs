@@ -6,6 +6,7 @@ use crate::describe::age;
 use crate::output::{OutputFormat, write_object};
 use crate::table::Columns;
 use crate::usage;
+use console::Term;
 use gaggle_workflow::expr::print;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
@@ -27,7 +28,11 @@ pub async fn get(client: &Client, name: &str, format: Option<&OutputFormat>) -> 
 
 pub fn show(workflow: &Value, format: Option<&OutputFormat>) -> anyhow::Result<()> {
     match format {
-        None | Some(OutputFormat::Wide) => Ok(write(&mut io::stdout().lock(), workflow, usize::MAX)?),
+        None | Some(OutputFormat::Wide) => {
+            let width =
+                Term::stdout().size_checked().filter(|_| format.is_none()).map(|(_, width)| width.into());
+            Ok(write(&mut io::stdout().lock(), workflow, (usize::MAX, width))?)
+        }
         Some(OutputFormat::Name) => say(text(&workflow["metadata"]["name"])),
         Some(format) => write_object(&mut io::stdout(), workflow, format),
     }
@@ -50,8 +55,13 @@ pub fn duration(status: &Value) -> String {
         .unwrap_or_default()
 }
 
-/// Writes at most `height` lines, if the summary allows. Successful steps are the first to be left out.
-pub fn write(out: &mut impl Write, workflow: &Value, height: usize) -> io::Result<()> {
+/// Writes at most `height` lines, if the summary allows. Successful steps are the first to be left out. The
+/// table of steps is cut to `width`.
+pub fn write(
+    out: &mut impl Write,
+    workflow: &Value,
+    (height, width): (usize, Option<usize>),
+) -> io::Result<()> {
     let (summary, mut steps) = (summary(workflow), steps(workflow));
     Columns::default().print(out, &summary)?;
     if steps.is_empty() {
@@ -66,9 +76,36 @@ pub fn write(out: &mut impl Write, workflow: &Value, height: usize) -> io::Resul
     let mut rows =
         vec![["STEP", "TEMPLATE", "PODNAME", "NODE", "DURATION", "MESSAGE"].map(String::from).to_vec()];
     rows.extend(steps.iter().map(|(branch, node)| row(branch, node)));
+    width.inspect(|width| fit(&mut rows, *width));
     rows.extend((hidden > 0).then(|| vec![format!("and {hidden} more")]));
     writeln!(out)?;
     Columns::default().print(out, &rows)
+}
+
+/// Leaves out TEMPLATE and then PODNAME while the steps' names and messages lack room, and then shortens those.
+fn fit(rows: &mut [Vec<String>], width: usize) {
+    const GAP: usize = 3;
+    const MESSAGE_CHARS: usize = 24;
+    const MIN_STEP_CHARS: usize = 16;
+    let widest = |rows: &[Vec<String>], column: usize| {
+        rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0)
+    };
+    let middle =
+        |rows: &[Vec<String>]| (1..rows[0].len() - 1).map(|column| widest(rows, column) + GAP).sum::<usize>();
+    let message = widest(rows, rows[0].len() - 1).min(MESSAGE_CHARS);
+    for _ in 0..2 {
+        if widest(rows, 0) + GAP + middle(rows) + message > width {
+            rows.iter_mut().for_each(|row| drop(row.remove(1)));
+        }
+    }
+    let room = width.saturating_sub(GAP + middle(rows));
+    let step = widest(rows, 0).min(room.saturating_sub(message).max(MIN_STEP_CHARS));
+    for row in rows {
+        let last = row.len() - 1;
+        for (column, chars) in [(0, step), (last, room.saturating_sub(step).max(1))] {
+            row[column] = console::truncate_str(&row[column], chars, "…").into();
+        }
+    }
 }
 
 fn summary(workflow: &Value) -> Vec<Vec<String>> {
@@ -164,4 +201,29 @@ fn row(branch: &str, node: &Value) -> Vec<String> {
     let [name, pod, host, message] =
         ["displayName", "podName", "hostNodeName", "message"].map(|field| text(&node[field]).to_owned());
     vec![format!("{branch}{icon} {name}"), template, pod, host, duration(node), message]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn steps_fit_a_terminal() {
+        let step = json!({
+            "id": "a", "displayName": "step".repeat(50), "templateName": "template", "podName": "pod".repeat(9),
+            "hostNodeName": "pc1", "phase": "Failed", "message": "Error (exit code 1): ".repeat(9),
+        });
+        for width in [60, 80, 300] {
+            let mut page = Vec::new();
+            write(&mut page, &json!({"status": {"nodes": {"a": step}}}), (usize::MAX, Some(width))).unwrap();
+            let page = String::from_utf8(page).unwrap();
+            assert!(page.lines().all(|line| line.chars().count() <= width), "{page}");
+            assert!(
+                page.contains("stepstep") && page.contains("pc1") && page.contains("exit code 1"),
+                "{page}"
+            );
+            assert_eq!(page.contains("PODNAME"), width == 300);
+        }
+    }
 }

@@ -67,7 +67,7 @@ pub async fn watch(client: &Client, name: &str) -> Result<()> {
 fn draw(terminal: &Term, workflow: &Value) -> Result<usize> {
     let ((height, width), mut page) = (terminal.size(), Vec::new());
     let height = usize::from(height).saturating_sub(1);
-    tree::write(&mut page, workflow, height)?;
+    tree::write(&mut page, workflow, (height, Some(width.into())))?;
     let page = String::from_utf8_lossy(&page);
     for line in page.lines().take(height) {
         terminal.write_line(&line.chars().take(width.into()).collect::<String>())?;

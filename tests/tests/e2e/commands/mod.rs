@@ -6,7 +6,9 @@ mod verbs;
 
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+const SCRIPT_WITHIN: Duration = Duration::from_secs(540);
 
 /// `ok` and `exits CODE` run a command and keep its output for `says`. `is TEXT FILE` compares a file. `soon` repeats.
 const PRELUDE: &str = r#"
@@ -23,11 +25,11 @@ set -ex
 /// Runs a script in a directory of its own, where `gaggle` talks to the node's daemon.
 fn script(node: &Desktop, name: &str, text: &str) -> Result<String> {
     let data = node.data_dir();
-    node.exec(&format!(
+    let text = format!(
         "export GAGGLE_DATA_DIR='{}'; mkdir -p ~/{name}; cd ~/{name}\n{PRELUDE}{text}",
         data.display()
-    ))?
-    .ok()
+    );
+    crate::skim::finish(node.command(&["bash", "-c", &text])?, SCRIPT_WITHIN)
 }
 
 /// Runs all scripts, and then reports the ends of those that failed.

@@ -1,5 +1,10 @@
 //! `gaggle map` on generated files.
 
+pub mod cases;
+mod faults;
+pub mod model;
+mod root;
+
 use super::{script, scripts};
 use anyhow::Result;
 use gaggle_tests::bench::{Bench, Image, on_bench};

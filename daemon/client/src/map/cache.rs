@@ -1,0 +1,165 @@
+//! The stored results that a run can rely on.
+//!
+//! A marker in the volume is not enough: a pod fails after its command has succeeded if its files could not be stored.
+
+use super::digest::of_entry;
+use super::inputs::Source;
+use super::plan::{Plan, Reduce, Task};
+use super::preflight::has_quorum;
+use super::store::{Seal, Store, Stored};
+use super::workflow::{self, State};
+use crate::connection::RequestError;
+use crate::volume::Remote;
+use crate::workflow::client::{Client, WORKFLOWS};
+use anyhow::Result;
+use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_workflow::record::Phase;
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+
+/// Requests at a time.
+const PARALLEL: usize = 8;
+
+pub struct Cache<'a> {
+    client: &'a Client,
+    plan: &'a Plan,
+    pub store: Store<'a>,
+    results: RefCell<HashMap<String, Rc<Stored>>>,
+    /// Keys of tasks whose input in a volume changed before their result was accepted.
+    outdated: RefCell<HashSet<String>>,
+    /// Keys whose broken seal was reported.
+    damaged: RefCell<HashSet<String>>,
+}
+
+impl<'a> Cache<'a> {
+    pub fn new(client: &'a Client, plan: &'a Plan, store: Store<'a>) -> Self {
+        Self {
+            client,
+            plan,
+            store,
+            results: RefCell::default(),
+            outdated: RefCell::default(),
+            damaged: RefCell::default(),
+        }
+    }
+
+    pub fn get(&self, key: &str) -> Option<Rc<Stored>> {
+        self.results.borrow().get(key).cloned()
+    }
+
+    pub fn result_of(&self, task: &Task) -> Option<Rc<Stored>> {
+        task.keys().find_map(|key| self.get(key))
+    }
+
+    pub fn is_outdated(&self, key: &str) -> bool {
+        self.outdated.borrow().contains(key)
+    }
+
+    /// The reduce step, if `workflow` produces the results that are missing.
+    pub fn reduce(&self, workflow: &str) -> Option<Reduce> {
+        let results = self.results.borrow();
+        self.plan.reduce(|task| match task.keys().find_map(|key| results.get(key)) {
+            Some(stored) => (&stored.key, &stored.workflow),
+            None => (&task.key, workflow),
+        })
+    }
+
+    /// The result of the reduce step over the present results.
+    pub fn reduced(&self) -> Option<Rc<Stored>> {
+        self.get(&self.reduce("")?.key)
+    }
+
+    /// Takes in what the volume has gained.
+    pub async fn refresh(&self) -> Result<()> {
+        self.admit(self.store.list(|key| self.plan.task(key).is_some() && self.get(key).is_none()).await?)
+            .await?;
+        match self.reduce("").filter(|reduce| self.get(&reduce.key).is_none()) {
+            Some(reduce) => self.admit(Vec::from_iter(self.store.get(&reduce.key).await?)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Takes in the result of a pod of `workflow` that has succeeded.
+    pub async fn collect(&self, key: &str, workflow: &str) -> Result<()> {
+        match self
+            .store
+            .get(key)
+            .await?
+            .filter(|stored| stored.workflow == workflow && stored.seal() != Seal::Broken)
+        {
+            Some(stored) => self.accept(stored, true).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Removes results from the volume.
+    pub async fn discard(&self, keys: Vec<&str>) -> Result<()> {
+        let present = keys.into_iter().filter(|key| self.results.borrow_mut().remove(*key).is_some());
+        stream::iter(present).map(Ok).try_for_each_concurrent(PARALLEL, |key| self.store.discard(key)).await
+    }
+
+    async fn admit(&self, found: Vec<Stored>) -> Result<()> {
+        let can_write = has_quorum(self.client).await?;
+        let mut workflows = HashMap::new();
+        let mut accepted = Vec::new();
+        for stored in found {
+            if stored.seal() == Seal::Broken {
+                let name =
+                    self.plan.task(&stored.key).map_or("--reduce".into(), |task| task.item.to_string());
+                if self.damaged.borrow_mut().insert(stored.key.clone()) {
+                    eprintln!(
+                        "Warning: the stored result of {name} was changed in the volume, and is not used"
+                    );
+                }
+                continue;
+            }
+            if stored.seal() == Seal::Missing && !workflows.contains_key(&stored.workflow) {
+                workflows.insert(stored.workflow.clone(), self.states(&stored.workflow).await?);
+            }
+            let state = workflows.get(&stored.workflow).and_then(|states| states.get(&stored.key));
+            match state.filter(|_| stored.seal() == Seal::Missing).map(|state| state.phase) {
+                None | Some(Phase::Succeeded) => accepted.push(stored),
+                Some(phase) if phase.is_failure() && can_write => self.store.discard(&stored.key).await?,
+                Some(_) => {}
+            }
+        }
+        stream::iter(accepted)
+            .map(Ok)
+            .try_for_each_concurrent(PARALLEL, |stored| self.accept(stored, can_write))
+            .await
+    }
+
+    /// Empty if the workflow was deleted.
+    async fn states(&self, name: &str) -> Result<HashMap<String, State>> {
+        match self.client.get(WORKFLOWS, name).await {
+            Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => Ok(HashMap::new()),
+            workflow => Ok(workflow::states(&workflow?)),
+        }
+    }
+
+    async fn accept(&self, stored: Stored, can_write: bool) -> Result<()> {
+        if stored.seal() == Seal::Missing && can_write {
+            if self.has_input_changed(&stored.key).await? {
+                self.outdated.borrow_mut().insert(stored.key.clone());
+                return self.store.discard(&stored.key).await;
+            }
+            self.store.seal(&stored).await?;
+        }
+        self.results.borrow_mut().insert(stored.key.clone(), stored.into());
+        Ok(())
+    }
+
+    /// A task reads a file in a volume where it is, so that file may no longer be the one in its key.
+    async fn has_input_changed(&self, key: &str) -> Result<bool> {
+        let input = self.plan.task(key).and_then(|task| task.item.input.as_deref());
+        let Some(Source::Volume(file)) = input.map(|input| &input.source) else { return Ok(false) };
+        let root = Remote::parse(&self.client.connection, &self.client.namespace, file.volume.as_ref())?;
+        Ok(root
+            .join(&file.path)
+            .list_if_present(0)
+            .await?
+            .first()
+            .is_none_or(|entry| of_entry(entry) != file.content))
+    }
+}

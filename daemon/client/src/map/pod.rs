@@ -1,0 +1,205 @@
+//! The pod of a task: its mounts, its resources, and the shell script around the user's command. Pure.
+
+use super::MapArgs;
+use super::command::escape;
+use super::inputs::Source;
+use super::plan::Plan;
+use super::store::{DONE, INCLUDES, INPUTS, OUTPUT, TASKS};
+use crate::duration::whole_seconds;
+use gaggle_sched::images::{PINS, Pins};
+use gaggle_sched::required_paths::REQUIRE;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// Where a task has its own directory of the volume.
+pub const TASK_DIRECTORY: &str = "/gaggle/task";
+/// Where the shared volumes that hold inputs are, by name.
+pub const VOLUMES_DIRECTORY: &str = "/gaggle/volumes";
+/// The pod's volume of the Secret.
+pub const SECRETS: &str = "secrets";
+
+/// As process 1 the script ends the container on SIGTERM, so that a program that is told to stop cannot pass for finished.
+/// Its arguments are [`escape`]d: the file for standard output or `-`, `{output}`, variables, `--`, and the command.
+const BEGIN: &str = r#"trap 'exit 143' TERM INT
+for gaggle_word do gaggle_word=$(printf %bx "$gaggle_word"); set -- "$@" "${gaggle_word%x}"; shift; done
+gaggle_stdout=$1 gaggle_dir=${2%/*}; shift 2
+"#;
+const COPY_INCLUDES: &str =
+    "if command -v cp > /dev/null; then cp -R /gaggle/include/. .; else cd /gaggle/include; fi || exit\n";
+/// Stands in for a working directory that the image's user cannot write to. Links keep relative paths working.
+const MIRROR: &str = r#"if [ ! -w . ] && command -v ln > /dev/null; then (
+  mkdir -p "/gaggle/work$PWD"; d=${PWD%/}
+  while for f in "$d"/* "$d"/.[!.]*; do [ ! -e "$f" ] || [ -e "/gaggle/work$f" ] || ln -s "$f" "/gaggle/work$f"; done; [ "$d" ]
+  do d=${d%/*}; done
+) && cd "/gaggle/work$PWD" || exit; fi
+"#;
+const RUN: &str = r#"(
+  [ "$gaggle_stdout" = - ] || exec > "$gaggle_stdout"
+  while [ "$1" != -- ]; do export "$1"; shift; done; shift
+  "$@"
+) &
+wait $! || exit
+set -- "$gaggle_dir"/*
+[ -e "$1" ] || ! echo "the command wrote nothing to its {output}" >&2 || exit
+"#;
+/// A Secret's files belong to root. Copies belong to the image's user, whoever that is.
+const COPY_SECRETS: &str =
+    r#"umask 077; for f in /gaggle/secrets/*; do cat "$f" > "/gaggle/private/${f##*/}" || exit; done"#;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    Map,
+    Reduce,
+}
+
+impl Step {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Map => "map",
+            Self::Reduce => "reduce",
+        }
+    }
+}
+
+/// Runs the command in a clean task directory, and marks that done if it succeeds.
+fn script(args: &MapArgs, plan: &Plan, step: Step) -> String {
+    let mut script = format!(
+        "{BEGIN}rm -rf {TASK_DIRECTORY}/{DONE}* {TASK_DIRECTORY}/{OUTPUT} && mkdir -p \"$gaggle_dir\" || exit\n"
+    );
+    script += if plan.includes.is_some() { COPY_INCLUDES } else { MIRROR };
+    // A pod's own deadline would count the time that its image takes to arrive.
+    if let Some(seconds) = args.timeout.filter(|_| step == Step::Map).map(whole_seconds) {
+        script += &format!(
+            "command -v sleep > /dev/null || ! echo '--timeout needs sleep in the image' >&2 || exit\n\
+             trap 'echo timed out after {seconds} s > /dev/termination-log; exit 124' USR1\n\
+             (sleep {seconds} && kill -USR1 $$) &\n"
+        );
+    }
+    format!("{script}{RUN}: > {TASK_DIRECTORY}/{DONE}{{{{workflow.name}}}}\n").replace('$', "$$")
+}
+
+/// The parts of a pod that decide where it runs.
+struct Placement {
+    container: Value,
+    mounts: Vec<Value>,
+    volumes: Vec<Value>,
+    annotations: Value,
+    selector: Value,
+}
+
+impl Placement {
+    fn new(args: &MapArgs) -> Self {
+        let mut resources = json!({"requests": {"cpu": args.cpu}});
+        if let Some(memory) = &args.memory {
+            resources["requests"]["memory"] = json!(memory);
+            resources["limits"]["memory"] = json!(memory);
+        }
+        let mut placement = Self {
+            container: json!({"image": args.image, "imagePullPolicy": "IfNotPresent", "resources": resources}),
+            mounts: Vec::new(),
+            volumes: Vec::new(),
+            annotations: if args.mount.is_empty() { json!({}) } else { json!({REQUIRE: "true"}) },
+            selector: args.on.iter().cloned().collect(),
+        };
+        for (index, mount) in args.mount.iter().enumerate() {
+            // With propagation the container sees what autofs mounts later.
+            placement.add(
+                &format!("host-{index}"),
+                json!({"hostPath": {"path": mount.host_path, "type": "Directory"}}),
+                json!({"mountPath": mount.path, "readOnly": !mount.is_writable, "mountPropagation": "HostToContainer"}),
+            );
+        }
+        placement
+    }
+
+    fn add(&mut self, name: &str, mut volume: Value, mut mount: Value) {
+        volume["name"] = name.into();
+        mount["name"] = name.into();
+        self.volumes.push(volume);
+        self.mounts.push(mount);
+    }
+}
+
+/// A pod that does nothing, on a node that could run a task.
+pub fn trial(args: &MapArgs, name: &str) -> Value {
+    let Placement { mut container, mounts, volumes, annotations, selector } = Placement::new(args);
+    container["name"] = "pull".into();
+    container["command"] = json!(["sh", "-c", ":"]);
+    container["volumeMounts"] = mounts.into();
+    json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "annotations": annotations},
+        "spec": {"restartPolicy": "Never", "containers": [container], "volumes": volumes, "nodeSelector": selector},
+    })
+}
+
+/// The pod's part of a step's template. It has the input parameter `key`. `output` and `words` are escaped.
+pub fn template(args: &MapArgs, plan: &Plan, step: Step, output: &str, words: Vec<String>) -> Value {
+    let mut pod = Placement::new(args);
+    let mut template = json!({});
+    let of_run = |at: &str, from: &str| json!({"name": "data", "mountPath": format!("/gaggle/{at}"), "subPath": from, "readOnly": true});
+    let own = format!("{TASKS}/{{{{inputs.parameters.key}}}}");
+    pod.mounts.extend([
+        json!({"name": "data", "mountPath": TASK_DIRECTORY, "subPath": own}),
+        of_run(INPUTS, INPUTS),
+    ]);
+    pod.mounts.extend((step == Step::Reduce).then(|| of_run(TASKS, TASKS)));
+    pod.add("work", json!({"emptyDir": {}}), json!({"mountPath": "/gaggle/work"}));
+    for (index, volume) in input_volumes(plan).into_iter().filter(|_| step == Step::Map).enumerate() {
+        let mount =
+            json!({"name": "data", "mountPath": format!("{VOLUMES_DIRECTORY}/{volume}"), "readOnly": true});
+        match volume == args.volume {
+            true => pod.mounts.push(mount),
+            false => pod.add(
+                &format!("inputs-{index}"),
+                json!({"persistentVolumeClaim": {"claimName": volume}}),
+                mount,
+            ),
+        }
+    }
+    if !args.secret.is_empty() {
+        let mut copier = pod.container.clone();
+        copier["name"] = SECRETS.into();
+        copier["command"] = json!(["sh", "-c", COPY_SECRETS]);
+        copier["volumeMounts"] = json!([{"name": SECRETS, "mountPath": "/gaggle/secrets"}, {"name": "private", "mountPath": "/gaggle/private"}]);
+        template["initContainers"] = json!([copier]);
+        pod.volumes.push(json!({"name": SECRETS, "secret": {"secretName": "{{workflow.name}}"}}));
+        pod.volumes.push(json!({"name": "private", "emptyDir": {}}));
+        let copies = args.secret.iter().enumerate();
+        pod.mounts.extend(copies.map(|(index, secret)| json!({"name": "private", "mountPath": secret.path, "subPath": index.to_string()})));
+    }
+    if let Some(includes) = &plan.includes {
+        pod.mounts.push(of_run("include", &format!("{INCLUDES}/{}", includes.hash)));
+        pod.container["workingDir"] = "/gaggle/work".into();
+    }
+    if args.gpus > 0 && step == Step::Map {
+        pod.container["resources"]["limits"]["nvidia.com/gpu"] = args.gpus.to_string().into();
+    }
+    let environment = &plan.environment;
+    if !environment.image.builds.is_empty() {
+        let pins = Pins::from([(args.image.clone(), environment.image.builds.clone())]);
+        pod.annotations[PINS] = json!(pins).to_string().into();
+    }
+    let stdout = if plan.command.writes_output(step) { "-" } else { output };
+    let variables = environment.variables.iter().map(|(name, value)| format!("{name}={}", escape(value)));
+    let entrypoint = environment.entrypoint.iter().map(|word| escape(word.as_bytes()));
+    let arguments =
+        [stdout.into(), output.into()].into_iter().chain(variables).chain(["--".into()]).chain(entrypoint);
+    pod.container["command"] = json!(["sh", "-c", script(args, plan, step), step.name()]);
+    pod.container["args"] = arguments.chain(words).collect();
+    pod.container["volumeMounts"] = pod.mounts.into();
+    template["container"] = pod.container;
+    template["volumes"] = pod.volumes.into();
+    template["metadata"]["annotations"] = pod.annotations;
+    if !args.on.is_empty() {
+        template["nodeSelector"] = pod.selector;
+    }
+    template
+}
+
+fn input_volumes(plan: &Plan) -> BTreeSet<&str> {
+    let volumes = plan.tasks.iter().filter_map(|task| match &task.item.input.as_ref()?.source {
+        Source::Volume(file) => Some(file.volume.as_str()),
+        _ => None,
+    });
+    volumes.collect()
+}

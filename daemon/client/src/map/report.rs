@@ -1,0 +1,256 @@
+//! The summary at the end of a run.
+
+use super::MapArgs;
+use super::cache::Cache;
+use super::image;
+use super::plan::{Plan, Task};
+use super::pod::Step;
+use super::preflight;
+use super::results::files;
+use super::tracker::{Stage, Tracker};
+use super::workflow::{self, State};
+use crate::describe::age::span;
+use crate::failure::AlreadyReported;
+use crate::target::Query;
+use crate::usage;
+use crate::workflow::client::Client;
+use crate::workflow::watch::printable;
+use crate::workflow::{say, text};
+use anyhow::Result;
+use axum::http::Method;
+use futures::TryStreamExt;
+use gaggle_base::listing::Kind;
+use serde_json::Value;
+use std::collections::{BTreeMap, HashMap};
+
+/// Failed tasks whose logs are shown, and how much of each.
+const MAX_LOGS: usize = 20;
+const LOG_LINES: &str = "10";
+const LINE_CHARS: usize = 300;
+/// Tasks that one line names.
+const MAX_NAMED: usize = 3;
+/// What release 0.2.0 calls itself.
+const OLD_VERSION: &str = "0.1.0";
+
+/// What happened while this process watched.
+#[derive(Default)]
+pub struct History {
+    /// Every key of the workflows that were followed.
+    pub states: HashMap<String, State>,
+    /// Why tasks did not run.
+    pub stop: Option<String>,
+    /// The tasks that were started again, by the reason.
+    restarts: BTreeMap<String, Vec<String>>,
+    /// Seconds, and the task.
+    longest: Option<(i64, String)>,
+    peak_bytes: u64,
+}
+
+impl History {
+    pub async fn of(client: &Client, plan: &Plan, workflow: &Value, tracker: Tracker) -> Self {
+        let mut history = Self::default();
+        let mut states = workflow::states(workflow);
+        history
+            .states
+            .extend(workflow::keys(workflow).map(|key| (key.into(), states.remove(key).unwrap_or_default())));
+        let status = &workflow["status"];
+        if workflow["spec"]["shutdown"].is_string()
+            || status["phase"] == "Error" && history.states.values().any(State::was_stopped)
+        {
+            history.stop = Some(format!(
+                "{} ended first ({})",
+                text(&workflow["metadata"]["name"]),
+                text(&status["message"])
+            ));
+        }
+        for (key, why) in tracker.lost.into_values() {
+            let name = plan.task(&key).map_or("--reduce".into(), |task| task.item.to_string());
+            history.restarts.entry(why).or_default().push(name);
+        }
+        let times = tracker.attempts.iter().filter_map(|(key, attempt)| match attempt.stage {
+            Stage::Succeeded(seconds) => Some((seconds, plan.task(key)?.item.to_string())),
+            _ => None,
+        });
+        history.longest = times.max();
+        let totals = usage::of_owner(&client.connection, workflow).await.items;
+        history.peak_bytes = totals.iter().map(|item| item.total.peak_bytes).max().unwrap_or_default();
+        history
+    }
+
+    pub fn merge(&mut self, later: Self) {
+        self.states.extend(later.states);
+        self.stop = later.stop;
+        later
+            .restarts
+            .into_iter()
+            .for_each(|(why, names)| self.restarts.entry(why).or_default().extend(names));
+        self.longest = self.longest.take().max(later.longest);
+        self.peak_bytes = self.peak_bytes.max(later.peak_bytes);
+    }
+}
+
+pub struct Report<'a> {
+    pub client: &'a Client,
+    pub args: &'a MapArgs,
+    pub plan: &'a Plan,
+    pub cache: &'a Cache<'a>,
+    pub history: History,
+}
+
+impl Report<'_> {
+    /// Fails unless every task and the reduce step have a result.
+    pub async fn print(&self) -> Result<()> {
+        let state = |key: &str| self.history.states.get(key);
+        let (done, missing): (Vec<_>, Vec<_>) =
+            self.plan.tasks.iter().partition(|task| self.cache.result_of(task).is_some());
+        let (not_run, failed): (Vec<_>, Vec<&Task>) =
+            missing.iter().partition(|task| state(&task.key).is_none_or(State::was_stopped));
+        let new = done.iter().filter(|task| task.keys().any(|key| state(key).is_some())).count();
+        let rest = if not_run.is_empty() { String::new() } else { format!(", {} not run", not_run.len()) };
+        say(format!(
+            "{}: {new} done, {} up to date, {} failed{rest}; results are in {}",
+            self.plan.count(self.plan.tasks.len()),
+            done.len() - new,
+            failed.len(),
+            self.args.output.display()
+        ))?;
+        self.print_figures();
+        self.warn_of_results(&done);
+        self.warn_of_rebuild().await;
+        let mut failures: Vec<_> =
+            failed.iter().map(|task| (task.item.to_string(), task.key.clone())).collect();
+        match self.cache.reduce("").filter(|reduce| self.cache.get(&reduce.key).is_none()) {
+            Some(reduce) if missing.is_empty() => failures.push(("--reduce".into(), reduce.key)),
+            Some(_) => eprintln!("--reduce was not run, because results are missing"),
+            None => {}
+        }
+        if failures.is_empty() && not_run.is_empty() {
+            return Ok(());
+        }
+        eprintln!(
+            "Repeat the command to run only what is missing. Earlier results of these were left in place."
+        );
+        if !not_run.is_empty() {
+            let why = self.history.stop.as_deref().unwrap_or("--max-fails is reached");
+            eprintln!("NOT RUN {}: {}", some(not_run.iter().map(|task| &task.item)), printable(why));
+        }
+        for (index, (name, key)) in failures.into_iter().enumerate() {
+            let state = state(&key).cloned().unwrap_or_default();
+            let why = match state.message.trim_start_matches("main: ") {
+                _ if self.cache.is_outdated(&key) => "its input changed during the run",
+                "" => self.history.stop.as_deref().unwrap_or("its result is missing from the volume"),
+                why => why,
+            };
+            let pod = state.pod.as_ref().map(|pod| format!(" [pod {pod}]")).unwrap_or_default();
+            eprintln!("FAILED {name}: {}{pod}", printable(why));
+            if let Some(pod) = state.pod.filter(|_| index < MAX_LOGS) {
+                let log =
+                    self.last_lines(&pod).await.unwrap_or_else(|error| vec![format!("(no log: {error})")]);
+                log.iter().for_each(|line| eprintln!("    {:.LINE_CHARS$}", printable(line)));
+            }
+        }
+        Err(AlreadyReported.into())
+    }
+
+    fn print_figures(&self) {
+        let History { restarts, longest, peak_bytes, .. } = &self.history;
+        let is_killed = self.history.states.values().any(|state| state.message.contains("OOMKilled"));
+        let memory = match peak_bytes {
+            _ if is_killed => {
+                format!("more than {}", self.args.memory.as_deref().unwrap_or("a node had free"))
+            }
+            0 => "too short to measure".into(),
+            bytes => format!("{} MiB", bytes.div_ceil(1 << 20)),
+        };
+        match longest {
+            Some((seconds, name)) => {
+                eprintln!("peak memory: {memory}; longest time: {} ({name})", span(*seconds))
+            }
+            None if *peak_bytes > 0 || is_killed => eprintln!("peak memory: {memory}"),
+            None => {}
+        }
+        for (why, names) in restarts {
+            eprintln!(
+                "{} started again ({}): {}",
+                self.plan.count(names.len()),
+                printable(why),
+                some(names.iter())
+            );
+        }
+    }
+
+    fn warn_of_results(&self, done: &[&Task]) {
+        let results: Vec<_> =
+            done.iter().filter_map(|task| Some((*task, self.cache.result_of(task)?))).collect();
+        let is_empty = |task, stored| {
+            files(task, stored).all(|(entry, _)| entry.kind == Kind::Directory || entry.size == 0)
+        };
+        let advice = |step| match self.plan.command.writes_output(step) {
+            true => "",
+            false => {
+                ". Standard output is the result; a program that writes a file must write it to {output}"
+            }
+        };
+        let empty: Vec<_> = results
+            .iter()
+            .filter(|(task, stored)| is_empty(Some(*task), stored))
+            .map(|(task, _)| &task.item)
+            .collect();
+        if !empty.is_empty() {
+            eprintln!("Warning: an empty result for {}{}", some(empty.into_iter()), advice(Step::Map));
+        }
+        if self.cache.reduced().is_some_and(|stored| {
+            stored.entries.iter().all(|entry| entry.kind == Kind::Directory || entry.size == 0)
+        }) {
+            eprintln!("Warning: an empty result for --reduce{}", advice(Step::Reduce));
+        }
+        let old: Vec<_> = results
+            .iter()
+            .filter(|(task, stored)| task.directory(&stored.key) != task.directory(&task.key))
+            .collect();
+        if !old.is_empty() {
+            eprintln!(
+                "Warning: release 0.2.0 did not show the command the directory of {}; if that matters, pass --force",
+                some(old.into_iter().map(|(task, _)| &task.item))
+            );
+        }
+    }
+
+    async fn warn_of_rebuild(&self) {
+        let name = &self.args.image;
+        let builds = &self.plan.environment.image.builds;
+        let is_rebuilt = |now: image::Image| {
+            now.builds.iter().any(|(architecture, id)| builds.get(architecture).is_some_and(|own| own != id))
+        };
+        if self.history.states.is_empty() || !image::look_up(self.client, name).await.is_ok_and(is_rebuilt) {
+            return;
+        }
+        let nodes = preflight::nodes(self.client, self.args).await.ok().flatten();
+        match nodes.is_some_and(|nodes| nodes.iter().all(|node| !node.version.ends_with(OLD_VERSION))) {
+            true => eprintln!(
+                "{name} was rebuilt during the run; all results are from the build that the run began with"
+            ),
+            false => eprintln!(
+                "Warning: {name} was rebuilt during the run, and nodes with release 0.2.0 changed to the new build. \
+                 Upgrade them, and repeat the command with --force"
+            ),
+        }
+    }
+
+    async fn last_lines(&self, pod: &str) -> Result<Vec<String>> {
+        let path = format!("/api/v1/namespaces/{}/pods/{pod}/log", self.client.namespace);
+        let path = Query::default().with("tailLines", LOG_LINES).with("limitBytes", "1048576").on(&path);
+        let log = self.client.connection.stream(Method::GET, &path, "*/*").await?;
+        let bytes: Vec<u8> = log.map_ok(Vec::from).try_concat().await?;
+        // Of a line that a progress bar has redrawn, the last state.
+        let visible = |line: &str| line.rsplit('\r').next().unwrap_or(line).to_owned();
+        Ok(String::from_utf8_lossy(&bytes).lines().map(visible).collect())
+    }
+}
+
+/// "a, b, c and 7 more".
+fn some(names: impl ExactSizeIterator<Item = impl ToString>) -> String {
+    let more = names.len().saturating_sub(MAX_NAMED);
+    let named = names.take(MAX_NAMED).map(|name| name.to_string()).collect::<Vec<_>>().join(", ");
+    if more == 0 { named } else { format!("{named} and {more} more") }
+}

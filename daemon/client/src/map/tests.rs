@@ -1,0 +1,120 @@
+//! From a command line to keys and to a Workflow.
+
+use super::*;
+use clap::Parser;
+
+#[derive(Parser)]
+struct Line {
+    #[command(flatten)]
+    args: MapArgs,
+}
+
+pub fn args(line: &str) -> MapArgs {
+    Line::parse_from(["map", "--image", "i"].into_iter().chain(line.split_whitespace())).args
+}
+
+/// `@` stands for a directory with the equal files `a/x` and `b/x`, and the tables `t.csv` and `inputs.csv`.
+fn plan(line: &str) -> Result<(MapArgs, Plan)> {
+    let dir = tempfile::tempdir()?;
+    let root = dir.path().to_str().unwrap();
+    let inputs = format!("input,first\n{root}/a/x,0\n{root}/a/x,5\n");
+    for (file, text) in
+        [("a/x", "1"), ("b/x", "1"), ("t.csv", "Mass,note\n1,n\n2,n\n"), ("inputs.csv", &inputs)]
+    {
+        std::fs::create_dir_all(dir.path().join(file).parent().unwrap())?;
+        std::fs::write(dir.path().join(file), text)?;
+    }
+    let args = args(&format!("-o out {}", line.replace('@', root)));
+    let (command, items) =
+        futures::executor::block_on(grid::gather(&args, &Err(anyhow::anyhow!("no daemon"))))?;
+    let image = Image { id: "id".into(), entrypoint: Some(vec!["/entry".into()]), ..Image::default() };
+    let plan = Plan::new(command, Environment::new(&args, image), items, includes::list(&args)?)?;
+    Ok((args, plan))
+}
+
+fn keys(line: &str) -> Vec<String> {
+    plan(line).unwrap().1.tasks.into_iter().map(|task| task.key).collect()
+}
+
+#[test]
+fn a_key_covers_what_a_result_depends_on_and_nothing_else() {
+    let key = |options: &str| keys(&format!("@/a/x {options} -- cat {{input}}")).remove(0);
+    let neutral = "--cpu 2 -m 1g --gpus 1 --on a=b --timeout 5 --retries 2 --name n --secret @/t.csv --force";
+    assert_eq!(key(neutral), key(""));
+    assert_eq!(key("-e A=0 -e B=2 -e A=1"), key("-e B=2 -e A=1"));
+    let changes = [
+        "",
+        "--keep-entrypoint",
+        "-e A=1",
+        "-e A=2",
+        "-e B=1",
+        "--mount /a",
+        "--mount /b:/a",
+        "--include @/b",
+        "@/b/x",
+    ];
+    assert_eq!(args::repeated(&changes.map(key)), None);
+}
+
+#[test]
+fn equal_files_in_different_directories_are_different_tasks() {
+    let (_, both) = plan("@/a/x @/b/x -- cat {input}").unwrap();
+    assert_ne!(both.tasks[0].key, both.tasks[1].key);
+    assert!(both.tasks.iter().all(|task| task.old_key.is_none()), "release 0.2.0 ran them as one");
+    assert!(plan("@/a/x -- cat {input}").unwrap().1.tasks[0].old_key.is_some());
+    assert!(plan("@/a/x -e A=1 -- cat {input}").unwrap().1.tasks[0].old_key.is_none());
+}
+
+#[test]
+fn running_a_task_again_outdates_the_reduced_result() {
+    let (_, plan) = plan("@/a/x @/b/x --reduce {inputs} -- cat {input}").unwrap();
+    let [first, second] = ["one", "two"].map(|workflow| plan.reduce(|task| (&task.key, workflow)).unwrap());
+    assert_ne!(first.key, second.key);
+    assert!(workflow::result_patterns(&first).ends_with("/output/*/* \n"));
+}
+
+#[test]
+fn files_rows_and_values_form_a_grid() {
+    let results = |line: &str| {
+        let names =
+            plan(line).unwrap().1.tasks.into_iter().map(|task| task.item.result.display().to_string());
+        names.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(results("--params @/inputs.csv -- x {input} {first}"), "x_first-0 x_first-5");
+    assert_eq!(results("--params @/t.csv -- x {note}"), "Mass-1_note-n Mass-2_note-n");
+    assert_eq!(
+        results("@/a/x @/b/x --params @/t.csv --param s=7 -- x {input} {Mass} {s}"),
+        "a/x_Mass-1_s-7 a/x_Mass-2_s-7 b/x_Mass-1_s-7 b/x_Mass-2_s-7"
+    );
+}
+
+#[test]
+fn placeholders_and_parameters_that_do_not_match_are_refused() {
+    for (line, why) in [
+        ("--param seed=1 -- x {sead}", "does not use {seed}"),
+        ("--params @/t.csv -- x {mass} {note}", "{mass} is none of the table's columns (Mass)"),
+        ("--params @/t.csv -- x", "first line must name them"),
+        ("--param s=1 -- x {s} {input}", "no input file"),
+        ("--param s=1 --param s=2 -- x {s}", "{s} has a meaning already"),
+        ("--param output=1 -- x {output}", "{output} has a meaning already"),
+        ("--param s=1 --reduce {inputs}{s} -- x {s}", "cannot use {s}"),
+        ("@/a/x --params @/inputs.csv -- x {input}", "no other input files"),
+        ("1 -- x {input}", "use --param"),
+    ] {
+        let told = format!("{:#}", plan(line).err().unwrap());
+        assert!(told.contains(why), "{line}: {told}");
+    }
+}
+
+#[test]
+fn tasks_beyond_one_workflow_are_left_for_the_next() {
+    let (args, plan) = plan("--param s=1..20000 --gpus 2 --reduce {inputs} -- x {s}").unwrap();
+    let list = workflow::loop_items(&plan, &plan.tasks.iter().collect::<Vec<_>>());
+    assert!((10_000..20_000).contains(&list.len()), "{}", list.len());
+    assert!(serde_json::json!({"items": list}).to_string().len() <= gaggle_workflow::limits::MAX_VALUE_BYTES);
+    let workflow = workflow::build(&args, &plan, list, plan.reduce(|task| (&task.key, "")).as_ref());
+    let gpus = |template: usize| {
+        &workflow["spec"]["templates"][template]["container"]["resources"]["limits"]["nvidia.com/gpu"]
+    };
+    assert!(gpus(1) == "2" && gpus(2).is_null(), "the reduce step needs no GPU");
+}

@@ -1,0 +1,156 @@
+//! What a run waits for: quorum, a silent node, an image, or a free place.
+
+use super::MapArgs;
+use super::preflight::{self, NO_QUORUM};
+use super::progress::Display;
+use super::tracker::{Attempt, Stage};
+use super::workflow;
+use crate::connection::JSON;
+use crate::target::Query;
+use crate::workflow::client::{Client, WORKFLOWS};
+use crate::workflow::{items, text};
+use anyhow::Result;
+use gaggle_base::capacity::NodeCapacity;
+use std::collections::{BTreeMap, HashSet};
+use std::time::{Duration, Instant};
+
+/// A shorter wait needs no explanation.
+const STALL: Duration = Duration::from_secs(3);
+/// Events and the whole Workflow are read at most this often.
+const INQUIRE_EVERY: Duration = Duration::from_secs(5);
+const SUPERSEDED: &str = "the image was rebuilt, and the build that this run began with is out of reach; to use the new \
+                          one, press Ctrl-C and repeat the command. ";
+
+pub struct Waiting<'a> {
+    client: &'a Client,
+    args: &'a MapArgs,
+    workflow: &'a str,
+    /// When a task last had a node.
+    active: Instant,
+    inquired: Option<Instant>,
+    /// The topics of the last look, which are not repeated while they last.
+    told: HashSet<String>,
+    /// The reasons of the last inquiry, by topic.
+    details: BTreeMap<String, String>,
+}
+
+/// The scheduler's message without the part that only repeats it.
+pub fn without_preemption(message: &str) -> &str {
+    message.split(". preemption:").next().unwrap_or(message)
+}
+
+impl<'a> Waiting<'a> {
+    pub fn new(client: &'a Client, args: &'a MapArgs, workflow: &'a str) -> Self {
+        Self {
+            client,
+            args,
+            workflow,
+            active: Instant::now(),
+            inquired: None,
+            told: HashSet::new(),
+            details: BTreeMap::new(),
+        }
+    }
+
+    /// Prints the reasons that are new. `open` are the unfinished attempts, after their keys.
+    pub async fn explain(&mut self, open: &[(String, Attempt)], display: &Display<'_>) -> Result<()> {
+        let placed = || open.iter().filter(|(_, attempt)| !attempt.node.is_empty());
+        if placed().next().is_some() {
+            self.active = Instant::now();
+        }
+        let nodes = preflight::nodes(self.client, self.args).await?.unwrap_or_default();
+        let mut reasons = BTreeMap::new();
+        for node in nodes.iter().filter(|node| !node.ready).map(|node| &node.name) {
+            let mut names: Vec<_> = placed()
+                .filter(|(_, attempt)| attempt.node == *node)
+                .map(|(key, _)| display.name(key))
+                .collect();
+            names.sort();
+            if !names.is_empty() {
+                let why =
+                    format!("waiting for node {node}, which does not answer: it has {}", names.join(", "));
+                reasons.insert(format!("node {node}"), why);
+            }
+        }
+        let is_stalled = self.active.elapsed() > STALL;
+        if !preflight::has_quorum(self.client).await? {
+            reasons.insert("quorum".into(), format!("waiting: {NO_QUORUM}"));
+        } else if is_stalled {
+            reasons.extend(
+                open.iter()
+                    .find_map(|(_, attempt)| queued(&attempt.stage, &nodes))
+                    .map(|why| (why.clone(), why)),
+            );
+        }
+        let slow = open.iter().filter(|(_, attempt)| {
+            matches!(attempt.stage, Stage::Starting(_)) && attempt.since.elapsed() > STALL
+        });
+        let slow: BTreeMap<_, _> = slow.map(|(_, attempt)| (&attempt.node, attempt)).collect();
+        let has_no_pod = is_stalled && open.is_empty();
+        if slow.is_empty() && !has_no_pod {
+            self.details.clear();
+        } else if self.inquired.is_none_or(|at| at.elapsed() > INQUIRE_EVERY) {
+            self.inquired = Some(Instant::now());
+            self.details = if has_no_pod {
+                self.without_pod().await?
+            } else {
+                self.starting(slow.into_values()).await?
+            };
+        }
+        reasons.extend(self.details.clone());
+        reasons.iter().filter(|(topic, _)| !self.told.contains(*topic)).for_each(|(_, why)| display.say(why));
+        self.told = reasons.into_keys().collect();
+        Ok(())
+    }
+
+    async fn starting(&self, attempts: impl Iterator<Item = &Attempt>) -> Result<BTreeMap<String, String>> {
+        let mut reasons = BTreeMap::new();
+        for Attempt { pod, node, stage, .. } in attempts {
+            if let Stage::Starting(why) = stage
+                && !why.is_empty()
+            {
+                // A build that has lost its tag is fetched by its id.
+                let is_superseded = why.contains("@sha256:") && !self.args.image.contains("sha256:");
+                let advice = if is_superseded { SUPERSEDED } else { "" };
+                reasons.insert(format!("start on {node}"), format!("waiting on node {node}: {advice}{why}"));
+                continue;
+            }
+            let query = Query::default().with("fieldSelector", format!("involvedObject.name={pod}"));
+            let path = query.on(&format!("/api/v1/namespaces/{}/events", self.client.namespace));
+            let events = self.client.connection.get(&path, JSON).await?;
+            let has =
+                |reason: &str| items(&events["items"]).iter().any(|event| text(&event["reason"]) == reason);
+            if has("Pulling") && !has("Pulled") {
+                reasons.insert(
+                    format!("image on {node}"),
+                    format!("waiting for the image {}: node {node} is fetching it", self.args.image),
+                );
+            }
+        }
+        Ok(reasons)
+    }
+
+    /// Why the workflow creates no pod, such as a full quota.
+    async fn without_pod(&self) -> Result<BTreeMap<String, String>> {
+        let states = workflow::states(&self.client.get(WORKFLOWS, self.workflow).await?).into_values();
+        let why = states
+            .filter(|state| !state.phase.is_finished() && !state.message.is_empty())
+            .map(|state| state.message)
+            .min();
+        Ok(why.map(|why| ("pod".into(), format!("waiting: {why}"))).into_iter().collect())
+    }
+}
+
+/// Why a task has no node, when none of the run's has one.
+fn queued(stage: &Stage, nodes: &[NodeCapacity]) -> Option<String> {
+    let Stage::Queued(message) = stage else { return None };
+    let message = without_preemption(message);
+    let ahead: usize = nodes.iter().filter(|node| node.selected && node.ready).map(|node| node.pods).sum();
+    if ahead > 0 && (message.contains("Insufficient") || message.contains("Too many pods")) {
+        let plural = if ahead == 1 { "" } else { "s" };
+        return Some(format!(
+            "waiting for a free place, with {ahead} running task{plural} ahead ({message})"
+        ));
+    }
+    (!message.is_empty()).then(|| format!("waiting: {message}"))
+}
