@@ -164,8 +164,12 @@ async fn rows(table: &Table, command: &Command, path: &Path, client: &Result<Cli
     let others = || table.columns.iter().enumerate().filter(|(index, _)| Some(*index) != input);
     let used: Vec<_> = others().filter(|(_, name)| command.uses(name)).map(|(index, _)| index).collect();
     for index in &used {
+        let name = &table.columns[*index];
+        // Such as a row of units or totals.
+        if let Some(row) = table.rows.iter().find(|row| row.cells[*index].is_empty()) {
+            eprintln!("Warning: {}: line {}: the cell of {name:?} is empty", source_name(path), row.line);
+        }
         if table.rows.iter().all(|row| Path::new(&row.cells[*index]).is_file()) {
-            let name = &table.columns[*index];
             eprintln!(
                 "Warning: the files in the column {name:?} are not uploaded; for that, name it \"input\""
             );

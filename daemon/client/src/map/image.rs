@@ -6,7 +6,7 @@ use crate::connection::JSON;
 use crate::target::Query;
 use crate::workflow::client::Client;
 use crate::workflow::watch::printable;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -19,6 +19,20 @@ pub struct Image {
     pub builds: BTreeMap<String, String>,
     /// `None` if no node that has the image answers.
     pub entrypoint: Option<Vec<String>>,
+}
+
+impl Image {
+    /// Says nothing if the command names the entrypoint itself.
+    pub fn tell_skipped_entrypoint(&self, args: &MapArgs) {
+        if let Some(words) =
+            self.entrypoint.as_ref().filter(|words| !args.keep_entrypoint && !args.command.starts_with(words))
+        {
+            let entrypoint = printable(&words.join(" "));
+            eprintln!(
+                "the image's entrypoint ({entrypoint}) is skipped; --keep-entrypoint runs the command through it"
+            );
+        }
+    }
 }
 
 /// What the nodes know of the image now.
@@ -46,15 +60,7 @@ pub async fn resolve(client: &Client, args: &MapArgs, preflight: &Preflight<'_>)
         image = look_up(client, name).await?;
     }
     ensure!(!image.id.is_empty(), "no node reports the image {name}; see `gaggle image ls`");
-    if args.keep_entrypoint {
-        image.entrypoint.as_ref().with_context(|| {
-            format!("no node tells the entrypoint of {name}; upgrade gaggle on the nodes")
-        })?;
-    } else if let Some(skipped) = image.entrypoint.as_ref().filter(|words| !args.command.starts_with(words)) {
-        eprintln!(
-            "the image's entrypoint ({}) is skipped; --keep-entrypoint runs the command through it",
-            printable(&skipped.join(" "))
-        );
-    }
+    ensure!(is_complete(&image), "no node tells the entrypoint of {name}; upgrade gaggle on the nodes");
+    image.tell_skipped_entrypoint(args);
     Ok(image)
 }

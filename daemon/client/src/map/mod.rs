@@ -7,7 +7,7 @@
 //! | Tasks and their keys | `image`, `digest`, `plan` |
 //! | Stored and local results | `store`, `cache`, `results`, `origins` |
 //! | Submitting | `preflight`, `pod`, `workflow`, `secrets` |
-//! | Following | `follow`, `tracker`, `progress`, `waiting`, `report` |
+//! | Following | `follow`, `tracker`, `progress`, `waiting`, `history`, `report` |
 //!
 //! `session` puts them in order.
 
@@ -17,6 +17,7 @@ mod command;
 mod digest;
 mod follow;
 mod grid;
+mod history;
 mod image;
 mod includes;
 mod inputs;

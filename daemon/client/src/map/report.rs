@@ -2,26 +2,23 @@
 
 use super::MapArgs;
 use super::cache::Cache;
+use super::history::History;
 use super::image;
 use super::plan::{Plan, Task};
 use super::pod::Step;
 use super::preflight;
 use super::results::files;
-use super::tracker::{Stage, Tracker};
-use super::workflow::{self, State};
+use super::workflow::State;
 use crate::describe::age::span;
 use crate::failure::AlreadyReported;
 use crate::target::Query;
-use crate::usage;
 use crate::workflow::client::Client;
+use crate::workflow::say;
 use crate::workflow::watch::printable;
-use crate::workflow::{say, text};
 use anyhow::Result;
 use axum::http::Method;
 use futures::TryStreamExt;
 use gaggle_base::listing::Kind;
-use serde_json::Value;
-use std::collections::{BTreeMap, HashMap};
 
 /// Failed tasks whose logs are shown, and how much of each.
 const MAX_LOGS: usize = 20;
@@ -31,63 +28,6 @@ const LINE_CHARS: usize = 300;
 const MAX_NAMED: usize = 3;
 /// What release 0.2.0 calls itself.
 const OLD_VERSION: &str = "0.1.0";
-
-/// What happened while this process watched.
-#[derive(Default)]
-pub struct History {
-    /// Every key of the workflows that were followed.
-    pub states: HashMap<String, State>,
-    /// Why tasks did not run.
-    pub stop: Option<String>,
-    /// The tasks that were started again, by the reason.
-    restarts: BTreeMap<String, Vec<String>>,
-    /// Seconds, and the task.
-    longest: Option<(i64, String)>,
-    peak_bytes: u64,
-}
-
-impl History {
-    pub async fn of(client: &Client, plan: &Plan, workflow: &Value, tracker: Tracker) -> Self {
-        let mut history = Self::default();
-        let mut states = workflow::states(workflow);
-        history
-            .states
-            .extend(workflow::keys(workflow).map(|key| (key.into(), states.remove(key).unwrap_or_default())));
-        let status = &workflow["status"];
-        if workflow["spec"]["shutdown"].is_string()
-            || status["phase"] == "Error" && history.states.values().any(State::was_stopped)
-        {
-            history.stop = Some(format!(
-                "{} ended first ({})",
-                text(&workflow["metadata"]["name"]),
-                text(&status["message"])
-            ));
-        }
-        for (key, why) in tracker.lost.into_values() {
-            let name = plan.task(&key).map_or("--reduce".into(), |task| task.item.to_string());
-            history.restarts.entry(why).or_default().push(name);
-        }
-        let times = tracker.attempts.iter().filter_map(|(key, attempt)| match attempt.stage {
-            Stage::Succeeded(seconds) => Some((seconds, plan.task(key)?.item.to_string())),
-            _ => None,
-        });
-        history.longest = times.max();
-        let totals = usage::of_owner(&client.connection, workflow).await.items;
-        history.peak_bytes = totals.iter().map(|item| item.total.peak_bytes).max().unwrap_or_default();
-        history
-    }
-
-    pub fn merge(&mut self, later: Self) {
-        self.states.extend(later.states);
-        self.stop = later.stop;
-        later
-            .restarts
-            .into_iter()
-            .for_each(|(why, names)| self.restarts.entry(why).or_default().extend(names));
-        self.longest = self.longest.take().max(later.longest);
-        self.peak_bytes = self.peak_bytes.max(later.peak_bytes);
-    }
-}
 
 pub struct Report<'a> {
     pub client: &'a Client,
@@ -106,17 +46,20 @@ impl Report<'_> {
         let (not_run, failed): (Vec<_>, Vec<&Task>) =
             missing.iter().partition(|task| state(&task.key).is_none_or(State::was_stopped));
         let new = done.iter().filter(|task| task.keys().any(|key| state(key).is_some())).count();
-        let rest = if not_run.is_empty() { String::new() } else { format!(", {} not run", not_run.len()) };
+        // Scripts for release 0.2.0 rely on "0 failed" meaning that nothing is missing.
+        let rest = match self.args.max_fails {
+            Some(_) if !not_run.is_empty() => format!("{} failed, {} not run", failed.len(), not_run.len()),
+            _ => format!("{} failed", missing.len()),
+        };
         say(format!(
-            "{}: {new} done, {} up to date, {} failed{rest}; results are in {}",
+            "{}: {new} done, {} up to date, {rest}; results are in {}",
             self.plan.count(self.plan.tasks.len()),
             done.len() - new,
-            failed.len(),
             self.args.output.display()
         ))?;
         self.print_figures();
         self.warn_of_results(&done);
-        self.warn_of_rebuild().await;
+        self.warn_of_image().await;
         let mut failures: Vec<_> =
             failed.iter().map(|task| (task.item.to_string(), task.key.clone())).collect();
         match self.cache.reduce("").filter(|reduce| self.cache.get(&reduce.key).is_none()) {
@@ -216,13 +159,22 @@ impl Report<'_> {
         }
     }
 
-    async fn warn_of_rebuild(&self) {
+    async fn warn_of_image(&self) {
         let name = &self.args.image;
-        let builds = &self.plan.environment.image.builds;
-        let is_rebuilt = |now: image::Image| {
-            now.builds.iter().any(|(architecture, id)| builds.get(architecture).is_some_and(|own| own != id))
-        };
-        if self.history.states.is_empty() || !image::look_up(self.client, name).await.is_ok_and(is_rebuilt) {
+        let before = &self.plan.environment.image;
+        if self.history.states.is_empty() {
+            return;
+        }
+        let Ok(now) = image::look_up(self.client, name).await else { return };
+        if before.entrypoint.is_none() {
+            // No node that answered had the image then.
+            now.tell_skipped_entrypoint(self.args);
+        }
+        if before
+            .builds
+            .iter()
+            .all(|(architecture, id)| now.builds.get(architecture).is_none_or(|new| new == id))
+        {
             return;
         }
         let nodes = preflight::nodes(self.client, self.args).await.ok().flatten();
@@ -231,7 +183,7 @@ impl Report<'_> {
                 "{name} was rebuilt during the run; all results are from the build that the run began with"
             ),
             false => eprintln!(
-                "Warning: {name} was rebuilt during the run, and nodes with release 0.2.0 changed to the new build. \
+                "Warning: {name} was rebuilt during the run, and nodes with release 0.2.0 may have run the new build. \
                  Upgrade them, and repeat the command with --force"
             ),
         }

@@ -2,9 +2,10 @@
 
 use super::cache::Cache;
 use super::follow::{Follower, terminate};
+use super::history::History;
 use super::plan::{Plan, Reduce, Task};
 use super::preflight::{Preflight, has_quorum, require_quorum};
-use super::report::{History, Report};
+use super::report::Report;
 use super::results::{Delivery, Target};
 use super::secrets::{self, Secrets};
 use super::tracker::Tracker;

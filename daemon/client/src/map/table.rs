@@ -40,7 +40,8 @@ pub fn parse(bytes: &[u8]) -> Result<Table> {
         let count = cells.len();
         ensure!(
             count == width,
-            "line {line}: {count} cells, but line {} names {width} columns; put a cell with {:?} in quotes",
+            "line {line}: {count} cells, but line {} names {width}; the first line must name all columns, and a cell \
+             with {:?} needs quotes",
             header.line,
             char::from(delimiter)
         );

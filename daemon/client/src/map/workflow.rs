@@ -41,7 +41,7 @@ pub fn prefix(args: &MapArgs) -> String {
 /// As the API would generate it. An object whose name is known beforehand can be removed even if its creation is interrupted.
 pub fn unique_name(prefix: &str) -> String {
     const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-    let suffix: String = (0..6).map(|_| char::from(LETTERS[rand::random_range(0..LETTERS.len())])).collect();
+    let suffix: String = (0..5).map(|_| char::from(LETTERS[rand::random_range(0..LETTERS.len())])).collect();
     format!("{prefix}-{suffix}")
 }
 

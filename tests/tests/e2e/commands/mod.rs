@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop};
 use std::time::{Duration, Instant};
 
-const SCRIPT_WITHIN: Duration = Duration::from_secs(540);
+const SCRIPT_WITHIN: Duration = Duration::from_secs(480);
 
 /// `ok` and `exits CODE` run a command and keep its output for `says`. `is TEXT FILE` compares a file. `soon` repeats.
 const PRELUDE: &str = r#"
@@ -29,7 +29,9 @@ fn script(node: &Desktop, name: &str, text: &str) -> Result<String> {
         "export GAGGLE_DATA_DIR='{}'; mkdir -p ~/{name}; cd ~/{name}\n{PRELUDE}{text}",
         data.display()
     );
-    crate::skim::finish(node.command(&["bash", "-c", &text])?, SCRIPT_WITHIN)
+    // A script that hangs is ended from inside, so that its trace is kept.
+    let limit = SCRIPT_WITHIN.as_secs().to_string();
+    crate::skim::finish(node.command(&["timeout", &limit, "bash", "-c", &text])?, 2 * SCRIPT_WITHIN)
 }
 
 /// Runs all scripts, and then reports the ends of those that failed.

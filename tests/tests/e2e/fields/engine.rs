@@ -87,5 +87,11 @@ fn each_gpu_goes_to_one_container(node: &Desktop) -> Result<()> {
     status_says(node, "pod", "three", "Insufficient nvidia.com/gpu")?;
     node.kubectl("delete pod two")?.ok()?;
     ensure!(gpu_of("three")? == two, "it did not get the GPU that became free");
+    node.kubectl("delete pod three")?.ok()?;
+    let out = node.dir().join("gpu");
+    let line = "sh -c 'echo {n} $NVIDIA_VISIBLE_DEVICES'";
+    node.gaggle(&format!("map --image busybox -o '{}' --gpus 1 --param n=1 -- {line}", out.display()))?
+        .ok()?;
+    ensure!(std::fs::read_to_string(out.join("n-1"))? == format!("1 {two}\n"), "map's task did not get it");
     Ok(())
 }

@@ -28,6 +28,9 @@ ok map -o one run2/card -- cp {input} {output}; says "one/card is the result of 
 ok map -o one run2/card -- cp {input} {output}; never_says Warning; [ "$(ls -A one)" = card ]
 mkdir mine; echo notes > mine/card
 ok map -o mine run2/card -- cp {input} {output}; says 'mine/card is not a known result'
+run() { map -o sealed --volume sealed run2/card -- cat {input}; }
+ok run; gaggle volume put run1/card "sealed:tasks/$(gaggle volume ls -R sealed:tasks | grep -o '[0-9a-f]*/output/card')"
+ok run; says 'was changed in the volume' '1 done'; is other sealed/card
 "#;
 
 const WORKING_DIRECTORY: &str = r#"

@@ -45,7 +45,8 @@ soon grep -E 'slowest: n=1 \([1-9][0-9]s' log; soon grep -E 'slowest: n=1 \([3-9
 fn a_sweep_survives_a_lost_node_and_a_run_without_quorum_is_refused() {
     on_bench(3, |bench| {
         bench.up()?;
-        let (client, victim) = (bench.desktop(1), bench.desktop(3));
+        let client = bench.desktop(1);
+        let victim = bench.desktop(3);
         run(client, &[("registry", SILENT_REGISTRY)])?;
         let starts = victim.start(
             "exec docker events --since 0 --filter event=start --filter label=gaggle.dev/container=main",

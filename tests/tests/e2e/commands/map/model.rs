@@ -49,8 +49,8 @@ const EDITS: [&str; 15] = [
     "if [ $values = 1 ]; then values=2,1; else values=1; fi",
     "if [ $reduce = cat ]; then reduce=sort; else reduce=cat; fi",
     "echo edited | tee $(find out -type f); rm -f out/reduced",
-    "echo forged > forged; for file in $(stored 'one$' | pick $n); do gaggle volume put forged $file; done",
-    "for file in $(stored '\\(two$\\|done-[a-z0-9-]*\\)' | cut -d' ' -f1 | pick $n); do gaggle volume rm $file; done",
+    "echo forged > forged; gaggle volume put forged $(stored 'one$' | pick $n)",
+    "gaggle volume rm $(stored 'two$\\|done-' | cut -d' ' -f1 | pick $n)",
     "arguments --force; start \"${args[@]}\"; soon says 'workflow map-'; sleep 0.$((n % 10)); kill -INT $run; wait $run || true",
     "variable=$n; arguments; start \"${args[@]}\"; soon says 'workflow map-'; kill -KILL $run; wait $run || true",
 ];

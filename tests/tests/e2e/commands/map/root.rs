@@ -12,10 +12,11 @@ const INSTALLED_WITHIN: Duration = Duration::from_secs(1500);
 /// The image has busybox, this machine's C library, and ROOT at the path for which it was installed.
 const IMAGE: &str = r#"
 mkdir -p over/{bin,tmp,opt}; chmod 1777 over/tmp; cp "$(command -v busybox)" over/bin
-for program in $(busybox --list); do [ -e over/bin/$program ] || ln -s busybox over/bin/$program; done
+for program in sh rm mkdir cp sed awk grep cat uname; do ln -s busybox over/bin/$program; done
 printf '#!/bin/sh\nexport PATH="%s/bin:$PATH" CONDA_BUILD_SYSROOT="%s" HOME=/tmp\nexec "$@"\n' "$prefix" "$(echo "$prefix"/*/sysroot)" > over/opt/entry.sh
 chmod 755 over/opt/entry.sh; mkdir over/etc; echo ana:x:1000:1000::/tmp:/bin/sh > over/etc/passwd
-cp -L --parents $(ldd /bin/sh | grep -o '/[^ ]*ld-[^ ]*') "$(dirname "$(ldd /bin/sh | grep -o '/[^ ]*libc\.so[^ ]*')")"/lib{c,m,dl,rt,pthread,util,resolv}.so.? over
+libc=$(ldd /bin/sh | grep -o '/[^ ]*libc\.so[^ ]*')
+cp -L --parents $(ldd /bin/sh | grep -o '/[^ ]*ld-[^ ]*') "${libc%/*}"/lib{c,m,dl,rt,pthread,util,resolv}.so.? over
 tar -c --mode=a+rX -C over . -C / "${prefix#/}" | docker import -c 'USER ana' -c 'ENTRYPOINT ["/opt/entry.sh"]' - root:1
 cat > muons.C <<'END'
 void muons(const char *input, const char *output) {
@@ -23,8 +24,8 @@ void muons(const char *input, const char *output) {
     if (!in) gSystem->Exit(1);
     TFile out(output, "RECREATE");
     TH1D pt("pt", "", 50, 0, 100);
-    if (auto tree = dynamic_cast<TTree *>(in->Get("Events"))) tree->Draw("Muon_pt>>pt", "", "goff");
-    if (auto tree = dynamic_cast<TTree *>(in->Get("events")); tree && tree->GetBranch("pt1")) tree->Draw("pt1>>pt", "", "goff");
+    if (auto tree = in->Get<TTree>("Events")) tree->Draw("Muon_pt>>pt", "", "goff");
+    if (auto tree = in->Get<TTree>("events"); tree && tree->GetBranch("pt1")) tree->Draw("pt1>>pt", "", "goff");
     pt.Write();
 }
 END
