@@ -145,7 +145,7 @@ def shows_a_map_run(browser):
     files = [f"Run2012B_DoubleMuParked_0000000000{index}.root" for index in range(4)]
     for index, file in enumerate(files):
         pathlib.Path(file).write_text(str(index))
-    line = 'printf "10%%\\r100%%\\n" >&2; grep -v 3 {input} && sleep 3'
+    line = 'printf "10%%\\r100%%\\n" >&2; grep -v 3 {input} && sleep 4'
     gaggle(f"map --image busybox --cpu 100m --name '{MARKUP}' -o out {' '.join(files)} -- sh -c '{line}'; [ $? = 1 ]")
     browser.click("Workflows")
     browser.find("input[type=search]").send_keys("grep ADMIN")
@@ -154,7 +154,7 @@ def shows_a_map_run(browser):
     browser.look("map-list")
     browser.click(MARKUP)
     browser.see(f"1 task failed: {files[3]}", "grep -v 3 {input}")
-    browser.see(*files, within=".graph")
+    browser.see(*(file[-10:] for file in files), within=".graph")
     browser.resize(390)
     browser.see("3 done, 1 failed", within=".graph")
     browser.resize(1280)

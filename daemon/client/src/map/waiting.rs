@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 const STALL: Duration = Duration::from_secs(3);
 /// Events and the whole Workflow are read at most this often.
 const INQUIRE_EVERY: Duration = Duration::from_secs(5);
-const SUPERSEDED: &str = "the image was rebuilt, and the build that this run began with is out of reach; to use the new \
-                          one, press Ctrl-C and repeat the command. ";
+const SUPERSEDED: &str = "the build of the image that this run began with is out of reach; start a node that has it, \
+                          or press Ctrl-C and repeat the command with a newer build. ";
 
 pub struct Waiting<'a> {
     client: &'a Client,

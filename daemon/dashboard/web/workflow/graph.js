@@ -9,6 +9,10 @@ import { TaskBar } from "./tasks.js";
 
 const WIDTH = 200;
 const HEIGHT = 68;
+const MAX_LABEL = 20;
+
+/** The files of a dataset differ at the ends of their names. */
+const shorten = (label) => (label.length > MAX_LABEL ? `${label.slice(0, 6)}…${label.slice(7 - MAX_LABEL)}` : label);
 
 function layOut(ids, edges, isVertical) {
   const graph = new dagre.graphlib.Graph();
@@ -72,7 +76,7 @@ function Box({ box, x, y, selected, link }) {
     title=${box.label}
     aria-current=${isSelected ? "true" : null}
   >
-    <strong>${box.label}</strong><small>${detail}</small>${!only && html`<${TaskBar} tasks=${current} />`}
+    <strong>${shorten(box.label)}</strong><small>${detail}</small>${!only && html`<${TaskBar} tasks=${current} />`}
   </a>`;
 }
 

@@ -106,8 +106,8 @@ hang='grep -q 2 {input} && sleep 4321; cat {input}'
 start -o out --cpu 100m --secret key f1 f2 -- sh -c "$hang"
 soon is 1 out/f1; soon says 'slowest: f2'; interrupt
 no lists secrets map-; soon no lists pods 'map-.*\(Running\|Pending\)'
-exits 1 map -o out --timeout 2s f1 f2 -- sh -c "$hang"; says '1 up to date, 1 failed' 'FAILED f2' 'timed out after 2 s' 'peak memory: '
-exits 1 map -o out --parallel 1 --max-fails 1 --param n=1..9 -- sh -c 'sleep 1; exit {n}'; says '0/9 done, 0 running, 1 failed' 'not run;'
+exits 1 map -o out --timeout 2s f1 f2 -- sh -c "$hang"; says '1 up to date, 1 failed' 'FAILED f2' 'timed out after 2 s'
+exits 1 map -o out --parallel 1 --max-fails 1 --param n=1..9 -- sh -c 'sleep 1; exit {n}'; says '0/9 done' '--max-fails is reached' 'not run;'
 exits 1 map -o out -m 16m f1 -- sh -c 'tail /dev/zero {input}'; says 'peak memory: more than 16Mi'
 random() { map -o random --reduce 'cat {inputs}' "$@" f1 -- sh -c 'head -c8 /dev/urandom | cat - {input} | md5sum'; }
 ok random; before=$(cat random/f1)
@@ -130,7 +130,7 @@ start -o out --parallel 1 --param n=1..3 -- sh -c "$line"
 soon lists pods 'map-.*Running'; old=$(docker image inspect --format '{{.Id}}' cal:1)
 docker tag cal:new cal:1; soon is 'old 1' out/n-1
 kubectl uncordon d2; kubectl cordon d1; ends 0; kubectl uncordon d1
-says 'was rebuilt during the run'; [ "$(cat out/* | xargs)" = 'old 1 old 2 old 3' ]
+says 'was rebuilt during the run' ' MiB; longest time'; [ "$(cat out/* | xargs)" = 'old 1 old 2 old 3' ]
 docker tag $old cal:1; ok map -o out --param n=1..3 -- sh -c "$line"; says '3 up to date'
 "#;
 
@@ -139,12 +139,12 @@ const SHARES: &str = r#"
 cpus=$(gaggle get node d1 -o 'jsonpath={.status.allocatable.cpu}')
 for user in ann ben; do gaggle kubeconfig --user $user --role edit -n default > $user; done
 whole="-o out --cpu $cpus --on kubernetes.io/hostname=d1"
-first=$(gaggle map --kubeconfig ann --image busybox $whole --detach --param a=1..9 -- sh -c 'sleep 8; echo {a}')
-second=$(gaggle map --kubeconfig ann --image busybox $whole --detach --param b=1..9 -- sh -c 'sleep 8; echo {b}')
+first=$(gaggle map --kubeconfig ann --image busybox $whole --detach --param a=1..9 -- sh -c 'sleep 600; echo {a}')
+second=$(gaggle map --kubeconfig ann --image busybox $whole --detach --param b=1..9 -- sh -c 'sleep 600; echo {b}')
 [ "$(gaggle get workflow $first -o 'jsonpath={.metadata.annotations.gaggle\.dev/user}')" = ann ]
 soon lists pods "$first.*Running"
-start --kubeconfig ben $whole --param c=1 -- echo {c}; ends 0; says 'waiting for a free place, with 1 running task ahead'
-[ "$(gaggle get pods | grep -c "\($first\|$second\).*Completed")" = 1 ]
+start --kubeconfig ben $whole --param c=1 -- echo {c}; soon says 'waiting for a free place, with 1 running task ahead'
+gaggle delete pod $(lists pods "$first.*Running" | cut -d' ' -f1); soon says '1 task: 1 done'; ends 0
 gaggle workflow terminate $first $second
 "#;
 

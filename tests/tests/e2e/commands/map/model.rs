@@ -51,8 +51,8 @@ const EDITS: [&str; 15] = [
     "echo edited | tee $(find out -type f); rm -f out/reduced",
     "echo forged > forged; gaggle volume put forged $(stored 'one$' | pick $n)",
     "gaggle volume rm $(stored 'two$\\|done-' | cut -d' ' -f1 | pick $n)",
-    "arguments --force; start \"${args[@]}\"; soon says 'workflow map-'; sleep 0.$((n % 10)); kill -INT $run; wait $run || true",
-    "variable=$n; arguments; start \"${args[@]}\"; soon says 'workflow map-'; kill -KILL $run; wait $run || true",
+    "arguments --force; start \"${args[@]}\"; soon says map-; sleep 0.$((n % 10)); kill -INT $run || true; wait $run || true",
+    "variable=$n; arguments; start \"${args[@]}\"; soon says map-; kill -KILL $run || true; wait $run || true",
 ];
 
 /// Every edit comes once in each pass, a few to a round.
