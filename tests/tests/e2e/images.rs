@@ -43,17 +43,18 @@ fn a_rebuilt_or_loaded_tag_runs_everywhere(bench: &Bench) -> Result<()> {
         desktop.docker(&format!("create --name {version} busybox"))?.ok()?;
         desktop.docker(&format!("commit -c 'ENV VERSION={version}' {version} ana:1"))?.ok()
     };
-    let runs_everywhere = |round: &str, version: &str| {
-        bench.each(|desktop| {
-            let (node, check) = (desktop.name(), format!("test $VERSION = {version}"));
-            let name = format!("{round}-{node}");
-            desktop.apply(&pod_on(&name, Some(&node), "ana:1", &check))?;
-            desktop.pod_in(&name, &["Succeeded"]).map(drop)
-        })
+    let runs = |desktop: &Desktop, round: &str, version: &str| {
+        let node = desktop.name();
+        let name = format!("{round}-{node}");
+        desktop.apply(&pod_on(&name, Some(&node), "ana:1", &format!("test $VERSION = {version}")))?;
+        desktop.pod_in(&name, &["Succeeded"]).map(drop)
     };
+    let runs_everywhere = |round: &str, version: &str| bench.each(|desktop| runs(desktop, round, version));
     build(one, "old")?;
-    runs_everywhere("built", "old")?;
+    // Alone, or it could get the image from the third node.
+    runs(two, "built", "old")?;
     ensure!(fell_back(two), "a blocked data port is not reported");
+    bench.each_of(&[1, 3], |desktop| runs(desktop, "built", "old"))?;
     let saved = one.dir().join("old.tar");
     one.docker(&format!("save -o '{}' ana:1", saved.display()))?.ok()?;
 

@@ -71,9 +71,12 @@ impl<'a> Room<'a> {
     fn fall_asleep(&mut self) -> Result<()> {
         self.bench.each_of(&[4, 5], |node| node.set_owner_present(false))?;
         self.until("two nodes to suspend", |room| Ok(room.asleep.len() == 2))?;
-        let status = self.bench.desktop(1).status()?;
-        ensure!(status.quorum && status.roster == 3, "{status:?}");
-        Ok(())
+        // If one of them was the leader, an election follows.
+        poll(SOON, "the other three to have quorum", || {
+            let status = self.bench.desktop(1).status()?;
+            ensure!(status.quorum && status.roster == 3, "{status:?}");
+            Ok(Some(()))
+        })
     }
 
     /// Runs more pods than three nodes hold, and fewer than four do.
