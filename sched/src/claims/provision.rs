@@ -2,9 +2,10 @@
 //! when a pod first writes.
 
 use super::binding::{Claim, link, request};
-use super::{LOCAL_DRIVER, PROVISIONED_BY, SHARED_DRIVER, VOLUMES, handle};
+use super::{LOCAL_DRIVER, PROVISIONED_BY, SHARED_DRIVER, VOLUMES, class_of, handle};
 use crate::controller::names::Origin;
 use crate::state::{Expect, Key, Store, Write};
+use crate::storage::Records;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -44,8 +45,27 @@ pub(crate) fn provision(
     node: Option<&str>,
     now: &Time,
 ) -> Vec<Write> {
+    create(store, claim, class, format!("pvc-{}", claim.object.uid()), node, now)
+}
+
+/// The transaction that brings back the deleted shared volume `name` and binds the claim to it.
+pub(crate) fn undelete(store: &Store, claim: &Claim, name: &str, now: &Time) -> Option<Vec<Write>> {
+    let undeletion = Records(store.objects()).undeletion(name, &claim.key.namespace)?;
+    let class = class_of(store, claim).filter(|class| class.provisioner == SHARED_DRIVER)?;
+    let mut writes = create(store, claim, &class, name.to_owned(), None, now);
+    writes.push(undeletion);
+    Some(writes)
+}
+
+fn create(
+    store: &Store,
+    claim: &Claim,
+    class: &StorageClass,
+    name: String,
+    node: Option<&str>,
+    now: &Time,
+) -> Vec<Write> {
     let owner_uid = claim.object.uid();
-    let name = format!("pvc-{owner_uid}");
     let uid = Origin { owner_uid, purpose: "volume", ordinal: 0, revision: store.revision() }.uid();
     let mut volume = json!({
         "apiVersion": "v1",

@@ -1,7 +1,7 @@
 //! Edits on a private copy of the metadata, which become one compare-and-set transaction.
 
 use super::record::{
-    CLOCKS, ENTRIES, USAGE, clock_key, digest, encode, entry_key, inode_key, piece_key, scope,
+    CLOCKS, ENTRIES, USAGE, clock_key, digest, encode, entry_key, inode_key, links_key, piece_key, scope,
 };
 use super::{Hash, Ino, Inode, NodeId, ROOT, Records, Snapshot, Usage, Version};
 use crate::state::{Expect, Key, Object, Revision, Store, Txn, Write};
@@ -94,13 +94,24 @@ impl Draft {
         self.count(volume, inode.size() as i64, 1);
     }
 
-    pub(super) fn unlink(&mut self, volume: &str, name: &[u8], inode: &Inode) {
-        self.delete(entry_key(volume, inode.parent, name));
-        self.delete(inode_key(volume, inode.ino));
-        self.count(volume, -(inode.size() as i64), -1);
+    /// Removes a name, and the inode with its last name.
+    pub(super) fn unlink(&mut self, volume: &str, parent: Ino, name: &[u8], inode: &Inode) {
+        self.delete(entry_key(volume, parent, name));
+        match self.records().tree(volume).links(inode.ino) {
+            1 => {
+                self.delete(inode_key(volume, inode.ino));
+                self.count(volume, -(inode.size() as i64), -1);
+            }
+            2 => self.delete(links_key(volume, inode.ino)),
+            links => self.put(links_key(volume, inode.ino), &(links - 1)),
+        }
     }
 
+    /// Snapshots do not count toward their volume's capacity.
     pub(super) fn count(&mut self, volume: &str, bytes: i64, files: i64) {
+        if volume.contains('@') {
+            return;
+        }
         let key = Key::new(USAGE, scope(volume), self.usage_shard);
         let usage: Usage = self.records().get(&key).unwrap_or_default();
         self.put(key, &Usage { bytes: usage.bytes + bytes, files: usage.files + files });

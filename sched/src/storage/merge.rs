@@ -1,10 +1,12 @@
 //! Carrying files over from a replica whose Raft group yielded or whose last commits were lost.
 //!
 //! Trees merge by path, as a union: a removal is never carried over. Version vectors tell a file that the current
-//! state has never seen from one that it has since changed or removed.
+//! state has never seen from one that it has since changed or removed. Each name of a file with hard links
+//! is carried over as a file of its own.
 
 use super::record::{clock_key, digest};
-use super::{Clock, Draft, Error, Ino, Inode, Kind, Name, ROOT, Records, Walk, pieces_of};
+use super::snapshots::snapshot_key;
+use super::{Clock, Draft, Error, Ino, Inode, Kind, Name, ROOT, Records, VolumeSnapshot, Walk, pieces_of};
 use crate::state::{Store, Txn};
 
 /// Where both sides changed a path, the merged version goes below a top-level directory with this prefix.
@@ -20,18 +22,13 @@ pub fn merge(old: &Store, current: &Store) -> Vec<Txn> {
     let group = old.lineage().map_or("", |lineage| &lineage.group);
     let mut merge = Merge { draft: Draft::new(current), source, old_clock: &old_clock, group };
     merge.draft.usage_shard = "merged";
-    'volumes: for handle in source.handles() {
+    for handle in source.handles() {
         let volume = destination(source, target, handle);
-        // The depth of the outermost new or moved directory above the current file.
-        let mut new_from = None;
-        for (path, inode) in Walk::new(old.objects().clone(), handle, ROOT, usize::MAX) {
-            new_from = new_from.filter(|depth| *depth < path.len());
-            if new_from.is_some() || !clock.contains(inode.version) {
-                new_from.get_or_insert(path.len());
-                merge.carry(handle, &volume, &path, &inode);
-            }
-            if merge.draft.is_full() {
-                break 'volumes;
+        merge.carry_tree(handle, &volume, &clock);
+        let present = target.snapshots(&volume);
+        for snapshot in source.snapshots(handle) {
+            if !clock.contains(snapshot.version) && present.iter().all(|other| other.id != snapshot.id) {
+                merge.carry_snapshot(handle, &volume, snapshot);
             }
         }
     }
@@ -60,6 +57,36 @@ struct Merge<'a> {
 }
 
 impl Merge<'_> {
+    /// Carries over the files that `seen` lacks, until the draft is full.
+    fn carry_tree(&mut self, from: &str, volume: &str, seen: &Clock) {
+        // The depth of the outermost new or moved directory above the current file.
+        let mut new_from = None;
+        for (path, inode) in Walk::new(self.source.0.clone(), from, ROOT, usize::MAX) {
+            if self.draft.is_full() {
+                return;
+            }
+            new_from = new_from.filter(|depth| *depth < path.len());
+            if new_from.is_some() || !seen.contains(inode.version) {
+                new_from.get_or_insert(path.len());
+                self.carry(from, volume, &path, &inode);
+            }
+        }
+    }
+
+    fn carry_snapshot(&mut self, from: &str, volume: &str, mut snapshot: VolumeSnapshot) {
+        self.carry_tree(&snapshot.tree(from), &snapshot.tree(volume), &Clock::default());
+        if self.draft.is_full() {
+            return;
+        }
+        if let Ok(root) = self.source.tree(&snapshot.tree(from)).inode(ROOT) {
+            self.draft.put_inode(&snapshot.tree(volume), &root);
+        }
+        while self.draft.records().snapshot(volume, &snapshot.name).is_some() {
+            snapshot.name.push_str("-merged");
+        }
+        self.draft.put(snapshot_key(volume, &snapshot.name), &snapshot);
+    }
+
     fn carry(&mut self, from: &str, volume: &str, path: &[Name], inode: &Inode) {
         let mut placed = self.place(from, volume, ROOT, path, inode);
         let mut attempt = 0;
@@ -95,7 +122,7 @@ impl Merge<'_> {
             !other.is_directory() && other.version != inode.version && self.old_clock.contains(other.version)
         };
         match present {
-            Some(present) if is_older(&present) => self.draft.unlink(volume, name, &present),
+            Some(present) if is_older(&present) => self.draft.unlink(volume, parent, name, &present),
             Some(present) if is_equal(&present) => return Ok(()),
             Some(_) => return Err(Error::Exists),
             None => {}

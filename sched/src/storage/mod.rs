@@ -3,27 +3,48 @@
 //! The metadata is a set of internal records in the store, changed by ordinary compare-and-set writes. The Raft and
 //! snapshot formats therefore know nothing of volumes, and a node of an older release replicates them unread.
 
+mod batch;
+mod deleted;
 mod draft;
+mod locks;
 mod merge;
+mod mirror;
 mod ops;
+mod options;
 mod record;
 mod request;
+mod reservations;
+mod snapshots;
 mod survey;
 mod tree;
 
+pub use batch::{Batch, Operation, Outcome, Rejection};
+pub use deleted::DeletedVolume;
 pub use draft::Draft;
+pub use locks::{Lock, LockFamily, LockMode, LockTable};
 pub use merge::{CONFLICTS_PREFIX, merge};
+pub use mirror::mirror;
+pub use options::{COPIES_ANNOTATION, DURABILITY_ANNOTATION, Durability, OptionError, parse_copies};
 pub use record::{
-    Clock, Extent, Hash, Ino, Inode, Kind, Name, NodeId, ROOT, Usage, Version, joinable_tail, pieces_of,
+    Clock, Extent, Hash, Ino, Inode, Kind, Name, NodeId, ROOT, Usage, Version, fingerprint, joinable_tail,
+    pieces_of,
 };
 pub use request::{Attributes, Error, FileOp, Request, Session};
-pub use survey::{Garbage, Survey, log_name, rank};
+pub use reservations::Reservations;
+pub use snapshots::VolumeSnapshot;
+pub use survey::{Demand, Garbage, Survey, log_name, rank};
 pub use tree::{Records, Snapshot, Tree, Volume, Walk, is_valid_handle};
 
 /// The internal volume with the logs of finished pods. No PersistentVolume can name it.
 pub const LOGS: &str = "_logs";
 /// The internal volume with the artifacts of workflows.
 pub const ARTIFACTS: &str = "_artifacts";
+/// The annotation in which a workflow's pod lists its artifacts.
+pub const TASK_ANNOTATION: &str = "gaggle.dev/workflow-task";
+
+/// The label of nodes that know link counts, locks, snapshots and deleted volumes. Their records are written only while
+/// every node has it.
+pub const FEATURES_LABEL: &str = "gaggle.dev/volume-features";
 
 /// The largest piece of a file's content.
 pub const PIECE_BYTES: u32 = 8 << 20;
@@ -37,6 +58,11 @@ pub const MAX_PIECES: usize = 500_000;
 pub const MAX_EXTENTS: usize = 16_384;
 pub const MAX_FILE_BYTES: u64 = MAX_EXTENTS as u64 * PIECE_BYTES as u64;
 pub const MAX_NAME_BYTES: usize = 255;
+
+/// The file in the artifact volume that holds a blob. No pod can name another namespace's blob.
+pub fn artifact_file(namespace: &str, blob: &str) -> String {
+    format!("{namespace}_{blob}")
+}
 
 #[cfg(test)]
 mod tests;

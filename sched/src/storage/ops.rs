@@ -1,65 +1,11 @@
 //! The rules of file operations. Each operation checks everything before its first edit.
 
-use super::record::{SESSIONS, clock_key, digest, piece_key};
+use super::record::{digest, entry_key, links_key};
 use super::{
     Attributes, Draft, Error, Extent, FileOp, Hash, INLINE_BYTES, Ino, Inode, Kind, MAX_EXTENTS, MAX_FILES,
-    MAX_NAME_BYTES, MAX_PIECES, Name, NodeId, ROOT, Request, Session, Tree, pieces_of,
+    MAX_NAME_BYTES, MAX_PIECES, Name, NodeId, ROOT, Tree, pieces_of,
 };
-use crate::state::Key;
 use std::collections::{HashMap, HashSet};
-
-const SET_GROUP_ID: u16 = 0o2000;
-
-impl Draft {
-    pub fn apply(&mut self, request: &Request) -> Result<(), Error> {
-        match request {
-            Request::Files { volume, session, op, placed, now_ns } => {
-                if let Some(session) = session
-                    && self.is_repeat(session)?
-                {
-                    return Ok(());
-                }
-                Edit { draft: self, volume, placed, now_ns: *now_ns }.apply(op)?;
-                if let Some(session) = session {
-                    self.put(session_key(session), &session.number);
-                }
-            }
-            Request::Holders { hash, add, remove, keep } => {
-                let mut holders = self.records().holders(*hash).ok_or(Error::NotFound)?;
-                holders.retain(|holder| !add.contains(holder));
-                holders.extend(add);
-                if holders.iter().filter(|holder| !remove.contains(holder)).count() >= *keep {
-                    holders.retain(|holder| !remove.contains(holder));
-                }
-                self.put(piece_key(*hash), &holders);
-            }
-        }
-        // Every transaction compares and sets this record, which serializes those of successive leaders.
-        let version = self.version;
-        self.put(clock_key(version.writer), &version);
-        self.version.number += 1;
-        Ok(())
-    }
-
-    fn is_repeat(&self, session: &Session) -> Result<bool, Error> {
-        let last: u64 = self.records().get(&session_key(session)).unwrap_or(0);
-        if last >= session.number {
-            return Ok(true);
-        }
-        let pod = self.records().0.get(&session.pod).filter(|pod| pod.uid() == session.pod_uid);
-        if pod.is_none_or(|pod| matches!(pod.phase(), "Succeeded" | "Failed")) {
-            return Err(Error::Disrupted("the cluster no longer runs this pod here".into()));
-        }
-        if last < session.after {
-            return Err(Error::Disrupted("the cluster recovered without some of this pod's writes".into()));
-        }
-        Ok(false)
-    }
-}
-
-fn session_key(session: &Session) -> Key {
-    Key::new(SESSIONS, "", format!("{}/{:x}", session.pod_uid, session.mount))
-}
 
 fn check_name(name: &[u8]) -> Result<(), Error> {
     if name.len() > MAX_NAME_BYTES {
@@ -71,23 +17,23 @@ fn check_name(name: &[u8]) -> Result<(), Error> {
     Ok(())
 }
 
-struct Edit<'a> {
-    draft: &'a mut Draft,
-    volume: &'a str,
-    placed: &'a [(Hash, Vec<NodeId>)],
-    now_ns: i64,
+pub(super) struct Edit<'a> {
+    pub draft: &'a mut Draft,
+    pub volume: &'a str,
+    pub placed: &'a HashMap<Hash, &'a [NodeId]>,
+    pub now_ns: i64,
 }
 
 impl Edit<'_> {
-    fn tree(&self) -> Tree<'_> {
+    pub fn tree(&self) -> Tree<'_> {
         self.draft.records().tree(self.volume)
     }
 
-    fn apply(&mut self, op: &FileOp) -> Result<(), Error> {
+    pub fn apply(&mut self, op: &FileOp) -> Result<(), Error> {
         match op {
             FileOp::Create { parent, name, inode } => {
-                check_name(name)?;
-                if self.tree().find(*parent, name)?.is_some() || self.tree().inode(inode.ino).is_ok() {
+                self.check_free(*parent, name)?;
+                if self.tree().inode(inode.ino).is_ok() {
                     return Err(Error::Exists);
                 }
                 self.admit(1, &[], &inode.extents)?;
@@ -97,7 +43,7 @@ impl Edit<'_> {
             FileOp::Remove { parent, name, directory } => {
                 let inode = self.tree().lookup(*parent, name)?;
                 self.check_removable(&inode, *directory)?;
-                self.draft.unlink(self.volume, name, &inode);
+                self.draft.unlink(self.volume, *parent, name, &inode);
                 self.touch(*parent).map(drop)
             }
             FileOp::Rename { from, to, replace } => self.rename(from, to, *replace),
@@ -120,6 +66,30 @@ impl Edit<'_> {
         }
     }
 
+    /// Checks that a directory can take a new name. It makes no edit.
+    pub fn check_free(&mut self, parent: Ino, name: &[u8]) -> Result<(), Error> {
+        check_name(name)?;
+        match self.tree().find(parent, name)? {
+            Some(_) => Err(Error::Exists),
+            None => self.admit(1, &[], &[]),
+        }
+    }
+
+    /// Gives an inode another name.
+    pub fn link(&mut self, ino: Ino, parent: Ino, name: &[u8]) -> Result<(), Error> {
+        let inode = self.tree().inode(ino)?;
+        if inode.is_directory() {
+            return Err(Error::IsDirectory);
+        }
+        self.check_free(parent, name)?;
+        let links = self.tree().links(ino) + 1;
+        self.draft.put(links_key(self.volume, ino), &links);
+        self.draft.put(entry_key(self.volume, parent, name), &(ino, inode.kind));
+        // A merge finds the new name by this version.
+        self.draft.put_inode(self.volume, &Inode { version: self.draft.version, ..inode });
+        self.touch(parent).map(drop)
+    }
+
     /// The last check of an operation that adds `files` inodes and replaces content. Records the new pieces.
     fn admit(&mut self, files: usize, old: &[Extent], new: &[Extent]) -> Result<(), Error> {
         let size = |extents: &[Extent]| extents.iter().map(Extent::size).sum::<u64>();
@@ -130,11 +100,11 @@ impl Edit<'_> {
         let records = self.draft.records();
         if files > 0 && records.file_count() + files > MAX_FILES {
             return Err(Error::NoSpace(format!(
-                "the cluster holds its limit of {MAX_FILES} files; remove files or pack them into archives"
+                "the cluster holds its limit of {MAX_FILES} files; remove files or snapshots, or pack files into \
+                 archives"
             )));
         }
-        let placed: HashMap<Hash, &[NodeId]> =
-            self.placed.iter().map(|(hash, nodes)| (*hash, &nodes[..])).collect();
+        let placed = self.placed;
         let kept: HashSet<Hash> = pieces_of(old).map(|(hash, _)| hash).collect();
         let hashes = pieces_of(new).map(|(hash, _)| hash);
         let added: Vec<Hash> =
@@ -166,10 +136,7 @@ impl Edit<'_> {
     fn create(&mut self, parent: Ino, name: &[u8], inode: Inode) -> Result<(), Error> {
         let directory = self.touch(parent)?;
         let mut inode = Inode { parent, version: self.draft.version, ..inode };
-        if directory.mode & SET_GROUP_ID != 0 {
-            inode.gid = directory.gid;
-            inode.mode |= if inode.is_directory() { SET_GROUP_ID } else { 0 };
-        }
+        inode.inherit(&directory);
         self.draft.link(self.volume, name, &inode);
         Ok(())
     }
@@ -187,8 +154,10 @@ impl Edit<'_> {
         let (name, parents) = path.split_last().ok_or(Error::IsDirectory)?;
         match &old {
             Some(old) => {
-                self.admit(0, &old.extents, &inode.extents)?;
-                self.draft.unlink(self.volume, name, old);
+                let parent = self.tree().resolve(parents)?.ino;
+                let freed = if self.tree().links(old.ino) == 1 { &old.extents[..] } else { &[] };
+                self.admit(0, freed, &inode.extents)?;
+                self.draft.unlink(self.volume, parent, name, old);
             }
             None => self.admit(path.len(), &[], &inode.extents)?,
         }
@@ -231,17 +200,18 @@ impl Edit<'_> {
             Some(target) if target.ino == inode.ino => return Ok(()),
             Some(target) => {
                 self.check_removable(&target, inode.is_directory())?;
-                self.draft.unlink(self.volume, &to.1, &target);
+                self.draft.unlink(self.volume, to.0, &to.1, &target);
             }
             None => {}
         }
-        self.draft.unlink(self.volume, &from.1, &inode);
-        self.draft.link(self.volume, &to.1, &Inode { parent: to.0, version: self.draft.version, ..inode });
+        self.draft.delete(entry_key(self.volume, from.0, &from.1));
+        self.draft.put(entry_key(self.volume, to.0, &to.1), &(inode.ino, inode.kind));
+        self.draft.put_inode(self.volume, &Inode { parent: to.0, version: self.draft.version, ..inode });
         self.touch(from.0)?;
         self.touch(to.0).map(drop)
     }
 
-    fn update(
+    pub fn update(
         &mut self,
         ino: Ino,
         attributes: &Attributes,

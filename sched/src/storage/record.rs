@@ -27,10 +27,20 @@ pub(super) const PIECES: Resource = Resource::fixed("_pieces.storage.gaggle.dev"
 pub(super) const SESSIONS: Resource = Resource::fixed("_sessions.storage.gaggle.dev");
 /// Writer to its newest [`Version`].
 pub(super) const CLOCKS: Resource = Resource::fixed("_clocks.storage.gaggle.dev");
+/// (volume, inode number) to the inode's number of names, if that is more than one.
+pub(super) const LINKS: Resource = Resource::fixed("_links.storage.gaggle.dev");
+/// (volume, inode number) to the locks on the file.
+pub(super) const LOCKS: Resource = Resource::fixed("_locks.storage.gaggle.dev");
+/// (volume, name) to a [`super::VolumeSnapshot`].
+pub(super) const SNAPSHOTS: Resource = Resource::fixed("_snapshots.storage.gaggle.dev");
+/// Volume to a [`super::DeletedVolume`].
+pub(super) const DELETED: Resource = Resource::fixed("_deleted.storage.gaggle.dev");
 
 const FORMAT: char = '1';
 /// More small extents than this at the end of a file are joined.
 const MAX_SMALL_EXTENTS: usize = 64;
+
+pub(super) const SET_GROUP_ID: u16 = 0o2000;
 
 pub type Ino = u64;
 pub const ROOT: Ino = 1;
@@ -96,6 +106,11 @@ pub fn pieces_of(extents: &[Extent]) -> impl Iterator<Item = (Hash, u32)> {
     })
 }
 
+/// Identifies a list of extents.
+pub fn fingerprint(extents: &[Extent]) -> u64 {
+    digest(&rmp_serde::to_vec(extents).expect("records are plain data"))
+}
+
 /// The index from which a file's extents should be joined into one piece, if appends have left too many small ones.
 /// An extent larger than all later ones together is left out, so that no byte is rewritten at every join.
 pub fn joinable_tail(extents: &[Extent]) -> Option<usize> {
@@ -150,6 +165,7 @@ impl Clock {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inode {
     pub ino: Ino,
+    /// For a file with hard links, the directory in which it was created or to which it was last moved.
     pub parent: Ino,
     pub kind: Kind,
     pub mode: u16,
@@ -174,6 +190,14 @@ impl Inode {
 
     pub fn is_directory(&self) -> bool {
         self.kind == Kind::Directory
+    }
+
+    /// Applies the set-group-ID bit of the directory in which this inode is created.
+    pub fn inherit(&mut self, directory: &Self) {
+        if directory.mode & SET_GROUP_ID != 0 {
+            self.gid = directory.gid;
+            self.mode |= if self.is_directory() { SET_GROUP_ID } else { 0 };
+        }
     }
 
     pub fn link_target(&self) -> Option<&[u8]> {
@@ -207,14 +231,34 @@ pub(super) fn scope(volume: &str) -> String {
     format!("@{volume}")
 }
 
+/// The key of a record of a tree. A tree is named `HANDLE`, or `HANDLE@ID` for a snapshot.
+///
+/// A snapshot's records share the namespace of their volume, with `ID:` before their names. Release 0.2.0 never looks
+/// them up, but sees their pieces as used.
+pub(super) fn tree_key(resource: Resource, tree: &str, name: fmt::Arguments) -> Key {
+    match tree.split_once('@') {
+        Some((volume, snapshot)) => Key::new(resource, scope(volume), format!("{snapshot}:{name}")),
+        None => Key::new(resource, scope(tree), name.to_string()),
+    }
+}
+
+/// The ID of the snapshot to which the record with this key name belongs.
+pub(super) fn snapshot_of(name: &str) -> Option<&str> {
+    Some(name.split('/').next()?.split_once(':')?.0)
+}
+
 pub(super) fn inode_key(volume: &str, ino: Ino) -> Key {
-    Key::new(INODES, scope(volume), format!("{ino:x}"))
+    tree_key(INODES, volume, format_args!("{ino:x}"))
+}
+
+pub(super) fn links_key(volume: &str, ino: Ino) -> Key {
+    tree_key(LINKS, volume, format_args!("{ino:x}"))
 }
 
 /// Each byte of the name becomes one character, which keeps any name and the order of names.
 pub(super) fn entry_key(volume: &str, parent: Ino, name: &[u8]) -> Key {
     let name: String = name.iter().copied().map(char::from).collect();
-    Key::new(ENTRIES, scope(volume), format!("{parent:x}/{name}"))
+    tree_key(ENTRIES, volume, format_args!("{parent:x}/{name}"))
 }
 
 pub(super) fn piece_key(hash: Hash) -> Key {

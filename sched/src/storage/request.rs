@@ -45,6 +45,16 @@ impl Attributes {
         inode.mtime_ns = self.mtime_ns.unwrap_or(inode.mtime_ns);
     }
 
+    /// All attributes of an inode.
+    pub(super) fn of(inode: &Inode) -> Self {
+        Self {
+            mode: Some(inode.mode),
+            uid: Some(inode.uid),
+            gid: Some(inode.gid),
+            mtime_ns: Some(inode.mtime_ns),
+        }
+    }
+
     /// These attributes, with `earlier` filling in the unset ones.
     pub fn over(self, earlier: &Self) -> Self {
         Self {

@@ -1,6 +1,8 @@
 //! A scan of all metadata: the pieces in use, and the garbage.
 
-use super::record::{ENTRIES, INODES, PIECES, SESSIONS, USAGE, decode, digest, scope};
+use super::record::{
+    ENTRIES, INODES, LINKS, LOCKS, PIECES, SESSIONS, SNAPSHOTS, USAGE, decode, digest, scope, snapshot_of,
+};
 use super::tree::unreadable;
 use super::{ARTIFACTS, Error, Hash, Inode, LOGS, Name, NodeId, ROOT, Records, pieces_of};
 use crate::state::{Key, Resource, Revision};
@@ -50,14 +52,24 @@ impl Survey {
     pub fn garbage(&self, records: Records) -> Vec<Garbage> {
         let pods: HashSet<&str> =
             records.0.of(&Resource::fixed("pods"), None).map(|(_, pod)| pod.uid()).collect();
-        let volumes: HashSet<String> = records
-            .volumes()
-            .map(|volume| scope(&volume.handle))
-            .chain([LOGS, ARTIFACTS].map(scope))
+        let handles = records.volumes().map(|volume| volume.handle);
+        let handles = handles.chain(records.deleted_volumes().into_iter().map(|deleted| deleted.handle));
+        // The IDs of the listed snapshots, by the key namespace of each volume that is kept.
+        let volumes: HashMap<String, HashSet<String>> = handles
+            .chain([LOGS, ARTIFACTS].map(String::from))
+            .map(|handle| {
+                let ids = records.snapshots(&handle).into_iter().map(|snapshot| format!("{:x}", snapshot.id));
+                (scope(&handle), ids.collect())
+            })
             .collect();
         let used = self.pieces();
-        let files = [ENTRIES, INODES, USAGE].into_iter().flat_map(|resource| records.0.of(&resource, None));
-        let files = files.filter(|(key, _)| !volumes.contains(key.namespace));
+        let resources = [ENTRIES, INODES, LINKS, USAGE, SNAPSHOTS];
+        let files = resources.into_iter().flat_map(|resource| records.0.of(&resource, None));
+        let files = files.filter(|(key, _)| match volumes.get(key.namespace) {
+            Some(ids) => snapshot_of(key.name).is_some_and(|id| !ids.contains(id)),
+            None => true,
+        });
+        let locks = records.0.of(&LOCKS, None).filter(|(_, object)| records.has_only_ended_locks(object));
         let pieces = records.0.of(&PIECES, None);
         let pieces =
             pieces.filter(|(key, _)| Hash::from_hex(key.name).is_some_and(|hash| !used.contains(&hash)));
@@ -66,12 +78,44 @@ impl Survey {
         let sessions = records.0.of(&SESSIONS, None).filter(|(key, _)| is_of_no_pod(key.name, '/'));
         let logs = records.tree(LOGS).entries(ROOT, b"").map(|(name, ..)| name);
         let logs = logs.filter(|name| is_of_no_pod(&String::from_utf8_lossy(name), '_'));
-        let unused = files.chain(pieces).chain(sessions);
+        let unused = files.chain(pieces).chain(sessions).chain(locks);
         unused
             .map(|(key, object)| Garbage::Record(key.key(), object.revision()))
             .chain(logs.map(Garbage::Log))
             .chain(unused_artifacts(records))
             .collect()
+    }
+}
+
+/// What the files that refer to a piece need of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Demand {
+    /// The first piece of one such file. The pieces of a file are kept on the same nodes.
+    pub first: Hash,
+    /// The most copies that their volumes ask for; zero if those have all been deleted.
+    pub copies: usize,
+    /// The modification time of the newest.
+    pub mtime_ns: i64,
+}
+
+impl Demand {
+    /// For all pieces in use. Fails like [`Survey::of`].
+    pub fn of(records: Records) -> Result<HashMap<Hash, Self>, Error> {
+        let mut demands: HashMap<Hash, Self> = HashMap::new();
+        for handle in records.handles() {
+            let copies = records.volume(handle).map_or(0, |volume| records.copies(&volume));
+            for (_, object) in records.0.of(&INODES, Some(&scope(handle))) {
+                let Inode { extents, mtime_ns, .. } = decode(object).ok_or_else(unreadable)?;
+                let mut first = None;
+                for (hash, _) in pieces_of(&extents) {
+                    let first = *first.get_or_insert(hash);
+                    let demand = demands.entry(hash).or_insert(Self { first, copies, mtime_ns });
+                    demand.copies = demand.copies.max(copies);
+                    demand.mtime_ns = demand.mtime_ns.max(mtime_ns);
+                }
+            }
+        }
+        Ok(demands)
     }
 }
 

@@ -1,7 +1,12 @@
 //! Read access to volume metadata.
 
-use super::record::{CLOCKS, INODES, PIECES, USAGE, decode, entry_key, inode_key, piece_key, scope};
-use super::{ARTIFACTS, Clock, Error, Hash, Ino, Inode, Kind, LOGS, Name, NodeId, ROOT, Usage, Version};
+use super::record::{
+    CLOCKS, ENTRIES, INODES, PIECES, USAGE, decode, entry_key, inode_key, links_key, piece_key, scope,
+};
+use super::{
+    ARTIFACTS, Clock, Error, FEATURES_LABEL, FileOp, Hash, Ino, Inode, Kind, LOGS, MAX_NAME_BYTES, Name,
+    NodeId, Operation, ROOT, Usage, Version,
+};
 use crate::claims::SHARED_DRIVER;
 use crate::scheduler::quantity;
 use crate::state::{ByKey, Key, Object, Resource};
@@ -30,7 +35,7 @@ pub struct Volume {
 }
 
 impl Volume {
-    fn of(object: &Object) -> Option<Self> {
+    pub(super) fn of(object: &Object) -> Option<Self> {
         let spec = &object.value()["spec"];
         let handle =
             spec["csi"]["volumeHandle"].as_str().filter(|_| spec["csi"]["driver"] == SHARED_DRIVER)?;
@@ -96,8 +101,15 @@ impl<'a> Records<'a> {
         Clock(versions.map(|version| (version.writer, version.number)).collect())
     }
 
+    /// Counts each hard link and each file of a snapshot.
     pub fn file_count(self) -> usize {
-        self.0.count(&INODES)
+        self.0.count(&INODES).max(self.0.count(&ENTRIES))
+    }
+
+    /// Whether every node, on or off, has the [`FEATURES_LABEL`].
+    pub fn is_upgraded(self) -> bool {
+        let mut nodes = self.0.of(&Resource::fixed("nodes"), None).peekable();
+        nodes.peek().is_some() && nodes.all(|(_, node)| node.label(FEATURES_LABEL).is_some())
     }
 
     pub fn piece_count(self) -> usize {
@@ -126,7 +138,15 @@ impl<'a> Tree<'a> {
         Some(self.inode(ino)?).filter(Inode::is_directory).ok_or(Error::NotDirectory)
     }
 
+    /// The number of an inode's names.
+    pub fn links(self, ino: Ino) -> u32 {
+        self.records.get(&links_key(self.volume, ino)).unwrap_or(1)
+    }
+
     pub fn lookup(self, parent: Ino, name: &[u8]) -> Result<Inode, Error> {
+        if name.len() > MAX_NAME_BYTES {
+            return Err(Error::NameTooLong);
+        }
         match self.records.get::<(Ino, Kind)>(&entry_key(self.volume, parent, name)) {
             Some((ino, _)) => self.inode(ino),
             None => self.directory(parent).and(Err(Error::NotFound)),
@@ -157,6 +177,21 @@ impl<'a> Tree<'a> {
         })
     }
 
+    /// The operations that remove an entry and everything below it, children first.
+    pub fn removal(self, parent: Ino, name: Name, kind: Kind) -> Vec<Operation> {
+        let mut operations = Vec::new();
+        let mut open = vec![(parent, name, kind)];
+        while let Some((parent, name, kind)) = open.pop() {
+            let directory = kind == Kind::Directory;
+            if directory && let Ok(inode) = self.lookup(parent, &name) {
+                open.extend(self.entries(inode.ino, b"").map(|(name, _, kind)| (inode.ino, name, kind)));
+            }
+            operations.push(Operation::File(FileOp::Remove { parent, name, directory }));
+        }
+        operations.reverse();
+        operations
+    }
+
     pub fn usage(self) -> Usage {
         let scope = scope(self.volume);
         let shards =
@@ -170,7 +205,11 @@ impl<'a> Tree<'a> {
     /// The volume's capacity and its free bytes, or an error if fewer than `needed` are free.
     pub fn room(self, needed: u64) -> Result<(u64, u64), Error> {
         let deleted = || Error::Io(format!("the volume {} has been deleted", self.volume));
-        let capacity = self.records.volume(self.volume).ok_or_else(deleted)?.capacity;
+        let capacity = match self.volume.split_once('@') {
+            Some((volume, _snapshot)) => self.records.volume(volume).map(|_| u64::MAX),
+            None => self.records.volume(self.volume).map(|volume| volume.capacity),
+        };
+        let capacity = capacity.ok_or_else(deleted)?;
         match capacity.saturating_sub(self.usage().bytes.max(0) as u64) {
             free if free >= needed => Ok((capacity, free)),
             _ => Err(Error::NoSpace(format!(

@@ -8,7 +8,8 @@ use crate::spec::Location;
 use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
 
-pub const ANNOTATION: &str = "gaggle.dev/workflow-task";
+pub use gaggle_sched::storage::{TASK_ANNOTATION as ANNOTATION, artifact_file};
+
 /// The pod condition whose message is the [`Report`].
 pub const CONDITION: &str = "gaggle.dev/WorkflowOutputs";
 /// The emptyDir volume in which the agent places each input artifact under its name.
@@ -73,11 +74,6 @@ pub(crate) fn jq_path(filter: &str) -> Option<String> {
     let is_plain = filter.chars().all(|c| c.is_ascii_alphanumeric() || "._[]".contains(c));
     let is_path = is_plain && filter.starts_with('.') && !filter.contains("..") && !filter.contains("[]");
     is_path.then(|| format!("${}", filter.trim_end_matches('.')))
-}
-
-/// The file in the artifact volume that holds a blob. No pod can name another namespace's blob.
-pub fn artifact_file(namespace: &str, blob: &str) -> String {
-    format!("{namespace}_{blob}")
 }
 
 /// The supported `flags` of a resource template: `KIND [NAME]`, a label selector and a namespace.

@@ -2,6 +2,9 @@
 
 use super::{Problems, metadata, names, pod, quantity, volume};
 use crate::value::{int, is_set, items, remove, text};
+use gaggle_sched::storage::{
+    COPIES_ANNOTATION, DURABILITY_ANNOTATION, Durability, OptionError, parse_copies,
+};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -91,6 +94,14 @@ pub fn claim(object: &Value, problems: &mut Problems) {
     metadata::label_selector("spec.selector", &object["spec"]["selector"], problems);
     data_source(&object["spec"], problems);
     metadata::reference("spec.storageClassName", text(object, "/spec/storageClassName"), problems);
+    let mut option = |name: &str, check: fn(&str) -> Option<OptionError>| {
+        let value = &object["metadata"]["annotations"][name];
+        if let Some(error) = value.as_str().and_then(check) {
+            problems.invalid(&format!("metadata.annotations[{name}]"), value, &error.to_string());
+        }
+    };
+    option(COPIES_ANNOTATION, |text| parse_copies(text).err());
+    option(DURABILITY_ANNOTATION, |text| text.parse::<Durability>().err());
 }
 
 /// The template of a claim at `field`.

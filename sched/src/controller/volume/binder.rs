@@ -95,6 +95,12 @@ impl Work<'_> {
 
     fn bind_named(&mut self, name: &str) {
         let volume = Volume::get(self.store, &Key::new(VOLUMES, "", name));
+        if volume.is_none()
+            && let Some(writes) = provision::undelete(self.store, self.claim, name, self.now)
+        {
+            self.plan.transaction(writes);
+            return self.normal("VolumeRestored", format!("brought back the deleted volume {name}"));
+        }
         let is_linked = claims::bound_volume(self.store, self.claim).is_some();
         let why = match &volume {
             None => "it does not exist",

@@ -6,6 +6,7 @@ use crate::claims::{self, CLAIMS, PROVISIONED_BY, SHARED_DRIVER, VOLUME_PROTECTI
 use crate::controller::loaded::set;
 use crate::controller::{Controller, Note, Plan, deletion};
 use crate::state::{Change, Key, Store, Write};
+use crate::storage::Records;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
@@ -53,7 +54,8 @@ impl Controller for VolumeReclaimer {
             plan.write(volume.edit(|value| *value = updated));
             plan.events.extend(failure.map(|(reason, message)| Note::warning(key, NAME, reason, message)));
         } else if let Some(write) = removal(store, &volume, now) {
-            plan.write(write);
+            let kept = Records(store.objects()).keep_files(&volume.object, now.0.as_nanosecond() as i64);
+            plan.transaction([write].into_iter().chain(kept).collect());
         }
         plan
     }

@@ -1,6 +1,11 @@
+mod batches;
+mod locks;
+mod snapshots;
+
 use super::*;
 use crate::state::{Expect, HISTORY_LIMIT, Key, Lineage, Resource, Store, Write};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const VOLUME: &str = "pvc-1";
 
@@ -49,6 +54,45 @@ fn commit(store: &mut Store, session: Option<Session>, op: FileOp) -> Result<(),
     outcome
 }
 
+/// Applies a batch as the leader does.
+fn batch(
+    store: &mut Store,
+    volume: &str,
+    session: Option<Session>,
+    operations: Vec<Operation>,
+    reservations: &mut Reservations,
+) -> Outcome {
+    let mut draft = Draft::new(store);
+    let batch = Batch { volume: volume.into(), session, operations, placed: Vec::new(), now_ns: 7 };
+    let outcome = draft.apply_batch(&batch, reservations);
+    if let Some(txn) = draft.finish() {
+        assert!(outcome.done > 0, "a rejected operation left edits behind");
+        store.apply(&txn).unwrap();
+    }
+    outcome
+}
+
+fn perform(store: &mut Store, session: Option<Session>, operation: Operation) -> Result<(), Rejection> {
+    let volume = handle(store);
+    batch(store, &volume, session, vec![operation], &mut Reservations::default())
+        .rejection
+        .map_or(Ok(()), Err)
+}
+
+fn link(store: &mut Store, path: &str, name: &str) -> Result<(), Rejection> {
+    perform(store, None, Operation::Link { ino: ino(store, path), parent: ROOT, name: Name::from(name) })
+}
+
+/// The session of a running pod.
+fn session(store: &mut Store, pod: &str, mount: u64) -> Session {
+    let key = put(store, "pods", "default", pod, json!({"metadata": {"uid": pod}}));
+    Session { pod: key, pod_uid: pod.into(), mount, number: store.revision().0, after: 0 }
+}
+
+fn garbage(store: &Store) -> Vec<Garbage> {
+    Survey::of(Records(store.objects())).unwrap().garbage(Records(store.objects()))
+}
+
 fn names(path: &str) -> Vec<Name> {
     path.split('/').map(Name::from).collect()
 }
@@ -77,10 +121,10 @@ fn ino(store: &Store, path: &str) -> Ino {
 /// `path=text` for each inline file. Also checks the usage counters.
 fn files(store: &Store) -> Vec<String> {
     let all: Vec<_> = Walk::new(store.objects().clone(), &handle(store), ROOT, usize::MAX).collect();
-    let bytes = all.iter().map(|(_, inode)| inode.size() as i64).sum();
+    let sizes: BTreeMap<Ino, i64> = all.iter().map(|(_, inode)| (inode.ino, inode.size() as i64)).collect();
     assert_eq!(
         Records(store.objects()).tree(&handle(store)).usage(),
-        Usage { bytes, files: all.len() as i64 }
+        Usage { bytes: sizes.values().sum(), files: sizes.len() as i64 }
     );
     let text = |bytes: &Name| String::from_utf8_lossy(bytes).into_owned();
     let shown = all.iter().filter_map(|(path, inode)| match &inode.extents[..] {
@@ -201,8 +245,6 @@ fn volumes_of_one_claim_in_two_groups_merge_in_bounded_transactions() {
 #[test]
 fn only_unreferenced_records_are_garbage() {
     let mut store = cluster("a", VOLUME);
-    let garbage =
-        |store: &Store| Survey::of(Records(store.objects())).unwrap().garbage(Records(store.objects()));
     for name in ["one", "copy"] {
         write_piece(&mut store, name, 1, 1000).unwrap();
     }
