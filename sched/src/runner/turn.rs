@@ -205,8 +205,8 @@ impl Turn {
             self.placement_stale = false;
             Plan { events: vec![Note::panicked(&cluster(), "default-scheduler", &panic)], ..Plan::default() }
         });
-        let goes_on = self.placement_stale || plan.requeue_after.is_some();
-        self.next_placement = if goes_on { now } else { now + PENDING_EVERY };
+        self.next_placement =
+            if self.placement_stale { now } else { now + plan.requeue_after.unwrap_or(PENDING_EVERY) };
         self.sort(one_by_one(plan), now)
     }
 

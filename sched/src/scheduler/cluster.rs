@@ -7,6 +7,7 @@ use crate::controller::selector::Labels;
 use crate::controller::{node, pods};
 use crate::required_paths::{self, Findings};
 use crate::state::{Key, Store, resource_of};
+use crate::storage::NodeId;
 use k8s_openapi::api::core::v1::{Namespace, Node, Taint};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,10 @@ const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 #[derive(Debug, Default)]
 pub(super) struct Machine {
     pub name: String,
+    /// As the records of shared volumes name it.
+    pub id: Option<NodeId>,
+    /// Its daemon runs, so its copies can be read.
+    pub is_on: bool,
     pub labels: Labels,
     pub taints: Vec<Taint>,
     pub cordoned: bool,
@@ -151,7 +156,13 @@ impl Cluster {
             let Some(node) = object.typed::<Node>() else { continue };
             let images = images.get(&key.name).cloned().unwrap_or_default();
             cluster.by_name.insert(key.name.clone(), cluster.machines.len());
-            cluster.machines.push(Machine::new(key.name, &node, images));
+            let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+            let is_silent = conditions.any(|one| one.type_ == "Ready" && one.status == "Unknown");
+            cluster.machines.push(Machine {
+                id: object.annotation(node::PEER).map(NodeId::of),
+                is_on: !is_silent && !node::is_switched_off(object),
+                ..Machine::new(key.name, &node, images)
+            });
         }
         for namespace in store.list_as::<Namespace>(None) {
             let name = namespace.metadata.name.clone().unwrap_or_default();

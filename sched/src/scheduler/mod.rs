@@ -12,6 +12,9 @@ mod holds;
 mod host_paths;
 pub mod hosting;
 mod image;
+mod inputs;
+mod locality;
+mod placer;
 pub mod preassigned;
 mod preempt;
 pub mod quantity;
@@ -23,20 +26,24 @@ pub mod sleep;
 pub(crate) use filter::tolerates;
 pub use filter::volume_allows_node;
 pub use image::familiar;
+pub use inputs::{AWAIT_READS, NOT_THERE_YET, READS};
 pub use round::Round;
 pub use shares::USER;
 
 use crate::controller::loaded::{Loaded, set, to_json, unset};
 use crate::controller::{Note, Plan, identity, node, pods};
 use crate::state::{Key, Resource, Store};
+use crate::storage::Records;
 use cluster::Cluster;
 use demand::Demand;
-use filter::{Architectures, PodClaims, Topology, Wishes};
 use gaggle_common::panics::contain;
 use holds::{Crowded, Holds};
 use host_paths::HostPaths;
+use inputs::{ITS_INPUT, Inputs};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use locality::Locality;
+use placer::Placer;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -87,9 +94,8 @@ pub fn schedule(
         plan.writes.push(pod.edit(mark).into());
     }
     if backlog.classes.keys().all(|id| round.refused.contains(id)) {
-        plan.merge(sleep::plan(store, backlog, now));
-        round.finish();
-        return plan;
+        plan.merge(sleep::plan(store, backlog, &round.locality.waiting, now));
+        return finish(round, now, plan);
     }
     let mut cluster = Cluster::with_pods(store, images, backlog.bound.values());
     let mut host_paths = HostPaths::new(store);
@@ -108,13 +114,21 @@ pub fn schedule(
             plan.requeue(Duration::ZERO);
             return plan;
         }
+        let is_skipped = round.tried.contains(&position.key) || round.locality.skips(&position.key, now);
         let mut attempt = || {
             let pod = Loaded::<Pod>::get(store, &position.key)?;
             let demand = Arc::new(Demand::new(pod.key.clone(), pod.shared()));
             holds.hold_against(&demand, &position.share, &turns, &mut cluster);
             let refusal = admit(&pod, &awaited)
                 .and_then(|()| {
-                    place(store, &mut cluster, &mut host_paths, (&pod, &demand), fencing, now, &mut plan)
+                    let mut placer = Placer {
+                        store,
+                        cluster: &mut cluster,
+                        host_paths: &mut host_paths,
+                        locality: &mut round.locality,
+                        now,
+                    };
+                    placer.place(&pod, &demand, &position.share, fencing, &mut plan)
                 })
                 .err();
             if refusal.is_none() {
@@ -126,11 +140,7 @@ pub fn schedule(
             }
             refusal
         };
-        let attempted = if round.tried.contains(&position.key) {
-            Ok(None)
-        } else {
-            contain(&position.key.name, &mut attempt)
-        };
+        let attempted = if is_skipped { Ok(None) } else { contain(&position.key.name, &mut attempt) };
         if let Err(panic) = &attempted {
             // Transactions are added whole, and a node that counts the pod in vain does so only for this call.
             plan.events.push(Note::panicked(&position.key, NAME, panic));
@@ -139,7 +149,10 @@ pub fn schedule(
         if let Ok(Some(refusal)) = attempted {
             if refusal.scope == Scope::Class {
                 class.report(&refusal.message, |key| {
-                    if placed.contains(key) || round.tried.contains(key) {
+                    if placed.contains(key)
+                        || round.tried.contains(key)
+                        || stays_blocked(store, key, &cluster, &mut round.locality, now)
+                    {
                         return Some(true);
                     }
                     (plan.writes.len() < WRITE_LIMIT).then(|| refusal.report(store, key, now, &mut plan))
@@ -151,16 +164,40 @@ pub fn schedule(
                 round.refused.insert(id);
                 continue;
             }
-            refusal.report(store, &position.key, now, &mut plan);
+            if refusal.scope != Scope::Round {
+                refusal.report(store, &position.key, now, &mut plan);
+            }
             round.tried.insert(position.key.clone());
         }
     }
     // Otherwise the queue still has pods that found a node. Their change brings the next call.
     if pods_in(&cluster) == pods_before {
-        plan.merge(sleep::plan(store, backlog, now));
+        plan.merge(sleep::plan(store, backlog, &round.locality.waiting, now));
     }
+    finish(round, now, plan)
+}
+
+fn finish(round: &mut Round, now: &Time, mut plan: Plan) -> Plan {
     round.finish();
+    round.locality.finish(now).into_iter().for_each(|pause| plan.requeue(pause));
     plan
+}
+
+/// Whether a pod says that it lacks its input, and that is still so. Its message then stays while the cluster fills and
+/// empties.
+fn stays_blocked(store: &Store, key: &Key, cluster: &Cluster, locality: &mut Locality, now: &Time) -> bool {
+    if locality.skips(key, now) {
+        return true;
+    }
+    let is_blocked = Loaded::<Pod>::get(store, key).is_some_and(|pod| {
+        let shown = pods::condition(&pod, SCHEDULED).and_then(|shown| shown.message.as_deref());
+        shown.is_some_and(|message| message.starts_with(ITS_INPUT))
+            && Inputs::of(Records(store.objects()), &pod, &cluster.machines).is_err()
+    });
+    if is_blocked {
+        locality.note_blocked(key, now);
+    }
+    is_blocked
 }
 
 /// Why a pod gets no node.
@@ -177,6 +214,8 @@ struct Refusal {
 /// Which pods a refusal holds for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
+    /// The pod, and only for a moment, which is not worth a write.
+    Round,
     Pod,
     Class,
 }
@@ -225,81 +264,6 @@ fn admit(pod: &Pod, awaited: &str) -> Result<(), Refusal> {
         return Err(Refusal { reason: "SchedulingGated", ..Refusal::unschedulable(message, Scope::Class) });
     }
     Ok(())
-}
-
-/// Binds the pod to its best node.
-fn place(
-    store: &Store,
-    cluster: &mut Cluster,
-    host_paths: &mut HostPaths,
-    (pod, demand): (&Loaded<Pod>, &Arc<Demand>),
-    fencing: &Fencing,
-    now: &Time,
-    plan: &mut Plan,
-) -> Result<(), Refusal> {
-    let claims = PodClaims::of(store, cluster, pod).map_err(|why| {
-        let message = format!("0/{} nodes are available: {why}.", cluster.machines.len());
-        Refusal::unschedulable(message, Scope::Class)
-    })?;
-    let best = choose(store, demand, &claims, host_paths, cluster).map_err(|refusal| {
-        let Some(node) = preempt::preempt(store, cluster, (demand, &claims), now, plan) else {
-            return refusal;
-        };
-        let message = format!("Waiting for pods of lower priority to stop on node {node}.");
-        Refusal { nominated: Some(node), ..Refusal::unschedulable(message, Scope::Pod) }
-    })?;
-    let mut writes = claims.bind(store, &cluster.machines[best], now);
-    let node = cluster.machines[best].name.clone();
-    cluster.machines[best].place(demand.clone());
-    writes.push(pod.edit(|value| bind(value, pod, &node, fencing, now)));
-    plan.transaction(writes);
-    let message = format!("Successfully assigned {}/{} to {node}", pod.key.namespace, pod.key.name);
-    plan.events.push(Note::normal(&pod.key, NAME, "Scheduled", message));
-    host_paths.placed(pod, &cluster.machines[best], plan);
-    Ok(())
-}
-
-/// The node (by index) where the pod belongs, or why each of them cannot have it.
-fn choose(
-    store: &Store,
-    demand: &Demand,
-    claims: &PodClaims,
-    host_paths: &HostPaths,
-    cluster: &Cluster,
-) -> Result<usize, Refusal> {
-    let (mut candidates, mut rejections) = (Vec::new(), Vec::new());
-    cluster.compared(cluster.machines.len());
-    let architectures = Architectures::of(store, cluster, demand);
-    let mut crowded = Vec::new();
-    for (index, machine) in cluster.machines.iter().enumerate() {
-        let suits = || claims.check(machine).and_then(|()| architectures.check(machine));
-        match filter::check(demand, machine).and_then(|()| suits()) {
-            Ok(()) => candidates.push(index),
-            Err(rejection) => {
-                crowded.extend((rejection.resolvable && suits().is_ok()).then_some(index));
-                rejections.push(rejection);
-            }
-        }
-    }
-    let scope = if candidates.is_empty() { Scope::Class } else { Scope::Pod };
-    // What other pods mean for this one takes longest to find out: it is asked only as far as it can matter.
-    if !candidates.is_empty() {
-        let topology = Topology::new(demand, cluster);
-        candidates.retain(|index| match topology.check(&cluster.machines[*index]) {
-            Ok(()) => true,
-            Err(rejection) => {
-                rejections.push(rejection);
-                false
-            }
-        });
-    }
-    host_paths.narrow(&demand.pod, &cluster.machines, &mut candidates);
-    let best = match candidates.as_slice() {
-        [] => None,
-        [only] => Some(*only),
-        several => score::best(demand, &cluster.machines, several, &Wishes::new(demand, cluster)),
-    };
-    best.ok_or_else(|| Refusal { crowded, ..Refusal::unschedulable(explain::explain(&rejections), scope) })
 }
 
 /// Gives a pod a node, whoever chose it. A leader marks the binding as its own afterwards, which [`schedule`] does.

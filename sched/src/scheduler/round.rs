@@ -1,6 +1,7 @@
 //! One look at all pending pods, in as many calls as it takes.
 
 use super::backlog::{Backlog, ClassId};
+use super::locality::Locality;
 use crate::state::{Key, Tracked};
 use std::collections::BTreeSet;
 
@@ -16,6 +17,7 @@ pub struct Round {
     /// Pods, and whole classes of pods, that have found no node in it.
     pub(super) tried: BTreeSet<Key>,
     pub(super) refused: BTreeSet<ClassId>,
+    pub(super) locality: Locality,
     pub(super) comparison_limit: usize,
 }
 
@@ -31,6 +33,7 @@ impl Round {
             backlog: Tracked::default(),
             tried: BTreeSet::new(),
             refused: BTreeSet::new(),
+            locality: Locality::default(),
             comparison_limit,
         }
     }

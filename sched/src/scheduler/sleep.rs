@@ -12,7 +12,7 @@ use crate::controller::loaded::{Loaded, set, to_json};
 use crate::controller::node::{self, ASLEEP, ASLEEP_SINCE, SLEEP_LABEL};
 use crate::controller::owners::controller_of;
 use crate::controller::{Note, Plan, instant};
-use crate::state::{Object, Store, resource_of};
+use crate::state::{Key, Object, Store, resource_of};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
@@ -108,8 +108,8 @@ pub fn wake_one_of(store: &Store, names: &BTreeSet<String>, why: &str, now: &Tim
     plan
 }
 
-/// Call it only when no pending pod fits on a node that is awake.
-pub(super) fn plan(store: &Store, backlog: &Backlog, now: &Time) -> Plan {
+/// Call it only when no pending pod fits on a node that is awake, except those that are `waiting` for their input.
+pub(super) fn plan(store: &Store, backlog: &Backlog, waiting: &BTreeSet<Key>, now: &Time) -> Plan {
     let mut plan = Plan::default();
     if store.list(&resource_of::<Node>(), None).all(|(_, node)| node.label(SLEEP_LABEL).is_none()) {
         return plan;
@@ -127,7 +127,7 @@ pub(super) fn plan(store: &Store, backlog: &Backlog, now: &Time) -> Plan {
     }
     let mut sleepers: Vec<_> = nodes.iter().filter(|node| can_wake(node, &nodes, now)).collect();
     sleepers.sort_by_key(|node| Sleep::of(&node.object) == Some(Sleep::Unresponsive));
-    let needed = needed_by_pods(store, backlog, &waking, &mut sleepers);
+    let needed = needed_by_pods(store, backlog, waiting, &waking, &mut sleepers);
     let awake = nodes.iter().filter(|node| is_awake(node)).count();
     let is_member =
         |node: &&Loaded<Node>| !node::is_switched_off(&node.object) && Sleep::of(&node.object).is_none();
@@ -164,6 +164,7 @@ fn survives_a_failure(awake: usize, members: usize) -> bool {
 fn needed_by_pods<'a>(
     store: &Store,
     backlog: &Backlog,
+    waiting: &BTreeSet<Key>,
     waking: &[&Loaded<Node>],
     sleepers: &mut Vec<&'a Loaded<Node>>,
 ) -> Vec<&'a Loaded<Node>> {
@@ -176,6 +177,7 @@ fn needed_by_pods<'a>(
     let mut closed: Vec<Machine> = sleepers.iter().map(|node| as_awake(node)).collect();
     for class in backlog.classes.values() {
         let queue = std::iter::successors(class.next(None), |position| class.next(Some(position)));
+        let queue = queue.filter(|position| !waiting.contains(&position.key));
         for pod in queue.filter_map(|position| Loaded::<Pod>::get(store, &position.key)) {
             let is_gated =
                 pod.spec.iter().flat_map(|spec| spec.scheduling_gates.iter().flatten()).count() > 0;

@@ -1,10 +1,12 @@
+use super::filter::{PodClaims, Topology};
+use super::locality::Applicant;
 use super::*;
 use crate::controller::harness::{Dice, World};
-use crate::state::Key;
+use crate::state::{Key, Object};
 use k8s_openapi::api::core::v1::Node;
 use proptest::prelude::*;
 
-fn fencing() -> Fencing {
+pub(super) fn fencing() -> Fencing {
     Fencing { group: "flock".into(), epoch: 3, term: 7 }
 }
 
@@ -335,9 +337,22 @@ fn wishes_take_no_time_where_there_is_no_choice_and_no_more_for_many_replicas_th
         let value = json!({"metadata": {"name": "new", "labels": {"app": "web"}}, "spec": spec});
         let new: Pod = serde_json::from_value(value).unwrap();
         let demand = Demand::new(Key::of::<Pod>("default", "new"), Arc::new(new));
-        let cluster = Cluster::new(&world.store, &BTreeMap::new());
-        let (claims, host_paths) = (PodClaims::default(), HostPaths::new(&world.store));
-        assert_eq!(choose(&world.store, &demand, &claims, &host_paths, &cluster).is_ok(), finds_a_node);
+        let mut cluster = Cluster::new(&world.store, &BTreeMap::new());
+        let mut placer = Placer {
+            store: &world.store,
+            cluster: &mut cluster,
+            host_paths: &mut HostPaths::new(&world.store),
+            locality: &mut Locality::default(),
+            now: &world.now,
+        };
+        let share = shares::Share::of(
+            &world.store,
+            &demand.key,
+            &Arc::new(Object::new(world.store.revision(), json!({}))),
+            &demand.pod,
+        );
+        let applicant = Applicant { demand: &demand, share: &share, inputs: &Inputs::default() };
+        assert_eq!(placer.choose(&applicant, &PodClaims::default()).is_ok(), finds_a_node);
         cluster.comparisons()
     };
     let with = |mut spec: Value, field: &str, value: Value| {
