@@ -1,6 +1,6 @@
-//! S3 and Google Cloud Storage buckets that workflows name.
+//! S3 and Google Cloud Storage buckets that workflows and backups name.
 //!
-//! Credentials come only from the Secrets in the location; without those, requests are unsigned. Every builder
+//! A workflow's credentials come only from the Secrets in its location; without those, requests are unsigned. Every builder
 //! gets explicit credentials, because `object_store` would otherwise try files and the instance metadata service.
 
 use crate::pods::ByteStream;
@@ -48,6 +48,32 @@ impl Bucket {
             }
         });
         Ok(Self(store.await??))
+    }
+
+    /// An S3 bucket for a command, as `AWS_ENDPOINT_URL`, `AWS_REGION` and the `AWS_` variables of keys describe it.
+    pub fn from_environment(name: &str) -> io::Result<Self> {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+        let key = |name: &str| match variable(name).map(|value| value.trim().to_owned()) {
+            Some(value) if value.contains(char::is_control) => {
+                Err(io::Error::other(format!("{name} must be one line")))
+            }
+            value => Ok(value),
+        };
+        let required =
+            |name: &str| key(name)?.ok_or_else(|| io::Error::other(format!("set {name} to use a bucket")));
+        let credential = AwsCredential {
+            key_id: required("AWS_ACCESS_KEY_ID")?,
+            secret_key: required("AWS_SECRET_ACCESS_KEY")?,
+            token: key("AWS_SESSION_TOKEN")?,
+        };
+        let region = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
+        let region = word("region", region.as_deref().unwrap_or("us-east-1"), "-._")?;
+        let endpoint =
+            variable("AWS_ENDPOINT_URL").unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+        let endpoint = url::Url::parse(&endpoint).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let endpoint =
+            endpoint.ok_or_else(|| io::Error::other("AWS_ENDPOINT_URL must be like https://HOST:PORT"))?;
+        s3_store(word("bucket", name, "-._")?, region, endpoint, credential, options().0).map(Self)
     }
 
     /// An object's size and content, or `None` if there is no such object.
@@ -145,7 +171,7 @@ fn s3(bucket: &str, location: &S3, secrets: &Secrets) -> io::Result<Arc<dyn Obje
         .map_err(|error| {
             io::Error::other(format!("the endpoint {host:?} is not HOST or HOST:PORT: {error}"))
         })?;
-    let (mut client, retry) = options();
+    let (mut client, _) = options();
     if let Some(reference) = &location.ca_secret {
         let roots = Certificate::from_pem_bundle(secrets.text(reference)?.as_bytes()).ok();
         let roots =
@@ -157,9 +183,19 @@ fn s3(bucket: &str, location: &S3, secrets: &Secrets) -> io::Result<Arc<dyn Obje
         secret_key: secrets.token(&location.secret_key_secret)?.unwrap_or_default(),
         token: secrets.token(&location.session_token_secret)?,
     };
+    s3_store(bucket, region, endpoint, credential, client)
+}
+
+fn s3_store(
+    bucket: &str,
+    region: &str,
+    endpoint: url::Url,
+    credential: AwsCredential,
+    client: ClientOptions,
+) -> io::Result<Arc<dyn ObjectStore>> {
     let builder = AmazonS3Builder::new()
-        .with_client_options(client.with_allow_http(location.insecure))
-        .with_retry(retry)
+        .with_client_options(client.with_allow_http(endpoint.scheme() == "http"))
+        .with_retry(options().1)
         .with_endpoint(endpoint)
         .with_region(region)
         .with_bucket_name(bucket)

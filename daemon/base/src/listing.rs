@@ -3,6 +3,7 @@
 use gaggle_sched::storage::{Error, Extent, Inode, Name};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 
 pub use gaggle_sched::storage::Kind;
@@ -22,6 +23,52 @@ pub struct Entry {
     pub target: Option<String>,
     /// Consecutive parts of the content: size and BLAKE3 hash. A part without a hash is all zeros.
     pub parts: Vec<(u64, Option<String>)>,
+}
+
+/// An [`Entry`] with what release 0.2.0 does not send.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Listed {
+    #[serde(flatten)]
+    pub entry: Entry,
+    pub details: Option<Details>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Details {
+    pub uid: u32,
+    pub gid: u32,
+    /// The inode number of a file that has several names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub linked: Option<u64>,
+    /// Set if a piece of the file has too few copies on reachable nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<Shortage>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortage {
+    /// The copies of the piece that has the fewest.
+    pub copies: usize,
+    pub wanted: usize,
+    /// Unreachable nodes that hold missing copies.
+    pub switch_on: BTreeSet<String>,
+    /// Whether uploading the file again would add a copy.
+    pub upload_helps: bool,
+}
+
+/// A line in the list of a volume's snapshots, or of deleted volumes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Kept {
+    /// Of the snapshot, or of the deleted claim.
+    pub name: String,
+    /// The volume handle.
+    pub volume: String,
+    /// When it was taken, or deleted.
+    pub time_ns: i64,
+    pub capacity: u64,
+    pub bytes: u64,
+    pub files: u64,
 }
 
 /// Percent-encodes a path, since file names need not be UTF-8.

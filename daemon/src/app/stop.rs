@@ -3,6 +3,8 @@
 use super::leave::{self, Departure};
 use super::{Daemon, Milestone};
 use crate::control;
+use crate::flock::LeaveProgress;
+use gaggle_sched::controller::node::active_peers;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,26 +79,33 @@ impl Daemon {
         let leaving = async {
             leave::finish_merge(&self.flock, &tell).await;
             self.storage.store_logs().await;
-            if departure == Departure::Down {
-                self.storage.hand_over(&tell).await;
-            }
-            self.announce(departure);
-            leave::leave(&self.flock, &self.agent, &self.view, self.options.name.as_str(), departure, &tell)
-                .await
+            self.storage.hand_over(departure, &tell).await;
+            let name = self.options.name.as_str();
+            let left = if self.flock.leave_progress(name) == LeaveProgress::Last {
+                leave::Left::Last
+            } else {
+                self.announce(departure);
+                leave::leave(&self.flock, &self.agent, &self.view, name, departure, &tell).await
+            };
+            // Nodes that gossip takes for dead may only be behind a saturated link.
+            let me = self.transport.local().to_string();
+            let is_alone =
+                left == leave::Left::Last && self.view.read(active_peers).iter().all(|peer| *peer == me);
+            self.storage.report_last_copies(is_alone, &tell).await;
+            left
         };
         let left = tokio::select! {
             left = leaving => left,
             // A second Ctrl-C: stop at once, as a crash would, which loses nothing.
-            _ = tokio::signal::ctrl_c() => {
-                self.announce(Departure::SwitchOff);
-                leave::Left::Interrupted
-            }
+            _ = tokio::signal::ctrl_c() => leave::Left::Interrupted,
         };
         self.remember();
         match left {
             leave::Left::Gone(_) => self.flock.retire().await,
             _ => self.flock.stop(false).await,
         }
+        // The last node announces only now, or its own controllers would evict the pods that are to keep running.
+        self.announce(if left == leave::Left::Interrupted { Departure::SwitchOff } else { departure });
         // Pods that outlive the daemon keep their network, unless the owner asked for it to go.
         if departure == Departure::Down || matches!(left, leave::Left::Gone(_)) {
             self.network.remove(&tell).await;
@@ -133,7 +142,7 @@ impl Daemon {
             self.api.abort();
         }
         self.agent.stop().await;
-        self.storage.release_mounts().await;
+        self.storage.stop().await;
         if let Some(guard) = self.guard.take() {
             guard.dismiss().await;
         }

@@ -1,21 +1,24 @@
 //! Wiring of the storage service to membership, Raft and the data port.
 
+use super::leave::Departure;
 use crate::datadir::DataDir;
 use crate::flock::Flock;
 use crate::pods::{Connection, PodStreams};
 use crate::remote::data_port::DataPort;
 use anyhow::Context;
 use gaggle_common::tasks;
+use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Members, Membership};
 use gaggle_sched::claims::SHARED_VOLUMES_LABEL;
 use gaggle_sched::controller::Note;
 use gaggle_sched::controller::node::PEER;
 use gaggle_sched::state::View;
-use gaggle_sched::storage::NodeId;
+use gaggle_sched::storage::{FEATURES_LABEL, NodeId};
 use gaggle_storage::mount::PodMounts;
 use gaggle_storage::{Cluster, Config, DEFAULT_GRACE, Peer, PodLogs, Storage};
+use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -26,6 +29,8 @@ const WAITING_CONNECTIONS: usize = 64;
 const GRACE_VARIABLE: &str = "GAGGLE_STORAGE_GRACE";
 /// How long a stopping daemon spends on storing logs, and on unmounting.
 const AT_SHUTDOWN: Duration = Duration::from_secs(10);
+/// How long a node that is switched off spends on handing over its last copies.
+const HAND_OVER_WITHIN: Duration = Duration::from_secs(30);
 
 pub fn start(
     nodes: Nodes,
@@ -69,16 +74,35 @@ impl Service {
         }
     }
 
-    pub async fn hand_over(&self, tell: &(dyn Fn(String) + Sync)) {
-        if let Err(error) = self.store.hand_over(tell).await {
-            tell(format!(
-                "warning: some volume data has no copy on a reachable node ({error}). Keep this data directory: \
-                 `gaggle up` makes the data available again"
-            ));
+    /// A node that leaves for good takes as long as it needs.
+    pub async fn hand_over(&self, departure: Departure, tell: &(dyn Fn(String) + Sync)) {
+        self.store.announce_leaving();
+        let within = if departure == Departure::Down { Duration::MAX } else { HAND_OVER_WITHIN };
+        match tokio::time::timeout(within, self.store.hand_over(tell)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tell(format!("some volume data stays on this node only: {error}")),
+            Err(_) => tell(format!("stopped handing over volume data after {} s", within.as_secs())),
         }
     }
 
-    pub async fn release_mounts(&self) {
+    /// Notes what becomes unreadable for `gaggle reset`, and warns of it unless all other nodes are off.
+    pub async fn report_last_copies(&self, is_alone: bool, tell: &(dyn Fn(String) + Sync)) {
+        match self.store.note_last_copies().await {
+            Ok(last) if last.is_empty() || is_alone => {}
+            Ok(last) => tell(format!(
+                "warning: no running node has a copy of {last}. Keep this data directory: `gaggle up` makes the data \
+                 available again. `gaggle volume check` names the files"
+            )),
+            Err(error) => {
+                tell(format!("warning: cannot tell whether other nodes have all volume data: {error}"))
+            }
+        }
+    }
+
+    pub async fn stop(&self) {
+        if let Err(error) = self.store.unpack_pieces().await {
+            tracing::warn!(%error, "some pieces stay in their packs until the next start");
+        }
         let released = tokio::time::timeout(AT_SHUTDOWN, self.mounts.release_unused()).await;
         if released != Ok(Ok(())) {
             tracing::warn!(?released, "some volumes stay mounted until the next start");
@@ -94,14 +118,14 @@ fn grace() -> anyhow::Result<Duration> {
         .with_context(|| format!("{GRACE_VARIABLE}={text} is not a positive number of seconds"))
 }
 
-/// The node label that says whether pods can mount shared volumes here. With either value, it also tells other nodes
+/// The first node label says whether pods can mount shared volumes here. With either value, it also tells other nodes
 /// that this release has a blob store.
-pub fn label(report: impl Fn(String)) -> (String, String) {
+pub fn labels(report: impl Fn(String)) -> [(String, String); 2] {
     let supported = gaggle_storage::mount::check_support();
     if let Err(remedy) = &supported {
         report(format!("pods with shared volumes cannot run on this node: {remedy}"));
     }
-    (SHARED_VOLUMES_LABEL.to_owned(), supported.is_ok().to_string())
+    [(SHARED_VOLUMES_LABEL.into(), supported.is_ok().to_string()), (FEATURES_LABEL.into(), "2".into())]
 }
 
 /// Answers other nodes until the transport shuts down.
@@ -129,12 +153,27 @@ pub struct Nodes {
     flock: Flock,
     port: DataPort,
     started: Instant,
+    /// Encoding and hashing a peer id for every commit would show in its cost.
+    ids: Mutex<HashMap<PeerId, (Arc<str>, NodeId)>>,
 }
 
 impl Nodes {
     pub fn new(view: &View, membership: &Membership, flock: &Flock, port: &DataPort) -> Self {
         let (members, flock) = (membership.members(), flock.clone());
-        Self { view: view.clone(), members, flock, port: port.clone(), started: Instant::now() }
+        Self {
+            view: view.clone(),
+            members,
+            flock,
+            port: port.clone(),
+            started: Instant::now(),
+            ids: Mutex::default(),
+        }
+    }
+
+    /// A peer id as text, and its short form.
+    fn id_of(&self, peer: PeerId) -> (Arc<str>, NodeId) {
+        let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        ids.entry(peer).or_insert_with(|| (peer.to_string().into(), NodeId::of(&peer.to_string()))).clone()
     }
 }
 
@@ -142,11 +181,12 @@ impl Nodes {
 impl Cluster for Nodes {
     fn peers(&self) -> Vec<Peer> {
         let members = self.members.borrow().clone();
-        let members: Vec<_> = members.iter().map(|member| (member.peer.to_string(), member)).collect();
+        let members: Vec<_> = members.iter().map(|member| (self.id_of(member.peer), member)).collect();
         self.view.read(|store| {
             let peers = store.list(&super::facts::nodes(), None).filter_map(|(key, node)| {
                 let peer = node.annotation(PEER).filter(|_| node.label(SHARED_VOLUMES_LABEL).is_some())?;
-                let member = members.iter().find(|(id, _)| id == peer).map(|(_, member)| member);
+                let found = members.iter().find(|((text, _), _)| **text == *peer);
+                let member = found.map(|(_, member)| member);
                 let facts = member.and_then(|member| member.node.as_ref());
                 let away = match member {
                     Some(member) if member.alive => (!member.connected).then_some(Duration::ZERO),
@@ -155,7 +195,7 @@ impl Cluster for Nodes {
                 };
                 let is_on = away.is_none() || super::facts::node_is_ready(store, &key.name);
                 Some(Peer {
-                    id: NodeId::of(peer),
+                    id: found.map_or_else(|| NodeId::of(peer), |((_, id), _)| *id),
                     name: key.name,
                     away,
                     takes_copies: is_on && !facts.is_some_and(|facts| facts.leaving),
@@ -174,7 +214,11 @@ impl Cluster for Nodes {
         };
         let members = self.members.borrow();
         let facts = members.iter().find(|member| member.peer == leader)?.node.as_ref()?;
-        facts.labels.contains_key(SHARED_VOLUMES_LABEL).then(|| NodeId::of(&leader.to_string()))
+        facts.labels.contains_key(SHARED_VOLUMES_LABEL).then(|| self.id_of(leader).1)
+    }
+
+    fn voters(&self) -> usize {
+        self.flock.status.borrow().voters.len()
     }
 
     fn is_merging(&self) -> bool {
@@ -182,12 +226,8 @@ impl Cluster for Nodes {
     }
 
     async fn connect(&self, node: NodeId) -> io::Result<Box<dyn Connection>> {
-        let peer = self
-            .members
-            .borrow()
-            .iter()
-            .map(|member| member.peer)
-            .find(|peer| NodeId::of(&peer.to_string()) == node);
+        let peer =
+            self.members.borrow().iter().map(|member| member.peer).find(|peer| self.id_of(*peer).1 == node);
         self.port.open(peer.ok_or(io::ErrorKind::HostUnreachable)?, PROTOCOL).await
     }
 }

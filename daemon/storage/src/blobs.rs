@@ -1,153 +1,301 @@
-//! The blob store: getting a piece onto two nodes, and fetching it from whichever has it.
+//! The blob store: getting a piece onto two nodes.
 
+use crate::packs::hash_of;
 use crate::storage::locked;
 use crate::{Peer, Storage};
-use gaggle_sched::storage::{Error, Hash, NodeId, rank};
+use futures::future::join_all;
+use gaggle_sched::storage::{Error, Hash, Ino, NodeId};
+use serde_bytes::ByteBuf;
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
+/// The copies that a write waits for. Repair adds any further ones.
+pub const WRITTEN_COPIES: usize = 2;
 /// How long a read waits for a holder, and a write for a second node while there is quorum.
-const PATIENCE: Duration = Duration::from_secs(60);
-const RETRY_AFTER: Duration = Duration::from_millis(500);
+pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Pieces that this node sends or fetches at once.
 const PARALLEL: usize = 8;
 
 pub struct Transfers {
-    slots: Semaphore,
+    pub slots: Semaphore,
     /// Indexed by the first byte of the hash, so that concurrent readers fetch a piece once.
     fetching: [tokio::sync::Mutex<()>; 256],
-    /// The node that recently took the second copy of a piece.
-    copies: Mutex<HashMap<Hash, (NodeId, Instant)>>,
+    /// The nodes that have recently stored a piece for this node, which a record may not name yet.
+    copies: Mutex<HashMap<Hash, (Vec<NodeId>, Instant)>>,
+    /// The order of nodes for each file that was recently written or repaired here, by its seed.
+    orders: Mutex<HashMap<Hash, (Vec<NodeId>, Instant)>>,
 }
 
 impl Default for Transfers {
     fn default() -> Self {
         let fetching = std::array::from_fn(|_| tokio::sync::Mutex::new(()));
-        Self { slots: Semaphore::new(PARALLEL), fetching, copies: Mutex::default() }
+        Self { slots: Semaphore::new(PARALLEL), fetching, copies: Mutex::default(), orders: Mutex::default() }
     }
 }
 
-impl Storage {
-    /// Stores a file as a piece, here and on a second node.
-    pub(crate) async fn store_piece(&self, path: &Path, hash: Hash) -> Result<(), Error> {
-        let file = path.to_owned();
-        let kept = self.disk.run(move |disk| disk.keep(&file, hash));
-        let (kept, copied) = tokio::join!(kept, self.second_copy(hash, path));
-        kept.and(copied.map(drop))
+impl Transfers {
+    /// To be held while a piece is fetched.
+    pub async fn turn(&self, hash: Hash) -> tokio::sync::MutexGuard<'_, ()> {
+        self.fetching[usize::from(hash.0[0])].lock().await
     }
 
-    /// The holders to record for a piece stored earlier. It is copied again if the second copy may be gone by now.
-    pub(crate) async fn placement(&self, hash: Hash, peers: &[Peer]) -> Result<Vec<NodeId>, Error> {
-        let copy = locked(&self.transfers.copies).get(&hash).copied();
-        let second = match copy.filter(|(_, at)| self.is_recent(*at)) {
-            Some((node, _)) if peers.iter().any(|peer| peer.id == node && peer.is_reachable()) => Some(node),
-            _ => self.second_copy(hash, &self.local_piece(hash).await?).await?,
+    /// The nodes that have stored a piece for this node, however long ago.
+    pub fn stored_on(&self, hash: Hash) -> Vec<NodeId> {
+        locked(&self.copies).get(&hash).map(|(nodes, _)| nodes.clone()).unwrap_or_default()
+    }
+}
+
+/// Small pieces with their hashes.
+pub type SmallPieces = Arc<Vec<(Hash, ByteBuf)>>;
+
+pub fn small_pieces(pieces: Vec<ByteBuf>) -> SmallPieces {
+    Arc::new(pieces.into_iter().map(|bytes| (hash_of(&bytes), bytes)).collect())
+}
+
+/// What is stored in one step.
+pub enum Payload<'a> {
+    /// A file that is never written again.
+    Piece(Hash, &'a Path),
+    Small(SmallPieces),
+}
+
+impl Payload<'_> {
+    fn hashes(&self) -> Vec<Hash> {
+        match self {
+            Self::Piece(hash, _) => vec![*hash],
+            Self::Small(pieces) => pieces.iter().map(|(hash, _)| *hash).collect(),
+        }
+    }
+}
+
+/// Whether this node may refuse its own copy for lack of room.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Room {
+    Check,
+    /// A pod's write was accepted with the room that it needs, which its scratch file may have taken since.
+    Granted,
+}
+
+/// The seed that places a file that is being written.
+pub fn seed_of(ino: Ino) -> Hash {
+    hash_of(&ino.to_be_bytes())
+}
+
+impl Storage {
+    /// As [`Storage::order_nodes`], with the same answer for all pieces of the file.
+    pub(crate) async fn order_for_file(
+        &self,
+        seed: Hash,
+        preferred: impl FnOnce() -> Vec<NodeId>,
+    ) -> Vec<NodeId> {
+        let is_known = locked(&self.transfers.orders).contains_key(&seed);
+        let new = if is_known { Vec::new() } else { self.order_nodes(seed, &preferred()).await };
+        let mut orders = locked(&self.transfers.orders);
+        let (order, used) = orders.entry(seed).or_insert((new, Instant::now()));
+        *used = Instant::now();
+        order.clone()
+    }
+
+    /// The nodes that take copies, those in `order` first. Nodes may have come or gone since it was made.
+    pub(crate) fn candidates(&self, order: &[NodeId]) -> Vec<Peer> {
+        let mut peers = self.config.cluster.peers();
+        peers.retain(|peer| peer.takes_copies && peer.id != self.config.id);
+        // This node is always a last resort, even while it stops.
+        peers.push(Peer {
+            id: self.config.id,
+            name: self.config.node.clone(),
+            away: None,
+            takes_copies: true,
+            on_battery: false,
+        });
+        peers.sort_by_cached_key(|peer| {
+            (!peer.is_reachable(), order.iter().position(|id| *id == peer.id).unwrap_or(usize::MAX))
+        });
+        peers
+    }
+
+    /// Stores pieces on the first two nodes that take them, or here alone if no other node is switched on. Returns
+    /// those nodes. The error is `NoSpace` only if all others are full.
+    pub(crate) async fn store(
+        &self,
+        payload: &Payload<'_>,
+        order: &[NodeId],
+        room: Room,
+    ) -> Result<Vec<NodeId>, Error> {
+        let me = self.config.id;
+        let mut holders: Vec<NodeId> = Vec::new();
+        let mut refusals: Vec<(NodeId, Error)> = Vec::new();
+        let mut since = Instant::now();
+        while holders.len() < WRITTEN_COPIES {
+            let mut next = self.candidates(order);
+            next.retain(|peer| !holders.contains(&peer.id));
+            if next.is_empty() {
+                break;
+            }
+            next.retain(|peer| refusals.iter().all(|(id, _)| *id != peer.id));
+            next.truncate(WRITTEN_COPIES - holders.len());
+            if next.is_empty() {
+                let errors = refusals.drain(..).map(|(_, error)| error);
+                match errors.min_by_key(|error| matches!(error, Error::NoSpace(_))) {
+                    Some(full @ Error::NoSpace(_)) => return Err(full),
+                    _ if self.config.cluster.leader().is_none() => since = Instant::now(),
+                    Some(error) if since.elapsed() > PATIENCE => return Err(error),
+                    _ => {}
+                }
+                tokio::time::sleep(RETRY_AFTER).await;
+                continue;
+            }
+            // A large piece leaves this node once: its second holder gets it from the first.
+            if matches!(payload, Payload::Piece(..)) && next.iter().all(|peer| peer.id != me) {
+                next.truncate(1);
+            }
+            let source = holders.iter().copied().find(|holder| *holder != me);
+            for (peer, sent) in next
+                .iter()
+                .zip(join_all(next.iter().map(|peer| self.send(payload, peer, source, room))).await)
+            {
+                match sent {
+                    Ok(()) => holders.push(peer.id),
+                    Err(error) => refusals.push((peer.id, error)),
+                }
+            }
+        }
+        let stored = payload.hashes().into_iter().map(|hash| (hash, (holders.clone(), Instant::now())));
+        locked(&self.transfers.copies).extend(stored);
+        Ok(holders)
+    }
+
+    /// Makes a node keep a durable copy. `source` is another node that has one.
+    pub(crate) async fn send(
+        &self,
+        payload: &Payload<'_>,
+        to: &Peer,
+        source: Option<NodeId>,
+        room: Room,
+    ) -> Result<(), Error> {
+        let sent = match payload {
+            Payload::Small(pieces) if to.id == self.config.id => {
+                return self.keep_small(pieces.clone(), room).await;
+            }
+            Payload::Piece(hash, path) if to.id == self.config.id => {
+                return self.keep(*hash, path, room).await;
+            }
+            Payload::Small(pieces) => self.put_small_to(to.id, pieces).await,
+            Payload::Piece(hash, path) => match self.relay(*hash, source, to.id).await {
+                Some(done @ (Ok(()) | Err(Error::NoSpace(_)))) => done,
+                _ => {
+                    let _slot = self.transfers.slots.acquire().await;
+                    self.put_to(to.id, *hash, path).await
+                }
+            },
         };
-        Ok([self.config.id].into_iter().chain(second).collect())
+        sent.map_err(|error| match error {
+            Error::NoSpace(_) => error,
+            _ => Error::Io(format!("cannot copy data to node {}: {error}", to.name)),
+        })
+    }
+
+    async fn relay(&self, hash: Hash, source: Option<NodeId>, to: NodeId) -> Option<Result<(), Error>> {
+        Some(self.pull_to(to, hash, source.filter(|_| self.is_upgraded())?).await)
+    }
+
+    async fn keep(&self, hash: Hash, path: &Path, room: Room) -> Result<(), Error> {
+        if room == Room::Granted || self.needs_piece(hash).await? {
+            let file = path.to_owned();
+            self.disk.run(move |disk| disk.keep(&file, hash)).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn keep_small(&self, pieces: SmallPieces, room: Room) -> Result<(), Error> {
+        self.with_room(move |disk| {
+            if room == Room::Check {
+                disk.check_room()?;
+            }
+            disk.keep_small(&pieces)
+        })
+        .await
+    }
+
+    /// `false` if this node has a durable copy already. Fails if it has no room for one.
+    pub(crate) async fn needs_piece(&self, hash: Hash) -> Result<bool, Error> {
+        self.with_room(move |disk| match disk.renew(hash) {
+            true => disk.sync(hash).map(|()| false),
+            false => disk.check_room().map(|()| true),
+        })
+        .await
+    }
+
+    /// The nodes that have stored a piece for this node, and will not have collected it yet.
+    fn recent_holders(&self, hash: Hash) -> Vec<NodeId> {
+        let copies = locked(&self.transfers.copies);
+        copies
+            .get(&hash)
+            .filter(|(_, at)| self.is_recent(*at))
+            .map(|(nodes, _)| nodes.clone())
+            .unwrap_or_default()
+    }
+
+    /// The holders to record for a piece stored earlier. It is stored again if a copy may be gone by now.
+    pub(crate) async fn placement(&self, hash: Hash, peers: &[Peer]) -> Result<Vec<NodeId>, Error> {
+        let me = self.config.id;
+        let mut holders = self.recent_holders(hash);
+        holders.retain(|id| *id == me || peers.iter().any(|peer| peer.id == *id && peer.is_reachable()));
+        let is_alone = holders == [me] && peers.iter().all(|peer| peer.id == me || !peer.takes_copies);
+        if holders.len() >= WRITTEN_COPIES || is_alone {
+            return Ok(holders);
+        }
+        let path = self.fetch_piece(hash).await?;
+        holders.extend(holders.is_empty().then_some(me));
+        self.store(&Payload::Piece(hash, &path), &self.order_nodes(hash, &holders).await, Room::Check).await
+    }
+
+    /// Keeps the unrecorded pieces of a long upload from being collected.
+    pub(crate) async fn renew_copies(&self, hashes: Vec<Hash>) {
+        self.disk.protect(hashes.iter().copied());
+        if !self.is_upgraded() {
+            return;
+        }
+        let mut by_node: HashMap<NodeId, Vec<Hash>> = HashMap::new();
+        for hash in &hashes {
+            for node in self.transfers.stored_on(*hash) {
+                by_node.entry(node).or_default().push(*hash);
+            }
+        }
+        let asked = Instant::now();
+        let mut renewed: HashMap<Hash, Vec<NodeId>> = HashMap::new();
+        for (node, hashes) in by_node {
+            let kept = match node == self.config.id {
+                true => self.touch_copies(hashes).await,
+                false => self.renew_on(node, hashes).await,
+            };
+            kept.into_iter().flatten().for_each(|hash| renewed.entry(hash).or_default().push(node));
+        }
+        locked(&self.transfers.copies)
+            .extend(renewed.into_iter().map(|(hash, nodes)| (hash, (nodes, asked))));
+    }
+
+    /// Returns those that this node has.
+    pub(crate) async fn touch_copies(&self, mut hashes: Vec<Hash>) -> Result<Vec<Hash>, Error> {
+        self.disk
+            .run(move |disk| {
+                hashes.retain(|hash| disk.touch(*hash));
+                Ok(hashes)
+            })
+            .await
     }
 
     fn is_recent(&self, copied: Instant) -> bool {
         copied.elapsed() < self.config.grace / 2
     }
 
+    /// To be called with quorum only: without it no node collects, and a waiting write still needs its holders.
     pub(crate) fn forget_old_copies(&self) {
-        locked(&self.transfers.copies).retain(|_, (_, at)| self.is_recent(*at));
-    }
-
-    /// `None` if this is the only node that is switched on.
-    async fn second_copy(&self, hash: Hash, path: &Path) -> Result<Option<NodeId>, Error> {
-        let mut since = Instant::now();
-        while self.config.cluster.peers().iter().any(|peer| peer.id != self.config.id && peer.takes_copies) {
-            match self.copy_to_another(hash, path, &[]).await {
-                Ok(node) => {
-                    locked(&self.transfers.copies).insert(hash, (node, Instant::now()));
-                    return Ok(Some(node));
-                }
-                Err(full @ Error::NoSpace(_)) => return Err(full),
-                Err(_) if self.config.cluster.leader().is_none() => since = Instant::now(),
-                Err(error) if since.elapsed() > PATIENCE => return Err(error),
-                Err(_) => {}
-            }
-            tokio::time::sleep(RETRY_AFTER).await;
-        }
-        Ok(None)
-    }
-
-    /// Copies a piece to the best other node that takes it. The error is `NoSpace` only if all are full.
-    pub(crate) async fn copy_to_another(
-        &self,
-        hash: Hash,
-        path: &Path,
-        except: &[NodeId],
-    ) -> Result<NodeId, Error> {
-        let _slot = self.transfers.slots.acquire().await;
-        let holders = self.read(|records| records.holders(hash)).unwrap_or_default();
-        let mut peers = self.config.cluster.peers();
-        peers.retain(|peer| peer.takes_copies && peer.id != self.config.id && !except.contains(&peer.id));
-        peers.sort_by_cached_key(|peer| {
-            (!peer.is_reachable(), !holders.contains(&peer.id), peer.on_battery, rank(hash, peer.id))
-        });
-        let mut failure = None;
-        for peer in peers {
-            match self.put_to(peer.id, hash, path).await {
-                Ok(()) => return Ok(peer.id),
-                Err(full @ Error::NoSpace(_)) => failure = failure.or(Some(full)),
-                Err(error) => {
-                    failure = Some(Error::Io(format!("cannot copy data to node {}: {error}", peer.name)))
-                }
-            }
-        }
-        Err(failure.unwrap_or_else(|| Error::Io("no other node is available for a copy".into())))
-    }
-
-    pub(crate) async fn local_piece(&self, hash: Hash) -> Result<PathBuf, Error> {
-        self.disk
-            .run(move |disk| {
-                disk.find(hash).ok_or_else(|| Error::Io("its copy is missing or corrupt".into()))
-            })
-            .await
-    }
-
-    /// A local file with the piece's verified content. The cache may evict it later.
-    pub(crate) async fn fetch_piece(&self, hash: Hash) -> Result<PathBuf, Error> {
-        let since = Instant::now();
-        loop {
-            match self.try_fetch(hash).await {
-                Err(Error::Io(_)) if since.elapsed() < PATIENCE => tokio::time::sleep(RETRY_AFTER).await,
-                done => return done,
-            }
-        }
-    }
-
-    async fn try_fetch(&self, hash: Hash) -> Result<PathBuf, Error> {
-        let _turn = self.transfers.fetching[usize::from(hash.0[0])].lock().await;
-        if let Ok(path) = self.local_piece(hash).await {
-            return Ok(path);
-        }
-        let _slot = self.transfers.slots.acquire().await;
-        let holders = self.read(|records| records.holders(hash)).unwrap_or_default();
-        let mut peers = self.config.cluster.peers();
-        peers.retain(|peer| peer.id != self.config.id && holders.contains(&peer.id));
-        peers.sort_by_cached_key(|_| rand::random::<u32>());
-        let mut problems = Vec::new();
-        for peer in peers {
-            if !peer.is_reachable() {
-                problems.push(format!("node {} is off or unreachable, switch it on", peer.name));
-                continue;
-            }
-            match self.get_from(peer.id, hash).await {
-                Ok(piece) => return self.disk.run(move |disk| disk.cache(piece)).await,
-                Err(full @ Error::NoSpace(_)) => return Err(full),
-                Err(error) => problems.push(format!("node {}: {error}", peer.name)),
-            }
-        }
-        if problems.is_empty() {
-            problems.push("no node of the cluster has an intact copy".into());
-        }
-        problems.sort();
-        Err(Error::Io(format!("cannot read a part of a file: {}", problems.join("; "))))
+        locked(&self.transfers.copies).retain(|_, (_, at)| at.elapsed() < self.config.grace + PATIENCE);
+        locked(&self.transfers.orders).retain(|_, (_, at)| self.is_recent(*at));
     }
 }

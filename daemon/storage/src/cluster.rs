@@ -32,6 +32,11 @@ pub trait Cluster: Send + Sync + 'static {
     /// The Raft leader, if it has quorum and the local replica follows it.
     fn leader(&self) -> Option<NodeId>;
 
+    /// The number of Raft voters, or a lower bound.
+    fn voters(&self) -> usize {
+        1
+    }
+
     /// Whether this node has an old replica whose files are not merged into the cluster's state yet.
     fn is_merging(&self) -> bool;
 

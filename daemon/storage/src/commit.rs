@@ -3,26 +3,78 @@
 
 use crate::Storage;
 use crate::storage::now_ns;
-use gaggle_sched::state::{Revision, Unavailable};
-use gaggle_sched::storage::{Draft, Error, FileOp, Hash, Request, Session};
+use crate::unapplied::can_defer;
+use gaggle_sched::state::{Revision, Unavailable, Write};
+use gaggle_sched::storage::{
+    Batch, Draft, Error, FileOp, Hash, NodeId, Operation, Outcome, Rejection, Request, Reservations, Session,
+    Tree, fingerprint, pieces_of,
+};
 use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// A reserved name is soon used.
+const RETRY_RESERVED_AFTER: Duration = Duration::from_millis(10);
 /// How long the local replica may take to reach the leader's revision.
 const CATCH_UP: Duration = Duration::from_secs(5);
+/// The most operations in one message.
+pub const BATCH_OPERATIONS: usize = 256;
+/// A message takes no further operation beyond this many extents.
+const BATCH_EXTENTS: usize = 2048;
+const DELETIONS_PER_TRANSACTION: usize = 512;
 
+pub enum Submission {
+    Batch(Arc<Batch>),
+    Request(Arc<Request>),
+}
+
+/// The leader's answer.
+#[derive(Serialize, Deserialize)]
+pub struct Applied {
+    outcome: Outcome,
+    revision: Revision,
+}
+
+/// The form of [`Applied`] that answers a [`Request`].
 #[derive(Serialize, Deserialize)]
 pub struct Committed {
     outcome: Result<(), Error>,
     revision: Revision,
 }
 
+impl Committed {
+    /// `None` tells the client to try again.
+    pub fn of(Applied { outcome, revision }: Applied) -> Option<Self> {
+        match outcome.rejection {
+            Some(Rejection::Reserved) => None,
+            rejection => Some(Self { outcome: rejection.map_or(Ok(()), |why| Err(why.into())), revision }),
+        }
+    }
+}
+
+impl From<Committed> for Applied {
+    fn from(Committed { outcome, revision }: Committed) -> Self {
+        let done = usize::from(outcome.is_ok());
+        Self { outcome: Outcome { done, rejection: outcome.err().map(Rejection::Failed) }, revision }
+    }
+}
+
 /// Dropping the sender tells the client to try again.
-pub type Queued = (Arc<Request>, oneshot::Sender<Committed>);
+pub type Queued = (Submission, oneshot::Sender<Applied>);
+
+/// How many of these operations fit one message. At least one does.
+pub fn batch_length<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> usize {
+    let mut extents = 0;
+    let fits = |(index, operation): &(usize, &Operation)| {
+        extents += operation.extents().len();
+        *index == 0 || extents <= BATCH_EXTENTS
+    };
+    operations.into_iter().take(BATCH_OPERATIONS).enumerate().take_while(fits).count()
+}
 
 impl Storage {
     /// Commits an operation whose `new` pieces this node has stored, and returns once the local replica shows it.
@@ -34,39 +86,150 @@ impl Storage {
         op: FileOp,
         new: &[Hash],
     ) -> Result<(), Error> {
-        loop {
+        let pod = session.as_ref().map(|session| session.pod.clone());
+        let outcome = self.commit_all(volume, session, &[Operation::File(op)], new).await;
+        if let Some(pod) = pod {
+            self.unapplied.wait(&pod).await;
+        }
+        outcome.rejection.map_or(Ok(()), |rejection| Err(rejection.into()))
+    }
+
+    /// As [`Storage::commit`], for operations in order, up to the first that is rejected. With a session it may return
+    /// before the replica shows them; see [`crate::unapplied`].
+    pub(crate) async fn commit_all(
+        &self,
+        volume: &str,
+        mut session: Option<Session>,
+        operations: &[Operation],
+        new: &[Hash],
+    ) -> Outcome {
+        let new: HashSet<Hash> = new.iter().copied().collect();
+        let mut done = 0;
+        while done < operations.len() {
             self.disk.protect(new.iter().copied());
-            if self.config.cluster.leader().is_some() {
-                let peers = if new.is_empty() { Vec::new() } else { self.config.cluster.peers() };
-                let mut placed = Vec::new();
-                for hash in new {
-                    placed.push((*hash, self.placement(*hash, &peers).await?));
-                }
-                let (volume, session, op) = (volume.to_owned(), session.clone(), op.clone());
-                if let Some(outcome) =
-                    self.try_commit(Request::Files { volume, session, op, placed, now_ns: now_ns() }).await
-                {
-                    return outcome;
+            let Some(outcome) = self.try_batch(volume, &session, &operations[done..], &new).await else {
+                tokio::time::sleep(RETRY_AFTER).await;
+                continue;
+            };
+            done += outcome.done;
+            if let Some(session) = &mut session {
+                session.number += outcome.done as u64;
+            }
+            match outcome.rejection {
+                Some(Rejection::Reserved) => tokio::time::sleep(RETRY_RESERVED_AFTER).await,
+                Some(rejection) => return Outcome { done, rejection: Some(rejection) },
+                None => {}
+            }
+        }
+        Outcome { done, rejection: None }
+    }
+
+    /// Submits some of the first operations. `None`: the outcome is unknown.
+    async fn try_batch(
+        &self,
+        volume: &str,
+        session: &Option<Session>,
+        operations: &[Operation],
+        new: &HashSet<Hash>,
+    ) -> Option<Outcome> {
+        self.config.cluster.leader()?;
+        let rejected = |rejection| Some(Outcome { done: 0, rejection: Some(rejection) });
+        let is_upgraded = self.is_upgraded();
+        let mut operations = &operations[..if is_upgraded { batch_length(operations) } else { 1 }];
+        let mut placed: Vec<(Hash, Vec<NodeId>)> = Vec::new();
+        let peers = if new.is_empty() { Vec::new() } else { self.config.cluster.peers() };
+        'operations: for (index, operation) in operations.iter().enumerate() {
+            let hashes: HashSet<Hash> = pieces_of(operation.extents()).map(|(hash, _)| hash).collect();
+            for hash in hashes.into_iter().filter(|hash| new.contains(hash)) {
+                match self.placement(hash, &peers).await {
+                    Ok(holders) => placed.push((hash, holders)),
+                    Err(error) if index == 0 => return rejected(error.into()),
+                    Err(_) => {
+                        operations = &operations[..index];
+                        break 'operations;
+                    }
                 }
             }
-            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        let session = session.clone();
+        if is_upgraded {
+            let operations = operations.to_vec();
+            return self
+                .submit_batch(
+                    Batch { volume: volume.into(), session, operations, placed, now_ns: now_ns() }.into(),
+                )
+                .await;
+        }
+        self.catch_up().await;
+        match self.read(|records| for_older_leader(records.tree(volume), &operations[0])) {
+            Ok(op) => {
+                let request = Request::Files { volume: volume.into(), session, op, placed, now_ns: now_ns() };
+                self.submit(Submission::Request(request.into())).await
+            }
+            Err(rejection) => rejected(rejection),
         }
     }
 
     /// `None`: the outcome is unknown.
     pub(crate) async fn try_commit(&self, request: Request) -> Option<Result<(), Error>> {
-        let committed = match self.config.cluster.leader()? {
-            leader if leader == self.config.id => self.commit_here(Arc::new(request)).await?,
-            leader => self.commit_on(leader, Arc::new(request)).await?,
-        };
-        timeout(CATCH_UP, self.config.view.reached(committed.revision)).await.ok()?;
-        Some(committed.outcome)
+        let outcome = self.submit(Submission::Request(request.into())).await?;
+        Some(outcome.rejection.map_or(Ok(()), |rejection| Err(rejection.into())))
     }
 
-    pub(crate) async fn commit_here(&self, request: Arc<Request>) -> Option<Committed> {
-        let (answer, committed) = oneshot::channel();
-        self.queue.send((request, answer)).await.ok()?;
-        committed.await.ok()
+    async fn submit(&self, submission: Submission) -> Option<Outcome> {
+        self.once_applied(self.submit_to_leader(submission).await?).await
+    }
+
+    async fn submit_batch(&self, batch: Arc<Batch>) -> Option<Outcome> {
+        let applied = self.submit_to_leader(Submission::Batch(batch.clone())).await?;
+        // With a single voter, the local replica is the commit's second copy.
+        let is_deferred = applied.outcome.rejection.is_none()
+            && batch.operations.iter().all(can_defer)
+            && self.config.cluster.voters() > 1;
+        match batch.session.as_ref().filter(|_| is_deferred) {
+            Some(session) => {
+                self.unapplied.note(&session.pod, applied.revision, &batch.operations);
+                Some(applied.outcome)
+            }
+            None => self.once_applied(applied).await,
+        }
+    }
+
+    async fn once_applied(&self, Applied { outcome, revision }: Applied) -> Option<Outcome> {
+        timeout(CATCH_UP, self.config.view.reached(revision)).await.ok().map(|()| outcome)
+    }
+
+    async fn submit_to_leader(&self, submission: Submission) -> Option<Applied> {
+        match self.config.cluster.leader()? {
+            leader if leader == self.config.id => self.submit_here(submission).await,
+            leader => self.submit_to(leader, submission).await,
+        }
+    }
+
+    pub(crate) async fn submit_here(&self, submission: Submission) -> Option<Applied> {
+        let (answer, applied) = oneshot::channel();
+        self.queue.send((submission, answer)).await.ok()?;
+        applied.await.ok()
+    }
+
+    /// Deletes records if the first of them can be deleted. Those that fail after it are left to garbage collection.
+    pub(crate) async fn delete_records(&self, writes: Vec<Write>) -> Result<(), Error> {
+        let Some((first, rest)) = writes.split_first() else { return Ok(()) };
+        match self.config.propose.propose(first.clone().into()).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(_)) => return Err(Error::Stale),
+            Err(unavailable) => return Err(Error::Io(unavailable.to_string())),
+        }
+        self.delete_garbage(rest).await;
+        Ok(())
+    }
+
+    pub(crate) async fn delete_garbage(&self, writes: &[Write]) {
+        for writes in writes.chunks(DELETIONS_PER_TRANSACTION) {
+            if self.config.propose.propose(writes.to_vec().into()).await.is_err() {
+                break;
+            }
+        }
     }
 
     /// Waits until the local replica has all that was committed before this call. Without a leader, reads go on
@@ -85,31 +248,67 @@ impl Storage {
     }
 }
 
+/// The operation as release 0.2.0 knows it. Its checks are made on this node, and so are not atomic.
+fn for_older_leader(tree: Tree, operation: &Operation) -> Result<FileOp, Rejection> {
+    match operation.clone() {
+        Operation::File(op) => {
+            let unlinked = match &op {
+                FileOp::Remove { parent, name, .. } | FileOp::Rename { to: (parent, name), .. } => {
+                    tree.lookup(*parent, name).ok()
+                }
+                FileOp::Install { path, .. } => tree.resolve(path).ok(),
+                _ => None,
+            };
+            // That release would delete the content under the file's other names.
+            match unlinked.is_some_and(|inode| tree.links(inode.ino) > 1) {
+                true => Err(Rejection::NeedsUpgrade),
+                false => Ok(op),
+            }
+        }
+        Operation::Replace { ino, base, extents, attributes } => {
+            match fingerprint(&tree.inode(ino)?.extents) == base {
+                true => Ok(FileOp::SetContent { ino, extents, attributes }),
+                false => Err(Rejection::Changed),
+            }
+        }
+        _ => Err(Rejection::NeedsUpgrade),
+    }
+}
+
 /// The leader's loop.
 pub async fn run(storage: Arc<Storage>, mut queue: mpsc::Receiver<Queued>) {
+    let started = Instant::now();
+    let mut reservations = Reservations::default();
     while let Some(first) = queue.recv().await {
         if !storage.is_leader() {
             continue;
         }
+        reservations.advance(started.elapsed());
         let (mut draft, mut revision) =
             storage.config.view.read(|store| (Draft::new(store), store.revision()));
-        let (mut batch, mut next) = (Vec::new(), Some(first));
-        while let Some((request, answer)) = next {
-            batch.push((draft.apply(&request), answer));
+        let mut answers = Vec::new();
+        let mut next = Some(first);
+        while let Some((submission, answer)) = next {
+            let outcome = match submission {
+                Submission::Batch(batch) => draft.apply_batch(&batch, &mut reservations),
+                Submission::Request(request) => draft.apply_request(&request, &mut reservations),
+            };
+            answers.push((outcome, answer));
             next = if draft.is_full() { None } else { queue.try_recv().ok() };
         }
         if let Some(txn) = draft.finish() {
             match storage.config.propose.propose(txn).await {
                 Ok(Ok(applied)) => revision = applied.revision,
                 Err(Unavailable::Never(why)) => {
-                    batch.iter_mut().for_each(|(outcome, _)| *outcome = Err(Error::Io(why.clone())));
+                    let failed = Outcome { done: 0, rejection: Some(Error::Io(why).into()) };
+                    answers.iter_mut().for_each(|(outcome, _)| outcome.clone_from(&failed));
                 }
                 Ok(Err(_)) | Err(_) => continue,
             }
         }
-        for (outcome, answer) in batch {
+        for (outcome, answer) in answers {
             // A client that has gone asks again or no longer cares.
-            let _ = answer.send(Committed { outcome, revision });
+            let _ = answer.send(Applied { outcome, revision });
         }
     }
 }

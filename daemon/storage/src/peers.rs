@@ -2,21 +2,29 @@
 //! frame that announces their number.
 
 use crate::Storage;
-use crate::commit::Committed;
+use crate::blobs::{Room, SmallPieces, small_pieces};
+use crate::commit::{Applied, Committed, Submission};
 use crate::disk::{CHUNK_BYTES, Received, unless_silent};
-use crate::storage::locked;
+use crate::outline;
+use crate::placement::Status;
+use crate::storage::{blocking, locked};
 use gaggle_base::pods::Connection;
 use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_sched::state::Revision;
-use gaggle_sched::storage::{Error, Hash, NodeId, Request};
+use gaggle_sched::storage::{Batch, Error, Hash, NodeId, Request};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use std::collections::HashMap;
 use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::fs::File;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::sync::OwnedMutexGuard;
 
 /// The largest frame: an operation on the largest file.
 pub const FRAME_BYTES: usize = 4 << 20;
@@ -25,6 +33,8 @@ const IDLE: Duration = Duration::from_secs(20);
 const MAX_IDLE_CONNECTIONS: usize = 32;
 /// How often a waiting request checks that its peer is still reachable.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// A piece waits no longer for those before it, which may be stuck.
+const TURN_WITHIN: Duration = Duration::from_secs(5);
 
 type Link = Box<dyn Connection>;
 
@@ -36,21 +46,44 @@ enum Call {
     Get(Hash),
     Commit(Arc<Request>),
     Revision,
+    // Release 0.2.0 lacks the following.
+    Batch(Arc<Batch>),
+    /// Answered once the pieces are durable.
+    PutSmall(Vec<ByteBuf>),
+    /// Get a piece from that node. Answered once it is durable.
+    Pull(Hash, NodeId),
+    /// Restart the grace period of these pieces. Answered with those that the node has.
+    Renew(Vec<Hash>),
+    Status,
+    /// Answered with the piece's outline.
+    Outline(Hash),
+    /// Answered with these bytes of the piece.
+    GetRange(Hash, Range<u32>),
 }
 
 #[derive(Default)]
-pub struct Pool(Mutex<Vec<(NodeId, Instant, Link)>>);
+pub struct Pool {
+    idle: Mutex<Vec<(NodeId, Instant, Link)>>,
+    sending: Mutex<HashMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
+}
 
 impl Pool {
+    /// Pieces go to a node one after another, so that it syncs each while the next arrives. Sent together, they would
+    /// end together and leave the link idle.
+    async fn turn_to_send(&self, node: NodeId) -> Option<OwnedMutexGuard<()>> {
+        let sending = locked(&self.sending).entry(node).or_default().clone();
+        tokio::time::timeout(TURN_WITHIN, sending.lock_owned()).await.ok()
+    }
+
     fn take(&self, node: NodeId) -> Option<Link> {
-        let mut idle = locked(&self.0);
+        let mut idle = locked(&self.idle);
         idle.retain(|(_, since, _)| since.elapsed() < IDLE);
         let index = idle.iter().rposition(|(to, ..)| *to == node)?;
         Some(idle.remove(index).2)
     }
 
     fn put(&self, node: NodeId, link: Link) {
-        let mut idle = locked(&self.0);
+        let mut idle = locked(&self.idle);
         if idle.len() == MAX_IDLE_CONNECTIONS {
             idle.remove(0);
         }
@@ -74,7 +107,7 @@ async fn open(path: &Path) -> io::Result<(File, u32)> {
     Ok((file, size))
 }
 
-async fn send(mut file: File, size: u32, link: &mut Link) -> io::Result<()> {
+async fn send(mut file: impl AsyncRead + Unpin, size: u32, link: &mut Link) -> io::Result<()> {
     let mut chunk = vec![0; CHUNK_BYTES.min(size as usize)];
     for offset in (0..size as usize).step_by(CHUNK_BYTES) {
         let part = &mut chunk[..CHUNK_BYTES.min(size as usize - offset)];
@@ -106,7 +139,7 @@ impl Storage {
             loop {
                 tokio::time::sleep(CHECK_EVERY).await;
                 if !self.config.cluster.peers().iter().any(|peer| peer.id == node && peer.is_reachable()) {
-                    return locked(&self.pool.0).retain(|(to, ..)| *to != node);
+                    return locked(&self.pool.idle).retain(|(to, ..)| *to != node);
                 }
             }
         };
@@ -120,10 +153,22 @@ impl Storage {
 
     pub(crate) async fn put_to(&self, node: NodeId, hash: Hash, path: &Path) -> Result<(), Error> {
         let (file, size) = open(path).await?;
+        self.put_bytes_to(node, hash, file, size).await
+    }
+
+    async fn put_bytes_to(
+        &self,
+        node: NodeId,
+        hash: Hash,
+        file: impl AsyncRead + Unpin,
+        size: u32,
+    ) -> Result<(), Error> {
         self.converse(node, async {
+            let turn = self.pool.turn_to_send(node).await;
             let (mut link, needed) = self.begin::<Result<bool, Error>>(node, Call::Put(hash, size)).await?;
             if needed? {
                 send(file, size, &mut link).await?;
+                drop(turn);
                 read::<Result<(), Error>>(&mut link).await??;
             }
             Ok((link, ()))
@@ -140,13 +185,59 @@ impl Storage {
         .await
     }
 
+    async fn call<T: DeserializeOwned>(&self, node: NodeId, call: Call) -> Result<T, Error> {
+        self.converse(node, async { Ok(self.begin(node, call).await?) }).await
+    }
+
+    pub(crate) async fn outline_from(&self, node: NodeId, hash: Hash) -> Result<ByteBuf, Error> {
+        self.call(node, Call::Outline(hash)).await?
+    }
+
+    pub(crate) async fn range_from(
+        &self,
+        node: NodeId,
+        hash: Hash,
+        range: Range<u32>,
+    ) -> Result<ByteBuf, Error> {
+        self.call(node, Call::GetRange(hash, range)).await?
+    }
+
+    pub(crate) async fn put_small_to(&self, node: NodeId, pieces: &SmallPieces) -> Result<(), Error> {
+        if self.is_upgraded() {
+            return self
+                .call(node, Call::PutSmall(pieces.iter().map(|(_, bytes)| bytes.clone()).collect()))
+                .await?;
+        }
+        for (hash, bytes) in pieces.iter() {
+            self.put_bytes_to(node, *hash, &bytes[..], bytes.len() as u32).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn pull_to(&self, node: NodeId, hash: Hash, source: NodeId) -> Result<(), Error> {
+        self.call(node, Call::Pull(hash, source)).await?
+    }
+
+    pub(crate) async fn renew_on(&self, node: NodeId, hashes: Vec<Hash>) -> Result<Vec<Hash>, Error> {
+        self.call(node, Call::Renew(hashes)).await?
+    }
+
+    pub(crate) async fn ask_status(&self, node: NodeId) -> Result<Status, Error> {
+        self.call(node, Call::Status).await?
+    }
+
     /// `None`: the outcome is unknown.
-    pub(crate) async fn commit_on(&self, node: NodeId, request: Arc<Request>) -> Option<Committed> {
-        self.converse(node, async { Ok(self.begin(node, Call::Commit(request)).await?) }).await.ok()?
+    pub(crate) async fn submit_to(&self, node: NodeId, submission: Submission) -> Option<Applied> {
+        match submission {
+            Submission::Batch(batch) => self.call(node, Call::Batch(batch)).await.ok()?,
+            Submission::Request(request) => {
+                self.call::<Option<Committed>>(node, Call::Commit(request)).await.ok()?.map(Applied::from)
+            }
+        }
     }
 
     pub(crate) async fn revision_of(&self, node: NodeId) -> Result<Revision, Error> {
-        self.converse(node, async { Ok(self.begin(node, Call::Revision).await?) }).await
+        self.call(node, Call::Revision).await
     }
 
     async fn receive(&self, link: &mut Link, hash: Hash, size: u32) -> Result<Received, Error> {
@@ -169,18 +260,53 @@ impl Storage {
                     }
                     Err(error) => write_frame(&mut link, &Err::<u32, Error>(error)).await?,
                 },
-                Call::Commit(request) => write_frame(&mut link, &self.commit_here(request).await).await?,
+                Call::Commit(request) => {
+                    let applied = self.submit_here(Submission::Request(request)).await;
+                    write_frame(&mut link, &applied.and_then(Committed::of)).await?;
+                }
                 Call::Revision => write_frame(&mut link, &self.config.view.revision()).await?,
+                Call::Batch(batch) => {
+                    write_frame(&mut link, &self.submit_here(Submission::Batch(batch)).await).await?;
+                }
+                Call::PutSmall(pieces) => {
+                    write_frame(&mut link, &self.keep_small(small_pieces(pieces), Room::Check).await).await?;
+                }
+                Call::Pull(hash, source) => write_frame(&mut link, &self.pull(hash, source).await).await?,
+                Call::Renew(hashes) => write_frame(&mut link, &self.touch_copies(hashes).await).await?,
+                Call::Status => write_frame(&mut link, &self.status().await).await?,
+                Call::Outline(hash) => write_frame(&mut link, &self.local_outline(hash).await).await?,
+                Call::GetRange(hash, range) => {
+                    write_frame(&mut link, &self.local_range(hash, range).await).await?
+                }
             }
         }
     }
 
+    async fn local_outline(&self, hash: Hash) -> Result<ByteBuf, Error> {
+        let path = self.local_piece(hash).await?;
+        blocking(move || Ok(outline::encode(&std::fs::read(path)?).into())).await
+    }
+
+    async fn local_range(&self, hash: Hash, range: Range<u32>) -> Result<ByteBuf, Error> {
+        let path = self.local_piece(hash).await?;
+        blocking(move || {
+            let mut bytes = vec![0; range.len().min(FRAME_BYTES)];
+            std::fs::File::open(path)?.read_exact_at(&mut bytes, range.start.into())?;
+            Ok(bytes.into())
+        })
+        .await
+    }
+
+    async fn pull(&self, hash: Hash, source: NodeId) -> Result<(), Error> {
+        if self.needs_piece(hash).await? {
+            let piece = self.get_from(source, hash).await?;
+            self.disk.run(move |disk| disk.keep(&piece.path, hash)).await?;
+        }
+        Ok(())
+    }
+
     async fn serve_put(&self, link: &mut Link, hash: Hash, size: u32) -> io::Result<()> {
-        let needed = self.disk.run(move |disk| match disk.renew(hash) {
-            true => disk.sync().map(|()| false),
-            false => disk.check_room().map(|()| true),
-        });
-        let needed = needed.await;
+        let needed = self.needs_piece(hash).await;
         write_frame(link, &needed).await?;
         if needed == Ok(true) {
             let piece = self.receive(link, hash, size).await.map_err(io::Error::other)?;

@@ -4,13 +4,17 @@ use crate::blobs::Transfers;
 use crate::commit::{self, Queued};
 use crate::disk::Disk;
 use crate::peers::Pool;
-use crate::{Cluster, upkeep};
+use crate::status::Statuses;
+use crate::unapplied::Unapplied;
+use crate::{Cluster, LastCopies, upkeep};
 use gaggle_common::tasks;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::{Key, Propose, View};
 use gaggle_sched::storage::{Error, NodeId, Records, Snapshot};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -38,6 +42,10 @@ pub struct Storage {
     pub(crate) disk: Arc<Disk>,
     pub(crate) pool: Pool,
     pub(crate) transfers: Transfers,
+    pub(crate) statuses: Statuses,
+    pub(crate) unapplied: Unapplied,
+    /// Held while deleted volumes are purged to free the disk.
+    pub(crate) making_room: tokio::sync::Mutex<()>,
     pub(crate) queue: mpsc::Sender<Queued>,
 }
 
@@ -46,10 +54,21 @@ impl Storage {
     pub fn start(config: Config) -> io::Result<Arc<Self>> {
         let disk = Arc::new(Disk::open(&config.dir, &config.node)?);
         let (queue, queued) = mpsc::channel(QUEUED_OPERATIONS);
-        let storage =
-            Arc::new(Self { config, disk, pool: Pool::default(), transfers: Transfers::default(), queue });
+        LastCopies::forget(&config.dir)?;
+        let storage = Arc::new(Self {
+            statuses: Statuses::open(&config.dir),
+            unapplied: Unapplied::new(config.view.clone()),
+            config,
+            disk,
+            pool: Pool::default(),
+            transfers: Transfers::default(),
+            making_room: tokio::sync::Mutex::default(),
+            queue,
+        });
         tasks::spawn("volume commits", commit::run(storage.clone(), queued));
         tasks::spawn("volume upkeep", upkeep::run(storage.clone()));
+        tasks::spawn("volume disk upkeep", upkeep::keep_disk(storage.clone()));
+        tasks::spawn("volume scrub", upkeep::scrub(storage.clone()));
         Ok(storage)
     }
 
@@ -61,6 +80,11 @@ impl Storage {
     /// A copy of the local replica for long reads.
     pub fn snapshot(&self) -> Snapshot {
         self.read(|records| records.0.clone())
+    }
+
+    /// Whether all nodes know the records and calls that release 0.2.0 lacks.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.read(|records| records.is_upgraded())
     }
 
     pub(crate) fn warn(&self, about: &Key, reason: &str, message: String) {
@@ -89,6 +113,19 @@ where
     E: From<io::Error> + Send + 'static,
 {
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}
+
+/// Replaces a small JSON file, whole or not at all.
+pub(crate) fn save_json(file: &Path, value: &impl Serialize) -> io::Result<()> {
+    let mut new = tempfile::NamedTempFile::new_in(file.parent().unwrap_or(file))?;
+    serde_json::to_writer(&mut new, value)?;
+    new.as_file().sync_data()?;
+    new.persist(file).map(drop).map_err(|error| error.error)
+}
+
+/// `None` if the file is missing or damaged.
+pub(crate) fn load_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
+    serde_json::from_slice(&std::fs::read(file).ok()?).ok()
 }
 
 pub(crate) fn now_ns() -> i64 {

@@ -53,7 +53,7 @@ impl Daemon {
         cluster.spawn_tasks(&setup, api.certificate.authority().certificate_pem().into(), events);
 
         let mut offer = Offer::new(&options, started_ms, api.port);
-        offer.labels.extend([storage::label(|problem| report(Milestone::Problem(problem)))]);
+        offer.labels.extend(storage::labels(|problem| report(Milestone::Problem(problem))));
         Ok(Self {
             options,
             dir,

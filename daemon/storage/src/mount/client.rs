@@ -1,35 +1,50 @@
 //! One mount's connection to the daemon. While the daemon is away, calls wait and are repeated.
 
-use super::protocol::{Call, Query, pod_key};
+use super::protocol::{Call, Described, Notice, Query, Source, pod_key};
 use super::socket::Socket;
+use crate::packs::SMALL_BYTES;
 use crate::storage::locked;
 use gaggle_base::pods::PodRef;
-use gaggle_sched::storage::{Error, FileOp, Hash, Inode, Session};
+use gaggle_sched::storage::{Error, Hash, Ino, Operation, Outcome, PIECE_BYTES, Rejection, Session};
 use serde::de::DeserializeOwned;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// While the volume has ample room, small writes rely on a check that is this recent.
+const ROOM_KNOWN_FOR: Duration = Duration::from_millis(200);
 
 pub struct Client {
     daemon: Arc<Socket>,
     pub scratch: PathBuf,
     pod: PodRef,
     volume: String,
-    id: u64,
-    /// The numbers of the last operation sent and of the last one committed. Held during a commit: the leader keeps
-    /// only one number per mount.
-    numbers: tokio::sync::Mutex<(u64, u64)>,
+    pub id: u64,
+    /// The numbers of the last operation sent and of the last one committed.
+    numbers: Mutex<(u64, u64)>,
     /// Why data written to this mount was lost. Shells ignore a failed `close`, so the pod has to fail for it.
     failure: Mutex<Option<Error>>,
+    /// A loss that its writer could not be told of.
+    untold: Mutex<Option<Error>>,
+    /// The volume's free bytes, and when they were asked for.
+    room: Mutex<Option<(u64, Instant)>>,
 }
 
 impl Client {
     pub fn new(daemon: Arc<Socket>, scratch: PathBuf, pod: PodRef, volume: String) -> Self {
-        let (numbers, failure) = Default::default();
-        Self { daemon, scratch, pod, volume, id: rand::random(), numbers, failure }
+        Self {
+            daemon,
+            scratch,
+            pod,
+            volume,
+            id: rand::random(),
+            numbers: Mutex::default(),
+            failure: Mutex::default(),
+            untold: Mutex::default(),
+            room: Mutex::default(),
+        }
     }
 
     /// The unique name of this mount in the mount table.
@@ -44,6 +59,27 @@ impl Client {
             *failure = Some(error.clone());
         }
         error
+    }
+
+    pub fn check_intact(&self) -> Result<(), Error> {
+        locked(&self.failure).clone().map_or(Ok(()), Err)
+    }
+
+    /// After a loss that the writer takes for a success. Any later change could be a marker that says so to others.
+    pub fn block(self: &Arc<Self>, error: Error) {
+        if locked(&self.untold).replace(self.fail(error.clone())).is_none() {
+            self.notify(Notice::Blocked(error.to_string()));
+        }
+    }
+
+    pub fn check_unblocked(&self) -> Result<(), Error> {
+        locked(&self.untold).clone().map_or(Ok(()), Err)
+    }
+
+    /// Emits an Event in the background.
+    pub fn notify(self: &Arc<Self>, notice: Notice) {
+        let client = self.clone();
+        tokio::spawn(async move { client.ask::<()>(Query::Notify(notice)).await });
     }
 
     pub fn check_usable(&self) -> Result<(), Error> {
@@ -64,22 +100,47 @@ impl Client {
         }
     }
 
-    pub async fn commit(&self, op: FileOp, new: Vec<Hash>) -> Result<Option<Inode>, Error> {
-        let (sent, committed) = &mut *self.numbers.lock().await;
-        *sent += 1;
-        let (pod, pod_uid) = (pod_key(&self.pod), self.pod.uid.clone());
-        let session = Session { pod, pod_uid, mount: self.id, number: *sent, after: *committed };
-        let inode = self.ask(Query::Commit { session, op: Box::new(op), new }).await?;
-        *committed = *sent;
-        Ok(inode)
+    pub async fn describe(&self, ino: Ino, source: Source) -> Result<Described, Error> {
+        self.ask(Query::Describe(ino, source)).await
     }
 
-    /// Succeeds if everything written to this mount is in the cluster's state.
-    pub async fn confirm(&self) -> Result<(), Error> {
-        let (_, committed) = *self.numbers.lock().await;
-        if committed > 0 {
-            self.commit(FileOp::Confirm, Vec::new()).await?;
+    /// The volume's free bytes, or an error if it or the disk lacks room for `bytes` more.
+    pub async fn room(&self, bytes: u64) -> Result<u64, Error> {
+        let known = *locked(&self.room);
+        if let Some((free, at)) = known
+            && bytes <= SMALL_BYTES as u64
+            && free > 8 * u64::from(PIECE_BYTES)
+            && at.elapsed() < ROOM_KNOWN_FOR
+        {
+            return Ok(free);
         }
-        locked(&self.failure).clone().map_or(Ok(()), Err)
+        let free = self.ask(Query::Room(bytes)).await;
+        *locked(&self.room) = free.as_ref().ok().map(|free| (*free, Instant::now()));
+        free
+    }
+
+    /// Only one call may run at a time: the leader keeps one number per mount.
+    pub async fn commit(&self, operations: Vec<Operation>, new: Vec<Hash>) -> Outcome {
+        let (sent, after) = *locked(&self.numbers);
+        let count = operations.len() as u64;
+        let session = Session {
+            pod: pod_key(&self.pod),
+            pod_uid: self.pod.uid.clone(),
+            mount: self.id,
+            number: sent + 1,
+            after,
+        };
+        let outcome = self.ask(Query::Batch { session, operations, new }).await;
+        let outcome = outcome.unwrap_or_else(|error| Outcome { done: 0, rejection: Some(error.into()) });
+        *locked(&self.numbers) =
+            (sent + count, if outcome.done > 0 { sent + outcome.done as u64 } else { after });
+        if let Some(Rejection::Failed(disrupted @ Error::Disrupted(_))) = &outcome.rejection {
+            self.fail(disrupted.clone());
+        }
+        outcome
+    }
+
+    pub fn has_committed(&self) -> bool {
+        locked(&self.numbers).1 > 0
     }
 }

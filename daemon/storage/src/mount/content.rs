@@ -1,22 +1,38 @@
-//! The bytes of an open file: stored extents, and scratch files for those that are being changed.
+//! The bytes of an open file: stored extents, and copies of those that are being changed.
 
+use super::ahead::ReadAhead;
 use super::client::Client;
+use super::layout::{self, Ranges};
 use super::protocol::Query;
 use crate::files::PIPELINE;
-use gaggle_sched::storage::{Error, Extent, Hash, INLINE_BYTES, PIECE_BYTES};
+use crate::packs::{SMALL_BYTES, hash_of};
+use crate::partial::Located;
+use gaggle_sched::storage::{Error, Extent, Hash, INLINE_BYTES, Ino, PIECE_BYTES};
+use serde_bytes::ByteBuf;
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
+use std::time::Duration;
 use tempfile::{NamedTempFile, TempPath};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, block_in_place};
 
 const PIECE: u64 = PIECE_BYTES as u64;
+/// Segments of one file that are changed in memory at a time.
+const MAX_IN_MEMORY: usize = 16;
+/// The bytes that one file adds to a pack.
+const MAX_PACKED_BYTES: usize = 1 << 20;
+/// Pieces that one read has fetched in the background.
+const MAX_READ_AHEAD: usize = 16;
+/// A join is given up if its pieces cannot be read within this time.
+const JOIN_WITHIN: Duration = Duration::from_secs(5);
 
 enum Data {
     Stored(Extent),
+    /// All bytes of a small segment.
+    Memory(Vec<u8>),
     /// The file may be shorter than its segment; the rest is zeros. It is not held open, as there may be thousands.
     Scratch {
         path: TempPath,
@@ -32,22 +48,43 @@ struct Segment {
     data: Data,
 }
 
+impl Segment {
+    fn range(&self) -> Range<u64> {
+        self.start..self.start + self.size
+    }
+
+    fn is_changed(&self) -> bool {
+        matches!(self.data, Data::Memory(_) | Data::Scratch { .. })
+    }
+}
+
 pub struct Content {
     client: Arc<Client>,
+    ino: Ino,
     segments: Vec<Segment>,
+    /// The segments put in memory since the last commit.
+    in_memory: usize,
     /// The segments that are being stored, oldest first.
     storing: VecDeque<usize>,
     /// Pieces stored since the last commit.
     pub new: HashSet<Hash>,
     /// Local copies of the pieces read so far.
-    paths: HashMap<Hash, OsString>,
-    last_read: Option<usize>,
+    located: HashMap<Hash, Located>,
+    ahead: ReadAhead,
 }
 
 impl Content {
-    pub fn new(client: Arc<Client>, extents: Vec<Extent>) -> Self {
-        let (segments, storing, new, paths) = Default::default();
-        let mut content = Self { client, segments, storing, new, paths, last_read: None };
+    pub fn new(client: Arc<Client>, ino: Ino, extents: Vec<Extent>) -> Self {
+        let mut content = Self {
+            client,
+            ino,
+            segments: Vec::new(),
+            in_memory: 0,
+            storing: VecDeque::new(),
+            new: HashSet::new(),
+            located: HashMap::new(),
+            ahead: ReadAhead::default(),
+        };
         extents.into_iter().for_each(|extent| content.push(extent));
         content
     }
@@ -60,10 +97,9 @@ impl Content {
         self.segments.last().map_or(0, |last| last.start + last.size)
     }
 
-    /// Starts an empty segment, so that further growth leaves the earlier ones as they are. Returns its index.
-    pub fn start_segment(&mut self) -> usize {
+    /// Starts an empty segment, so that further growth leaves the earlier ones as they are.
+    pub fn start_segment(&mut self) {
         self.push(Extent::Zeros(0));
-        self.segments.len() - 1
     }
 
     fn index_of(&self, offset: u64) -> usize {
@@ -72,9 +108,7 @@ impl Content {
 
     /// Whether a write at this offset inside the file needs a new scratch file.
     pub fn is_stored_at(&self, offset: u64) -> bool {
-        self.segments
-            .get(self.index_of(offset))
-            .is_some_and(|segment| !matches!(segment.data, Data::Scratch { .. }))
+        self.segments.get(self.index_of(offset)).is_some_and(|segment| !segment.is_changed())
     }
 
     pub async fn read(&mut self, mut offset: u64, size: u32) -> Result<Vec<u8>, Error> {
@@ -83,18 +117,18 @@ impl Content {
         while offset < end {
             let index = self.index_of(offset);
             self.settle(index).await?;
-            self.read_ahead(index);
             let within = offset - self.segments[index].start;
             let count = (self.segments[index].size - within).min(end - offset);
             let filled = out.len() + count as usize;
             let mut read = |mut file: File| {
                 file.seek(SeekFrom::Start(within))?;
-                file.take(count).read_to_end(&mut out)
+                block_in_place(|| file.take(count).read_to_end(&mut out))
             };
             match &self.segments[index].data {
-                &Data::Stored(Extent::Piece(hash, _)) => {
-                    if read(self.open_piece(hash).await?)? as u64 != count {
-                        self.paths.remove(&hash);
+                &Data::Stored(Extent::Piece(hash, size)) => {
+                    let range = within as u32..(within + count) as u32;
+                    if read(self.open_piece(hash, size, range).await?)? as u64 != count {
+                        self.located.remove(&hash);
                         return Err(Error::Io("a piece was truncated on the local disk".into()));
                     }
                 }
@@ -102,6 +136,7 @@ impl Content {
                 Data::Stored(Extent::Inline(bytes)) => {
                     out.extend(&bytes[within as usize..][..count as usize])
                 }
+                Data::Memory(bytes) => out.extend(&bytes[within as usize..][..count as usize]),
                 Data::Stored(Extent::Zeros(_)) | Data::Storing(_) | Data::Lost(_) => {}
             }
             out.extend_from_slice(&vec![0; filled - out.len()]);
@@ -110,28 +145,34 @@ impl Content {
         Ok(out)
     }
 
-    /// When a reader moves on to the next segment, has the daemon fetch the following ones.
-    fn read_ahead(&mut self, index: usize) {
-        if self.last_read.replace(index).is_none_or(|last| last + 1 != index) {
-            return;
-        }
-        for segment in self.segments[index + 1..].iter().take(PIPELINE) {
-            if let Data::Stored(Extent::Piece(hash, _)) = segment.data {
+    /// Notes a program's read, and has the daemon fetch what it will probably read next.
+    pub fn read_ahead(&mut self, read: Range<u64>) {
+        let wanted = self.ahead.after(read);
+        let segments = self.segments[self.index_of(wanted.start)..].iter();
+        for segment in segments.take_while(|segment| segment.start < wanted.end).take(MAX_READ_AHEAD) {
+            let within = |offset: u64| offset.saturating_sub(segment.start).min(segment.size) as u32;
+            let range = within(wanted.start)..within(wanted.end);
+            if let Data::Stored(Extent::Piece(hash, size)) = segment.data
+                && !range.is_empty()
+                && !self.located.get(&hash).is_some_and(|found| found.covers(&range))
+            {
                 let client = self.client.clone();
-                tokio::spawn(async move { client.ask::<OsString>(Query::Fetch(hash)).await });
+                tokio::spawn(async move { client.ask::<Located>(Query::Locate(hash, size, range)).await });
             }
         }
     }
 
-    async fn open_piece(&mut self, hash: Hash) -> Result<File, Error> {
+    /// A file that has this range of a piece.
+    async fn open_piece(&mut self, hash: Hash, size: u32, range: Range<u32>) -> Result<File, Error> {
         loop {
-            match self.paths.get(&hash).map(File::open) {
+            let found = self.located.get(&hash).filter(|found| found.covers(&range));
+            match found.map(|found| File::open(&found.path)) {
                 // The cache has evicted it.
                 Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => {}
                 Some(opened) => return Ok(opened?),
                 None => {}
             }
-            self.paths.insert(hash, self.client.ask(Query::Fetch(hash)).await?);
+            self.located.insert(hash, self.client.ask(Query::Locate(hash, size, range.clone())).await?);
         }
     }
 
@@ -141,16 +182,22 @@ impl Content {
         let mut completed = Vec::new();
         while !bytes.is_empty() {
             let index = self.index_of(offset);
-            let file = self.edit(index).await?;
+            self.edit(index).await?;
             let segment = &mut self.segments[index];
             let within = offset - segment.start;
-            let count = (segment.size - within).min(bytes.len() as u64);
-            file.write_all_at(&bytes[..count as usize], within)?;
-            if let Data::Scratch { written, .. } = &mut segment.data {
-                *written += count;
-                completed.extend((*written >= PIECE && within + count == PIECE).then_some(index));
+            let (part, rest) = bytes.split_at(bytes.len().min((segment.size - within) as usize));
+            let count = part.len() as u64;
+            match &mut segment.data {
+                Data::Memory(held) => held[within as usize..][..part.len()].copy_from_slice(part),
+                Data::Scratch { path, written } => {
+                    block_in_place(|| File::options().write(true).open(path)?.write_all_at(part, within))?;
+                    *written += count;
+                    completed.extend((*written >= PIECE && within + count == PIECE).then_some(index));
+                }
+                _ => unreachable!("the segment has just been made editable"),
             }
-            (offset, bytes) = (offset + count, &bytes[count as usize..]);
+            offset += count;
+            bytes = rest;
         }
         Ok(completed)
     }
@@ -159,56 +206,163 @@ impl Content {
         self.segments.truncate(self.segments.partition_point(|segment| segment.start < size));
         if self.size() > size {
             let index = self.segments.len() - 1;
-            let kept = size - self.segments[index].start;
-            self.edit(index).await?.set_len(kept)?;
-            self.segments[index].size = kept;
+            self.set_size(index, size - self.segments[index].start).await?;
         }
         self.grow(size).await
     }
 
-    /// Adds zeros up to `size`.
+    /// Adds zeros up to `size`. A stored piece at the end stays as it is.
     async fn grow(&mut self, size: u64) -> Result<(), Error> {
         while self.size() < size {
-            let index = match self.segments.last() {
-                Some(last) if last.size < PIECE => self.segments.len() - 1,
-                _ => self.start_segment(),
+            let can_grow = |last: &Segment| {
+                last.size < PIECE
+                    && (last.is_changed()
+                        || matches!(last.data, Data::Stored(Extent::Inline(_) | Extent::Zeros(_))))
             };
-            let grown = PIECE.min(size - self.segments[index].start);
-            match &mut self.segments[index].data {
-                Data::Stored(Extent::Zeros(zeros)) => *zeros = grown as u32,
-                Data::Scratch { .. } => {}
-                _ => drop(self.edit(index).await?),
+            if !self.segments.last().is_some_and(can_grow) {
+                self.start_segment();
             }
-            self.segments[index].size = grown;
+            let index = self.segments.len() - 1;
+            self.set_size(index, PIECE.min(size - self.segments[index].start)).await?;
         }
         Ok(())
     }
 
-    /// Opens a segment's scratch file, which starts as a copy of its stored content.
-    async fn edit(&mut self, index: usize) -> Result<File, Error> {
-        self.settle(index).await?;
-        if let Data::Scratch { path, .. } = &self.segments[index].data {
-            return Ok(File::options().write(true).open(path)?);
+    /// Truncates a segment or fills it with zeros.
+    async fn set_size(&mut self, index: usize, size: u64) -> Result<(), Error> {
+        if !matches!(self.segments[index].data, Data::Stored(Extent::Zeros(_))) {
+            self.edit(index).await?;
         }
-        let (mut file, path) = NamedTempFile::new_in(&self.client.scratch)?.into_parts();
-        match &self.segments[index].data {
-            Data::Stored(Extent::Inline(bytes)) => file.write_all(bytes)?,
-            &Data::Stored(Extent::Piece(hash, _)) => {
-                io::copy(&mut self.open_piece(hash).await?, &mut file)?;
+        let segment = &mut self.segments[index];
+        match &mut segment.data {
+            Data::Stored(Extent::Zeros(zeros)) => *zeros = size as u32,
+            Data::Memory(bytes) if size <= SMALL_BYTES as u64 => bytes.resize(size as usize, 0),
+            Data::Memory(bytes) => segment.data = scratch(&self.client, bytes)?,
+            Data::Scratch { path, .. } if size < segment.size => {
+                File::options().write(true).open(path)?.set_len(size)?
             }
             _ => {}
         }
-        self.segments[index].data = Data::Scratch { path, written: 0 };
-        Ok(file)
+        segment.size = size;
+        Ok(())
+    }
+
+    /// Turns a segment into a copy of its stored content, in memory or in a scratch file.
+    async fn edit(&mut self, index: usize) -> Result<(), Error> {
+        self.settle(index).await?;
+        let Segment { start, size, .. } = self.segments[index];
+        self.segments[index].data = match self.segments[index].data {
+            Data::Memory(_) | Data::Scratch { .. } => return Ok(()),
+            _ if size <= SMALL_BYTES as u64 && self.in_memory < MAX_IN_MEMORY => {
+                self.in_memory += 1;
+                Data::Memory(self.read(start, size as u32).await?)
+            }
+            Data::Stored(Extent::Piece(hash, size)) => {
+                let (mut file, path) = NamedTempFile::new_in(&self.client.scratch)?.into_parts();
+                let mut piece = self.open_piece(hash, size, 0..size).await?;
+                block_in_place(|| io::copy(&mut piece, &mut file))?;
+                Data::Scratch { path, written: 0 }
+            }
+            Data::Stored(Extent::Inline(ref bytes)) => scratch(&self.client, bytes)?,
+            _ => scratch(&self.client, &[])?,
+        };
+        Ok(())
+    }
+
+    /// Makes a segment start at this offset, which must not be beyond the end. Returns its index.
+    async fn cut(&mut self, offset: u64) -> Result<usize, Error> {
+        let index = self.index_of(offset);
+        let Some(segment) = self.segments.get(index).filter(|segment| segment.start < offset) else {
+            return Ok(index);
+        };
+        let Range { start, end } = segment.range();
+        let size = end - offset;
+        let data = match segment.data {
+            Data::Stored(Extent::Zeros(_)) => Data::Stored(Extent::Zeros(size as u32)),
+            _ => {
+                let bytes = self.read(offset, size as u32).await?;
+                scratch(&self.client, &bytes)?
+            }
+        };
+        self.set_size(index, offset - start).await?;
+        self.segments.insert(index + 1, Segment { start: offset, size, data });
+        Ok(index + 1)
+    }
+
+    /// Whether these bytes are all zero, or beyond the end.
+    pub async fn is_blank(&mut self, range: Range<u64>) -> Result<bool, Error> {
+        for offset in range.clone().step_by(SMALL_BYTES) {
+            let bytes = self.read(offset, (range.end - offset).min(SMALL_BYTES as u64) as u32).await?;
+            if bytes != vec![0; bytes.len()] {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Overwrites a range with the same range of another version of the file. Its whole extents are shared, not copied.
+    pub async fn copy_from(&mut self, other: &mut Self, range: Range<u64>) -> Result<(), Error> {
+        self.grow(range.end).await?;
+        let mut offset = range.start;
+        while offset < range.end {
+            let segment = &other.segments[other.index_of(offset)];
+            let end = range.end.min(segment.range().end);
+            match &segment.data {
+                Data::Stored(extent) if segment.range() == (offset..end) => {
+                    let shared =
+                        Segment { start: offset, size: end - offset, data: Data::Stored(extent.clone()) };
+                    let replaced = self.cut(offset).await?..self.cut(end).await?;
+                    self.segments.splice(replaced, [shared]);
+                }
+                _ => drop(self.write(offset, &other.read(offset, (end - offset) as u32).await?).await?),
+            }
+            offset = end;
+        }
+        Ok(())
+    }
+
+    /// Splits and joins segments for a commit, `before` being the size at the last one; see [`layout`].
+    pub async fn arrange(&mut self, written: &Ranges, before: u64) -> Result<(), Error> {
+        let size = self.size();
+        let changed = self.segments.iter().filter(|segment| segment.is_changed());
+        let cuts: Vec<u64> =
+            changed.flat_map(|segment| layout::cuts(segment.range(), written, size)).collect();
+        for offset in cuts.into_iter().rev() {
+            self.cut(offset).await?;
+        }
+        for index in 0..self.segments.len() {
+            let range = self.segments[index].range();
+            if self.segments[index].is_changed()
+                && written.bytes_within(range.clone()) == 0
+                && self.is_blank(range).await?
+            {
+                self.segments[index].data = Data::Stored(Extent::Zeros(self.segments[index].size as u32));
+            }
+        }
+        loop {
+            let sizes: Vec<u32> = self.segments.iter().map(|segment| segment.size as u32).collect();
+            let Some(joined) = layout::join(&sizes, written, before) else { return Ok(()) };
+            let start = self.segments[joined.start].start;
+            let size: u32 = sizes[joined.clone()].iter().sum();
+            // The commit does not need those pieces, and the next one tries again.
+            let Ok(Ok(bytes)) = tokio::time::timeout(JOIN_WITHIN, self.read(start, size)).await else {
+                return Ok(());
+            };
+            self.segments
+                .splice(joined, [Segment { start, size: size.into(), data: scratch(&self.client, &bytes)? }]);
+        }
     }
 
     /// Starts to store a changed segment in the background, once the pipeline has room.
     pub async fn store(&mut self, index: usize) -> Result<(), Error> {
         let segment = &mut self.segments[index];
+        if let Data::Memory(bytes) = &segment.data {
+            segment.data = scratch(&self.client, bytes)?;
+        }
         segment.data = match std::mem::replace(&mut segment.data, Data::Stored(Extent::Zeros(0))) {
             Data::Scratch { path, .. } => {
                 self.storing.push_back(index);
-                Data::Storing(tokio::spawn(store_scratch(self.client.clone(), path, segment.size)))
+                Data::Storing(tokio::spawn(store_scratch(self.client.clone(), self.ino, path, segment.size)))
             }
             unchanged => unchanged,
         };
@@ -240,27 +394,51 @@ impl Content {
         if let Data::Lost(error) = data { Err(error.clone()) } else { Ok(()) }
     }
 
-    /// Stores all segments from `first` on and returns their extents.
-    pub async fn store_from(&mut self, first: usize) -> Result<Vec<Extent>, Error> {
-        let mut extents = Vec::new();
-        for index in first..self.segments.len() {
-            self.store(index).await?;
+    /// Returns the extents from `offset` on. Large ones are stored now. Small pieces go into `pack`, which the caller
+    /// must store before the content is used again.
+    pub async fn seal(&mut self, offset: u64, pack: &mut Vec<ByteBuf>) -> Result<Vec<Extent>, Error> {
+        let indexes = self.index_of(offset)..self.segments.len();
+        let mut packed = 0;
+        for index in indexes.clone() {
+            let Segment { start, size, .. } = self.segments[index];
+            let limit = if packed < MAX_PACKED_BYTES { SMALL_BYTES } else { INLINE_BYTES };
+            if !self.segments[index].is_changed() || size > limit as u64 {
+                self.store(index).await?;
+                continue;
+            }
+            let bytes = ByteBuf::from(self.read(start, size as u32).await?);
+            self.segments[index].data = Data::Stored(if bytes.len() <= INLINE_BYTES {
+                Extent::Inline(bytes)
+            } else {
+                let hash = hash_of(&bytes);
+                packed += bytes.len();
+                pack.push(bytes);
+                self.new.insert(hash);
+                Extent::Piece(hash, size as u32)
+            });
         }
-        for index in first..self.segments.len() {
+        self.in_memory = 0;
+        let mut extents = Vec::new();
+        for index in indexes {
             self.settle(index).await?;
             if let Data::Stored(extent) = &self.segments[index].data {
-                extents.push(extent.clone());
+                extents.extend((extent.size() > 0).then(|| extent.clone()));
             }
         }
         Ok(extents)
     }
 }
 
-async fn store_scratch(client: Arc<Client>, path: TempPath, size: u64) -> Result<Extent, Error> {
+fn scratch(client: &Client, bytes: &[u8]) -> io::Result<Data> {
+    block_in_place(|| {
+        let (mut file, path) = NamedTempFile::new_in(&client.scratch)?.into_parts();
+        file.write_all(bytes)?;
+        Ok(Data::Scratch { path, written: bytes.len() as u64 })
+    })
+}
+
+async fn store_scratch(client: Arc<Client>, ino: Ino, path: TempPath, size: u64) -> Result<Extent, Error> {
     File::options().write(true).open(&path)?.set_len(size)?;
-    if size <= INLINE_BYTES as u64 {
-        return Ok(Extent::Inline(fs::read(&path)?.into()));
-    }
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    Ok(Extent::Piece(client.ask(Query::Store(name)).await?, size as u32))
+    Ok(Extent::Piece(client.ask(Query::StorePiece(ino, name)).await?, size as u32))
 }

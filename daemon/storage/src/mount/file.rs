@@ -1,27 +1,32 @@
-//! An open file: what has changed since it was loaded, and how that is committed. All its handles share this state.
+//! An open file: what has changed since it was loaded, and the operation that commits it.
 
 use super::client::Client;
 use super::content::Content;
-use super::protocol::Query;
+use super::layout::Ranges;
+use super::protocol::{Described, Notice, Source};
+use crate::packs::SMALL_BYTES;
 use crate::storage::now_ns;
 use gaggle_sched::storage::{
-    Attributes, Error, FileOp, Ino, Inode, Kind, MAX_FILE_BYTES, PIECE_BYTES, pieces_of,
+    Attributes, Error, FileOp, Hash, INLINE_BYTES, Ino, Inode, Kind, MAX_FILE_BYTES, Operation, PIECE_BYTES,
+    fingerprint, pieces_of,
 };
+use serde_bytes::ByteBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// `fstat` on an unchanged open file shows other pods' writes after this long, which `tail -f` needs.
 const RELOAD_AFTER: Duration = Duration::from_secs(1);
 
-/// An inode's attributes and size.
+/// What `stat` shows.
 pub struct Stat {
     pub inode: Inode,
     pub size: u64,
+    pub links: u32,
 }
 
-impl From<Inode> for Stat {
-    fn from(inode: Inode) -> Self {
-        Self { size: inode.size(), inode }
+impl From<Described> for Stat {
+    fn from(Described { inode, links }: Described) -> Self {
+        Self { size: inode.size(), inode, links }
     }
 }
 
@@ -34,96 +39,198 @@ pub enum Position {
 #[derive(PartialEq)]
 enum Change {
     None,
-    /// From this segment on.
-    Appended(usize),
+    /// From this offset on.
+    Appended(u64),
     Rewritten,
     /// Written data has been lost. Nothing more is committed.
     Failed(Error),
 }
 
+/// What must be done again if another pod commits first.
+#[derive(Default)]
+struct Edits {
+    written: Ranges,
+    /// The least size to which the file was truncated.
+    truncated: Option<u64>,
+    /// The size to which it was last set.
+    resized: u64,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Loaded {
+    Never,
+    At(Instant),
+    /// An append has been committed, at an offset that only the leader knows.
+    Outdated,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Life {
+    /// Its creation may still be in the outbox.
+    New,
+    Committed,
+    /// It has no name any more, so its data stays local.
+    Unlinked,
+}
+
 pub struct OpenFile {
     client: Arc<Client>,
-    /// As loaded, without its extents.
+    /// As loaded or last committed, without its extents.
     committed: Stat,
-    loaded: Option<Instant>,
-    pub content: Content,
+    /// The fingerprint of those extents.
+    base: u64,
+    loaded: Loaded,
+    life: Life,
+    content: Content,
     change: Change,
+    edits: Edits,
     /// To be committed with the content.
     attributes: Attributes,
     /// The size up to which the volume was seen to have room.
     allowed: u64,
-    /// It has no name any more, so its data stays local.
-    pub unlinked: bool,
+    /// Content from another pod has been loaded, so the kernel's cached pages may be outdated.
+    has_foreign_content: bool,
 }
 
 impl OpenFile {
     pub fn unloaded(client: Arc<Client>, ino: Ino) -> Self {
         Self {
-            content: Content::new(client.clone(), Vec::new()),
+            content: Content::new(client.clone(), ino, Vec::new()),
             client,
-            committed: Inode::new(ino, Kind::File, 0, 0).into(),
-            loaded: None,
+            committed: Stat { inode: Inode::new(ino, Kind::File, 0, 0), size: 0, links: 1 },
+            base: fingerprint(&[]),
+            loaded: Loaded::Never,
+            life: Life::Committed,
             change: Change::None,
+            edits: Edits::default(),
             attributes: Attributes::default(),
             allowed: 0,
-            unlinked: false,
+            has_foreign_content: false,
         }
     }
 
-    pub fn load(&mut self, mut inode: Inode) {
-        let content = Content::new(self.client.clone(), std::mem::take(&mut inode.extents));
-        let empty = Self::unloaded(self.client.clone(), inode.ino);
-        *self = Self {
-            committed: Stat { size: content.size(), inode },
-            content,
-            loaded: Some(Instant::now()),
-            ..empty
-        };
+    pub fn load_new(&mut self, inode: Inode) {
+        self.load(Described { inode, links: 1 });
+        self.life = Life::New;
     }
 
-    fn is_local(&self) -> bool {
-        self.change != Change::None || self.unlinked
+    /// Opens a file that has been removed since it was looked up.
+    pub fn load_removed(&mut self, last_seen: Described) {
+        if self.loaded == Loaded::Never {
+            self.load(last_seen);
+        }
+        self.set_links(0);
+    }
+
+    fn load(&mut self, Described { mut inode, links }: Described) {
+        let extents = std::mem::take(&mut inode.extents);
+        let base = fingerprint(&extents);
+        if base != self.base || self.loaded == Loaded::Outdated {
+            self.has_foreign_content |= self.loaded != Loaded::Never;
+            self.content = Content::new(self.client.clone(), inode.ino, extents);
+            self.edits = Edits::default();
+            self.allowed = 0;
+        }
+        self.committed = Stat { inode, size: self.content.size(), links };
+        self.base = base;
+        self.loaded = Loaded::At(Instant::now());
+        self.life = Life::Committed;
+    }
+
+    pub fn set_links(&mut self, links: u32) {
+        self.committed.links = links;
+        if links == 0 {
+            self.life = Life::Unlinked;
+        }
+    }
+
+    pub fn take_foreign_content(&mut self) -> bool {
+        std::mem::take(&mut self.has_foreign_content)
+    }
+
+    pub fn has_changed_content(&self) -> bool {
+        self.change != Change::None
+    }
+
+    pub fn is_new(&self) -> bool {
+        self.life == Life::New
+    }
+
+    /// The content of a new file that will be one small piece.
+    pub async fn new_small_content(&mut self) -> Result<Option<ByteBuf>, Error> {
+        let size = self.content.size();
+        match self.is_new() && (INLINE_BYTES as u64 + 1..=SMALL_BYTES as u64).contains(&size) {
+            true => Ok(Some(self.content.read(0, size as u32).await?.into())),
+            false => Ok(None),
+        }
     }
 
     /// Loads the newest committed state, unless there are local changes.
-    pub async fn reload(&mut self) -> Result<(), Error> {
-        if !self.is_local() {
-            let inode: Inode = self.client.ask(Query::Open(self.committed.inode.ino)).await?;
-            if self.loaded.replace(Instant::now()).is_none() || inode.version != self.committed.inode.version
-            {
-                self.load(inode);
-            }
+    pub async fn reload(&mut self, source: Source) -> Result<(), Error> {
+        if self.change != Change::None
+            || self.attributes != Attributes::default()
+            || self.life == Life::Unlinked
+        {
+            return Ok(());
+        }
+        match self.client.describe(self.committed.inode.ino, source).await {
+            Err(Error::Stale) if self.life == Life::New => self.loaded = Loaded::At(Instant::now()),
+            described => self.load(described?),
         }
         Ok(())
     }
 
+    /// As [`OpenFile::reload`], for a file that stays usable when it has been removed.
+    pub async fn refresh(&mut self, source: Source) -> Result<(), Error> {
+        match self.reload(source).await {
+            Err(Error::Stale) if self.loaded != Loaded::Never => self.set_links(0),
+            reloaded => reloaded?,
+        }
+        Ok(())
+    }
+
+    async fn refresh_if_outdated(&mut self) -> Result<(), Error> {
+        if self.loaded == Loaded::Outdated { self.refresh(Source::Replica).await } else { Ok(()) }
+    }
+
     pub async fn stat(&mut self) -> Result<Stat, Error> {
-        if self.loaded.is_none_or(|at| at.elapsed() > RELOAD_AFTER) {
-            match self.reload().await {
-                Err(Error::Stale) if self.loaded.is_some() => self.loaded = Some(Instant::now()),
-                reloaded => reloaded?,
-            }
+        match self.loaded {
+            Loaded::At(at) if at.elapsed() < RELOAD_AFTER => {}
+            Loaded::Outdated => self.refresh(Source::Replica).await?,
+            _ => self.refresh(Source::Leader).await?,
         }
         let mut inode = self.committed.inode.clone();
         self.attributes.apply_to(&mut inode);
-        Ok(Stat { inode, size: self.content.size() })
+        Ok(Stat { inode, size: self.content.size(), links: self.committed.links })
+    }
+
+    pub async fn read(&mut self, offset: u64, size: u32) -> Result<Vec<u8>, Error> {
+        self.refresh_if_outdated().await?;
+        let bytes = self.content.read(offset, size).await?;
+        self.content.read_ahead(offset..offset + bytes.len() as u64);
+        Ok(bytes)
     }
 
     pub async fn write(&mut self, position: Position, bytes: &[u8]) -> Result<(), Error> {
-        self.check_intact()?;
+        self.check_writable().await?;
         let offset = if let Position::At(offset) = position { offset } else { self.content.size() };
-        let size = self.content.size().max(offset.saturating_add(bytes.len() as u64));
+        let end = offset.saturating_add(bytes.len() as u64);
+        let size = self.content.size().max(end);
         if size > self.allowed || self.content.is_stored_at(offset) {
             self.reserve(size).await?;
         }
         match (position, &self.change) {
-            (Position::End, Change::None) => self.change = Change::Appended(self.content.start_segment()),
+            (Position::End, Change::None) => {
+                self.content.start_segment();
+                self.change = Change::Appended(offset);
+            }
             (Position::End, _) => {}
             (Position::At(_), _) => self.change = Change::Rewritten,
         }
+        self.edits.written.insert(offset..end);
         self.attributes.mtime_ns = Some(now_ns());
         for index in self.content.write(offset, bytes).await.map_err(|error| self.fail(error))? {
-            if !self.unlinked {
+            if self.life != Life::Unlinked {
                 self.content.store(index).await.map_err(|error| self.fail(error))?;
             }
         }
@@ -131,12 +238,28 @@ impl OpenFile {
     }
 
     pub async fn resize(&mut self, size: u64) -> Result<(), Error> {
-        self.check_intact()?;
+        self.check_writable().await?;
         if size > self.content.size() {
             self.reserve(size).await?;
+        } else if size < self.content.size() || size == 0 {
+            self.edits.truncated = Some(self.edits.truncated.map_or(size, |earlier| earlier.min(size)));
+            self.edits.written.truncate(size);
         }
-        (self.change, self.attributes.mtime_ns) = (Change::Rewritten, Some(now_ns()));
+        self.edits.resized = size;
+        self.change = Change::Rewritten;
+        self.attributes.mtime_ns = Some(now_ns());
         self.content.resize(size).await.map_err(|error| self.fail(error))
+    }
+
+    /// Makes the file at least this large.
+    pub async fn extend(&mut self, size: u64) -> Result<(), Error> {
+        self.check_writable().await?;
+        if size > self.content.size() { self.resize(size).await } else { Ok(()) }
+    }
+
+    /// For a file opened with `O_TRUNC`: whatever is written replaces the whole content.
+    pub fn note_truncation(&mut self) {
+        self.edits.truncated = Some(0);
     }
 
     /// Checks for room before the write, so that the writer gets ENOSPC there and not only from `close`.
@@ -144,60 +267,111 @@ impl OpenFile {
         if size > MAX_FILE_BYTES {
             return Err(Error::TooLarge);
         }
-        let free: u64 = self.client.ask(Query::Room(size.saturating_sub(self.committed.size))).await?;
+        let free = self.client.room(size.saturating_sub(self.committed.size)).await?;
         self.allowed = (self.committed.size + free).min(size + u64::from(PIECE_BYTES)).min(MAX_FILE_BYTES);
         Ok(())
     }
 
-    pub async fn set_attributes(&mut self, attributes: Attributes) -> Result<(), Error> {
-        if !self.is_local() {
-            let op = FileOp::SetAttributes { ino: self.committed.inode.ino, attributes: attributes.clone() };
-            self.send(op).await?;
-        }
-        if self.is_local() {
-            self.attributes = attributes.over(&self.attributes);
-        }
+    pub fn set_attributes(&mut self, attributes: Attributes) -> Result<(), Error> {
+        self.check_intact()?;
+        self.client.check_unblocked()?;
+        self.attributes = attributes.over(&self.attributes);
         Ok(())
     }
 
-    pub async fn commit(&mut self) -> Result<(), Error> {
-        self.check_intact()?;
-        let (ino, attributes) = (self.committed.inode.ino, self.attributes.clone());
-        let committed = async {
-            let op = match self.change {
-                _ if self.unlinked => return Ok(()),
-                Change::None | Change::Failed(_) => return Ok(()),
-                Change::Appended(first) => {
-                    FileOp::Append { ino, extents: self.content.store_from(first).await?, attributes }
+    /// The operation that commits the changes, if there are any. See [`Content::seal`] for `pack`.
+    pub async fn prepare(&mut self, pack: &mut Vec<ByteBuf>) -> Result<Option<Operation>, Error> {
+        let ino = self.committed.inode.ino;
+        let attributes = self.attributes.clone();
+        Ok(Some(match self.change {
+            Change::Failed(ref error) => return Err(error.clone()),
+            _ if self.life == Life::Unlinked => return Ok(None),
+            Change::None if attributes == Attributes::default() => return Ok(None),
+            Change::None => Operation::File(FileOp::SetAttributes { ino, attributes }),
+            Change::Appended(offset) => Operation::File(FileOp::Append {
+                ino,
+                extents: self.content.seal(offset, pack).await?,
+                attributes,
+            }),
+            Change::Rewritten => {
+                self.content.arrange(&self.edits.written, self.committed.size).await?;
+                Operation::Replace {
+                    ino,
+                    base: self.base,
+                    extents: self.content.seal(0, pack).await?,
+                    attributes,
                 }
-                Change::Rewritten => {
-                    FileOp::SetContent { ino, extents: self.content.store_from(0).await?, attributes }
-                }
-            };
-            self.send(op).await
-        };
-        committed.await.map_err(|error| self.fail(error))
+            }
+        }))
     }
 
-    async fn send(&mut self, op: FileOp) -> Result<(), Error> {
-        let new = pieces_of(op.extents())
+    /// The pieces of the operation that no record names yet.
+    pub fn new_pieces(&self, operation: &Operation) -> Vec<Hash> {
+        pieces_of(operation.extents())
             .map(|(hash, _)| hash)
             .filter(|hash| self.content.new.contains(hash))
-            .collect();
-        match self.client.commit(op, new).await {
-            Ok(Some(inode)) => self.load(inode),
-            // Another pod has removed or replaced it. As on a local disk, the writer does not notice.
-            Ok(None) | Err(Error::Stale) => self.unlinked = true,
-            Err(error) => return Err(error),
+            .collect()
+    }
+
+    /// The prepared operation has been committed.
+    pub fn finish(&mut self, operation: &Operation) {
+        match operation {
+            Operation::Replace { extents, .. } => self.base = fingerprint(extents),
+            Operation::File(FileOp::Append { .. }) => self.loaded = Loaded::Outdated,
+            _ => {}
         }
+        std::mem::take(&mut self.attributes).apply_to(&mut self.committed.inode);
+        self.committed.size = self.content.size();
+        self.content.new.clear();
+        self.change = Change::None;
+        self.edits = Edits::default();
+        self.life = Life::Committed;
+        self.allowed = 0;
+    }
+
+    /// Another pod has committed first: makes the local changes again, on its version.
+    pub async fn rebase(&mut self) -> Result<(), Error> {
+        let ino = self.committed.inode.ino;
+        let newest = self.client.describe(ino, Source::Replica).await?.inode;
+        let base = fingerprint(&newest.extents);
+        let mut merged = Content::new(self.client.clone(), ino, newest.extents);
+        let size = merged.size();
+        let written: Vec<_> = self.edits.written.within(0..u64::MAX).collect();
+        if self.edits.truncated.is_some() && self.committed.size == 0 {
+            // Truncating an empty file removed nothing. Unless both wrote the same part, each wrote its own.
+            let mut overlaps = false;
+            for range in &written {
+                overlaps = overlaps || !merged.is_blank(range.start..range.end.min(size)).await?;
+            }
+            self.edits.truncated = self.edits.truncated.filter(|_| overlaps);
+        }
+        if let Some(truncated) = self.edits.truncated.filter(|truncated| *truncated < size) {
+            merged.resize(truncated).await?;
+            self.client.notify(Notice::Overwritten(ino));
+        }
+        merged.resize(merged.size().max(self.edits.resized)).await?;
+        for range in written.into_iter().rev() {
+            merged.copy_from(&mut self.content, range).await?;
+        }
+        merged.new.extend(self.content.new.iter().copied());
+        self.content = merged;
+        self.base = base;
+        self.committed.size = size;
+        self.has_foreign_content = true;
         Ok(())
     }
 
-    fn check_intact(&self) -> Result<(), Error> {
+    async fn check_writable(&mut self) -> Result<(), Error> {
+        self.check_intact()?;
+        self.client.check_unblocked()?;
+        self.refresh_if_outdated().await
+    }
+
+    pub fn check_intact(&self) -> Result<(), Error> {
         if let Change::Failed(error) = &self.change { Err(error.clone()) } else { Ok(()) }
     }
 
-    fn fail(&mut self, error: Error) -> Error {
+    pub fn fail(&mut self, error: Error) -> Error {
         self.change = Change::Failed(error.clone());
         self.client.fail(error)
     }

@@ -1,14 +1,22 @@
 //! FUSE mounts of shared volumes, one per pod and volume.
 //!
-//! They live in a process of their own, `gaggle mounts`, so that they outlast a restart of the daemon. That process
-//! (`process`, `fuse`, `volume`, `file`, `content`, `client`) holds open files and their uncommitted data. The daemon
-//! (`pods`, `service`) holds the metadata and the pieces. They talk over two Unix sockets (`protocol`, `socket`).
+//! They live in a process of their own, `gaggle mounts` (`process`), so that they outlast a restart of the daemon. It
+//! holds open files and their uncommitted data. From the kernel down: `fuse`, `volume` and `locks`, `outbox`, `open`,
+//! `file`, `content`, `client`. The daemon (`pods`, `service`) holds the metadata and the pieces. The two talk over Unix
+//! sockets (`protocol`, `socket`).
 
+mod ahead;
 mod caller;
 mod client;
 mod content;
 mod file;
 mod fuse;
+mod inodes;
+mod layout;
+mod lease;
+mod locks;
+mod open;
+mod outbox;
 mod pods;
 mod process;
 mod protocol;

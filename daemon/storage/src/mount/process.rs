@@ -1,5 +1,6 @@
 //! The life of `gaggle mounts`. It runs while it has mounts, whether the daemon does or not.
 
+use super::caller::Abandoned;
 use super::client::Client;
 use super::protocol::{Command, DAEMON_SOCKET, MOUNTS, MOUNTS_SOCKET, SCRATCH, pod_dir};
 use super::socket::{Socket, Stream};
@@ -11,7 +12,7 @@ use crate::storage::{blocking, locked};
 use fuser::BackgroundSession;
 use gaggle_base::pods::PodRef;
 use gaggle_base::wire::{read_frame, write_frame};
-use gaggle_sched::storage::Error;
+use gaggle_sched::storage::{Error, Operation};
 use std::collections::HashMap;
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -21,15 +22,16 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// They also read and write local files.
-const THREADS: usize = 4;
+/// With more workers, each request would wake two. File I/O runs in `block_in_place`, so it delays no other request.
+const THREADS: usize = 1;
 const EXIT_WHEN_IDLE_FOR: Duration = Duration::from_secs(5);
-/// At a shutdown every process gets SIGTERM at once, and pods need their volumes for their grace period.
-const EXIT_AFTER_SIGTERM: Duration = Duration::from_secs(45);
+/// At a shutdown every process gets SIGTERM at once, and pods need their volumes during the daemon's
+/// handover and then for their grace period.
+const EXIT_AFTER_SIGTERM: Duration = Duration::from_secs(75);
 const INTERRUPTED: &str = "the node's mount process ended while the pod was using a shared volume";
 
 enum Mount {
-    Live(Arc<Volume>, BackgroundSession),
+    Live(Arc<Volume>, Abandoned, BackgroundSession),
     /// Left by a process that died. The pod's containers still have the dead mount.
     Dead,
     /// Left from before a reboot. The pod may start again, but what it had not committed is lost.
@@ -108,7 +110,7 @@ impl Process {
         let point = pod_dir(&self.dir, &pod.uid).join(&handle);
         match mounts.get(&key) {
             // Otherwise the container would write to the bare directory.
-            Some(Mount::Live(volume, _))
+            Some(Mount::Live(volume, ..))
                 if !fs::read_to_string("/proc/self/mounts")?.contains(&volume.client.source()) =>
             {
                 return Err(volume
@@ -123,21 +125,31 @@ impl Process {
             Client::new(self.daemon.clone(), self.dir.join(SCRATCH), pod, handle),
             commit_every,
         );
-        let served = volume.clone();
+        if mounts.contains_key(&key) {
+            let volume = volume.clone();
+            // If this fails, the pod has ended, and its locks with it.
+            tokio::spawn(async move { volume.outbox.run(Operation::ReleaseEarlierLocks).await });
+        }
+        let of_pod = mounts.iter().find_map(|((uid, _), mount)| match mount {
+            Mount::Live(_, abandoned, _) if *uid == key.0 => Some(abandoned.clone()),
+            _ => None,
+        });
+        let abandoned = of_pod.unwrap_or_default();
+        let served = (volume.clone(), abandoned.clone());
         let session = blocking(move || {
             fs::create_dir_all(&point)?;
             // After a power cut, the directory is what shows that the pod may have lost writes.
             point.ancestors().skip(1).take(3).try_for_each(|dir| File::open(dir)?.sync_all())?;
-            fuse::mount(served, &point)
+            fuse::mount(served.0, served.1, &point)
         });
-        mounts.insert(key, Mount::Live(volume, session.await?));
+        mounts.insert(key, Mount::Live(volume, abandoned, session.await?));
         Ok(())
     }
 
     async fn drain(&self, uid: &str) -> Result<(), Error> {
         let mut volumes = Vec::new();
         for (_, mount) in self.mounts.lock().await.iter().filter(|(key, _)| key.0 == uid) {
-            let Mount::Live(volume, _) = mount else { return Err(Error::Disrupted(INTERRUPTED.into())) };
+            let Mount::Live(volume, ..) = mount else { return Err(Error::Disrupted(INTERRUPTED.into())) };
             volumes.push(volume.clone());
         }
         for volume in volumes {
@@ -156,7 +168,7 @@ impl Process {
         });
         removed.await?;
         for (_, mount) in mounts.extract_if(|key, _| key.0 == uid) {
-            if let Mount::Live(volume, session) = mount {
+            if let Mount::Live(volume, _, session) = mount {
                 volume.client.fail(Error::Disrupted("the pod has ended".into()));
                 // The session ends when the last container lets go of the detached mount.
                 tokio::task::spawn_blocking(move || session.join());
@@ -167,7 +179,7 @@ impl Process {
 
     async fn broken(&self) -> HashMap<String, String> {
         let why = |mount: &Mount| match mount {
-            Mount::Live(volume, _) => volume.client.check_usable().err().map(|error| error.to_string()),
+            Mount::Live(volume, ..) => volume.client.check_usable().err().map(|error| error.to_string()),
             Mount::Dead => Some(INTERRUPTED.to_owned()),
             Mount::Gone => None,
         };

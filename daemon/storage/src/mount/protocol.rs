@@ -5,9 +5,11 @@
 
 use gaggle_base::pods::PodRef;
 use gaggle_sched::state::Key;
-use gaggle_sched::storage::{FileOp, Hash, Ino, Name, Session};
+use gaggle_sched::storage::{FileOp, Hash, Ino, Inode, Lock, Name, Operation, Session};
 use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -56,24 +58,96 @@ pub struct Call {
     pub query: Query,
 }
 
+/// An inode and the number of its names.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Described {
+    pub inode: Inode,
+    pub links: u32,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Reserved {
+    pub directory: Inode,
+    pub is_leased: bool,
+}
+
+/// How current an answer must be.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Source {
+    /// It has all that this mount has committed or seen. What it lacks is asked of the leader.
+    Replica,
+    /// The replica alone, for a leased directory.
+    Lease,
+    Leader,
+}
+
+/// What a pod's owner should know.
+#[derive(Serialize, Deserialize)]
+pub enum Notice {
+    /// A file was truncated and rewritten while another pod changed it.
+    Overwritten(Ino),
+    LocalLocks,
+    NoHardLinks,
+    /// The mount accepts no more changes, for this reason.
+    Blocked(String),
+}
+
 #[derive(Serialize, Deserialize)]
 pub enum Query {
+    /// Answered with [`Described`].
+    Find(Ino, Name, Source),
+    /// Answered with [`Described`].
+    Describe(Ino, Source),
+    /// Answered with a page of the entries after the name.
+    List(Ino, Name),
+    /// Answered with the capacity, the free bytes and the cluster's number of files.
+    Usage,
+    /// Answered with the claim's `Durability`.
+    Durability,
+    /// Checks that the volume has room for so many more bytes and the disk for a piece. Answered with the free bytes.
+    Room(u64),
+    /// A range within a piece of this size. Answered with `Located`.
+    Locate(Hash, u32, Range<u32>),
+    /// Stores the scratch file of this name as a piece of the file. Answered with its hash.
+    StorePiece(Ino, String),
+    /// Stores small pieces on the nodes of this file.
+    StoreSmall(Ino, Vec<ByteBuf>),
+    /// Reserves a name, and may ask for a lease whose ID is `ino`. Answered with [`Reserved`], or with none if the
+    /// cluster cannot reserve.
+    Reserve {
+        mount: u64,
+        ino: Ino,
+        parent: Ino,
+        name: Name,
+        lease: bool,
+    },
+    /// Answered with the `Outcome`.
+    Batch {
+        session: Session,
+        operations: Vec<Operation>,
+        new: Vec<Hash>,
+    },
+    /// Answered with a lock that prevents this one.
+    Conflict(Ino, Lock),
+    /// Answered once no lock prevents this one, or after a while.
+    AwaitUnlock(Ino, Lock),
+    Notify(Notice),
+
+    // Only a mount process of release 0.2.0 sends the following.
     /// Answered with the inode, its content replaced by zeros of the same size.
     Lookup(Ino, Name),
     /// Answered like `Lookup`.
     Stat(Ino),
     /// Answered with the whole inode as the leader has it.
     Open(Ino),
-    /// Answered with a page of the entries after the name.
-    List(Ino, Name),
-    /// Answered with the capacity, the free bytes and the cluster's number of files.
-    Usage,
-    /// Checks that the volume has room for so many more bytes and the disk for a piece. Answered with the free bytes.
-    Room(u64),
     /// Answered with the path of a local copy.
     Fetch(Hash),
-    /// Stores the scratch file of this name as a piece. Answered with its hash.
+    /// Like `StorePiece`.
     Store(String),
     /// Answered with the inode that the operation changed, if it still exists.
-    Commit { session: Session, op: Box<FileOp>, new: Vec<Hash> },
+    Commit {
+        session: Session,
+        op: Box<FileOp>,
+        new: Vec<Hash>,
+    },
 }

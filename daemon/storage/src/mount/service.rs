@@ -1,54 +1,33 @@
 //! The daemon's answers to the mount process.
 
-use super::protocol::{Call, PAGE, Query, SCRATCH};
+use super::protocol::{Call, Described, Notice, PAGE, Query, Reserved, SCRATCH, Source};
 use super::socket::Stream;
 use crate::Storage;
+use crate::blobs::{Payload, Room, seed_of, small_pieces};
 use crate::disk::{Disk, hash_file};
 use crate::peers::FRAME_BYTES;
-use crate::storage::blocking;
+use crate::storage::{blocking, new_ino};
 use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_sched::state::Key;
-use gaggle_sched::storage::{Error, Extent, FileOp, Hash, Ino, Inode, Kind, Name, Session, Tree};
+use gaggle_sched::storage::{
+    Durability, Error, Extent, FileOp, Hash, Ino, Inode, Kind, Lock, Name, NodeId, Operation, Outcome,
+    Rejection, Session, Tree, pieces_of,
+};
 use serde::Serialize;
+use serde_bytes::ByteBuf;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// An append waits this long for the join that it sets off.
 const JOIN_WITHIN: Duration = Duration::from_secs(5);
+/// A mount that still waits for a lock asks again after this time.
+const AWAIT_UNLOCK: Duration = Duration::from_secs(5);
 
 pub async fn serve(storage: Arc<Storage>, mut stream: Stream) -> io::Result<()> {
     loop {
         let Call { pod, volume, query } = read_frame(&mut stream, FRAME_BYTES).await?;
-        let (mount, to) = (Mount { storage: &storage, pod, volume }, &mut stream);
-        match query {
-            Query::Lookup(parent, name) => {
-                mount.answer(to, mount.stat(|tree| tree.lookup(parent, &name)).await).await
-            }
-            Query::Stat(ino) => mount.answer(to, mount.stat(|tree| tree.inode(ino)).await).await,
-            Query::Open(ino) => {
-                storage.catch_up().await;
-                mount.answer(to, mount.read(|tree| tree.inode(ino))).await
-            }
-            Query::List(ino, after) => mount.answer(to, mount.list(ino, &after).await).await,
-            Query::Usage => {
-                let files = storage.read(|records| records.file_count());
-                mount
-                    .answer(
-                        to,
-                        mount.read(|tree| tree.room(0)).map(|(capacity, free)| (capacity, free, files)),
-                    )
-                    .await
-            }
-            Query::Room(bytes) => mount.answer(to, mount.room(bytes).await).await,
-            Query::Fetch(hash) => {
-                mount.answer(to, storage.fetch_piece(hash).await.map(|path| path.into_os_string())).await
-            }
-            Query::Store(name) => mount.answer(to, mount.store(&name).await).await,
-            Query::Commit { session, op, new } => {
-                mount.answer(to, mount.commit(session, *op, &new).await).await
-            }
-        }?;
+        Mount { storage: &storage, pod, volume }.serve(query, &mut stream).await?;
     }
 }
 
@@ -59,6 +38,95 @@ struct Mount<'a> {
 }
 
 impl Mount<'_> {
+    async fn serve(&self, query: Query, to: &mut Stream) -> io::Result<()> {
+        let storage = self.storage;
+        if self.depends_on_own_commits(&query) {
+            storage.unapplied.wait(&self.pod).await;
+        }
+        match query {
+            Query::Find(parent, name, source) => {
+                self.answer(to, self.describe(source, |tree| tree.lookup(parent, &name)).await).await
+            }
+            Query::Describe(ino, source) => {
+                self.answer(to, self.describe(source, |tree| tree.inode(ino)).await).await
+            }
+            Query::List(ino, after) => self.answer(to, self.list(ino, &after).await).await,
+            Query::Usage => {
+                let files = storage.read(|records| records.file_count());
+                self.answer(
+                    to,
+                    self.read(|tree| tree.room(0)).map(|(capacity, free)| (capacity, free, files)),
+                )
+                .await
+            }
+            Query::Durability => self.answer(to, Ok(self.durability())).await,
+            Query::Room(bytes) => self.answer(to, self.room(bytes).await).await,
+            Query::Locate(hash, size, range) => {
+                self.answer(to, storage.fetch_range(hash, size, range).await).await
+            }
+            Query::StorePiece(ino, name) => self.answer(to, self.store_piece(ino, &name).await).await,
+            Query::StoreSmall(ino, pieces) => self.answer(to, self.store_small(ino, pieces).await).await,
+            Query::Reserve { mount, ino, parent, name, lease } => {
+                let mut operations = vec![Operation::Reserve { mount, ino, parent, name }];
+                operations.extend(lease.then_some(Operation::Lease { mount, id: ino, directory: parent }));
+                self.answer(to, self.reserve(parent, &operations).await).await
+            }
+            Query::Batch { session, operations, new } => {
+                self.answer(to, Ok(self.commit(session, &operations, &new).await)).await
+            }
+            Query::Conflict(ino, lock) => {
+                storage.catch_up().await;
+                self.answer(to, Ok(self.conflict(ino, &lock))).await
+            }
+            Query::AwaitUnlock(ino, lock) => {
+                let mut revisions = storage.config.view.subscribe();
+                let unlocked = async {
+                    while self.conflict(ino, &lock).is_some() && revisions.changed().await.is_ok() {}
+                };
+                let _ = tokio::time::timeout(AWAIT_UNLOCK, unlocked).await;
+                self.answer(to, Ok(())).await
+            }
+            Query::Notify(notice) => {
+                self.notify(notice);
+                self.answer(to, Ok(())).await
+            }
+            Query::Lookup(parent, name) => {
+                let found = self.describe(Source::Replica, |tree| tree.lookup(parent, &name)).await;
+                self.answer(to, found.map(without_content)).await
+            }
+            Query::Stat(ino) => {
+                self.answer(
+                    to,
+                    self.describe(Source::Replica, |tree| tree.inode(ino)).await.map(without_content),
+                )
+                .await
+            }
+            Query::Open(ino) => {
+                let found = self.describe(Source::Leader, |tree| tree.inode(ino)).await;
+                self.answer(to, found.map(|found| found.inode)).await
+            }
+            Query::Fetch(hash) => {
+                self.answer(to, storage.fetch_piece(hash).await.map(|path| path.into_os_string())).await
+            }
+            Query::Store(name) => self.answer(to, self.store_piece(new_ino(), &name).await).await,
+            Query::Commit { session, op, new } => {
+                self.answer(to, self.commit_one(session, *op, &new).await).await
+            }
+        }
+    }
+
+    /// The exceptions are the queries with which a pod writes one new file after another.
+    fn depends_on_own_commits(&self, query: &Query) -> bool {
+        match query {
+            Query::Find(parent, name, Source::Lease) => {
+                self.storage.unapplied.may_create(&self.pod, name)
+                    || self.read(|tree| tree.lookup(*parent, name).is_ok())
+            }
+            Query::StoreSmall(..) | Query::Batch { .. } => false,
+            _ => true,
+        }
+    }
+
     async fn answer<T: Serialize>(&self, to: &mut Stream, answer: Result<T, Error>) -> io::Result<()> {
         if let Err(error) = &answer {
             self.storage.report(&self.pod, error);
@@ -70,18 +138,21 @@ impl Mount<'_> {
         self.storage.read(|records| read(records.tree(&self.volume)))
     }
 
-    async fn stat(&self, find: impl Fn(Tree) -> Result<Inode, Error>) -> Result<Inode, Error> {
-        let inode = match self.read(&find) {
-            Ok(inode) => inode,
-            Err(_) => {
+    /// What the replica lacks is looked for again once it has caught up.
+    async fn describe(
+        &self,
+        source: Source,
+        find: impl Fn(Tree) -> Result<Inode, Error>,
+    ) -> Result<Described, Error> {
+        let describe =
+            || self.read(|tree| find(tree).map(|inode| Described { links: tree.links(inode.ino), inode }));
+        match (source, describe()) {
+            (Source::Lease, found) | (Source::Replica, found @ Ok(_)) => found,
+            _ => {
                 self.storage.catch_up().await;
-                self.read(&find)?
+                describe()
             }
-        };
-        let (size, step) = (inode.size(), u64::from(u32::MAX));
-        let zeros =
-            (0..size.div_ceil(step)).map(|index| Extent::Zeros((size - index * step).min(step) as u32));
-        Ok(Inode { extents: zeros.collect(), ..inode })
+        }
     }
 
     async fn list(&self, ino: Ino, after: &Name) -> Result<Vec<(Name, Ino, Kind)>, Error> {
@@ -91,28 +162,136 @@ impl Mount<'_> {
         self.read(|tree| tree.directory(ino).map(|_| tree.entries(ino, after).take(PAGE).collect()))
     }
 
+    fn durability(&self) -> Durability {
+        self.storage
+            .read(|records| records.volume(&self.volume).map(|volume| records.durability(&volume)))
+            .unwrap_or_default()
+    }
+
     async fn room(&self, bytes: u64) -> Result<u64, Error> {
-        self.storage.disk.run(Disk::check_room).await?;
+        self.storage.with_room(Disk::check_room).await?;
         self.read(|tree| tree.room(bytes)).map(|(_, free)| free)
     }
 
-    async fn store(&self, name: &str) -> Result<Hash, Error> {
-        let path = self.storage.config.dir.join(SCRATCH).join(name);
-        let (hash, path) = blocking(move || hash_file(&path).map(|hash| (hash, path))).await?;
-        self.storage.store_piece(&path, hash).await.map(|()| hash)
+    /// This node keeps a copy until the commit: after a restart of the daemon, nothing else says where the pieces are.
+    async fn order(&self, ino: Ino) -> Vec<NodeId> {
+        let me = self.storage.config.id;
+        let preferred = || {
+            let first = self.read(|tree| pieces_of(&tree.inode(ino).ok()?.extents).next());
+            let mut nodes = first
+                .and_then(|(hash, _)| self.storage.read(|records| records.holders(hash)))
+                .unwrap_or_default();
+            nodes.push(me);
+            nodes
+        };
+        let mut order = self.storage.order_for_file(seed_of(ino), preferred).await;
+        order.insert(0, me);
+        order
     }
 
-    async fn commit(&self, session: Session, op: FileOp, new: &[Hash]) -> Result<Option<Inode>, Error> {
-        let (ino, appends) = (op.ino(), matches!(op, FileOp::Append { .. }));
-        self.storage.commit(&self.volume, Some(session), op, new).await?;
-        let inode = || self.read(|tree| tree.inode(ino?).ok());
-        if appends && let Some(inode) = inode() {
-            let joined =
-                tokio::time::timeout(JOIN_WITHIN, self.storage.join_tail(&self.volume, &inode)).await;
-            if !matches!(joined, Ok(Ok(()))) {
-                tracing::debug!(?joined, "small extents were not joined; the next append tries again");
+    async fn store_piece(&self, ino: Ino, name: &str) -> Result<Hash, Error> {
+        let path = self.storage.config.dir.join(SCRATCH).join(name);
+        let (hash, path) = blocking(move || hash_file(&path).map(|hash| (hash, path))).await?;
+        self.storage
+            .store(&Payload::Piece(hash, &path), &self.order(ino).await, Room::Granted)
+            .await
+            .map(|_| hash)
+    }
+
+    async fn store_small(&self, ino: Ino, pieces: Vec<ByteBuf>) -> Result<(), Error> {
+        self.storage
+            .store(&Payload::Small(small_pieces(pieces)), &self.order(ino).await, Room::Granted)
+            .await
+            .map(drop)
+    }
+
+    /// `operations` are the reservation, and perhaps a lease.
+    async fn reserve(&self, parent: Ino, operations: &[Operation]) -> Result<Option<Reserved>, Error> {
+        if !self.storage.is_upgraded() {
+            return Ok(None);
+        }
+        match self.storage.commit_all(&self.volume, None, operations, &[]).await {
+            Outcome { done: 0, rejection: Some(Rejection::NeedsUpgrade) } => Ok(None),
+            Outcome { done: 0, rejection: Some(rejection) } => Err(rejection.into()),
+            Outcome { done, .. } => Ok(Some(Reserved {
+                directory: self.read(|tree| tree.directory(parent))?,
+                is_leased: done > 1,
+            })),
+        }
+    }
+
+    async fn commit(&self, session: Session, operations: &[Operation], new: &[Hash]) -> Outcome {
+        let outcome = self.storage.commit_all(&self.volume, Some(session), operations, new).await;
+        if let Some(Rejection::Failed(error)) = &outcome.rejection {
+            self.storage.report(&self.pod, error);
+        }
+        for operation in &operations[..outcome.done] {
+            if let Operation::File(FileOp::Append { ino, .. }) = operation
+                && let Ok(inode) = self.read(|tree| tree.inode(*ino))
+            {
+                let joined =
+                    tokio::time::timeout(JOIN_WITHIN, self.storage.join_tail(&self.volume, &inode)).await;
+                if !matches!(joined, Ok(Ok(()))) {
+                    tracing::debug!(?joined, "small extents were not joined; the next append tries again");
+                }
             }
         }
-        Ok(inode())
+        outcome
     }
+
+    async fn commit_one(&self, session: Session, op: FileOp, new: &[Hash]) -> Result<Option<Inode>, Error> {
+        if session.number == 1 {
+            let message = "release 0.2.0 still serves this node's mounts, so locks hold only within this pod; it exits \
+                           once no pod on the node uses a shared volume";
+            self.storage.warn(&self.pod, "VolumeNeedsUpgrade", message.into());
+        }
+        let ino = op.ino();
+        let outcome = self.commit(session, &[Operation::File(op)], new).await;
+        self.storage.unapplied.wait(&self.pod).await;
+        match outcome.rejection {
+            Some(rejection) => Err(rejection.into()),
+            None => Ok(self.read(|tree| tree.inode(ino?).ok())),
+        }
+    }
+
+    fn conflict(&self, ino: Ino, lock: &Lock) -> Option<Lock> {
+        self.storage.read(|records| records.locks(&self.volume, ino).conflict(lock))
+    }
+
+    fn notify(&self, notice: Notice) {
+        let upgrade = Rejection::NeedsUpgrade;
+        let (reason, message) = match notice {
+            Notice::Overwritten(ino) => {
+                let name = self.name_of(ino).unwrap_or_else(|| "a file".into());
+                (
+                    "VolumeWriteConflict",
+                    format!("this pod rewrote {name} while another pod changed it; this pod's version stays"),
+                )
+            }
+            Notice::LocalLocks => {
+                ("VolumeNeedsUpgrade", format!("locks hold only within this pod: {upgrade}"))
+            }
+            Notice::NoHardLinks => ("VolumeNeedsUpgrade", format!("cannot create a hard link: {upgrade}")),
+            Notice::Blocked(why) => (
+                "VolumeError",
+                format!(
+                    "a file could not be saved ({why}); until the pod is replaced, it can only read and remove files"
+                ),
+            ),
+        };
+        self.storage.warn(&self.pod, reason, message);
+    }
+
+    fn name_of(&self, ino: Ino) -> Option<String> {
+        let (name, ..) =
+            self.read(|tree| tree.entries(tree.inode(ino).ok()?.parent, b"").find(|entry| entry.1 == ino))?;
+        Some(format!("{:?}", String::from_utf8_lossy(&name)))
+    }
+}
+
+fn without_content(Described { inode, .. }: Described) -> Inode {
+    let size = inode.size();
+    let step = u64::from(u32::MAX);
+    let zeros = (0..size.div_ceil(step)).map(|index| Extent::Zeros((size - index * step).min(step) as u32));
+    Inode { extents: zeros.collect(), ..inode }
 }

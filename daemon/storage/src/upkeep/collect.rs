@@ -3,16 +3,15 @@
 
 use super::repair::Policy;
 use crate::Storage;
+use crate::storage::{load_json, save_json};
 use gaggle_sched::state::{Expect, Write};
 use gaggle_sched::storage::{
     ARTIFACTS, CONFLICTS_PREFIX, Clock, Error, FileOp, Garbage, Hash, Ino, LOGS, ROOT, Records, Request,
 };
 use std::collections::{HashMap, HashSet};
 use std::fs;
-use std::io;
 use std::time::{Duration, Instant};
 
-const RECORDS_PER_TRANSACTION: usize = 512;
 /// How long a node spares its unrecorded pieces while commits that it has seen are missing from the cluster's state.
 const AWAIT_MERGE: Duration = Duration::from_hours(14 * 24);
 
@@ -41,10 +40,8 @@ impl Collector {
                 }
             }
         }
-        for writes in deletions.chunks(RECORDS_PER_TRANSACTION) {
-            if !storage.is_leader() || storage.config.propose.propose(writes.to_vec().into()).await.is_err() {
-                break;
-            }
+        if storage.is_leader() {
+            storage.delete_garbage(&deletions).await;
         }
         self.since = garbage.into_iter().map(|(since, item)| (item, since)).collect();
         if storage.is_leader() {
@@ -89,21 +86,14 @@ pub fn sweep_disk(
 /// belong to files that a merge has yet to bring back.
 fn has_all_seen_commits(storage: &Storage, clock: &Clock) -> bool {
     let file = storage.config.dir.join("seen.json");
-    let seen: Clock =
-        fs::read(&file).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
+    let seen: Clock = load_json(&file).unwrap_or_default();
     let age = || fs::metadata(&file).ok()?.modified().ok()?.elapsed().ok();
     if !clock.contains_all(&seen) && age().is_none_or(|age| age < AWAIT_MERGE) {
         return false;
     }
-    let save = || {
-        let mut new = tempfile::NamedTempFile::new_in(&storage.config.dir)?;
-        serde_json::to_writer(&mut new, clock)?;
-        new.as_file().sync_data()?;
-        io::Result::Ok(new.persist(&file)?)
-    };
     // The sweep goes on after a failure: it is what frees a full disk.
     if (*clock != seen || age().is_none_or(|age| age > AWAIT_MERGE / 14))
-        && let Err(error) = save()
+        && let Err(error) = save_json(&file, clock)
     {
         tracing::warn!(%error, file = %file.display(), "cannot write a file");
     }

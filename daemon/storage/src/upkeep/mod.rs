@@ -1,13 +1,19 @@
-//! Background work: repair of missing copies and garbage collection. Both run only with quorum and outside merges.
+//! Background work. Repair of missing copies and garbage collection run only with quorum and outside merges.
 
 mod collect;
+mod deleted;
+mod local;
 mod repair;
+
+pub use local::{keep_disk, scrub};
 
 use crate::Storage;
 use crate::storage::blocking;
 use collect::Collector;
-use gaggle_sched::storage::{Error, Records, Survey};
+use gaggle_sched::storage::{Demand, Error, Records, Survey};
+use nix::time::ClockId;
 use std::collections::HashSet;
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,12 +25,14 @@ const MAX_REPAIRS: usize = 2048;
 
 pub async fn run(storage: Arc<Storage>) {
     let mut collector = Collector::default();
+    let mut arrivals = repair::Arrivals::default();
     let shortest = PAUSE.min(storage.config.grace / 8);
     let mut pause = shortest;
     loop {
         tokio::time::sleep(pause).await;
-        storage.forget_old_copies();
-        pause = match pass(&storage, &mut collector).await {
+        let pieces = storage.read(|records| records.piece_count());
+        let is_busy = arrivals.is_busy(pieces, Instant::now(), storage.config.grace / 2);
+        pause = match pass(&storage, &mut collector, is_busy).await {
             Ok(wanted) => wanted.clamp(shortest, storage.config.grace / 4),
             Err(error) => {
                 tracing::warn!(%error, "storage upkeep failed; will retry");
@@ -34,8 +42,13 @@ pub async fn run(storage: Arc<Storage>) {
     }
 }
 
+/// Elapsed time would count the wait for a busy disk, and so put repairs off by minutes.
+fn thread_cpu_time() -> io::Result<Duration> {
+    Ok(ClockId::CLOCK_THREAD_CPUTIME_ID.now()?.into())
+}
+
 /// Returns how long to pause.
-async fn pass(storage: &Arc<Storage>, collector: &mut Collector) -> Result<Duration, Error> {
+async fn pass(storage: &Arc<Storage>, collector: &mut Collector, is_busy: bool) -> Result<Duration, Error> {
     if storage.config.cluster.leader().is_none() || storage.config.cluster.is_merging() {
         // All grace periods start again.
         *collector = Collector::default();
@@ -45,24 +58,34 @@ async fn pass(storage: &Arc<Storage>, collector: &mut Collector) -> Result<Durat
             .await
             .map(|()| Duration::ZERO);
     }
-    let (began, this) = (Instant::now(), storage.clone());
-    let (repairs, garbage) = blocking(move || {
+    storage.forget_old_copies();
+    let this = storage.clone();
+    let (repairs, garbage, scan) = blocking(move || {
+        let began = thread_cpu_time()?;
         let snapshot = this.snapshot();
-        let (records, local) = (Records(&snapshot), this.disk.list()?);
-        let survey = Survey::of(records)?;
-        let (used, peers) = (survey.pieces(), this.config.cluster.peers());
-        let policy =
-            repair::Policy { me: this.config.id, peers: &peers, replace_after: this.config.grace / 2 };
-        let repairs = used.iter().filter_map(|hash| {
-            Some((*hash, policy.repair(*hash, &records.holders(*hash)?, local.contains(hash))?))
+        let records = Records(&snapshot);
+        let local = this.disk.list()?;
+        let peers = this.config.cluster.peers();
+        let policy = repair::Policy {
+            me: this.config.id,
+            peers: &peers,
+            replace_after: this.config.grace / 2,
+            is_upgraded: records.is_upgraded(),
+            is_busy,
+        };
+        let repairs = Demand::of(records)?.into_iter().filter_map(|(hash, demand)| {
+            Some((hash, demand, policy.repair(hash, demand, &records.holders(hash)?, local.contains(&hash))?))
         });
         let repairs: Vec<_> = repairs.take(MAX_REPAIRS).collect();
         collect::sweep_disk(&this, records, local, &policy)?;
-        Ok::<_, Error>((repairs, if this.is_leader() { survey.garbage(records) } else { Vec::new() }))
+        let garbage = if this.is_leader() { Survey::of(records)?.garbage(records) } else { Vec::new() };
+        Ok::<_, Error>((repairs, garbage, thread_cpu_time()? - began))
     })
     .await?;
-    let scan = began.elapsed();
     collector.collect(storage, garbage).await;
+    if storage.is_leader() {
+        storage.expire_deleted_volumes().await;
+    }
     let repaired = repair::run(storage, repairs).await;
     Ok(if repaired > 0 { Duration::ZERO } else { scan * PAUSE_PER_SCAN })
 }

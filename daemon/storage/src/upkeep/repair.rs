@@ -1,16 +1,16 @@
 //! Keeping enough copies of each piece. Every node decides from its own replica what it has to do.
 
-use crate::storage::blocking;
+use crate::blobs::{Payload, Room, WRITTEN_COPIES};
 use crate::{Peer, Storage};
 use futures::{StreamExt, stream};
-use gaggle_sched::storage::{Error, Hash, NodeId, Records, Request, Survey, rank};
+use gaggle_sched::storage::{Demand, Error, Hash, NodeId, Request, rank};
 use std::time::{Duration, Instant};
 
 /// With this many nodes switched on, each piece gets a third copy.
 const THIRD_COPY_FROM: usize = 5;
+/// Further copies are dropped, unless a claim asks for them.
 const MAX_COPIES: usize = 3;
 const PARALLEL: usize = 2;
-const PROGRESS_EVERY: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
@@ -20,14 +20,34 @@ pub enum Repair {
     Offer,
     /// Record that this node's copy is gone.
     Withdraw,
-    /// Give up a surplus copy.
-    Drop,
+    /// Give up a surplus copy, if so many others remain.
+    Drop(usize),
+}
+
+/// Whether new data is arriving anywhere in the cluster, judged by its number of pieces at each scan.
+#[derive(Default)]
+pub struct Arrivals {
+    pieces: Option<usize>,
+    since: Option<Instant>,
+}
+
+impl Arrivals {
+    /// It is not busy any more once data has arrived without a pause for `limit`.
+    pub fn is_busy(&mut self, pieces: usize, now: Instant, limit: Duration) -> bool {
+        let has_grown = self.pieces.replace(pieces).is_some_and(|before| pieces > before);
+        self.since = has_grown.then(|| self.since.unwrap_or(now));
+        self.since.is_some_and(|since| now - since < limit)
+    }
 }
 
 pub struct Policy<'a> {
     pub me: NodeId,
     pub peers: &'a [Peer],
     pub replace_after: Duration,
+    /// Otherwise this node must decide as release 0.2.0 does, or the two would undo or await each other's repairs.
+    pub is_upgraded: bool,
+    /// Copies beyond the second are left for later.
+    pub is_busy: bool,
 }
 
 impl Policy<'_> {
@@ -35,7 +55,7 @@ impl Policy<'_> {
         self.peers.iter().filter(|peer| peer.is_reachable() && holders.contains(&peer.id)).map(|peer| peer.id)
     }
 
-    pub fn repair(&self, hash: Hash, holders: &[NodeId], is_here: bool) -> Option<Repair> {
+    pub fn repair(&self, hash: Hash, demand: Demand, holders: &[NodeId], is_here: bool) -> Option<Repair> {
         match (holders.contains(&self.me), is_here) {
             (false, false) => return None,
             (true, false) => return Some(Repair::Withdraw),
@@ -43,24 +63,35 @@ impl Policy<'_> {
             (true, true) => {}
         }
         let usable = || self.peers.iter().filter(|peer| peer.is_reachable() && peer.takes_copies);
-        let wanted = if usable().count() >= THIRD_COPY_FROM { MAX_COPIES } else { 2 };
+        // One node repairs all pieces of a file, and so sends them to the same nodes.
+        let seed = if self.is_upgraded { demand.first } else { hash };
+        let asked = if self.is_upgraded { demand.copies } else { WRITTEN_COPIES };
+        let wanted = match asked {
+            0 => 0,
+            _ if usable().count() >= THIRD_COPY_FROM => asked.max(MAX_COPIES),
+            _ => asked,
+        };
+        let most = wanted.max(MAX_COPIES);
         let counts = |peer: &&Peer| {
             holders.contains(&peer.id) && peer.away.is_none_or(|away| away < self.replace_after)
         };
         let position =
-            || self.reachable(holders).filter(|node| rank(hash, *node) < rank(hash, self.me)).count();
+            || self.reachable(holders).filter(|node| rank(seed, *node) < rank(seed, self.me)).count();
         match self.peers.iter().filter(counts).count() {
+            copies if copies < wanted && copies >= WRITTEN_COPIES && self.is_busy => None,
             copies if copies < wanted => {
                 (usable().any(|peer| !holders.contains(&peer.id)) && position() == 0).then_some(Repair::Copy)
             }
-            copies => (copies > MAX_COPIES && position() >= MAX_COPIES).then_some(Repair::Drop),
+            copies => (copies > most && position() >= most).then_some(Repair::Drop(most)),
         }
     }
 }
 
 /// Returns how many repairs succeeded.
-pub async fn run(storage: &Storage, repairs: Vec<(Hash, Repair)>) -> usize {
-    let outcomes = stream::iter(repairs).map(|(hash, repair)| storage.repair(hash, repair));
+pub async fn run(storage: &Storage, repairs: Vec<(Hash, Demand, Repair)>) -> usize {
+    // A node that stops needs its link for the handover, and then to give up its vote.
+    let repairs = repairs.into_iter().take_while(|_| !storage.statuses.is_leaving());
+    let outcomes = stream::iter(repairs).map(|(hash, demand, repair)| storage.repair(hash, demand, repair));
     let outcomes: Vec<_> = outcomes.buffer_unordered(PARALLEL).collect().await;
     if let Some(Err(error)) = outcomes.iter().find(|outcome| outcome.is_err()) {
         tracing::warn!(%error, "cannot restore all missing copies of volume data; will retry");
@@ -68,51 +99,67 @@ pub async fn run(storage: &Storage, repairs: Vec<(Hash, Repair)>) -> usize {
     outcomes.iter().flatten().count()
 }
 
+fn no_quorum() -> Error {
+    Error::Io("the cluster has no quorum".into())
+}
+
 impl Storage {
-    async fn repair(&self, hash: Hash, repair: Repair) -> Result<(), Error> {
-        let no_quorum = || Error::Io("the cluster has no quorum".into());
-        self.config.cluster.leader().ok_or_else(no_quorum)?;
+    async fn repair(&self, hash: Hash, demand: Demand, repair: Repair) -> Result<(), Error> {
         let me = vec![self.config.id];
-        let is_here = self.disk.run(move |disk| Ok(disk.renew(hash))).await?;
-        let (add, remove, keep) = match repair {
-            _ if !is_here => (Vec::new(), me, 0),
-            Repair::Offer | Repair::Withdraw => (me, Vec::new(), 0),
-            Repair::Drop => (Vec::new(), me, MAX_COPIES),
+        match repair {
             Repair::Copy => {
-                let mut holders = self.read(|records| records.holders(hash)).unwrap_or_default();
-                let node = self.copy_to_another(hash, &self.local_piece(hash).await?, &holders).await?;
                 let peers = self.config.cluster.peers();
-                holders.retain(|holder| !peers.iter().any(|peer| peer.id == *holder));
-                (vec![node], holders, 2)
+                let targets = peers.iter().filter(|peer| peer.is_reachable()).map(|peer| peer.id);
+                self.add_copy(hash, demand, &targets.collect::<Vec<_>>()).await
             }
-        };
-        self.try_commit(Request::Holders { hash, add, remove, keep }).await.ok_or_else(no_quorum)?
+            Repair::Drop(keep) => self.change_holders(hash, Vec::new(), me, keep).await,
+            Repair::Offer | Repair::Withdraw => {
+                match self.disk.run(move |disk| Ok(disk.renew(hash))).await? {
+                    true => self.change_holders(hash, me, Vec::new(), 0).await,
+                    false => self.change_holders(hash, Vec::new(), me, 0).await,
+                }
+            }
+        }
     }
 
-    /// Before this node leaves for good: copies the pieces that no other reachable node holds.
-    pub async fn hand_over(&self, progress: &(dyn Fn(String) + Sync)) -> Result<(), Error> {
-        let (snapshot, me, mut others) = (self.snapshot(), self.config.id, self.config.cluster.peers());
-        if others.iter().all(|peer| peer.id == me) {
-            return Ok(());
+    /// Copies a piece from this node to the best of `targets` that takes it. Withdraws a copy that is gone.
+    pub(crate) async fn add_copy(&self, hash: Hash, demand: Demand, targets: &[NodeId]) -> Result<(), Error> {
+        self.config.cluster.leader().ok_or_else(no_quorum)?;
+        let mut failure = Error::Io("no other node is available for a copy".into());
+        if targets.is_empty() {
+            return Err(failure);
         }
-        others.retain(|peer| peer.id != me && peer.is_reachable() && peer.takes_copies);
-        let last = blocking(move || {
-            let is_last = |holders: Vec<NodeId>| {
-                holders.contains(&me) && !others.iter().any(|peer| holders.contains(&peer.id))
-            };
-            let mut pieces = Survey::of(Records(&snapshot))?.pieces();
-            pieces.retain(|hash| Records(&snapshot).holders(*hash).is_some_and(is_last));
-            Ok::<_, Error>(pieces)
-        });
-        let (last, mut next_report) = (last.await?, Instant::now());
-        for (done, hash) in last.iter().enumerate() {
-            if Instant::now() >= next_report {
-                progress(format!("copying volume data to other nodes: {done} of {} pieces", last.len()));
-                next_report = Instant::now() + PROGRESS_EVERY;
+        if !self.disk.run(move |disk| Ok(disk.renew(hash))).await? {
+            return self.change_holders(hash, Vec::new(), vec![self.config.id], 0).await;
+        }
+        let path = self.local_piece(hash).await?;
+        let holders = |hash| self.read(|records| records.holders(hash)).unwrap_or_default();
+        let order = self.order_for_file(demand.first, || holders(demand.first)).await;
+        let mut holders = holders(hash);
+        for peer in self.candidates(&order) {
+            if peer.id == self.config.id || holders.contains(&peer.id) || !targets.contains(&peer.id) {
+                continue;
             }
-            self.repair(*hash, Repair::Copy).await?;
+            match self.send(&Payload::Piece(hash, &path), &peer, None, Room::Check).await {
+                Ok(()) => {
+                    let members = self.config.cluster.peers();
+                    holders.retain(|holder| members.iter().all(|member| member.id != *holder));
+                    return self.change_holders(hash, vec![peer.id], holders, WRITTEN_COPIES).await;
+                }
+                Err(error) => failure = error,
+            }
         }
-        Ok(())
+        Err(failure)
+    }
+
+    async fn change_holders(
+        &self,
+        hash: Hash,
+        add: Vec<NodeId>,
+        remove: Vec<NodeId>,
+        keep: usize,
+    ) -> Result<(), Error> {
+        self.try_commit(Request::Holders { hash, add, remove, keep }).await.ok_or_else(no_quorum)?
     }
 }
 
@@ -120,8 +167,25 @@ impl Storage {
 mod tests {
     use super::*;
 
+    #[derive(Clone, Copy, PartialEq)]
+    enum Cluster {
+        Quiet,
+        Busy,
+        Mixed,
+    }
+
     /// The repairs that all reachable nodes decide on. `away` gives each node's absence in minutes.
     fn decided(away: &[u64], holders: &[u64], on_disk: &[u64]) -> Vec<Repair> {
+        decided_for(2, Cluster::Quiet, away, holders, on_disk)
+    }
+
+    fn decided_for(
+        copies: usize,
+        cluster: Cluster,
+        away: &[u64],
+        holders: &[u64],
+        on_disk: &[u64],
+    ) -> Vec<Repair> {
         let peer = |(id, minutes): (u64, &u64)| Peer {
             id: NodeId(id),
             name: id.to_string(),
@@ -131,9 +195,18 @@ mod tests {
         };
         let peers: Vec<Peer> = (0..).zip(away).map(peer).collect();
         let holders: Vec<NodeId> = holders.iter().copied().map(NodeId).collect();
+        let is_upgraded = cluster != Cluster::Mixed;
+        let is_busy = cluster == Cluster::Busy;
         let decide = |me: &Peer| {
-            let policy = Policy { me: me.id, peers: &peers, replace_after: Duration::from_mins(10) };
-            policy.repair(Hash([1; 32]), &holders, on_disk.contains(&me.id.0))
+            let policy = Policy {
+                me: me.id,
+                peers: &peers,
+                replace_after: Duration::from_mins(10),
+                is_upgraded,
+                is_busy,
+            };
+            let demand = Demand { first: Hash([2; 32]), copies, mtime_ns: 0 };
+            policy.repair(Hash([1; 32]), demand, &holders, on_disk.contains(&me.id.0))
         };
         peers.iter().filter(|peer| peer.is_reachable()).filter_map(decide).collect()
     }
@@ -145,9 +218,39 @@ mod tests {
         assert_eq!(decided(&[0, 0], &[0, 7], &[0]), [Repair::Copy], "a holder has left the cluster");
         assert_eq!(decided(&[0, 11], &[0, 1], &[0, 1]), [], "no node could take a copy");
         assert_eq!(decided(&[0; 5], &[0, 1], &[0, 1]), [Repair::Copy], "the third copy");
-        assert_eq!(decided(&[0; 5], &[0, 1, 2, 3], &[0, 1, 2, 3]), [Repair::Drop]);
+        assert_eq!(decided(&[0; 5], &[0, 1, 2, 3], &[0, 1, 2, 3]), [Repair::Drop(3)]);
         assert_eq!(decided(&[0, 0, 0, 1], &[0, 1, 2, 3], &[0, 1, 2, 3]), []);
         assert_eq!(decided(&[0, 0], &[0, 1], &[0]), [Repair::Withdraw]);
         assert_eq!(decided(&[0, 0], &[7], &[1]), [Repair::Offer], "a disk returns under a new key");
+    }
+
+    #[test]
+    fn third_copies_wait_while_data_arrives_but_not_for_ever() {
+        assert_eq!(decided_for(2, Cluster::Busy, &[0; 5], &[0, 1], &[0, 1]), []);
+        assert_eq!(decided_for(2, Cluster::Busy, &[0; 5], &[0], &[0]), [Repair::Copy]);
+        let start = Instant::now();
+        let mut arrivals = Arrivals::default();
+        let scans = [(5, 0), (6, 1), (6, 2), (7, 3), (8, 12), (9, 14), (3, 15), (4, 16)];
+        let busy = scans.map(|(pieces, minutes)| {
+            arrivals.is_busy(pieces, start + Duration::from_mins(minutes), Duration::from_mins(10))
+        });
+        assert_eq!(busy, [false, true, false, true, true, false, false, true]);
+    }
+
+    #[test]
+    fn a_claim_gets_the_copies_that_it_asks_for() {
+        let on = [0; 6];
+        assert_eq!(decided_for(4, Cluster::Quiet, &on, &[0, 1, 2], &[0, 1, 2]), [Repair::Copy]);
+        assert_eq!(decided_for(4, Cluster::Quiet, &on, &[0, 1, 2, 3], &[0, 1, 2, 3]), []);
+        assert_eq!(
+            decided_for(4, Cluster::Quiet, &on, &[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4]),
+            [Repair::Drop(4)]
+        );
+        assert_eq!(
+            decided_for(4, Cluster::Mixed, &on, &[0, 1, 2], &[0, 1, 2]),
+            [],
+            "an older node would drop it"
+        );
+        assert_eq!(decided_for(0, Cluster::Quiet, &on, &[0], &[0]), [], "a deleted volume");
     }
 }

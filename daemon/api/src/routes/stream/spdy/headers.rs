@@ -67,7 +67,7 @@ impl Default for Writer {
     fn default() -> Self {
         let mut compress = Compress::new(Compression::fast(), true);
         let set = compress.set_dictionary(&DICTIONARY);
-        debug_assert!(set.is_ok(), "nothing was compressed before it");
+        assert!(set.is_ok(), "nothing was compressed before it");
         Self(compress)
     }
 }

@@ -1,17 +1,21 @@
 //! Pieces on the local disk, each in a file named by its hash.
 //!
 //! `pieces/` holds this node's fsynced copies, `cache/` what it has only read, `damaged/` copies that failed their
-//! hash check, and `incoming/` pieces being received.
+//! hash check, and `incoming/` incomplete pieces. A copy's modification time says when it was last stored, renewed or
+//! scrubbed.
 
+use crate::packs::{Pack, Packs};
+use crate::partial::Partials;
 use crate::storage::{blocking, locked};
 use gaggle_sched::storage::{Error, Hash, PIECE_BYTES};
+use serde_bytes::ByteBuf;
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use tempfile::{NamedTempFile, TempPath};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -24,6 +28,8 @@ const MAX_RESERVE_BYTES: u64 = 10 << 30;
 const MAX_CACHE_BYTES: u64 = 10 << 30;
 /// The cache keeps this much even within the reserve, or reading would stop.
 const MIN_CACHE_BYTES: u64 = 128 << 20;
+/// Small pieces that wait in memory for their files.
+const MAX_PACKED_BYTES: usize = 16 << 20;
 /// An unchanged file is not hashed again within this time.
 const VERIFIED_FOR: Duration = Duration::from_secs(600);
 
@@ -33,8 +39,11 @@ type Stamp = (u64, u64, i64, i64);
 pub struct Disk {
     dir: PathBuf,
     node: String,
+    packs: Packs,
+    packed: Mutex<Packed>,
     verified: Mutex<HashMap<Hash, (Stamp, Instant)>>,
     cache: Mutex<Cache>,
+    pub partials: Partials,
     /// Since when each local copy has been unwanted. Held while a copy is deleted.
     unwanted: Mutex<HashMap<Hash, Instant>>,
 }
@@ -44,6 +53,14 @@ struct Cache {
     bytes: u64,
     /// Last use and size.
     pieces: HashMap<Hash, (Instant, u64)>,
+}
+
+/// The small pieces that have no file yet, each with the pack that it keeps from being deleted.
+#[derive(Default)]
+struct Packed {
+    pieces: HashMap<Hash, (ByteBuf, Arc<Pack>)>,
+    bytes: usize,
+    last_added: Option<Instant>,
 }
 
 /// A piece in a temporary file.
@@ -74,12 +91,25 @@ pub fn empty_directory(dir: &Path) -> io::Result<()> {
 impl Disk {
     pub fn open(dir: &Path, node: &str) -> io::Result<Self> {
         ["cache", "incoming"].iter().try_for_each(|name| empty_directory(&dir.join(name)))?;
-        if !dir.join("pieces").exists() {
-            fs::create_dir(dir.join("pieces"))?;
+        for place in ["pieces", "packs"].map(|name| dir.join(name)).iter().filter(|place| !place.exists()) {
+            fs::create_dir(place)?;
             dir.ancestors().take(2).try_for_each(|parent| File::open(parent)?.sync_all())?;
         }
+        let packs = Packs::open(dir.join("packs"), |hash, bytes| {
+            let path = dir.join("pieces").join(hash.to_string());
+            if fs::read(&path).is_ok_and(|found| found == bytes) { Ok(()) } else { fs::write(path, bytes) }
+        })?;
         let (verified, cache, unwanted) = Default::default();
-        Ok(Self { dir: dir.to_owned(), node: node.to_owned(), verified, cache, unwanted })
+        Ok(Self {
+            dir: dir.to_owned(),
+            node: node.to_owned(),
+            packs,
+            packed: Mutex::default(),
+            verified,
+            cache,
+            partials: Partials::default(),
+            unwanted,
+        })
     }
 
     /// Runs blocking methods from async code.
@@ -93,6 +123,10 @@ impl Disk {
 
     fn path(&self, place: &str, hash: Hash) -> PathBuf {
         self.dir.join(place).join(hash.to_string())
+    }
+
+    pub fn incoming(&self) -> io::Result<NamedTempFile> {
+        NamedTempFile::new_in(self.dir.join("incoming"))
     }
 
     /// Reads up to `limit` bytes into a temporary file.
@@ -120,19 +154,84 @@ impl Disk {
 
     /// Makes a file this node's durable copy of a piece. The file must never be written again.
     pub fn keep(&self, file: &Path, hash: Hash) -> Result<(), Error> {
-        if !self.renew(hash) {
-            File::open(file)?.sync_data()?;
-            match fs::hard_link(file, self.path("pieces", hash)) {
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-                linked => linked?,
-            }
-            self.note_verified(hash, stamp(file)?);
+        if self.renew(hash) {
+            return self.sync(hash);
         }
-        self.sync()
+        File::open(file)?.sync_data()?;
+        match fs::hard_link(file, self.path("pieces", hash)) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return self.sync(hash),
+            linked => linked?,
+        }
+        self.note_verified(hash, stamp(file)?);
+        self.sync_names()
     }
 
-    /// Makes the names of all copies durable.
-    pub fn sync(&self) -> Result<(), Error> {
+    /// Makes durable copies of small pieces, with one sync.
+    pub fn keep_small(&self, pieces: &[(Hash, ByteBuf)]) -> Result<(), Error> {
+        if locked(&self.packed).bytes > MAX_PACKED_BYTES {
+            self.unpack_all()?;
+        }
+        let pack = self.packs.append(pieces)?;
+        pack.sync()?;
+        let mut packed = locked(&self.packed);
+        for (hash, bytes) in pieces {
+            if packed.pieces.insert(*hash, (bytes.clone(), pack.clone())).is_none() {
+                packed.bytes += bytes.len();
+            }
+        }
+        packed.last_added = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Gives a piece that is only in a pack its own file.
+    fn unpack(&self, hash: Hash) -> io::Result<()> {
+        let Some((bytes, _pack)) = locked(&self.packed).pieces.get(&hash).cloned() else { return Ok(()) };
+        let path = self.path("pieces", hash);
+        if !(self.touch_file(hash) && fs::read(&path).is_ok_and(|present| present == *bytes)) {
+            let mut file = self.incoming()?;
+            file.write_all(&bytes)?;
+            file.persist(&path)?;
+        }
+        self.note_verified(hash, stamp(&path)?);
+        let mut packed = locked(&self.packed);
+        if packed.pieces.remove(&hash).is_some() {
+            packed.bytes -= bytes.len();
+        }
+        Ok(())
+    }
+
+    pub fn unpack_all(&self) -> Result<(), Error> {
+        let hashes: Vec<Hash> = locked(&self.packed).pieces.keys().copied().collect();
+        Ok(hashes.into_iter().try_for_each(|hash| self.unpack(hash))?)
+    }
+
+    /// Whether there are pieces to unpack, and none was added for this long.
+    pub fn has_packed_pieces(&self, quiet_for: Duration) -> bool {
+        let packed = locked(&self.packed);
+        !packed.pieces.is_empty() && packed.last_added.is_some_and(|at| at.elapsed() >= quiet_for)
+    }
+
+    /// Syncs the files of small pieces that were stored before the previous call, and deletes their packs.
+    pub fn retire_packs(&self) -> Result<(), Error> {
+        self.unpack_all()?;
+        Ok(self.packs.retire(|hashes| {
+            for hash in hashes {
+                match File::open(self.path("pieces", *hash)) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    file => file?.sync_data()?,
+                }
+            }
+            File::open(self.dir.join("pieces"))?.sync_all()
+        })?)
+    }
+
+    /// Makes an existing copy durable, with its name.
+    pub fn sync(&self, hash: Hash) -> Result<(), Error> {
+        File::open(self.path("pieces", hash))?.sync_data()?;
+        self.sync_names()
+    }
+
+    fn sync_names(&self) -> Result<(), Error> {
         Ok(File::open(self.dir.join("pieces"))?.sync_all()?)
     }
 
@@ -147,7 +246,40 @@ impl Disk {
     /// Whether this node has an intact copy. It then stays for a grace period at least.
     pub fn renew(&self, hash: Hash) -> bool {
         self.protect([hash]);
-        self.verify("pieces", hash).is_some()
+        self.verify("pieces", hash).is_some() && self.touch(hash)
+    }
+
+    /// As [`Disk::renew`], without reading the copy.
+    pub fn touch(&self, hash: Hash) -> bool {
+        locked(&self.packed).pieces.contains_key(&hash) || self.touch_file(hash)
+    }
+
+    fn touch_file(&self, hash: Hash) -> bool {
+        let path = self.path("pieces", hash);
+        let mut unwanted = locked(&self.unwanted);
+        unwanted.remove(&hash);
+        let Ok(before) = stamp(&path) else { return false };
+        // On a disk that has become read-only, the copy is still good and is not deleted either.
+        let _ = File::open(&path).and_then(|file| file.set_modified(SystemTime::now()));
+        if let Some((known, _)) = locked(&self.verified).get_mut(&hash).filter(|(known, _)| *known == before)
+        {
+            *known = stamp(&path).unwrap_or(before);
+        }
+        true
+    }
+
+    /// The size of a copy that has not been stored or renewed for this long.
+    pub fn size_if_older(&self, hash: Hash, age: Duration) -> Option<u64> {
+        let file = fs::metadata(self.path("pieces", hash)).ok()?;
+        // A time far in the future is from a wrong clock.
+        let passed = file.modified().ok()?.elapsed().unwrap_or_else(|future| future.duration());
+        (passed > age).then_some(file.len())
+    }
+
+    /// Deletes a copy, unless a write that is under way may count on it.
+    pub fn delete_if_older(&self, hash: Hash, age: Duration) -> io::Result<()> {
+        let _no_renewal = locked(&self.unwanted);
+        self.size_if_older(hash, age).map_or(Ok(()), |_| fs::remove_file(self.path("pieces", hash)))
     }
 
     /// The file with a piece's verified content.
@@ -159,6 +291,9 @@ impl Disk {
     }
 
     fn verify(&self, place: &str, hash: Hash) -> Option<PathBuf> {
+        if let Err(error) = self.unpack(hash) {
+            tracing::warn!(%error, %hash, "cannot write the file of a packed piece");
+        }
         let path = self.path(place, hash);
         let stamp = stamp(&path).ok()?;
         let known = locked(&self.verified).get(&hash).copied();
@@ -188,6 +323,7 @@ impl Disk {
     }
 
     pub fn cache(&self, piece: Received) -> Result<PathBuf, Error> {
+        self.partials.remove(piece.hash);
         self.shrink_cache()?;
         let path = self.path("cache", piece.hash);
         piece.path.persist(&path).map_err(|error| error.error)?;
@@ -199,11 +335,22 @@ impl Disk {
         Ok(path)
     }
 
-    /// How many bytes must be freed before another piece fits outside the owner's reserve.
-    fn shortage(&self) -> io::Result<u64> {
+    /// The bytes that are left after another piece, outside the owner's reserve. Negative if that piece does not fit.
+    fn headroom(&self) -> io::Result<i64> {
         let disk = nix::sys::statvfs::statvfs(&self.dir)?;
         let reserve = (disk.blocks() * disk.fragment_size() / 10).min(MAX_RESERVE_BYTES);
-        Ok((reserve + u64::from(PIECE_BYTES)).saturating_sub(disk.blocks_available() * disk.fragment_size()))
+        Ok((disk.blocks_available() * disk.fragment_size()) as i64
+            - (reserve + u64::from(PIECE_BYTES)) as i64)
+    }
+
+    fn shortage(&self) -> io::Result<u64> {
+        Ok(self.headroom()?.min(0).unsigned_abs())
+    }
+
+    /// The room for more copies, including what the cache would give up.
+    pub fn free_bytes(&self) -> Result<u64, Error> {
+        let evictable = locked(&self.cache).bytes.saturating_sub(MIN_CACHE_BYTES);
+        Ok(evictable.saturating_add_signed(self.headroom()?))
     }
 
     /// Evicts the least recently used pieces if the cache is too large or the disk too full.
@@ -242,18 +389,26 @@ impl Disk {
 
     /// The pieces of which this node has a durable copy.
     pub fn list(&self) -> io::Result<HashSet<Hash>> {
-        let names = fs::read_dir(self.dir.join("pieces"))?.map(|entry| Ok(entry?.file_name()));
-        names.filter_map(|name| name.map(|name| Hash::from_hex(name.to_str()?)).transpose()).collect()
+        // In this order, a piece that is unpacked meanwhile is in one of the two.
+        let mut hashes: HashSet<Hash> = locked(&self.packed).pieces.keys().copied().collect();
+        for entry in fs::read_dir(self.dir.join("pieces"))? {
+            hashes.extend(entry?.file_name().to_str().and_then(Hash::from_hex));
+        }
+        Ok(hashes)
     }
 
     /// Deletes the copies that every call during `grace` has named as unwanted.
     pub fn sweep(&self, now_unwanted: &HashSet<Hash>, grace: Duration) -> Result<(), Error> {
+        self.partials.remove_unused();
         locked(&self.verified).retain(|_, (_, at)| at.elapsed() < VERIFIED_FOR);
         locked(&self.unwanted).retain(|hash, _| now_unwanted.contains(hash));
         for hash in now_unwanted {
             let mut unwanted = locked(&self.unwanted);
             if unwanted.entry(*hash).or_insert_with(Instant::now).elapsed() > grace {
-                fs::remove_file(self.path("pieces", *hash))?;
+                match fs::remove_file(self.path("pieces", *hash)) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    removed => removed?,
+                }
             }
         }
         Ok(self.shrink_cache()?)
@@ -261,29 +416,4 @@ impl Disk {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_corrupt_copy_is_not_served_and_a_renewed_one_is_not_swept() {
-        let dir = tempfile::tempdir().unwrap();
-        let disk = Disk::open(dir.path(), "n").unwrap();
-        let store = async || {
-            let piece = disk.receive(&b"content"[..], PIECE_BYTES).await.unwrap();
-            disk.keep(&piece.path, piece.hash).unwrap();
-            piece.hash
-        };
-        let hash = store().await;
-        fs::write(disk.find(hash).unwrap(), "corrupted").unwrap();
-        assert_eq!((disk.find(hash), disk.list().unwrap().len()), (None, 0));
-
-        store().await;
-        let grace = Duration::from_secs(5);
-        for (renewed, left) in [(true, 1), (false, 0)] {
-            locked(&disk.unwanted).insert(hash, Instant::now() - 2 * grace);
-            assert!(!renewed || disk.renew(hash));
-            disk.sweep(&HashSet::from([hash]), grace).unwrap();
-            assert_eq!(disk.list().unwrap().len(), left);
-        }
-    }
-}
+mod tests;

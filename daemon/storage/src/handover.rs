@@ -1,0 +1,156 @@
+//! Before a node stops: copying the pieces that no other running node holds, and saying what remains.
+
+use crate::Storage;
+use crate::storage::{blocking, load_json, save_json};
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use gaggle_sched::storage::{ARTIFACTS, Demand, Error, Hash, LOGS, NodeId, Records, Survey};
+use indicatif::HumanBytes;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fmt, fs, io};
+
+const PARALLEL: usize = 8;
+const PROGRESS_EVERY: Duration = Duration::from_secs(3);
+const STATUS_WITHIN: Duration = Duration::from_secs(5);
+const NOTE_FILE: &str = "last-copies.json";
+
+/// The data of which no running node had a copy when this node stopped: its bytes, by what it belongs to.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct LastCopies(BTreeMap<String, u64>);
+
+impl LastCopies {
+    /// Reads what a stopped node has noted in its storage directory. `None` if it holds copies and did not stop cleanly.
+    pub fn noted(dir: &Path) -> Option<Self> {
+        let has_files = |place| fs::read_dir(dir.join(place)).is_ok_and(|mut names| names.next().is_some());
+        let has_copies = has_files("pieces") || has_files("packs");
+        if has_copies { load_json(&dir.join(NOTE_FILE)) } else { Some(Self::default()) }
+    }
+
+    pub(crate) fn forget(dir: &Path) -> io::Result<()> {
+        match fs::remove_file(dir.join(NOTE_FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl fmt::Display for LastCopies {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let amounts: Vec<_> =
+            self.0.iter().map(|(what, bytes)| format!("{} of {what}", HumanBytes(*bytes))).collect();
+        f.write_str(&amounts.join(", "))
+    }
+}
+
+fn is_last(records: Records, hash: Hash, me: NodeId, staying: &[NodeId]) -> bool {
+    records
+        .holders(hash)
+        .is_some_and(|holders| holders.contains(&me) && !staying.iter().any(|id| holders.contains(id)))
+}
+
+impl Storage {
+    /// From now on, other nodes that stop do not count on this one.
+    pub fn announce_leaving(&self) {
+        self.statuses.announce_leaving();
+    }
+
+    /// The other nodes that run and are not about to stop. Each leaving node announces before it asks, so of two that
+    /// stop together at least one knows of the other.
+    async fn staying(&self) -> Vec<NodeId> {
+        if self.read(|records| records.piece_count()) == 0 {
+            return Vec::new();
+        }
+        let mut peers = self.config.cluster.peers();
+        peers.retain(|peer| peer.id != self.config.id && peer.is_reachable() && peer.takes_copies);
+        let statuses = join_all(peers.iter().map(|peer| self.status_of(peer.id, STATUS_WITHIN))).await;
+        let can_answer = self.is_upgraded();
+        let staying = peers
+            .iter()
+            .zip(statuses)
+            .filter(|(_, status)| status.map_or(!can_answer, |status| !status.is_leaving));
+        staying.map(|(peer, _)| peer.id).collect()
+    }
+
+    /// Copies the pieces that no other running node holds, those of the newest files first.
+    pub async fn hand_over(&self, progress: &(dyn Fn(String) + Sync)) -> Result<(), Error> {
+        let me = self.config.id;
+        let mut next_report = Instant::now();
+        // Pods go on writing meanwhile, and a node that has taken copies may begin to stop.
+        while self.config.cluster.peers().iter().any(|peer| peer.id != me) {
+            let staying = self.staying().await;
+            self.catch_up().await;
+            let snapshot = self.snapshot();
+            let others = staying.clone();
+            let last = blocking(move || {
+                let records = Records(&snapshot);
+                let mut last: Vec<_> = Demand::of(records)?.into_iter().collect();
+                last.retain(|(hash, demand)| demand.copies > 0 && is_last(records, *hash, me, &others));
+                last.sort_by_key(|(_, demand)| (Reverse(demand.mtime_ns), demand.first));
+                Ok::<_, Error>(last)
+            });
+            let last = last.await?;
+            let total = last.len();
+            if total == 0 {
+                break;
+            }
+            let staying = &staying;
+            let copies = stream::iter(last).map(|(hash, demand)| self.add_copy(hash, demand, staying));
+            let mut copies = copies.buffer_unordered(PARALLEL);
+            let mut done = 0;
+            let mut failure = None;
+            loop {
+                if Instant::now() >= next_report && !staying.is_empty() {
+                    progress(format!("copying volume data to other nodes: {done} of {total} pieces"));
+                    next_report = Instant::now() + PROGRESS_EVERY;
+                }
+                match copies.next().await {
+                    Some(Ok(())) => done += 1,
+                    Some(Err(error)) => failure = Some(error),
+                    None => break,
+                }
+            }
+            if let Some(error) = failure.filter(|_| done == 0) {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds what only this node holds, and notes it for [`LastCopies::noted`].
+    pub async fn note_last_copies(&self) -> Result<LastCopies, Error> {
+        let staying = self.staying().await;
+        let snapshot = self.snapshot();
+        let me = self.config.id;
+        let file = self.config.dir.join(NOTE_FILE);
+        blocking(move || {
+            let records = Records(&snapshot);
+            let mut last = LastCopies::default();
+            for (handle, pieces) in Survey::of(records)?.0 {
+                let what = match (handle.as_str(), records.volume(&handle).map(|volume| volume.claim)) {
+                    (_, None) => continue,
+                    (LOGS, _) => "logs of finished pods".into(),
+                    (ARTIFACTS, _) => "workflow artifacts".into(),
+                    (_, Some(Some(claim))) => format!("volume {}/{}", claim.namespace, claim.name),
+                    (_, Some(None)) => format!("volume {handle}"),
+                };
+                for (_, size) in pieces.into_iter().filter(|(hash, _)| is_last(records, *hash, me, &staying))
+                {
+                    *last.0.entry(what.clone()).or_default() += u64::from(size);
+                }
+            }
+            if let Err(error) = save_json(&file, &last) {
+                tracing::warn!(%error, file = %file.display(), "cannot write a file");
+            }
+            Ok(last)
+        })
+        .await
+    }
+}

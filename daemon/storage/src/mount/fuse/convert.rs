@@ -1,0 +1,105 @@
+//! Conversions between the types of FUSE and those of volumes.
+
+use crate::mount::file::Stat;
+use crate::storage::{new_ino, now_ns};
+use fuser::asynchronous::{AttrResponse, EntryResponse, LockResponse, SetAttr};
+use fuser::{Errno, FileAttr, FileType, Generation, INodeNo, LockType, Mode, Owner, TimeOrNow};
+use gaggle_sched::storage::{Attributes, Error, Inode, Kind, Lock, LockMode, Name};
+use k8s_openapi::jiff::Timestamp;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// How long the kernel may cache a directory's name and attributes. Those of files are never cached.
+const DIRECTORY_TTL: Duration = Duration::from_secs(1);
+const PREFERRED_IO_BYTES: u32 = 128 << 10;
+
+pub fn errno(error: Error) -> Errno {
+    match error {
+        Error::NotFound => Errno::ENOENT,
+        Error::Stale => Errno::ESTALE,
+        Error::Exists => Errno::EEXIST,
+        Error::NotDirectory => Errno::ENOTDIR,
+        Error::IsDirectory => Errno::EISDIR,
+        Error::NotEmpty => Errno::ENOTEMPTY,
+        Error::NameTooLong => Errno::ENAMETOOLONG,
+        Error::TooLarge => Errno::EFBIG,
+        Error::Invalid(_) => Errno::EINVAL,
+        Error::NoSpace(_) => Errno::ENOSPC,
+        Error::Disrupted(_) | Error::Io(_) => Errno::EIO,
+    }
+}
+
+pub fn file_type(kind: Kind) -> FileType {
+    match kind {
+        Kind::File => FileType::RegularFile,
+        Kind::Directory => FileType::Directory,
+        Kind::Symlink => FileType::Symlink,
+        Kind::Fifo => FileType::NamedPipe,
+        Kind::Socket => FileType::Socket,
+    }
+}
+
+fn describe(Stat { inode, size, links }: Stat) -> (Duration, FileAttr) {
+    let time = Timestamp::from_nanosecond(inode.mtime_ns.into()).map_or(UNIX_EPOCH, Into::into);
+    let attr = FileAttr {
+        ino: INodeNo(inode.ino),
+        size,
+        blocks: size.div_ceil(512),
+        atime: time,
+        mtime: time,
+        ctime: time,
+        crtime: time,
+        kind: file_type(inode.kind),
+        perm: inode.mode,
+        nlink: links,
+        uid: inode.uid,
+        gid: inode.gid,
+        rdev: 0,
+        flags: 0,
+        blksize: PREFERRED_IO_BYTES,
+    };
+    (if inode.is_directory() { DIRECTORY_TTL } else { Duration::ZERO }, attr)
+}
+
+pub fn entry(stat: Stat) -> EntryResponse {
+    let (ttl, attr) = describe(stat);
+    EntryResponse::new(ttl, ttl, attr, Generation(0))
+}
+
+pub fn attr(stat: Stat) -> AttrResponse {
+    let (ttl, attr) = describe(stat);
+    AttrResponse::new(ttl, attr)
+}
+
+pub fn name_of(name: &OsStr) -> Name {
+    Name::from(name.as_bytes())
+}
+
+pub fn new_inode(kind: Kind, mode: Mode, owner: Owner) -> Inode {
+    Inode { uid: owner.uid, gid: owner.gid, ..Inode::new(new_ino(), kind, mode.bits(), now_ns()) }
+}
+
+pub fn attributes_of(changes: &SetAttr) -> Attributes {
+    let mtime_ns = changes.mtime.map(|time| match time {
+        TimeOrNow::Now => now_ns(),
+        TimeOrNow::SpecificTime(time) => Timestamp::try_from(time)
+            .ok()
+            .and_then(|time| time.as_nanosecond().try_into().ok())
+            .unwrap_or(i64::MAX),
+    });
+    Attributes { mode: changes.mode.map(|mode| mode.bits()), uid: changes.uid, gid: changes.gid, mtime_ns }
+}
+
+pub fn lock_mode(kind: LockType) -> LockMode {
+    match kind {
+        LockType::Read => LockMode::Shared,
+        LockType::Write => LockMode::Exclusive,
+        LockType::Unlock => LockMode::Unlocked,
+    }
+}
+
+pub fn lock_response(lock: Lock) -> LockResponse {
+    let kind = if lock.mode == LockMode::Shared { LockType::Read } else { LockType::Write };
+    LockResponse::new(lock.start, lock.end, kind, lock.pid)
+}

@@ -1,0 +1,188 @@
+//! A FUSE session: how its requests run, and what it remembers of the kernel's caches.
+
+mod convert;
+mod requests;
+
+use super::caller::{Abandoned, unless_dying};
+use super::file::Stat;
+use super::locks::{Attempt, Locks};
+use super::open::SharedFile;
+use super::protocol::Described;
+use super::volume::{Access, Handle, Listing, Volume};
+use crate::storage::locked;
+use convert::{entry, errno, lock_mode, name_of};
+use fuser::asynchronous::{AsyncAdapter, EntryResponse, OpenResponse, RequestContext, Result};
+use fuser::{
+    BackgroundSession, Errno, FileHandle, FopenFlags, INodeNo, LockOwner, LockType, MountOption, OpenAccMode,
+    OpenFlags, SessionACL,
+};
+use gaggle_sched::storage::{Error, Ino, Inode, Lock, LockFamily, Version};
+use nix::libc::O_APPEND;
+use std::collections::HashMap;
+use std::ffi::OsStr;
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+/// Files whose pages the kernel may keep from one open to the next.
+const MAX_CACHED_FILES: usize = 16_384;
+
+type Answer<T> = std::result::Result<T, Error>;
+
+struct FileSystem {
+    volume: Arc<Volume>,
+    locks: Arc<Locks>,
+    abandoned: Abandoned,
+    /// The version that the kernel's cached pages of a file belong to.
+    cached: Mutex<HashMap<Ino, Version>>,
+    /// The entries of open directories, by handle.
+    listings: Mutex<HashMap<u64, Listing>>,
+}
+
+/// Blocks. To be called within a tokio runtime.
+pub fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Result<BackgroundSession> {
+    let mut config = fuser::Config::default();
+    config.acl = SessionACL::All;
+    let source = MountOption::FSName(volume.client.source());
+    config.mount_options = vec![
+        source,
+        MountOption::DefaultPermissions,
+        MountOption::NoSuid,
+        MountOption::NoDev,
+        MountOption::NoAtime,
+    ];
+    let locks = Arc::new(Locks::new(volume.clone()));
+    let files = FileSystem {
+        volume,
+        locks: locks.clone(),
+        abandoned,
+        cached: Mutex::default(),
+        listings: Mutex::default(),
+    };
+    let session = fuser::spawn_mount(
+        AsyncAdapter::with_runtime(files, tokio::runtime::Handle::current()),
+        point,
+        &config,
+    )?;
+    locks.kernel.get_or_init(|| session.notifier());
+    Ok(session)
+}
+
+impl FileSystem {
+    /// Runs a request on the inode `ino` that changes nothing.
+    async fn run<T, F>(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        work: impl FnOnce(Arc<Volume>) -> F,
+    ) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Answer<T>> + Send + 'static,
+    {
+        self.answer(context, ino, unless_dying(context.pid(), work(self.volume.clone())).await)
+    }
+
+    /// Runs a change, after those of the pod's processes that have ended.
+    async fn change<T, F>(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        work: impl FnOnce(Arc<Volume>) -> F,
+    ) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Answer<T>> + Send + 'static,
+    {
+        self.abandoned.finished(context.pid()).await.ok_or(Errno::EINTR)?;
+        self.answer(context, ino, self.abandoned.unless_dying(context.pid(), work(self.volume.clone())).await)
+    }
+
+    fn answer<T>(&self, context: &RequestContext, ino: INodeNo, answer: Option<Answer<T>>) -> Result<T> {
+        match answer.ok_or(Errno::EINTR)? {
+            Err(Error::Stale) if !locked(&self.volume.inodes).refuse(context.pid(), ino.0) => {
+                Err(Errno::ENOENT)
+            }
+            answer => answer.map_err(errno),
+        }
+    }
+
+    fn handle(&self, handle: FileHandle) -> Result<Handle> {
+        self.volume.handle(handle.0).map_err(errno)
+    }
+
+    /// The kernel counts every entry as a lookup.
+    fn entry(&self, (described, stat): (Described, Stat)) -> EntryResponse {
+        locked(&self.volume.inodes).looked_up(described);
+        entry(stat)
+    }
+
+    async fn make(
+        &self,
+        context: &RequestContext,
+        parent: INodeNo,
+        name: &OsStr,
+        inode: Inode,
+    ) -> Result<EntryResponse> {
+        let name = name_of(name);
+        let made = self
+            .change(context, parent, |volume| async move { volume.create(parent.0, name, inode).await })
+            .await?;
+        Ok(self.entry((made.clone(), made.into())))
+    }
+
+    fn opened(&self, file: Arc<SharedFile>, inode: &Inode, flags: OpenFlags) -> OpenResponse {
+        let mut cached = locked(&self.cached);
+        if flags.acc_mode() != OpenAccMode::O_RDONLY {
+            cached.remove(&inode.ino);
+            // The kernel does not know where an append will land, so it must not cache the bytes.
+            let direct =
+                if flags.0 & O_APPEND == 0 { FopenFlags::empty() } else { FopenFlags::FOPEN_DIRECT_IO };
+            return OpenResponse::new(FileHandle(self.volume.add_handle(file, Access::Write)), direct);
+        }
+        if cached.len() == MAX_CACHED_FILES {
+            cached.clear();
+        }
+        let unchanged = cached.insert(inode.ino, inode.version) == Some(inode.version);
+        let flags = if unchanged { FopenFlags::FOPEN_KEEP_CACHE } else { FopenFlags::empty() };
+        OpenResponse::new(FileHandle(self.volume.add_handle(file, Access::Read)), flags)
+    }
+
+    fn lock_of(
+        &self,
+        family: LockFamily,
+        owner: LockOwner,
+        range: RangeInclusive<u64>,
+        kind: LockType,
+        pid: u32,
+    ) -> Lock {
+        let (start, end) = range.into_inner();
+        Lock { mount: self.volume.client.id, owner: owner.0, pid, family, mode: lock_mode(kind), start, end }
+    }
+
+    async fn lock(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        handle: FileHandle,
+        lock: Lock,
+        non_blocking: bool,
+    ) -> Result<()> {
+        loop {
+            let locks = self.locks.clone();
+            match self
+                .change(context, ino, |_| async move { locks.attempt(ino.0, handle.0, lock).await })
+                .await
+            {
+                Ok(Attempt::Done) => return Ok(()),
+                Ok(_) if non_blocking => return Err(Errno::EAGAIN),
+                Ok(held) => {
+                    context.interruptible(self.locks.wait(ino.0, lock, held)).await?.map_err(errno)?
+                }
+                Err(error) if error.code() == Errno::ENOSPC.code() => return Err(Errno::ENOLCK),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}

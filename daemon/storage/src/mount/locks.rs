@@ -1,0 +1,151 @@
+//! A mount's side of file locks.
+//!
+//! Every change of a lock is committed behind all that the pod has written. After taking a lock, the mount reloads its
+//! open files. The next holder therefore sees what the last one wrote.
+
+use super::outbox::Urgency;
+use super::protocol::{Notice, Query, Source};
+use super::volume::Volume;
+use crate::storage::{blocking, locked};
+use fuser::{INodeNo, Notifier};
+use gaggle_sched::storage::{Error, Ino, Lock, LockFamily, LockMode, LockTable, Operation, Rejection};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, Once, OnceLock};
+use std::time::Duration;
+
+/// How often a lock that another process of this pod holds is tried.
+const RETRY_LOCAL_AFTER: Duration = Duration::from_millis(10);
+
+/// An owner's locks of one family on one file.
+type Holder = (Ino, LockFamily, u64);
+
+pub enum Attempt {
+    Done,
+    /// A process of this pod holds a conflicting lock.
+    HeldHere,
+    HeldElsewhere,
+}
+
+pub struct Locks {
+    volume: Arc<Volume>,
+    /// The locks of this mount. Held throughout a change, which keeps changes in the order of their requests.
+    held: tokio::sync::Mutex<HashMap<Ino, LockTable>>,
+    /// Those who hold or are taking a lock, each with the handle that it used last.
+    holders: Mutex<HashMap<Holder, u64>>,
+    pub kernel: OnceLock<Notifier>,
+    warning: Once,
+}
+
+impl Locks {
+    pub fn new(volume: Arc<Volume>) -> Self {
+        Self {
+            volume,
+            held: tokio::sync::Mutex::default(),
+            holders: Mutex::default(),
+            kernel: OnceLock::new(),
+            warning: Once::new(),
+        }
+    }
+
+    /// A lock that prevents this one.
+    pub async fn conflict(&self, ino: Ino, lock: Lock) -> Result<Option<Lock>, Error> {
+        if let Some(local) = self.held.lock().await.get(&ino).and_then(|table| table.conflict(&lock)) {
+            return Ok(Some(local));
+        }
+        let other: Option<Lock> = self.volume.client.ask(Query::Conflict(ino, lock)).await?;
+        // The process id means nothing on this node.
+        Ok(other.map(|other| Lock { pid: 0, ..other }))
+    }
+
+    /// Takes, changes or releases a lock, without waiting for other holders.
+    pub async fn attempt(&self, ino: Ino, handle: u64, lock: Lock) -> Result<Attempt, Error> {
+        let holder = (ino, lock.family, lock.owner);
+        // Also before waiting, so that a process that is killed meanwhile releases what it then gets.
+        locked(&self.holders).insert(holder, handle);
+        let mut held = self.held.lock().await;
+        locked(&self.holders).insert(holder, handle);
+        let table = held.entry(ino).or_default();
+        let mut attempt = self.change(ino, table, lock).await;
+        // As on Linux, or two who convert their shared locks would wait for each other.
+        if lock.family == LockFamily::Flock
+            && matches!(attempt, Ok(Attempt::HeldHere | Attempt::HeldElsewhere))
+        {
+            attempt = self.change(ino, table, Lock { mode: LockMode::Unlocked, ..lock }).await.and(attempt);
+        }
+        if !table.has_owner_of(&lock) {
+            locked(&self.holders).remove(&holder);
+        }
+        held.retain(|_, table| !table.is_empty());
+        drop(held);
+        if lock.mode != LockMode::Unlocked && matches!(attempt, Ok(Attempt::Done)) {
+            self.reload_open_files().await?;
+        }
+        attempt
+    }
+
+    async fn change(&self, ino: Ino, table: &mut LockTable, lock: Lock) -> Result<Attempt, Error> {
+        if table.conflict(&lock).is_some() {
+            return Ok(Attempt::HeldHere);
+        } else if lock.mode == LockMode::Unlocked && !table.has_owner_of(&lock) {
+            return Ok(Attempt::Done);
+        }
+        self.volume.enter_all(Urgency::Soon);
+        match self.volume.outbox.run(Operation::Lock { ino, lock }).await {
+            Err(Rejection::Locked) => return Ok(Attempt::HeldElsewhere),
+            Err(Rejection::NeedsUpgrade) => {
+                self.warning.call_once(|| self.volume.client.notify(Notice::LocalLocks))
+            }
+            changed => changed?,
+        }
+        table.set(lock);
+        Ok(Attempt::Done)
+    }
+
+    /// Returns when another attempt is worthwhile. The future may be dropped.
+    pub async fn wait(&self, ino: Ino, lock: Lock, after: Attempt) -> Result<(), Error> {
+        if matches!(after, Attempt::HeldHere) {
+            tokio::time::sleep(RETRY_LOCAL_AFTER).await;
+        }
+        self.volume.client.ask(Query::AwaitUnlock(ino, lock)).await
+    }
+
+    async fn reload_open_files(&self) -> Result<(), Error> {
+        for file in self.volume.files.all() {
+            let mut state = file.state.lock().await;
+            match state.refresh(Source::Replica).await {
+                // It is being opened, which will fail.
+                Err(Error::Stale) => continue,
+                refreshed => refreshed?,
+            }
+            let is_outdated = state.take_foreign_content();
+            // The kernel may have to write pages of this file first.
+            drop(state);
+            if let Some(kernel) = self.kernel.get().filter(|_| is_outdated).cloned() {
+                blocking(move || kernel.inval_inode(INodeNo(file.ino), 0, 0)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A process has closed a descriptor of the file.
+    pub async fn release_of_process(&self, ino: Ino, owner: u64) -> Result<(), Error> {
+        self.release(|holder, _| *holder == (ino, LockFamily::Posix, owner)).await
+    }
+
+    /// The last descriptor of an open file has been closed.
+    pub async fn release_of_handle(&self, handle: u64) -> Result<(), Error> {
+        self.release(|_, used| used == handle).await
+    }
+
+    async fn release(&self, is_meant: impl Fn(&Holder, u64) -> bool) -> Result<(), Error> {
+        let mut holders = locked(&self.holders).clone();
+        holders.retain(|holder, handle| is_meant(holder, *handle));
+        for ((ino, family, owner), handle) in holders {
+            let mount = self.volume.client.id;
+            let all =
+                Lock { mount, owner, pid: 0, family, mode: LockMode::Unlocked, start: 0, end: u64::MAX };
+            self.attempt(ino, handle, all).await?;
+        }
+        Ok(())
+    }
+}

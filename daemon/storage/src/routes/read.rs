@@ -1,0 +1,97 @@
+//! Listings and downloads.
+
+use super::{Parameters, Place};
+use crate::Storage;
+use crate::health::shortage;
+use crate::listing::{Details, Entry, Kept, Listed};
+use axum::Json;
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_sched::state::Key;
+use gaggle_sched::storage::{Error, Kind, Records, Usage, Walk, pieces_of};
+
+fn kept(name: String, volume: String, time_ns: i64, capacity: u64, usage: Usage) -> Kept {
+    Kept {
+        name,
+        volume,
+        time_ns,
+        capacity,
+        bytes: usage.bytes.max(0) as u64,
+        files: usage.files.max(0) as u64,
+    }
+}
+
+pub(super) fn deleted_volumes(storage: &Storage, claim: &Key) -> Response {
+    storage.read(|records| {
+        let deleted = records.deleted_volumes().into_iter().filter(|deleted| {
+            deleted.claim.namespace == claim.namespace
+                && (claim.name == "*" || deleted.claim.name == claim.name)
+        });
+        let deleted = deleted.map(|deleted| {
+            let usage = records.tree(&deleted.handle).usage();
+            kept(deleted.claim.name, deleted.handle, deleted.deleted_ns, deleted.capacity, usage)
+        });
+        Json(deleted.collect::<Vec<_>>()).into_response()
+    })
+}
+
+impl Place<'_> {
+    pub(super) fn snapshots(&self) -> Response {
+        let snapshots = self.storage.read(|records| records.snapshots(&self.volume.handle)).into_iter();
+        let snapshots = snapshots.map(|snapshot| {
+            kept(
+                snapshot.name,
+                self.volume.handle.clone(),
+                snapshot.taken_ns,
+                self.volume.capacity,
+                snapshot.usage,
+            )
+        });
+        Json(snapshots.collect::<Vec<_>>()).into_response()
+    }
+
+    pub(super) fn list(&self, depth: usize) -> Result<Response, Error> {
+        let state = self.storage.snapshot();
+        let tree = self.tree.clone();
+        let top = Records(&state).tree(&tree).resolve(&self.path)?;
+        let wanted = Records(&state).copies(&self.volume);
+        let peers = self.storage.config.cluster.peers();
+        let below = (depth > 0).then(|| Walk::new(state.clone(), &tree, top.ino, depth));
+        let lines =
+            [(Vec::new(), top)].into_iter().chain(below.into_iter().flatten()).map(move |(path, inode)| {
+                let records = Records(&state);
+                let holders =
+                    pieces_of(&inode.extents).map(|(hash, _)| records.holders(hash).unwrap_or_default());
+                let mut details = Details::default();
+                details.uid = inode.uid;
+                details.gid = inode.gid;
+                details.linked = (records.tree(&tree).links(inode.ino) > 1).then_some(inode.ino);
+                details.shortage = shortage(holders, wanted, &peers);
+                let listed = Listed { entry: Entry::of(&path, &inode), details: Some(details) };
+                serde_json::to_string(&listed).map(|line| line + "\n")
+            });
+        Ok(([(header::CONTENT_TYPE, "application/jsonl")], Body::from_stream(stream::iter(lines)))
+            .into_response())
+    }
+
+    pub(super) async fn download(&self, claim: Key, parameters: &Parameters) -> Result<Response, Error> {
+        let inode = self.inode()?;
+        if inode.kind != Kind::File {
+            return Err(Error::Invalid("it is not a regular file".into()));
+        }
+        let start = parameters.offset.min(inode.size());
+        let length = parameters.length.unwrap_or(u64::MAX).min(inode.size() - start);
+        let headers = [
+            (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+            (header::CONTENT_LENGTH, length.to_string()),
+        ];
+        let mut content = self.storage.read_range(inode.extents, start..start + length).fuse();
+        // Up to here an error can be sent as a Status. A later one cuts the body short and leaves an Event.
+        let first = content.try_next().await?;
+        let storage = self.storage.clone();
+        let rest = content.map_err(Error::from).inspect_err(move |error| storage.report(&claim, error));
+        Ok((headers, Body::from_stream(stream::iter(first.map(Ok)).chain(rest))).into_response())
+    }
+}
