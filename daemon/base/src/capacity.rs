@@ -16,6 +16,8 @@ pub struct NodeCapacity {
     pub gpus: i64,
     /// Its unfinished pods, of all namespaces.
     pub pods: usize,
+    /// As a leader, it would keep pods waiting for files that they ask to await.
+    pub awaits_reads: bool,
     /// Its `kubeletVersion`.
     pub version: String,
 }

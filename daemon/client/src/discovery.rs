@@ -115,6 +115,12 @@ impl Catalogue {
         found
     }
 
+    /// Every resource, in its preferred version.
+    pub fn all(&self) -> impl Iterator<Item = &ResourceType> {
+        let mut seen = std::collections::HashSet::new();
+        self.0.iter().filter(move |resource| seen.insert((&resource.group, &resource.plural)))
+    }
+
     /// The resource of a manifest's `apiVersion` and `kind`.
     pub fn of_manifest(&self, api_version: &str, kind: &str) -> Option<&ResourceType> {
         self.0.iter().find(|resource| resource.kind == kind && resource.api_version() == api_version)

@@ -3,6 +3,7 @@
 //! This crate knows nothing of the daemon's inside. It must not depend on the agent, libp2p, FUSE or netlink.
 
 mod apply;
+mod backup;
 pub mod connection;
 mod cp;
 mod dashboard;
@@ -91,6 +92,8 @@ pub enum Command {
     Kubeconfig(kubeconfig::KubeconfigArgs),
     Image(image::ImageArgs),
     Volume(volume::VolumeArgs),
+    Backup(backup::BackupArgs),
+    Restore(backup::RestoreArgs),
     Map(Box<map::MapArgs>),
     Run(Box<run::RunArgs>),
     Apply(apply::ApplyArgs),
@@ -131,6 +134,8 @@ pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
         Command::Kubeconfig(args) => kubeconfig::run(place, args).await,
         Command::Image(args) => image::run(place, args).await,
         Command::Volume(args) => volume::run(place, args).await,
+        Command::Backup(args) => backup::backup(place, args).await,
+        Command::Restore(args) => backup::restore(place, args).await,
         Command::Map(args) => map::run(place, *args).await,
         Command::Run(args) => run::run(place, *args).await,
         Command::Apply(args) => apply::run(place, args).await,

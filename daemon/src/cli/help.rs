@@ -6,7 +6,7 @@ use std::fmt::Write;
 const TASKS: [(&str, &[&str]); 6] = [
     ("Get started", &["up", "map", "status", "dashboard"]),
     ("Run other work", &["run", "workflow", "apply", "scale", "wait", "delete"]),
-    ("Move data and images", &["volume", "image", "cp"]),
+    ("Move data and images", &["volume", "image", "cp", "backup", "restore"]),
     ("Inspect and debug", &["get", "describe", "logs", "exec", "port-forward", "top", "usage"]),
     ("Look after this node", &["doctor", "pause", "resume", "down", "reset"]),
     ("Administer the cluster", &["kubeconfig", "evict", "recover", "completion", "version"]),

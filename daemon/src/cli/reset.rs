@@ -9,17 +9,19 @@ use crate::options::DEFAULT_DOCKER_HOST;
 use anyhow::{Context, ensure};
 use gaggle_client::connection::{Connection, JSON};
 use gaggle_client::failure::{AlreadyReported, Usage};
+use gaggle_storage::LastCopies;
 use std::io::{IsTerminal, Write};
 use std::path::Path;
 
 /// Erase this node's cluster state and start over
 ///
 /// A running node leaves its cluster first, as with `gaggle down`. Then its containers, keys, saved options, and its
-/// copies of objects and shared volumes are deleted. What no other node holds is lost. Images stay.
+/// copies of objects and shared volumes are deleted. Images stay. If no other node holds some volume data, reset says
+/// so and asks again.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = "Example:\n  gaggle reset && gaggle up PASSPHRASE")]
 pub struct ResetArgs {
-    /// Do not ask for confirmation
+    /// Do not ask for confirmation, not even before erasing the last copy of volume data
     #[arg(short, long)]
     yes: bool,
 }
@@ -33,7 +35,12 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
         return Ok(());
     }
     if !args.yes {
-        confirm(&path)?;
+        say(&format!(
+            "This removes the node's containers and erases its state in {}. Objects and volume data that no other \
+             node holds are lost, and rejoining needs the passphrase.",
+            path.display()
+        ));
+        ensure!(confirm("Erase it?")?, "nothing was done");
     }
     if is_running(place).await {
         match down::run(place, down::DownArgs {}).await {
@@ -43,6 +50,14 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
     }
     service::remove(&path)?;
     let dir = lock_once_stopped(&path)?;
+    if let Some(warning) = loss(&dir) {
+        eprintln!("Warning: {warning}.");
+        ensure!(
+            args.yes || confirm("Erase that data too?")?,
+            "nothing was erased, but the node is stopped and any service is removed. To save the data, run `gaggle up` \
+             while another node is on, and reset again; or use `gaggle backup`"
+        );
+    }
     if let Err(error) = remove_containers(place, &dir).await {
         eprintln!(
             "Warning: containers may be left ({error:#}). List them: docker ps --all --filter label={NODE}"
@@ -57,20 +72,23 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn confirm(dir: &Path) -> anyhow::Result<()> {
-    say(&format!(
-        "This removes the node's containers and erases its state in {}. Objects and volume data that no other node \
-         holds are lost, and rejoining needs the passphrase.",
-        dir.display()
-    ));
-    let (input, mut out) = (std::io::stdin(), std::io::stdout());
+/// The volume data that erasing this stopped node may destroy.
+fn loss(dir: &DataDir) -> Option<String> {
+    match LastCopies::noted(&dir.path("storage")) {
+        Some(last) if last.is_empty() => None,
+        Some(last) => Some(format!("when this node stopped, it had the last reachable copy of {last}")),
+        None => Some("this node did not stop cleanly, and may have the last copy of some volume data".into()),
+    }
+}
+
+fn confirm(question: &str) -> anyhow::Result<bool> {
+    let input = std::io::stdin();
     ensure!(input.is_terminal(), "cannot prompt: stdin is not a terminal. Pass --yes to confirm");
-    write!(out, "Erase it? Type yes: ")?;
-    out.flush()?;
+    write!(std::io::stdout(), "{question} Type yes: ")?;
+    std::io::stdout().flush()?;
     let mut answer = String::new();
     input.read_line(&mut answer)?;
-    ensure!(answer.trim() == "yes", "nothing was done");
-    Ok(())
+    Ok(answer.trim() == "yes")
 }
 
 async fn is_running(place: &Place) -> bool {

@@ -1,20 +1,30 @@
 //! Hashes of text, of local files and of files in volumes.
 
+use crate::sudo;
 use crate::volume::printable;
 use anyhow::{Context, Result};
 use gaggle_base::listing::Entry;
 use std::collections::HashMap;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{env, io};
 
 /// 80 bits: keys appear in every item of the Workflow, whose size is limited.
+const DIGITS: usize = 20;
+/// Smaller files are hashed about as fast as a note is read.
+const MIN_NOTED_BYTES: u64 = 1 << 20;
+/// FAT keeps times in steps of two seconds.
+const SETTLED_AFTER: Duration = Duration::from_secs(3);
+
 pub fn digest<T: AsRef<[u8]>>(parts: impl IntoIterator<Item = T>) -> String {
     let mut hasher = blake3::Hasher::new();
     for part in parts {
         hasher.update(blake3::hash(part.as_ref()).as_bytes());
     }
-    hasher.finalize().to_hex()[..20].into()
+    hasher.finalize().to_hex()[..DIGITS].into()
 }
 
 /// The content of a file or link in a volume, by the hashes of its parts.
@@ -25,8 +35,44 @@ pub fn of_entry(entry: &Entry) -> String {
 /// Size and modification time.
 type Stamp = (u64, SystemTime);
 
-fn stamp(path: &Path) -> std::io::Result<Stamp> {
+fn stamp(path: &Path) -> io::Result<Stamp> {
     fs::metadata(path).and_then(|metadata| Ok((metadata.len(), metadata.modified()?)))
+}
+
+/// A file's hash as it is kept for later runs: a link, named after the file's path, whose target is the file's state
+/// and then the hash.
+struct Note {
+    link: PathBuf,
+    state: String,
+}
+
+impl Note {
+    /// `None` if the file is small, or so fresh that another write could leave its times as they are.
+    fn of(path: &Path, file: &Metadata) -> Option<Self> {
+        let changed = UNIX_EPOCH + Duration::from_secs(file.ctime().max(file.mtime()).try_into().ok()?);
+        if file.len() < MIN_NOTED_BYTES || changed.elapsed().ok()? < SETTLED_AFTER {
+            return None;
+        }
+        let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
+        let cache = cache.or_else(|| Some(env::home_dir()?.join(".cache")))?;
+        let name = digest([fs::canonicalize(path).ok()?.as_os_str().as_bytes()]);
+        let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
+        Some(Self {
+            link: cache.join("gaggle/hashes").join(name),
+            state: format!("{} {} {times:?} ", file.ino(), file.len()),
+        })
+    }
+
+    fn recall(&self) -> Option<String> {
+        Some(fs::read_link(&self.link).ok()?.to_str()?.strip_prefix(&self.state)?.to_owned())
+    }
+
+    fn remember(&self, content: &str) -> io::Result<()> {
+        self.link.parent().map(sudo::create_dir_all).transpose()?;
+        // If an earlier note stays, making the link fails.
+        _ = fs::remove_file(&self.link);
+        std::os::unix::fs::symlink(format!("{}{content}", self.state), &self.link)
+    }
 }
 
 /// The local files that were hashed.
@@ -34,19 +80,27 @@ fn stamp(path: &Path) -> std::io::Result<Stamp> {
 pub struct Hashed(HashMap<PathBuf, (Stamp, String)>);
 
 impl Hashed {
-    /// Reads each file only once.
+    /// Reads a file only once, and a large one only if it has changed since an earlier run.
     pub fn content(&mut self, path: &Path) -> Result<String> {
         if let Some((_, content)) = self.0.get(path) {
             return Ok(content.clone());
         }
         let read = || {
-            std::io::Result::Ok((
-                stamp(path)?,
-                blake3::Hasher::new().update_reader(File::open(path)?)?.finalize(),
-            ))
+            let metadata = fs::metadata(path)?;
+            let note = Note::of(path, &metadata);
+            let content = match note.as_ref().and_then(Note::recall) {
+                Some(content) => content,
+                None => {
+                    let hash = blake3::Hasher::new().update_reader(File::open(path)?)?.finalize();
+                    let content = digest([hash.as_bytes()]);
+                    // Without a note, the next run only takes longer.
+                    _ = note.map(|note| note.remember(&content));
+                    content
+                }
+            };
+            io::Result::Ok(((metadata.len(), metadata.modified()?), content))
         };
-        let (stamp, hash) = read().with_context(|| format!("cannot read {}", printable(path)))?;
-        let content = digest([hash.as_bytes()]);
+        let (stamp, content) = read().with_context(|| format!("cannot read {}", printable(path)))?;
         self.0.insert(path.into(), (stamp, content.clone()));
         Ok(content)
     }

@@ -15,6 +15,7 @@ use crate::workflow::{items, text};
 use anyhow::{Context, Result};
 use gaggle_workflow::names::WORKFLOW;
 use gaggle_workflow::submit::Change;
+use indicatif::ProgressBar;
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize;
 use serde_json::Value;
@@ -33,6 +34,8 @@ pub struct Follower<'a> {
     pub args: &'a MapArgs,
     pub plan: &'a Plan,
     pub tracker: &'a RefCell<Tracker>,
+    /// Counts the bytes of the inputs that this command uploads meanwhile.
+    pub upload: Option<&'a ProgressBar>,
     /// After so many failed tasks the workflow is terminated.
     pub max_fails: Option<usize>,
 }
@@ -51,7 +54,7 @@ impl Follower<'_> {
         let ended = tokio::select! {
             biased;
             never = self.watch_pods(name) => match never {},
-            ended = self.poll(name, Display::new(self.plan, workflow)?) => ended,
+            ended = self.poll(name, Display::new(self.plan, workflow, self.upload)?) => ended,
         };
         ended.with_context(|| format!("lost track of {name}; repeat the command to continue"))
     }

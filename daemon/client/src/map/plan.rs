@@ -72,7 +72,7 @@ impl Environment {
 }
 
 impl Plan {
-    /// Reads every file once.
+    /// Hashes every file.
     pub fn new(
         command: Command,
         environment: Environment,

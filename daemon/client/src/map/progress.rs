@@ -5,7 +5,7 @@ use super::tracker::{Stage, Tracker};
 use crate::describe::age::span;
 use crate::workflow::watch::printable;
 use anyhow::Result;
-use indicatif::{HumanDuration, ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::{HumanBytes, HumanDuration, ProgressBar, ProgressFinish, ProgressStyle};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -20,6 +20,7 @@ const FIRST_REMINDER: Duration = Duration::from_secs(5);
 pub struct Display<'a> {
     plan: &'a Plan,
     bar: ProgressBar,
+    upload: Option<&'a ProgressBar>,
     /// The workflow's keys, without that of the reduce step.
     keys: HashSet<String>,
     /// The workflow's age when following began.
@@ -32,7 +33,7 @@ pub struct Display<'a> {
 }
 
 impl<'a> Display<'a> {
-    pub fn new(plan: &'a Plan, workflow: &Value) -> Result<Self> {
+    pub fn new(plan: &'a Plan, workflow: &Value, upload: Option<&'a ProgressBar>) -> Result<Self> {
         let keys: HashSet<_> = super::workflow::task_keys(workflow).map(str::to_owned).collect();
         let bar = ProgressBar::new(keys.len() as u64).with_finish(ProgressFinish::AndClear);
         bar.set_style(ProgressStyle::with_template("{bar:20} {elapsed_precise} {wide_msg}")?);
@@ -42,6 +43,7 @@ impl<'a> Display<'a> {
         Ok(Self {
             plan,
             bar,
+            upload,
             keys,
             head_start,
             estimate: None,
@@ -53,6 +55,12 @@ impl<'a> Display<'a> {
 
     pub fn say(&self, line: &str) {
         self.bar.suspend(|| eprintln!("{}", printable(line)));
+    }
+
+    /// The bytes that this command has uploaded and all that it will, until it is done.
+    pub fn uploading(&self) -> Option<(u64, u64)> {
+        let upload = self.upload.filter(|upload| !upload.is_finished())?;
+        Some((upload.position(), upload.length()?))
     }
 
     /// What users know a task as.
@@ -78,6 +86,10 @@ impl<'a> Display<'a> {
         }
         let mut line = format!("{done}/{total} done, {running} running");
         line.extend((failed > 0).then(|| format!(", {failed} failed")));
+        line.extend(
+            self.uploading()
+                .map(|(sent, all)| format!(", {} of {} uploaded", HumanBytes(sent), HumanBytes(all))),
+        );
         let left = self.estimate.map(|(_, at, left)| left.saturating_sub(at.elapsed()));
         line.extend(
             left.filter(|left| left.as_secs() > 0)

@@ -3,11 +3,13 @@
 use super::cache::Cache;
 use super::follow::{Follower, terminate};
 use super::history::History;
-use super::plan::{Plan, Reduce, Task};
-use super::preflight::{Preflight, has_quorum, require_quorum};
+use super::inputs::Source;
+use super::plan::{Plan, Task};
+use super::preflight::{self, Preflight, has_quorum, require_quorum};
 use super::report::Report;
 use super::results::{Delivery, Target};
 use super::secrets::{self, Secrets};
+use super::store::NewInputs;
 use super::tracker::Tracker;
 use super::workflow::{self, LABEL};
 use super::{MapArgs, origins};
@@ -21,6 +23,7 @@ use anyhow::Result;
 use indicatif::ProgressDrawTarget;
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 pub struct Session<'a> {
@@ -111,14 +114,19 @@ impl Session<'_> {
                     secrets::delete(self.client, name).await?;
                 }
                 continue;
-            } else if self.args.detach {
+            }
+            let rest = self.resume_upload(&workflow).await?;
+            if self.args.detach {
+                if let Some(rest) = rest {
+                    rest.send().await?;
+                }
                 say(format!("{name} is still at work on these files; nothing was submitted"))?;
                 return Ok(ControlFlow::Break(()));
             }
             eprintln!(
                 "{name} is at work on these files; following it. To end it: gaggle workflow terminate {name}"
             );
-            let history = self.follow(&workflow).await?;
+            let history = self.follow(&workflow, rest).await?;
             // What a workflow leaves undone that is being stopped already is for this run to do.
             if workflow["spec"]["shutdown"].is_null() {
                 self.state.history.borrow_mut().merge(history);
@@ -127,6 +135,28 @@ impl Session<'_> {
         // A workflow may have ended between the first look at the volume and the list.
         self.cache.refresh().await?;
         Ok(ControlFlow::Continue(()))
+    }
+
+    /// The command that submitted a workflow may have ended before it had uploaded all inputs.
+    async fn resume_upload(&self, workflow: &Value) -> Result<Option<NewInputs<'_>>> {
+        if !workflow::awaits_inputs(workflow) || !workflow["spec"]["shutdown"].is_null() {
+            return Ok(None);
+        }
+        let tasks = workflow::task_keys(workflow).filter_map(|key| self.plan.task(key));
+        let tasks: Vec<_> = tasks.filter(|task| self.cache.result_of(task).is_none()).collect();
+        Ok(Some(self.cache.store.begin_upload(self.plan, &tasks, None).await?)
+            .filter(|rest| !rest.is_empty()))
+    }
+
+    /// Whether these tasks can be submitted before their inputs are in the volume. One whose input is in another volume
+    /// would wait in vain if that file were removed.
+    async fn can_await_inputs(&self, tasks: &[&Task]) -> Result<bool> {
+        let mut inputs = tasks.iter().filter_map(|task| task.item.input.as_deref());
+        if self.args.detach || inputs.any(|input| matches!(input.source, Source::Volume(_))) {
+            return Ok(false);
+        }
+        let nodes = preflight::nodes(self.client, self.args).await?;
+        Ok(nodes.is_some_and(|nodes| nodes.iter().all(|node| node.awaits_reads)))
     }
 
     /// Runs the tasks without a result, in as many workflows as they need.
@@ -155,8 +185,16 @@ impl Session<'_> {
                 true => require_quorum(self.client).await?,
                 false => self.preflight.check().await?,
             }
-            self.cache.store.upload(self.plan, tasks, reduce.as_ref()).await?;
-            let created = self.submit(&name, list, reduce.as_ref()).await?;
+            let rest = self.cache.store.begin_upload(self.plan, tasks, reduce.as_ref()).await?;
+            let mut workflow = workflow::build(self.args, self.plan, list, reduce.as_ref());
+            let rest = if !rest.is_empty() && self.can_await_inputs(tasks).await? {
+                workflow::await_inputs(&mut workflow);
+                Some(rest)
+            } else {
+                rest.send().await?;
+                None
+            };
+            let created = self.submit(&name, workflow).await?;
             let then = match later.len() {
                 0 => reduce.map_or("", |_| ", then --reduce").to_owned(),
                 more => format!("; {more} more do not fit one workflow, and follow it"),
@@ -167,15 +205,14 @@ impl Session<'_> {
                 eprintln!("repeat the command without {flags} to follow it and download the results");
                 return say(name).map(ControlFlow::Break);
             }
-            let history = self.follow(&created).await?;
+            let history = self.follow(&created, rest).await?;
             self.state.own.take();
             self.state.history.borrow_mut().merge(history);
         }
         Ok(ControlFlow::Continue(()))
     }
 
-    async fn submit(&self, name: &str, list: Vec<Value>, reduce: Option<&Reduce>) -> Result<Value> {
-        let mut workflow = workflow::build(self.args, self.plan, list, reduce);
+    async fn submit(&self, name: &str, mut workflow: Value) -> Result<Value> {
         workflow["metadata"]["name"] = name.into();
         self.state.own.replace(Some(name.into()));
         let created = self.client.create(&workflow, Query::default()).await?;
@@ -193,16 +230,34 @@ impl Session<'_> {
         self.args.max_fails.map(|limit| (limit as usize).saturating_sub(failed))
     }
 
-    /// Downloads results while the workflow runs.
-    async fn follow(&self, workflow: &Value) -> Result<History> {
+    /// Uploads the `rest` of the inputs and downloads results while the workflow runs.
+    async fn follow(&self, workflow: &Value, rest: Option<NewInputs<'_>>) -> Result<History> {
         let Self { client, args, plan, .. } = *self;
         let name = text(&workflow["metadata"]["name"]);
         let tracker = RefCell::new(Tracker::new(workflow::retries(workflow)));
         let has_ended = Cell::new(false);
+        let upload = rest.as_ref().map(|rest| &rest.progress.bar);
+        upload.inspect(|bar| bar.set_draw_target(ProgressDrawTarget::hidden()));
+        let uploading = async {
+            if let Some(rest) = &rest {
+                rest.send().await?;
+            }
+            std::future::pending::<Result<Infallible>>().await
+        };
+        let follower =
+            Follower { client, args, plan, tracker: &tracker, upload, max_fails: self.failures_left() };
         let following = async {
-            let ended = Follower { client, args, plan, tracker: &tracker, max_fails: self.failures_left() }
-                .run(workflow)
-                .await;
+            let ended = tokio::select! {
+                biased;
+                Err(error) = uploading => {
+                    // Its remaining tasks would wait for ever. The upload's error is the one to act on.
+                    if let Err(error) = self.stop().await {
+                        eprintln!("Warning: cannot stop {name}: {error:#}");
+                    }
+                    Err(error)
+                }
+                ended = follower.run(workflow) => ended,
+            };
             has_ended.set(true);
             ended
         };

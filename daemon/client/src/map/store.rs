@@ -16,7 +16,7 @@ use super::plan::{Plan, Reduce, Task};
 use super::preflight::require_quorum;
 use super::workflow::result_patterns;
 use crate::connection::{JSON, RequestError};
-use crate::volume::{Remote, claims, printable, upload, walk};
+use crate::volume::{Progress, Remote, Sources, Upload, claims, list_uploads, printable, send_all, walk};
 use crate::workflow::client::Client;
 use anyhow::{Result, bail, ensure};
 use axum::http::Method;
@@ -96,7 +96,7 @@ impl<'a> Store<'a> {
             ),
             Err(error) if error.is_not_found() => {
                 require_quorum(client).await?;
-                match claims::create(connection, namespace, volume, SIZE).await {
+                match claims::create(connection, namespace, volume, SIZE, &claims::Options::default()).await {
                     Err(error) if error.downcast_ref().map(RequestError::reason) == Some("AlreadyExists") => {
                     }
                     created => created?,
@@ -146,9 +146,14 @@ impl<'a> Store<'a> {
         remove(&self.0.join(TASKS).join(key)).await
     }
 
-    /// Uploads what the tasks need and the volume lacks.
-    pub async fn upload(&self, plan: &Plan, tasks: &[&Task], reduce: Option<&Reduce>) -> Result<()> {
-        let mut trees = Vec::new();
+    /// Uploads what the tasks need and the volume lacks, except new inputs.
+    pub async fn begin_upload(
+        &self,
+        plan: &Plan,
+        tasks: &[&Task],
+        reduce: Option<&Reduce>,
+    ) -> Result<NewInputs<'a>> {
+        let mut inputs = Vec::new();
         let mut seen = HashSet::new();
         for task in tasks {
             if let Some(input) = &task.item.input
@@ -157,28 +162,47 @@ impl<'a> Store<'a> {
                     self.0.join(INPUTS).join(&task.content).join(plan.command.path_inside(&input.relative))
                 && seen.insert(target.path.clone())
             {
-                trees.push((target, walk(path)?));
+                inputs.push((target, walk(path)?));
             }
         }
-        trees.extend(
-            plan.includes
-                .iter()
-                .map(|includes| (self.0.join(INCLUDES).join(&includes.hash), includes.files.clone())),
-        );
-        let progress = upload(&trees).await?;
-        if !trees.is_empty() {
-            eprintln!("upload: {}", progress.summary());
+        let includes = plan.includes.iter();
+        let includes: Vec<_> = includes
+            .map(|includes| (self.0.join(INCLUDES).join(&includes.hash), includes.files.clone()))
+            .collect();
+        let mut files = inputs.iter().chain(&includes).flat_map(|(_, files)| files);
+        if let Some(file) = files.find(|file| plan.hashed.has_changed(&file.source)) {
+            bail!("{} changed while it was read; repeat the command", printable(&file.source));
         }
-        for (top, files) in &trees {
-            if let Some(file) = files.iter().find(|file| plan.hashed.has_changed(&file.source)) {
-                remove(&top.join(&file.relative)).await?;
-                bail!("{} changed while it was read; repeat the command", printable(&file.source));
-            }
-        }
+        let mut first = list_uploads(&inputs, Sources::Listed).await?;
+        let uploads: Vec<_> = first.extract_if(.., |upload| upload.is_new()).collect();
+        first.extend(list_uploads(&includes, Sources::Listed).await?);
+        let progress = Progress::new(first.iter().chain(&uploads).map(Upload::bytes).sum());
+        send_all(&first, &progress).await?;
         if let Some(reduce) = reduce {
             let list = self.0.join(INPUTS).join(&reduce.list).join(LIST);
             let patterns = result_patterns(reduce);
             list.upload(list.query(), patterns.len() as u64, patterns.into()).await?;
+        }
+        Ok(NewInputs { has_files: !first.is_empty() || !uploads.is_empty(), uploads, progress })
+    }
+}
+
+/// The rest of an upload, which may go on while tasks run.
+pub struct NewInputs<'a> {
+    uploads: Vec<Upload<'a>>,
+    pub progress: Progress,
+    has_files: bool,
+}
+
+impl NewInputs<'_> {
+    pub fn is_empty(&self) -> bool {
+        self.uploads.is_empty()
+    }
+
+    pub async fn send(&self) -> Result<()> {
+        send_all(&self.uploads, &self.progress).await?;
+        if self.has_files {
+            eprintln!("upload: {}", self.progress.summary());
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What a run waits for: quorum, a silent node, an image, or a free place.
+//! What a run waits for: quorum, a silent node, an image, an input, or a free place.
 
 use super::MapArgs;
 use super::preflight::{self, NO_QUORUM};
@@ -11,6 +11,7 @@ use crate::workflow::client::{Client, WORKFLOWS};
 use crate::workflow::{items, text};
 use anyhow::Result;
 use gaggle_base::capacity::NodeCapacity;
+use gaggle_sched::scheduler::NOT_THERE_YET;
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
@@ -78,7 +79,9 @@ impl<'a> Waiting<'a> {
         } else if is_stalled {
             reasons.extend(
                 open.iter()
-                    .find_map(|(_, attempt)| queued(&attempt.stage, &nodes))
+                    .filter_map(|(_, attempt)| queued(&attempt.stage, &nodes))
+                    .filter(|why| !why.ends_with(NOT_THERE_YET) || display.uploading().is_none())
+                    .min()
                     .map(|why| (why.clone(), why)),
             );
         }

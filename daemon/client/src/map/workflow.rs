@@ -7,7 +7,7 @@ use super::plan::{Plan, Reduce, Task};
 use super::pod::{self, SECRETS, Step, TASK_DIRECTORY, VOLUMES_DIRECTORY};
 use super::store::{INPUTS, LIST, OUTPUT, TASKS};
 use crate::workflow::{items, text};
-use gaggle_sched::scheduler::USER;
+use gaggle_sched::scheduler::{AWAIT_READS, READS, USER};
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
 use gaggle_workflow::names::{API_VERSION, DISPLAY_NAME};
 use gaggle_workflow::record::Phase;
@@ -104,6 +104,9 @@ pub fn build(args: &MapArgs, plan: &Plan, list: Vec<Value>, reduce: Option<&Redu
         let title = tag(if fields.contains_key("title") { "title" } else { "name" });
         template["annotations"][DISPLAY_NAME] = title.as_str().into();
         template["metadata"]["annotations"][DISPLAY_NAME] = title.into();
+        if fields.contains_key("input") {
+            template["metadata"]["annotations"][READS] = tag("input").into();
+        }
         let parameters = fields.keys().map(|name| (name.clone(), format!("{{{{item.{name}}}}}")));
         let mut step = call(args, Step::Map, &mut template, &parameters.collect::<Vec<_>>());
         step["withItems"] = list.into();
@@ -184,6 +187,15 @@ pub fn keys(workflow: &Value) -> impl Iterator<Item = &str> {
 /// How often the workflow tries a task again.
 pub fn retries(workflow: &Value) -> u32 {
     text(&workflow["spec"]["templates"][1]["retryStrategy"]["limit"]).parse().unwrap_or(0)
+}
+
+/// Lets the tasks wait for inputs that have yet to be uploaded.
+pub fn await_inputs(workflow: &mut Value) {
+    workflow["spec"]["templates"][1]["metadata"]["annotations"][AWAIT_READS] = "true".into();
+}
+
+pub fn awaits_inputs(workflow: &Value) -> bool {
+    workflow["spec"]["templates"][1]["metadata"]["annotations"][AWAIT_READS] == "true"
 }
 
 /// Whether a Secret of the workflow's name belongs to it.

@@ -5,10 +5,12 @@ use super::progress::Progress;
 use super::remote::{Remote, below, own_name, path_of, printable};
 use crate::sudo;
 use anyhow::Context;
+use axum::body::Body;
 use cap_std::fs::{Dir, OpenOptions, OpenOptionsExt};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use gaggle_base::listing::{Entry, Kind};
 use k8s_openapi::jiff::Timestamp;
+use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,7 +20,7 @@ const SILENCE: Duration = Duration::from_secs(150);
 
 pub async fn run(source: &Remote<'_>, target: &Path) -> anyhow::Result<()> {
     if target == Path::new("-") {
-        return download(source, &mut std::io::stdout()).await;
+        return source.copy_to(&mut std::io::stdout()).await;
     }
     let entries = source.list(u32::MAX).await?;
     let is_directory = entries.first().is_some_and(|top| top.kind == Kind::Directory);
@@ -38,10 +40,20 @@ pub async fn run(source: &Remote<'_>, target: &Path) -> anyhow::Result<()> {
 }
 
 /// Copies each entry to its path below `root`.
-pub async fn download_into(
+pub async fn download_into<S: Source>(
     root: &Path,
-    copies: &[(Remote<'_>, &Entry, PathBuf)],
+    copies: &[(S, &Entry, PathBuf)],
     progress: &Progress,
+) -> anyhow::Result<()> {
+    download_each_into(root, copies, progress, |copied| copied).await
+}
+
+/// As [`download_into`]. It goes on after a file for which `judge` returns no error.
+pub async fn download_each_into<S: Source>(
+    root: &Path,
+    copies: &[(S, &Entry, PathBuf)],
+    progress: &Progress,
+    mut judge: impl FnMut(anyhow::Result<()>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let root = Path::new(".").join(root);
     let dir =
@@ -50,7 +62,7 @@ pub async fn download_into(
 
     let files = copies.iter().map(|(_, entry, _)| entry).filter(|entry| entry.kind == Kind::File);
     progress.bar.inc_length(files.map(|entry| entry.size).sum());
-    let copy = async |(source, entry, path): &(Remote<'_>, &Entry, PathBuf)| {
+    let copy = async |(source, entry, path): &(S, &Entry, PathBuf)| {
         let copied = Download { source, entry, dir: &dir, path, progress }.run().await;
         copied.with_context(|| {
             format!(
@@ -64,7 +76,10 @@ pub async fn download_into(
     for directory in directories {
         copy(directory).await?;
     }
-    stream::iter(others).map(Ok).try_for_each_concurrent(PARALLEL, &copy).await?;
+    let mut outcomes = stream::iter(others).map(&copy).buffer_unordered(PARALLEL);
+    while let Some(copied) = outcomes.next().await {
+        judge(copied)?;
+    }
     if let Some(user) = sudo::invoker() {
         let given = copies.iter().try_for_each(|(.., path)| sudo::give(&user, &root, path));
         given.with_context(|| format!("cannot give the files in {} to {}", root.display(), user.name))?;
@@ -72,19 +87,34 @@ pub async fn download_into(
     Ok(())
 }
 
-async fn download(source: &Remote<'_>, to: &mut impl Write) -> anyhow::Result<()> {
+/// Where a file's content comes from.
+pub trait Source: Display {
+    async fn copy_to(&self, to: &mut impl Write) -> anyhow::Result<()>;
+}
+
+impl Source for Remote<'_> {
+    async fn copy_to(&self, to: &mut impl Write) -> anyhow::Result<()> {
+        receive(self, self.download(), to).await
+    }
+}
+
+/// Writes the answer to a request for content.
+pub async fn receive(
+    source: &Remote<'_>,
+    request: impl Future<Output = anyhow::Result<Body>>,
+    to: &mut impl Write,
+) -> anyhow::Result<()> {
     let broke =
         || format!("the download broke off; see `gaggle status` and `gaggle describe pvc {}`", source.volume);
-    let body = tokio::time::timeout(SILENCE, source.download());
-    let mut chunks = body.await.with_context(broke)??.into_data_stream();
+    let mut chunks = tokio::time::timeout(SILENCE, request).await.with_context(broke)??.into_data_stream();
     while let Some(chunk) = tokio::time::timeout(SILENCE, chunks.next()).await.with_context(broke)? {
         to.write_all(&chunk.with_context(broke)?)?;
     }
     Ok(to.flush()?)
 }
 
-struct Download<'a> {
-    source: &'a Remote<'a>,
+struct Download<'a, S> {
+    source: &'a S,
     entry: &'a Entry,
     dir: &'a Dir,
     path: &'a Path,
@@ -100,7 +130,7 @@ impl Drop for Partial<'_> {
     }
 }
 
-impl Download<'_> {
+impl<S: Source> Download<'_, S> {
     async fn run(self) -> anyhow::Result<()> {
         self.progress.bar.set_message(printable(self.path));
         let size = if self.entry.kind == Kind::File { self.entry.size } else { 0 };
@@ -151,7 +181,7 @@ impl Download<'_> {
                 .dir
                 .open_with(&partial, OpenOptions::new().write(true).create_new(true).mode(mode))?
                 .into_std();
-            download(self.source, &mut self.progress.bar.wrap_write(&file)).await?;
+            self.source.copy_to(&mut self.progress.bar.wrap_write(&file)).await?;
             file.set_modified(Timestamp::from_nanosecond(self.entry.mtime_ns.into())?.into())?;
         }
         Ok(self.dir.rename(&partial, self.dir, self.path)?)

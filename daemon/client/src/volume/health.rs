@@ -33,7 +33,10 @@ pub fn storage_problems(health: &Health) -> Vec<String> {
             ),
         ] {
             let remedy = if absent.is_empty() { otherwise.to_owned() } else { format!("switch on {absent}") };
-            problems.extend((bytes > 0).then(|| format!("{name}: {} {fault}; {remedy}", HumanBytes(bytes))));
+            let hint = if volume.claim.is_empty() { "" } else { " (`gaggle volume check` names the files)" };
+            problems.extend(
+                (bytes > 0).then(|| format!("{name}: {} {fault}; {remedy}{hint}", HumanBytes(bytes))),
+            );
         }
     }
     problems

@@ -5,7 +5,7 @@ use super::{claims, fetch_health};
 use crate::connection::{Connection, JSON};
 use crate::output::{OutputFormat, take_items, write_object};
 use crate::table::Columns;
-use gaggle_base::listing::{Entry, Kind};
+use gaggle_base::listing::{Entry, Kept, Kind};
 use indicatif::HumanBytes;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -18,20 +18,33 @@ pub struct LsArgs {
     /// Include subdirectories
     #[arg(short = 'R', short_alias = 'r', long, requires = "path")]
     recursive: bool,
+    /// List the deleted volumes that `gaggle volume restore` can bring back
+    #[arg(long, conflicts_with = "path")]
+    pub deleted: bool,
+    #[command(flatten)]
+    pub output: Output,
+}
+
+#[derive(clap::Args, Debug)]
+pub struct Output {
     /// Output for scripts
     #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
     output: Option<String>,
 }
 
-impl LsArgs {
-    fn print(
+impl Output {
+    pub fn is_json(&self) -> bool {
+        self.output.is_some()
+    }
+
+    pub fn print(
         &self,
         items: &Value,
         header: &[&str],
         rows: impl Iterator<Item = Vec<String>>,
     ) -> anyhow::Result<()> {
         let mut out = std::io::stdout().lock();
-        if self.output.is_some() {
+        if self.is_json() {
             return write_object(&mut out, items, &OutputFormat::Json);
         }
         let header = header.iter().map(|title| (*title).to_owned()).collect();
@@ -64,7 +77,7 @@ pub async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) ->
         ];
         texts.into_iter().chain(numbers).map(|cell| cell.unwrap_or_else(|| "-".into())).collect()
     };
-    args.print(
+    args.output.print(
         &json!(items),
         &["NAME", "STATUS", "CLASS", "CAPACITY", "USED", "FILES"],
         items.iter().map(row),
@@ -81,8 +94,24 @@ pub async fn files(remote: &Remote<'_>, args: &LsArgs) -> anyhow::Result<()> {
             (_, Some(target)) => ("-".into(), format!("{name} -> {}", printable(&path_of(target)))),
             _ => (HumanBytes(entry.size).to_string(), name),
         };
-        let modified = Timestamp::from_second(entry.mtime_ns / 1_000_000_000).unwrap_or_default();
-        vec![size, modified.to_string(), name]
+        vec![size, time(entry.mtime_ns), name]
     };
-    args.print(&json!(entries), &["SIZE", "MODIFIED", "NAME"], entries.iter().map(row))
+    args.output.print(&json!(entries), &["SIZE", "MODIFIED", "NAME"], entries.iter().map(row))
+}
+
+/// Lists snapshots or deleted volumes. `event` is the heading of their times.
+pub fn kept(items: &[Kept], event: &str, output: &Output) -> anyhow::Result<()> {
+    let row = |item: &Kept| {
+        vec![
+            item.name.clone(),
+            time(item.time_ns),
+            HumanBytes(item.bytes).to_string(),
+            item.files.to_string(),
+        ]
+    };
+    output.print(&json!(items), &["NAME", event, "USED", "FILES"], items.iter().map(row))
+}
+
+fn time(nanoseconds: i64) -> String {
+    Timestamp::from_second(nanoseconds / 1_000_000_000).unwrap_or_default().to_string()
 }

@@ -1,5 +1,6 @@
 //! `gaggle volume`: shared volumes, and files into and out of them.
 
+mod check;
 pub mod claims;
 mod get;
 mod health;
@@ -7,12 +8,14 @@ mod ls;
 mod progress;
 mod put;
 mod remote;
+mod undo;
 
-pub use get::download_into;
+pub use get::{Source, download_each_into, download_into, receive};
 pub use health::{fetch_health, storage_problems};
 pub use progress::Progress;
-pub use put::{Local, upload, walk};
+pub use put::{Local, Sources, Upload, list_uploads, send_all, walk};
 pub use remote::{Remote, below, path_of, printable};
+pub use undo::time_name;
 
 use super::Place;
 use super::connection::Connection;
@@ -24,7 +27,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 /// Files that are transferred at once.
-const PARALLEL: usize = 4;
+pub const PARALLEL: usize = 4;
 
 /// Create shared volumes and copy files into and out of them
 ///
@@ -46,7 +49,10 @@ Examples:
   gaggle volume ls data:input
   gaggle volume get data:results .      creates ./results
   gaggle volume get data:results/ .     a trailing slash means the directory's contents, as in rsync
+  gaggle volume snapshot data monday
   gaggle volume rm -r data:input
+  gaggle volume restore data@monday:input
+  gaggle volume check                   which files lack copies, and which nodes to switch on
 
 put and get skip files whose content is already there, so repeat an interrupted one.";
 
@@ -58,6 +64,8 @@ enum Verb {
         /// The most that it may hold. Disk space is taken only as files are written
         #[arg(long, value_name = "QUANTITY", default_value = "100Gi")]
         size: String,
+        #[command(flatten)]
+        options: claims::Options,
     },
     /// List the volumes, or the files at a path
     Ls(ls::LsArgs),
@@ -76,7 +84,23 @@ enum Verb {
         #[arg(default_value = ".")]
         target: PathBuf,
     },
-    /// Remove files, or a whole volume
+    /// Name the files that cannot be read or lack copies; exits with 1 if there are any
+    Check(check::CheckArgs),
+    /// Keep the volume's present state; ls, get and rm then take VOLUME@SNAPSHOT
+    Snapshot {
+        volume: OsString,
+        /// [default: the time]
+        name: Option<String>,
+    },
+    /// List a volume's snapshots
+    Snapshots {
+        volume: OsString,
+        #[command(flatten)]
+        output: ls::Output,
+    },
+    /// Return a volume or a path to a snapshot, or bring back a deleted volume
+    Restore(undo::RestoreArgs),
+    /// Remove files, a snapshot, or a whole volume
     Rm {
         #[arg(required = true, value_name = "VOLUME[:PATH]")]
         targets: Vec<OsString>,
@@ -91,25 +115,36 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
     let namespace = NamespaceArgs { namespace: args.namespace }.resolve(&connection)?;
     let remote = |text: &OsString| Remote::parse(&connection, &namespace, text);
     match args.verb {
-        Verb::Create { name, size } => claims::create(&connection, &namespace, &name, &size).await,
+        Verb::Create { name, size, options } => {
+            claims::create(&connection, &namespace, &name, &size, &options).await
+        }
+        Verb::Ls(args) if args.deleted => {
+            ls::kept(&claims::deleted(&connection, &namespace, "*").await?, "DELETED", &args.output)
+        }
         Verb::Ls(args) => match &args.path {
             Some(path) => ls::files(&remote(path)?, &args).await,
             None => ls::volumes(&connection, &namespace, &args).await,
         },
         Verb::Put { sources, target } => put::run(&sources, &remote(&target)?).await,
         Verb::Get { source, target } => get::run(&remote(&source)?, &target).await,
+        Verb::Check(args) => check::run(&connection, &namespace, args).await,
+        Verb::Snapshot { volume, name } => undo::snapshot(&remote(&volume)?, name).await,
+        Verb::Snapshots { volume, output } => {
+            ls::kept(&remote(&volume)?.snapshots().await?, "TAKEN", &output)
+        }
+        Verb::Restore(args) => undo::restore(&connection, &namespace, args).await,
         Verb::Rm { targets, recursive } => {
             for text in &targets {
                 let target = remote(text)?;
-                if text.as_encoded_bytes().contains(&b':') {
+                if text.as_encoded_bytes().contains(&b':') || target.snapshot.is_some() {
                     let query = target.query().with("recursive", recursive.to_string());
                     target.change(Method::DELETE, query).await?;
                     writeln!(std::io::stdout(), "{target} removed")?;
-                } else if recursive || target.list(1).await?.len() == 1 {
+                } else if recursive || (target.list(1).await?.len() == 1 && !has_snapshots(&target).await) {
                     claims::delete(&connection, &namespace, &target.volume).await?;
                 } else {
                     let why = format!(
-                        "volume {} is not empty; pass --recursive to delete it with its files",
+                        "volume {} is not empty; pass --recursive to delete it with its files and snapshots",
                         target.volume
                     );
                     return Err(Usage(why).into());
@@ -118,4 +153,9 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
             Ok(())
         }
     }
+}
+
+/// Release 0.2.0 refuses the question, and has none.
+async fn has_snapshots(volume: &Remote<'_>) -> bool {
+    volume.snapshots().await.is_ok_and(|snapshots| !snapshots.is_empty())
 }

@@ -2,14 +2,16 @@
 
 use super::PARALLEL;
 use super::progress::Progress;
-use super::remote::{Remote, below, own_name, path_of, printable};
-use anyhow::{Context, bail};
+use super::remote::{Remote, below, empty_if_absent, own_name, path_of, printable};
+use crate::failure::Usage;
+use anyhow::{Context, bail, ensure};
 use axum::body::Body;
 use axum::http::Method;
 use futures::{StreamExt, TryStreamExt, stream};
-use gaggle_base::listing::{Entry, Kind, escape};
+use gaggle_base::listing::{Entry, Kind, Listed, escape};
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -17,7 +19,20 @@ use tokio_util::io::ReaderStream;
 
 const CHUNK_BYTES: usize = 512 << 10;
 
-struct Upload<'a> {
+const CHANGED: &str = "it changed while it was read; repeat the command";
+
+/// Which state of the local files is uploaded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Sources {
+    /// As each is when its turn comes.
+    Current,
+    /// As they were listed, since their targets are named after their content. A target that has a file's size and time
+    /// is not compared with it.
+    Listed,
+}
+
+pub struct Upload<'a> {
+    sources: Sources,
     source: PathBuf,
     metadata: Metadata,
     target: Remote<'a>,
@@ -25,6 +40,7 @@ struct Upload<'a> {
 }
 
 pub async fn run(sources: &[PathBuf], target: &Remote<'_>) -> anyhow::Result<()> {
+    anyhow::ensure!(target.snapshot.is_none(), Usage("the files of a snapshot cannot be changed".into()));
     let into_directory = sources.len() > 1
         || own_name(&target.path).is_none()
         || target.list_if_present(0).await?.iter().any(|entry| entry.kind == Kind::Directory);
@@ -32,7 +48,10 @@ pub async fn run(sources: &[PathBuf], target: &Remote<'_>) -> anyhow::Result<()>
         let name = own_name(source).filter(|_| into_directory || source.is_dir());
         Ok((target.join(name.unwrap_or_default()), walk(source)?))
     });
-    Ok(upload(&trees.collect::<anyhow::Result<Vec<_>>>()?).await?.finish()?)
+    let uploads = list_uploads(&trees.collect::<anyhow::Result<Vec<_>>>()?, Sources::Current).await?;
+    let progress = Progress::new(uploads.iter().map(Upload::bytes).sum());
+    send_all(&uploads, &progress).await?;
+    Ok(progress.finish()?)
 }
 
 /// A local file, directory or link, and where it goes in a tree.
@@ -43,15 +62,29 @@ pub struct Local {
     pub metadata: Metadata,
 }
 
-/// Copies each tree to the path before it.
-pub async fn upload(trees: &[(Remote<'_>, Vec<Local>)]) -> anyhow::Result<Progress> {
+/// What copies each tree to the path before it.
+pub async fn list_uploads<'a>(
+    trees: &[(Remote<'a>, Vec<Local>)],
+    sources: Sources,
+) -> anyhow::Result<Vec<Upload<'a>>> {
     let mut uploads = Vec::new();
-    for (top, files) in trees {
-        let present = top.list_if_present(u32::MAX).await?;
+    let mut listings =
+        stream::iter(trees).map(|(top, _)| top.list_as(u32::MAX)).buffered(PARALLEL).zip(stream::iter(trees));
+    while let Some((listing, (top, files))) = listings.next().await {
+        let mut present: Vec<Listed> = empty_if_absent(listing)?;
+        // A file whose copies are out of reach is sent again.
+        present.retain(|listed| {
+            listed
+                .details
+                .as_ref()
+                .and_then(|details| details.shortage.as_ref())
+                .is_none_or(|short| !short.upload_helps)
+        });
         let mut present: HashMap<_, _> =
-            present.into_iter().map(|entry| (path_of(&entry.path), entry)).collect();
+            present.into_iter().map(|listed| (path_of(&listed.entry.path), listed.entry)).collect();
         for Local { relative, source, metadata } in files.iter().cloned() {
             uploads.push(Upload {
+                sources,
                 source,
                 metadata,
                 target: top.join(&relative),
@@ -71,14 +104,19 @@ pub async fn upload(trees: &[(Remote<'_>, Vec<Local>)]) -> anyhow::Result<Progre
             );
         }
     }
-    let progress = Progress::new(
-        uploads.iter().filter(|upload| upload.metadata.is_file()).map(|upload| upload.metadata.len()).sum(),
-    );
+    Ok(uploads)
+}
+
+pub async fn send_all(uploads: &[Upload<'_>], progress: &Progress) -> anyhow::Result<()> {
     let send = async |upload: &Upload| {
-        upload.send(&progress).await.with_context(|| format!("cannot copy {}", upload.source.display()))
+        upload.send(progress).await.with_context(|| format!("cannot copy {}", upload.source.display()))
     };
-    stream::iter(&uploads).map(Ok).try_for_each_concurrent(PARALLEL, &send).await?;
-    Ok(progress)
+    stream::iter(uploads).map(Ok).try_for_each_concurrent(PARALLEL, &send).await
+}
+
+fn is_unchanged(path: &Path, before: &Metadata) -> bool {
+    let stamp = |file: &Metadata| (file.len(), file.mtime(), file.mtime_nsec());
+    fs::metadata(path).is_ok_and(|now| stamp(&now) == stamp(before))
 }
 
 /// A source and all below it. A symbolic link is followed only if it is the source itself.
@@ -108,8 +146,17 @@ pub fn walk(source: &Path) -> anyhow::Result<Vec<Local>> {
 }
 
 impl Upload<'_> {
+    pub fn bytes(&self) -> u64 {
+        if self.metadata.is_file() { self.metadata.len() } else { 0 }
+    }
+
+    /// Whether the volume has nothing usable under this name.
+    pub fn is_new(&self) -> bool {
+        self.present.is_none()
+    }
+
     async fn send(&self, progress: &Progress) -> anyhow::Result<()> {
-        let Self { source, metadata, target, present } = self;
+        let Self { source, metadata, target, present, .. } = self;
         progress.bar.set_message(printable(source));
         if metadata.is_file() {
             return self.send_file(progress).await;
@@ -131,25 +178,39 @@ impl Upload<'_> {
 
     async fn send_file(&self, progress: &Progress) -> anyhow::Result<()> {
         let file = tokio::fs::File::open(&self.source).await?;
-        let metadata = file.metadata().await?;
+        let metadata = match self.sources {
+            Sources::Current => file.metadata().await?,
+            Sources::Listed => self.metadata.clone(),
+        };
         // Pods run under any user id, and the local owner means nothing to them.
         let mode: u16 = if metadata.mode() & 0o100 == 0 { 0o666 } else { 0o777 };
         let (source, size) = (self.source.clone(), metadata.len());
+        let mtime_ns = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
         if let Some(entry) = self.present.clone().filter(|entry| entry.mode & 0o100 == mode & 0o100)
-            && tokio::task::spawn_blocking(move || entry.matches(File::open(source)?)).await??
+            && ((self.sources == Sources::Listed && (entry.size, entry.mtime_ns) == (size, mtime_ns))
+                || tokio::task::spawn_blocking(move || entry.matches(File::open(source)?)).await??)
         {
             progress.skipped(size);
             return Ok(());
         }
-        let mtime_ns = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
         let query = self.target.query().with("mode", mode.to_string()).with("mtime_ns", mtime_ns.to_string());
         let bar = progress.bar.clone();
-        let chunks = ReaderStream::with_capacity(file, CHUNK_BYTES)
-            .inspect_ok(move |chunk| bar.inc(chunk.len() as u64));
-        self.target.upload(query, size, Body::from_stream(chunks)).await?;
-        let after = fs::metadata(&self.source)?;
-        let unchanged = after.len() == size && after.modified()? == metadata.modified()?;
-        anyhow::ensure!(unchanged, "it changed while it was copied; repeat the command");
+        let source = self.source.clone();
+        let before = metadata.clone();
+        let mut read = 0;
+        // The last chunk of a changed file is held back, so the volume never has it.
+        let chunks = ReaderStream::with_capacity(file, CHUNK_BYTES).map(move |chunk| {
+            let chunk = chunk?;
+            read += chunk.len() as u64;
+            bar.inc(chunk.len() as u64);
+            (read < size || is_unchanged(&source, &before))
+                .then_some(chunk)
+                .ok_or_else(|| io::Error::other(CHANGED))
+        });
+        ensure!(is_unchanged(&self.source, &metadata), CHANGED);
+        let sent = self.target.upload(query, size, Body::from_stream(chunks)).await;
+        ensure!(is_unchanged(&self.source, &metadata), CHANGED);
+        sent?;
         progress.copied(size);
         Ok(())
     }

@@ -1,15 +1,17 @@
-//! A `VOLUME:PATH` argument, and the requests on it.
+//! A `VOLUME[@SNAPSHOT]:PATH` argument, and the requests on it.
 
 use super::claims;
-use crate::connection::{Connection, RequestError};
+use crate::connection::{Connection, JSON, RequestError};
 use crate::failure::Usage;
 use crate::follow::lines;
 use crate::target::Query;
+use anyhow::Context;
 use axum::body::Body;
 use axum::http::{Method, Request, header};
 use futures::{StreamExt, TryStreamExt};
-use gaggle_base::listing::{Entry, escape, unescape};
+use gaggle_base::listing::{Details, Entry, Kept, Listed, escape, unescape};
 use gaggle_sched::storage::is_valid_handle;
+use serde::de::DeserializeOwned;
 use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -20,6 +22,7 @@ pub struct Remote<'a> {
     connection: &'a Connection,
     namespace: &'a str,
     pub volume: String,
+    pub snapshot: Option<String>,
     pub path: PathBuf,
 }
 
@@ -47,8 +50,10 @@ pub fn printable(path: &Path) -> String {
 impl<'a> Remote<'a> {
     pub fn parse(connection: &'a Connection, namespace: &'a str, text: &OsStr) -> anyhow::Result<Self> {
         let mut parts = text.as_bytes().splitn(2, |byte| *byte == b':');
-        let volume = String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned();
-        if !is_valid_handle(&volume) {
+        let name = String::from_utf8_lossy(parts.next().unwrap_or_default());
+        let (volume, snapshot) =
+            name.split_once('@').map_or((&*name, None), |(volume, snapshot)| (volume, Some(snapshot)));
+        if !is_valid_handle(volume) {
             return Err(Usage(format!(
                 "{text:?} names no volume: write VOLUME or VOLUME:PATH, as in data:input/"
             ))
@@ -57,7 +62,8 @@ impl<'a> Remote<'a> {
         Ok(Self {
             connection,
             namespace,
-            volume,
+            volume: volume.into(),
+            snapshot: snapshot.map(Into::into),
             path: OsStr::from_bytes(parts.next().unwrap_or_default()).into(),
         })
     }
@@ -67,7 +73,20 @@ impl<'a> Remote<'a> {
     }
 
     pub fn query(&self) -> Query {
-        Query::default().with("path", escape(self.path.as_os_str().as_bytes()))
+        Query::default()
+            .with("path", escape(self.path.as_os_str().as_bytes()))
+            .with_some("snapshot", self.snapshot.as_ref())
+    }
+
+    /// The same path in a snapshot, or in the volume itself.
+    pub fn at(&self, snapshot: Option<&str>) -> Self {
+        Self { snapshot: snapshot.map(Into::into), ..self.clone() }
+    }
+
+    /// The volume's snapshots, oldest first.
+    pub async fn snapshots(&self) -> anyhow::Result<Vec<Kept>> {
+        let url = self.url(&Query::default().with("snapshots", "true"));
+        Ok(serde_json::from_value(self.connection.get(&url, JSON).await?)?)
     }
 
     fn url(&self, query: &Query) -> String {
@@ -87,6 +106,11 @@ impl<'a> Remote<'a> {
         self.send(Method::GET, self.query(), 0, Body::empty()).await
     }
 
+    pub async fn download_part(&self, offset: u64, length: u64) -> anyhow::Result<Body> {
+        let query = self.query().with("offset", offset.to_string()).with("length", length.to_string());
+        self.send(Method::GET, query, 0, Body::empty()).await
+    }
+
     async fn send(&self, method: Method, query: Query, length: u64, body: Body) -> anyhow::Result<Body> {
         let request =
             Request::builder().method(method).uri(self.url(&query)).header(header::CONTENT_LENGTH, length);
@@ -95,22 +119,41 @@ impl<'a> Remote<'a> {
 
     /// The entry at this path, then those up to `depth` levels below it, parents first.
     pub async fn list(&self, depth: u32) -> anyhow::Result<Vec<Entry>> {
+        self.list_as(depth).await
+    }
+
+    /// As [`Remote::list`], with lines of the type [`Entry`] or `Listed`.
+    pub async fn list_as<T: DeserializeOwned>(&self, depth: u32) -> anyhow::Result<Vec<T>> {
         let url = self.url(&self.query().with("depth", depth.to_string()));
         let lines = lines(self.connection.stream(Method::GET, &url, "application/jsonl").await?);
-        lines.map(|line| Ok(serde_json::from_str::<Entry>(&line?)?)).try_collect().await
+        lines.map(|line| Ok(serde_json::from_str::<T>(&line?)?)).try_collect().await
     }
 
     /// As [`Remote::list`], and empty if the path does not exist.
     pub async fn list_if_present(&self, depth: u32) -> anyhow::Result<Vec<Entry>> {
-        match self.list(depth).await {
-            Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => Ok(Vec::new()),
-            listed => listed,
-        }
+        empty_if_absent(self.list(depth).await)
+    }
+
+    /// Everything at and below this path, with owners and missing copies.
+    pub async fn list_in_detail(&self) -> anyhow::Result<Vec<(Entry, Details)>> {
+        let detailed = |listed: Listed| Some((listed.entry, listed.details?));
+        let all: Option<Vec<_>> = self.list_as(u32::MAX).await?.into_iter().map(detailed).collect();
+        all.with_context(|| {
+            format!("the node at {} runs a release before 0.3.0; upgrade it", self.connection.address())
+        })
+    }
+}
+
+pub(super) fn empty_if_absent<T>(listed: anyhow::Result<Vec<T>>) -> anyhow::Result<Vec<T>> {
+    match listed {
+        Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => Ok(Vec::new()),
+        listed => listed,
     }
 }
 
 impl fmt::Display for Remote<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.volume, printable(&self.path))
+        let snapshot = self.snapshot.as_ref().map(|name| format!("@{name}")).unwrap_or_default();
+        write!(f, "{}{snapshot}:{}", self.volume, printable(&self.path))
     }
 }
