@@ -19,4 +19,4 @@ pub mod runs;
 pub mod script;
 pub mod seed;
 pub mod shared_volume;
-mod usage;
+pub mod usage;

@@ -5,7 +5,22 @@ use anyhow::{Context, Result};
 
 const CLOCK_TICKS: f64 = 100.0;
 
+/// Bytes on a node's network interface, with all headers.
+pub struct Traffic {
+    pub received: u64,
+    pub sent: u64,
+}
+
 impl Desktop {
+    /// Since the node was switched on.
+    pub fn traffic(&self) -> Result<Traffic> {
+        let table = self.daemon_file("net/dev")?;
+        let (_, row) = table.split_once("eth0:").context("no eth0")?;
+        let column = |index: usize| row.split_whitespace().nth(index)?.parse().ok();
+        let (received, sent) = column(0).zip(column(8)).context("no byte counts")?;
+        Ok(Traffic { received, sent })
+    }
+
     /// CPU time of the daemon since it started.
     pub fn cpu_seconds(&self) -> Result<f64> {
         let stat = self.daemon_file("stat")?;

@@ -1,6 +1,6 @@
 //! `idle`: what a node costs while nothing runs, in a small cluster and in a large one.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Parser;
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Up};
 use std::path::PathBuf;
@@ -68,15 +68,8 @@ fn measure(bench: &Bench, size: usize, period: Duration) -> Result<f64> {
     Ok(cpu.0)
 }
 
-/// Bytes that arrived on the node's network interface, with all headers.
 fn received(node: &Desktop) -> Result<f64> {
-    let pid = node.daemon().pid().context("no daemon")?;
-    let table = std::fs::read_to_string(format!("/proc/{pid}/net/dev"))?;
-    Ok(table
-        .split_once("eth0:")
-        .and_then(|(_, rest)| rest.split_whitespace().next())
-        .context("no eth0")?
-        .parse()?)
+    Ok(node.traffic()?.received as f64)
 }
 
 fn summary(values: Vec<f64>) -> (f64, f64) {

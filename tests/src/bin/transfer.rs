@@ -17,16 +17,19 @@ struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
-    /// The size of the large file.
+    /// The size of the large file; 0 leaves it out.
     #[arg(long, default_value_t = 2000)]
     file_mb: u32,
     /// The size of the image; 0 leaves it out.
     #[arg(long, default_value_t = 3000)]
     image_mb: u32,
+    /// Whether to time `put` and `get` of many files.
+    #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
+    copies: bool,
 }
 
 fn main() -> Result<()> {
-    let Arguments { binary, file_mb, image_mb } = Arguments::parse();
+    let Arguments { binary, file_mb, image_mb, copies } = Arguments::parse();
     let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(3) })?;
     let busybox = bench.image(&Image::busybox())?;
     bench.each(|node| node.load(&busybox))?;
@@ -35,7 +38,14 @@ fn main() -> Result<()> {
     let idle: Vec<u64> = bench.desktops().iter().map(memory).collect();
     std::thread::scope(|scope| {
         let work = scope.spawn(|| {
-            volumes(&bench, file_mb)?;
+            bench.desktop(1).gaggle("volume create data")?.ok()?;
+            if file_mb > 0 {
+                large_file(&bench, file_mb)?;
+            }
+            small_files(&bench)?;
+            if copies {
+                many_copies(&bench)?;
+            }
             if image_mb > 0 { image(&bench, image_mb) } else { Ok(()) }
         });
         let mut extra = 0;
@@ -76,11 +86,10 @@ fn listen(node: &Desktop, port: u16, script: &str) -> Result<Running> {
     Ok(server)
 }
 
-fn volumes(bench: &Bench, megabytes: u32) -> Result<()> {
+fn large_file(bench: &Bench, megabytes: u32) -> Result<()> {
     let [writer, holder, reader] = [1, 2, 3].map(|index| bench.desktop(index));
     // The reader is off during the write, so that it gets no copy.
     reader.stop_daemon()?;
-    writer.gaggle("volume create data")?.ok()?;
     let written = writer.mount_volume("writer", "data")?;
     time(writer, &format!("head -c {megabytes}MB /dev/urandom > big; sync -f ."))?;
     let _sink = listen(holder, 9000, "socat -b 262144 -u TCP-LISTEN:9000 /dev/null")?;
@@ -97,20 +106,71 @@ fn volumes(bench: &Bench, megabytes: u32) -> Result<()> {
     report("cached read, same pod", time(reader, &first)?, "local file in the page cache", local);
     let second = read(reader.mount_volume("second-reader", "data")?);
     report("cached read, new pod", time(reader, &second)?, "local file in the page cache", local);
+    Ok(())
+}
 
-    let bytes = SMALL_FILES * 4000;
-    time(
-        writer,
-        &format!(
-            "mkdir small ssh; head -c {bytes} /dev/urandom | split -b 4000 - small/; tar cf small.tar small"
-        ),
-    )?;
+fn make_files(node: &Desktop, dir: &str, count: usize) -> Result<()> {
+    time(node, &format!("mkdir {dir}; head -c {} /dev/urandom | split -a 4 -b 4000 - {dir}/", count * 4000))
+        .map(drop)
+}
+
+/// The writer is not the leader, which is the slower case. The time includes the wait for the last commit.
+fn small_files(bench: &Bench) -> Result<()> {
+    let (server, others) = bench.leader_and_others(&bench.assembled(&[1, 2, 3])?)?;
+    let writer = others[0];
+    make_files(writer, "small", SMALL_FILES)?;
+    time(writer, "tar cf small.tar small; mkdir ssh; sync -f .")?;
     let _sftp =
-        listen(holder, 9001, "socat TCP-LISTEN:9001,nodelay EXEC:/usr/lib/openssh/sftp-server,nofork")?;
-    time(writer, &format!("sshfs -o directport=9001 {}: ssh", holder.address()))?;
+        listen(server, 9001, "socat TCP-LISTEN:9001,nodelay EXEC:/usr/lib/openssh/sftp-server,nofork")?;
+    time(writer, &format!("sshfs -o directport=9001 {}: ssh", server.address()))?;
     let sshfs = time(writer, "tar xf small.tar -C ssh; umount ssh")?;
-    let unpack = time(writer, &format!("tar xf small.tar -C '{}'", written.display()))?;
-    report(&format!("unpacking {SMALL_FILES} small files"), unpack, "sshfs without encryption", sshfs);
+    for durability in ["close", "fsync"] {
+        writer.gaggle(&format!("volume create {durability} --durability {durability}"))?.ok()?;
+        let mount = writer.mount_volume(durability, durability)?;
+        // New content, or the second volume would share the pieces of the first.
+        time(writer, "rm -r small")?;
+        make_files(writer, "small", SMALL_FILES)?;
+        time(writer, "tar cf small.tar small; sync -f .")?;
+        let unpack = time(writer, &format!("tar xf small.tar -C '{0}'; sync '{0}'", mount.display()))?;
+        report(
+            &format!("unpacking {SMALL_FILES} small files, durable at {durability}"),
+            unpack,
+            "sshfs without encryption",
+            sshfs,
+        );
+    }
+    Ok(())
+}
+
+fn many_copies(bench: &Bench) -> Result<()> {
+    let [from, to] = [1, 3].map(|index| bench.desktop(index));
+    let gaggle = |node: &Desktop, words: &str| {
+        time(
+            node,
+            &format!(
+                "'{}' --data-dir '{}' volume {words}",
+                bench.layout().binary.display(),
+                node.data_dir().display()
+            ),
+        )
+    };
+    let mut per_file = Vec::new();
+    for count in [SMALL_FILES, 10 * SMALL_FILES] {
+        make_files(from, &format!("files-{count}"), count)?;
+        time(from, "sync -f .")?;
+        let put = gaggle(from, &format!("put files-{count} data:"))?;
+        time(to, "sync -f .")?;
+        let get = gaggle(to, &format!("get data:files-{count} ."))?;
+        per_file.push([put, get].map(|seconds| 1000.0 * seconds / count as f64));
+    }
+    for (index, verb) in ["put", "get"].into_iter().enumerate() {
+        let [few, many] = [0, 1].map(|run| per_file[run][index]);
+        println!(
+            "{verb}, per file: {many:.2} ms at {} files, {few:.2} ms at {SMALL_FILES}; ratio {:.2}",
+            10 * SMALL_FILES,
+            many / few
+        );
+    }
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Running, Up, on_bench, poll};
+use gaggle_tests::kube::SOON;
 use gaggle_tests::shared_volume::volume_pod;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -157,7 +158,11 @@ fn skim_survives_a_desktop_that_loses_its_power() {
         bench.desktop(victim).lose_disk()?;
         skim.wait(SKIMMED_WITHIN)?.context("the skim took too long")?.ok()?;
         same_as_direct(&data, &work)?;
-        uproot_writes_to_a_volume(bench)
+        uproot_writes_to_a_volume(bench)?;
+        // The skim has deleted its volume.
+        poll(SOON, "the volume", || bench.desktop(1).gaggle("volume restore skim")?.ok().map(Some))?;
+        ensure!(parts(bench)? == 36);
+        crate::storage::backup::a_volume_outlives_all_disks(bench, "skim")
     });
 }
 

@@ -180,3 +180,42 @@ fn full_a_running_cluster_is_upgraded_node_by_node() -> Result<()> {
     });
     Ok(())
 }
+
+#[test]
+fn full_volume_features_wait_until_every_node_is_upgraded() -> Result<()> {
+    let released = released_binary()?;
+    on_bench(2, |bench| {
+        let [old, new] = [1, 2].map(|index| bench.desktop(index));
+        old.start_daemon_from(&released, &Up::default())?;
+        bench.assembled(&[1])?;
+        new.start_daemon(&Up::default())?;
+        ensure!(bench.assembled(&[1, 2])?.leader.as_deref() == Some("d1"), "the old node must lead");
+        new.gaggle("volume create data")?.ok()?;
+        let mounts = [old.mount_volume("old", "data")?, new.mount_volume("new", "data")?];
+        let run = |node: &Desktop, script: &str| {
+            node.exec(&format!("set -e; cd '{}'; {script}", mounts[node.index() - 1].display()))
+        };
+        run(new, "seq 2000000 > large; seq 500 > small; echo x | dd of=large bs=1 seek=9 conv=notrunc; flock small true")?.ok()?;
+        let sums = "md5sum large small";
+        ensure!(run(old, sums)?.ok()? == run(new, sums)?.ok()?);
+        ensure!(run(new, "ln small link")?.refused()?.contains("not permitted"));
+        ensure!(new.gaggle("volume snapshot data")?.refused()?.contains("upgrade or evict"));
+        new.gaggle("volume check")?.ok()?;
+        bench.wait_until(SOON, "the warnings", || {
+            let events = new.gaggle("describe pod new")?.ok()?;
+            Ok((events.contains("locks hold only within") && events.contains("cannot create a hard link"))
+                .then_some(()))
+        })?;
+
+        old.daemon().signal(Signal::SIGUSR1)?;
+        old.daemon().wait_end(SOON)?;
+        old.restart_daemon()?;
+        bench.assembled(&[1, 2])?;
+        bench.wait_until(SOON, "a snapshot", || new.gaggle("volume snapshot data")?.ok().map(Some))?;
+        run(new, "ln small link")?.ok()?;
+        run(old, "echo more >> link; rm small")?.ok()?;
+        ensure!(run(new, "tail -n 2 link")?.ok()? == "500\nmore\n");
+        Ok(())
+    });
+    Ok(())
+}

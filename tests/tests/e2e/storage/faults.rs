@@ -1,17 +1,12 @@
 //! Volumes and logs through lost disks, corruption, partitions and shutdowns.
 
-use super::{at_home, contains, eventually_says};
+use super::{at_home, contains, eventually_says, pieces};
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
 use gaggle_tests::kube::SOON;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;
-use std::path::PathBuf;
-
-fn pieces(node: &Desktop) -> Result<Vec<PathBuf>> {
-    fs::read_dir(node.data_dir().join("storage/pieces"))?.map(|entry| Ok(entry?.path())).collect()
-}
 
 #[track_caller]
 fn await_copies(bench: &Bench, wanted: usize) -> Result<()> {
@@ -20,6 +15,11 @@ fn await_copies(bench: &Bench, wanted: usize) -> Result<()> {
         ensure!(found.len() == wanted, "{found:?}");
         Ok(Some(()))
     })
+}
+
+/// Makes a node's copies look as if nothing had touched them for a month.
+fn age_copies(node: &Desktop) -> Result<()> {
+    at_home(node, "touch -d '30 days ago' $GAGGLE_DATA_DIR/storage/pieces/*")?.ok().map(drop)
 }
 
 /// Writes random bytes to a file of the volume and returns their checksum.
@@ -45,9 +45,29 @@ fn files_and_logs_survive_corruption_and_a_lost_disk() {
         first.gaggle("volume create data")?.ok()?;
 
         let sum = put(first, "rots")?;
-        fs::write(&pieces(first)?[0], vec![0; 100_000])?;
-        ensure!(checksum(first, "rots")? == sum, "a corrupt piece was served");
+        let holder = || {
+            bench
+                .desktops()
+                .iter()
+                .find(|node| pieces(node).is_ok_and(|all| all.len() == 1))
+                .context("no copy")
+        };
+        let read = holder()?;
+        fs::write(&pieces(read)?[0], vec![0; 100_000])?;
+        ensure!(checksum(read, "rots")? == sum, "a corrupt piece was served");
         await_copies(bench, 2)?;
+        poll(SOON, "the repair's record", || first.gaggle("volume check")?.ok().map(Some))?;
+
+        let unread = holder()?;
+        let copy = pieces(unread)?.remove(0);
+        let intact = fs::read(&copy)?;
+        fs::write(&copy, vec![0; 100_000])?;
+        age_copies(unread)?;
+        bench.wait_until(SOON, "the scrub to replace a corrupt copy", || {
+            let copies = bench.desktops().iter().flat_map(pieces).flatten();
+            Ok((copies.filter(|copy| fs::read(copy).is_ok_and(|bytes| bytes == intact)).count() == 2)
+                .then_some(()))
+        })?;
         first.gaggle("volume rm data:rots")?.ok()?;
 
         first.mount_volume("orphan", "data")?;
@@ -71,8 +91,23 @@ fn files_and_logs_survive_corruption_and_a_lost_disk() {
             "dd if=/dev/urandom of=/f bs=1000000 count=20; dd if=/f of=result bs=1M; md5sum < /f > sum",
         )?;
         first.pod_in("writer", &["Succeeded"])?;
+        let held = lost.mount_volume("locker", "data")?;
+        let at_once =
+            r#"{"key": "node.kubernetes.io/unreachable", "effect": "NoExecute", "tolerationSeconds": 0}"#;
+        first
+            .kubectl(&format!(r#"patch pod locker -p '{{"spec": {{"tolerations": [{at_once}]}}}}'"#))?
+            .ok()?;
+        let holder =
+            lost.start(&format!("flock '{}/lock' sh -c 'echo locked; sleep 600'", held.display()))?;
+        holder.wait_for("locked", SOON)?;
+        let lock = first.mount_volume("successor", "data")?.join("lock");
+        first.exec(&format!("! flock -n '{}' true", lock.display()))?.ok()?;
         lost.lose_disk()?;
         eventually_says(first, "status", "volume default/data: 19.07 MiB lacks a second copy; switch on d3")?;
+        first
+            .exec(&format!("flock -w 60 '{}' true", lock.display()))?
+            .ok()
+            .context("a lock outlived its node")?;
         ensure!(checksum(first, "result")? == first.gaggle("volume get data:sum -")?.ok()?);
         ensure!(first.kubectl("logs talker")?.ok()? == log, "the log went with its node");
         ensure!(first.kubectl("logs talker --tail 1")?.ok()? == "last");
@@ -145,6 +180,21 @@ fn a_leaving_node_hands_over_its_last_copies_and_a_full_disk_is_reported() {
         leaves.down()?;
         ensure!(checksum(stays, "only")? == sum && pieces(leaves)?.len() == 1);
 
+        // A deleted volume is kept until its space is needed.
+        let upload = |name: &str, megabytes: u32| {
+            let script = format!(
+                "gaggle volume create {name}; head -c {megabytes}M /dev/urandom > f; gaggle volume put f {name}:"
+            );
+            at_home(stays, &script)?.ok()
+        };
+        upload("old", 30)?;
+        stays.gaggle("volume rm -r old")?.ok()?;
+        eventually_says(stays, "volume ls --deleted", "old")?;
+        age_copies(stays)?;
+        upload("new", 40)?;
+        contains(stays.gaggle("volume restore old")?.refused()?, "no deleted volume is named old")?;
+        ensure!(checksum(stays, "only")? == sum, "a piece in use was deleted");
+
         stays.start_on_volume("filler", "data", "! dd if=/dev/urandom of=f bs=1M count=100")?;
         contains(stays.log_of_succeeded("filler")?, "No space left on device")?;
         eventually_says(stays, "describe pod filler", "the disk of node d2 is nearly full")
@@ -167,5 +217,49 @@ fn full_deleted_volumes_and_logs_are_collected() {
         at_home(node, "gaggle delete pod writer; gaggle volume rm -r data")?.ok()?;
         await_copies(bench, 0)?;
         poll(SOON, "the idle mount process to exit", || Ok(node.mount_process().is_none().then_some(())))
+    });
+}
+
+#[test]
+fn full_a_power_cut_leaves_no_marker_without_its_output() {
+    on_bench(3, |bench| {
+        bench.up()?;
+        let [reader, writer] = [1, 3].map(|index| bench.desktop(index));
+        let program = "import os, sys; os.dup2(os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), 1); os.write(1, os.urandom(3000000))";
+        bench.shape_links(50)?;
+        let mut writers = Vec::new();
+        for volume in ["close", "fsync"] {
+            reader.gaggle(&format!("volume create {volume} --durability {volume}"))?.ok()?;
+            let mount = writer.mount_volume(volume, volume)?;
+            writers.push(writer.start(&format!(
+                "cd '{}'; for i in $(seq 999); do /usr/bin/python3 -c '{program}' $i && touch $i.done; done",
+                mount.display()
+            ))?);
+        }
+        ["close", "fsync"]
+            .iter()
+            .try_for_each(|volume| eventually_says(reader, &format!("volume ls {volume}"), "3.done"))?;
+        writer.power_cut()?;
+        eventually_says(reader, "status", "2 of 3 nodes")?;
+        poll(SOON, "quorum", || reader.write("after").map(Some))?;
+        let sizes = "for v in close fsync; do gaggle volume get $v: $v >&2; done; for f in */*.done; do wc -c < ${f%.done}; done";
+        let sizes = at_home(reader, sizes)?.ok()?;
+        ensure!(sizes.lines().count() >= 6 && sizes.lines().all(|size| size == "3000000"), "{sizes}");
+        Ok(())
+    });
+}
+
+#[test]
+fn full_an_upload_may_take_longer_than_garbage_is_kept() {
+    on_bench(2, |bench| {
+        let up = Up { environment: vec![("GAGGLE_STORAGE_GRACE".into(), "8".into())], ..Up::default() };
+        bench.each(|node| node.start_daemon(&up))?;
+        bench.assembled(&[1, 2])?;
+        bench.shape_links(50)?;
+        let upload = "gaggle volume create data >&2; head -c 160MB /dev/urandom > f; gaggle volume put f data: >&2; md5sum < f";
+        let sum = at_home(bench.desktop(1), upload)?.ok()?;
+        ensure!(bench.desktops().iter().flat_map(pieces).flatten().count() == 40, "copies were collected");
+        ensure!(checksum(bench.desktop(2), "f")? == sum);
+        Ok(())
     });
 }

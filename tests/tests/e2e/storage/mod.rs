@@ -1,13 +1,19 @@
 //! Shared volumes and stored logs, on nodes with private disks.
 
+pub mod backup;
 mod faults;
 mod model;
 mod mounts;
+mod placement;
+mod sharing;
 mod transfer;
+mod undo;
 
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Outcome, poll};
 use gaggle_tests::kube::SOON;
+use std::fs;
+use std::path::PathBuf;
 
 pub fn volumes_serve_pods_and_the_command_line(bench: &Bench) -> Result<()> {
     disks_are_private(bench)?;
@@ -16,7 +22,11 @@ pub fn volumes_serve_pods_and_the_command_line(bench: &Bench) -> Result<()> {
     transfer::no_path_leads_outside(bench)?;
     transfer::access_follows_rbac(bench)?;
     mounts::ordinary_programs_work(bench)?;
+    mounts::a_series_of_small_files_is_seen_at_once(bench)?;
     mounts::parallel_appends_lose_no_line(bench)?;
+    sharing::pods_share_files(bench)?;
+    mounts::durability_at_the_end_loses_no_file(bench)?;
+    undo::snapshots_and_deleted_volumes_are_restored(bench)?;
     mounts::a_full_volume_stops_the_writer(bench)
 }
 
@@ -30,6 +40,10 @@ fn disks_are_private(bench: &Bench) -> Result<()> {
 /// Runs a script in a node's home directory, where `gaggle` talks to that node's daemon.
 fn at_home(node: &Desktop, script: &str) -> Result<Outcome> {
     node.exec(&format!("set -e; cd; export GAGGLE_DATA_DIR='{}'\n{script}", node.data_dir().display()))
+}
+
+fn pieces(node: &Desktop) -> Result<Vec<PathBuf>> {
+    fs::read_dir(node.data_dir().join("storage/pieces"))?.map(|entry| Ok(entry?.path())).collect()
 }
 
 fn contains(text: String, wanted: &str) -> Result<()> {

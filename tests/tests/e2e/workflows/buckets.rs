@@ -44,6 +44,14 @@ const STEPS: &[Line] = &[
             "must be a service account's key in JSON",
         ],
     ),
+    line(
+        "export AWS_ACCESS_KEY_ID=ann AWS_SECRET_ACCESS_KEY=let-me-in AWS_ENDPOINT_URL=http://s3.test:9000; \
+         g() { gaggle --kubeconfig $KUBECONFIG \"$@\"; }; seq 2000000 > long && g volume create data && \
+         g volume put long data: && g backup s3://lab/copies && g backup s3://lab/copies/ && \
+         gaggle restore s3://lab/copies --to restored && cmp long restored/default/data/long",
+        &["14.20 MiB copied", "; 0 B copied"],
+    ),
+    refused("gaggle restore s3://lab/copies --list", &["set AWS_ACCESS_KEY_ID"]),
     without(
         "kubectl get wf,pods,events -o yaml",
         &["accessKeySecret"],

@@ -3,6 +3,7 @@
 pub mod cases;
 mod faults;
 pub mod model;
+mod pipeline;
 mod root;
 
 use super::{script, scripts};

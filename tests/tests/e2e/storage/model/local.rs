@@ -1,16 +1,15 @@
-//! The same seeded random operations on a volume and on a local directory, while daemons are killed.
+//! The same seeded random operations on a directory of a volume and on a local one.
 
-use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, on_bench};
+use anyhow::{Result, ensure};
 use gaggle_tests::seed::Seed;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
-const PIECE: usize = gaggle_sched::storage::PIECE_BYTES as usize;
+pub const PIECE: usize = gaggle_sched::storage::PIECE_BYTES as usize;
 const HANDLES: usize = 3;
 
 #[derive(Debug)]
@@ -20,6 +19,7 @@ enum Op {
     Remove(PathBuf),
     Rename(PathBuf, PathBuf),
     Symlink(PathBuf),
+    Link(PathBuf, PathBuf),
     Chmod(PathBuf, u32),
     Replace(PathBuf, usize),
     Append(PathBuf, usize),
@@ -44,7 +44,7 @@ fn draw(random: &mut Seed) -> Op {
         false => *random.pick(&[0, 0, 500, 4000, 70_000]) + random.below(30),
     };
     let (offset, size, handle) = (number(15), number(4), random.below(HANDLES));
-    match random.below(24) {
+    match random.below(25) {
         0 | 1 => Op::Mkdir(sub),
         2 => Op::Rmdir(sub),
         3 => Op::Remove(file),
@@ -59,6 +59,7 @@ fn draw(random: &mut Seed) -> Op {
         16..=19 => Op::Write(handle, offset, size),
         20 | 21 => Op::Read(handle, offset, size),
         22 => Op::Resize(handle, offset),
+        23 => Op::Link(file, other),
         _ => Op::Sync(handle),
     }
 }
@@ -79,6 +80,7 @@ impl Side {
             Op::Remove(path) => fs::remove_file(at(path))?,
             Op::Rename(from, to) => fs::rename(at(from), at(to))?,
             Op::Symlink(path) => std::os::unix::fs::symlink("a", at(path))?,
+            Op::Link(from, to) => fs::hard_link(at(from), at(to))?,
             Op::Chmod(path, mode) => fs::set_permissions(at(path), fs::Permissions::from_mode(*mode))?,
             Op::Replace(path, size) => fs::write(at(path), &data[..*size])?,
             Op::Append(path, size) => {
@@ -103,10 +105,14 @@ impl Side {
 }
 
 /// Returns the number of entries compared.
-fn compare(expected: &Path, found: &Path) -> Result<usize> {
+pub fn compare(expected: &Path, found: &Path) -> Result<usize> {
     let list = |dir: &Path| -> io::Result<BTreeMap<_, _>> {
         fs::read_dir(dir)?
-            .map(|entry| entry.and_then(|entry| Ok((entry.file_name(), entry.metadata()?.mode()))))
+            .map(|entry| {
+                let entry = entry?;
+                let file = entry.metadata()?;
+                Ok((entry.file_name(), (file.mode(), (!file.is_dir()).then(|| file.nlink()))))
+            })
             .collect()
     };
     let (entries, others) = (list(expected)?, list(found)?);
@@ -124,58 +130,40 @@ fn compare(expected: &Path, found: &Path) -> Result<usize> {
     Ok(count)
 }
 
-fn run(bench: &Bench, seed: u64, steps: usize) -> Result<()> {
-    let flock = bench.up()?;
-    let (leader, others) = bench.leader_and_others(&flock)?;
-    let (writer, reader) = (others[0], others[1]);
-    writer.gaggle("volume create data")?.ok()?;
-    let local = tempfile::tempdir_in(&bench.layout().dir)?;
-    let roots = [local.path().to_owned(), writer.inside(&writer.mount_volume("writer", "data")?)?];
-    let elsewhere = reader.inside(&reader.mount_volume("reader", "data")?)?;
-    let mut random = Seed::new(seed);
-    let data = (0..65_521).map(|_| random.below(256) as u8).collect::<Vec<_>>().repeat(PIECE / 60_000);
+/// A local directory and its counterpart in a volume.
+pub struct Twins {
+    sides: [Side; 2],
+    /// Since when each handle's file has had no name.
+    unlinked: [Option<Instant>; HANDLES],
+}
 
-    let (kill, victims) = mpsc::sync_channel(0);
-    let operate = move || {
-        // With a shared table, each process that the other thread starts would inherit and flush the open files.
-        nix::sched::unshare(nix::sched::CloneFlags::CLONE_FILES)?;
-        kill.send(None)?;
-        let mut sides = roots.map(|root| Side { root, handles: Default::default() });
-        let mut succeeded = 0;
-        for step in 0..steps {
-            if step % 150 == 75 {
-                kill.send(Some(step / 150))?;
-            }
-            let op = draw(&mut random);
-            let [expected, found] =
-                sides.each_mut().map(|side| side.apply(&op, &data[step..]).map_err(|error| error.kind()));
-            let shown = [&expected, &found].map(|outcome| outcome.as_ref().map(Vec::len));
-            ensure!(expected == found, "seed {seed}, step {step}, {op:?}: local and volume gave {shown:?}");
-            succeeded += usize::from(found.is_ok());
+impl Twins {
+    pub fn new(local: PathBuf, shared: PathBuf) -> Result<Self> {
+        for root in [&local, &shared].into_iter().filter(|root| !root.exists()) {
+            ["d/e", "e"].iter().try_for_each(|dir| fs::create_dir_all(root.join(dir)))?;
         }
-        ensure!(succeeded > steps / 2, "only {succeeded} operations did something");
-        Ok(())
-    };
-    let operations = std::thread::spawn(operate);
-    for round in victims.iter().flatten() {
-        let victim = [leader, writer, reader][round % 3];
-        victim.kill_daemon()?;
-        victim.restart_daemon()?;
-        bench.assembled(&[1, 2, 3])?;
+        Ok(Self {
+            sides: [local, shared].map(|root| Side { root, handles: Default::default() }),
+            unlinked: [None; HANDLES],
+        })
     }
-    operations.join().ok().context("the operations panicked")??;
 
-    writer.lose_disk()?;
-    ensure!(compare(local.path(), &elsewhere).with_context(|| format!("seed {seed}"))? > 5);
-    Ok(())
-}
-
-#[test]
-fn a_volume_behaves_like_a_local_directory_while_daemons_are_killed() {
-    on_bench(3, |bench| run(bench, 1, 450));
-}
-
-#[test]
-fn full_a_volume_behaves_like_a_local_directory_for_long() {
-    on_bench(3, |bench| run(bench, std::env::var("GAGGLE_SEED").map_or(Ok(2), |seed| seed.parse())?, 2000));
+    /// Returns whether the operation succeeded. A removed file stays readable only for `grace`.
+    pub fn step(&mut self, random: &mut Seed, data: &[u8], grace: Duration) -> Result<bool> {
+        for (handle, since) in self.unlinked.iter_mut().enumerate() {
+            let is_unlinked = self.sides[0].handles[handle]
+                .as_ref()
+                .is_some_and(|file| file.metadata().is_ok_and(|file| file.nlink() == 0));
+            *since = is_unlinked.then(|| since.unwrap_or_else(Instant::now));
+            if since.is_some_and(|since| since.elapsed() > grace / 2) {
+                self.sides.iter_mut().for_each(|side| side.handles[handle] = None);
+            }
+        }
+        let op = draw(random);
+        let [expected, found] =
+            self.sides.each_mut().map(|side| side.apply(&op, data).map_err(|error| error.kind()));
+        let shown = [&expected, &found].map(|outcome| outcome.as_ref().map(Vec::len));
+        ensure!(expected == found, "{op:?}: local and volume gave {shown:?}");
+        Ok(found.is_ok())
+    }
 }
