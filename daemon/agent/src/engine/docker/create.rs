@@ -8,6 +8,26 @@ use bollard::query_parameters::CreateContainerOptions;
 /// The first API version that tells recursive read-only mounts from others: Docker 25.
 const RECURSIVE_READ_ONLY_SINCE: (usize, usize) = (1, 44);
 
+const MAX_STARTS: usize = 3;
+
+/// A busy Docker can lose part of a large container description that it reads back from containerd. It has not created a
+/// process at that point.
+pub(super) async fn retry_lost_reads<F: Future<Output = Result<(), EngineError>>>(
+    start: impl Fn() -> F,
+) -> Result<(), EngineError> {
+    for _ in 1..MAX_STARTS {
+        match start().await {
+            Err(EngineError::Refused(why))
+                if why.contains("unexpected EOF") && !why.contains("OCI runtime") =>
+            {
+                tracing::info!(why, "starting a container again");
+            }
+            started => return started,
+        }
+    }
+    start().await
+}
+
 impl Docker {
     pub(super) async fn create_container(&self, spec: &ContainerSpec) -> Result<String, EngineError> {
         let (options, mut body) = (Options::of(spec), translate::create_body(spec));
@@ -89,4 +109,25 @@ fn apply(options: &Options, api_version: (usize, usize), host: &mut HostConfig) 
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    #[tokio::test]
+    async fn only_a_start_that_created_no_process_is_repeated() {
+        let lost = "failed to retrieve spec: unexpected EOF: unknown";
+        for (why, failures, starts) in
+            [(lost, 1, 2), (lost, 9, MAX_STARTS), ("OCI runtime start failed: unexpected EOF", 1, 1)]
+        {
+            let count = Cell::new(0);
+            let start = || {
+                let has_failed = count.replace(count.get() + 1) < failures;
+                std::future::ready(if has_failed { Err(EngineError::Refused(why.into())) } else { Ok(()) })
+            };
+            assert_eq!((retry_lost_reads(start).await.is_ok(), count.get()), (starts > failures, starts));
+        }
+    }
 }

@@ -27,6 +27,7 @@ use bollard::query_parameters::{
     LogsOptions, RemoveContainerOptions, RemoveImageOptions, RemoveVolumeOptions, StartContainerOptions,
     StatsOptions, StopContainerOptions, TagImageOptions,
 };
+use futures::TryFutureExt;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use gaggle_base::pods::{ByteStream, Process, Stdio};
 use hyper::body::Bytes;
@@ -216,7 +217,9 @@ impl Engine for Docker {
     }
 
     async fn start(&self, id: &str) -> Result<(), EngineError> {
-        self.client.start_container(id, None::<StartContainerOptions>).await.map_err(self.error_of())
+        let start =
+            || self.client.start_container(id, None::<StartContainerOptions>).map_err(self.error_of());
+        create::retry_lost_reads(start).await
     }
 
     async fn stop(&self, id: &str, grace: Duration) -> Result<(), EngineError> {
