@@ -179,11 +179,17 @@ fn an_oom_kill_gets_more_memory(bench: &Bench) -> Result<()> {
     ))?;
     // Pods without requests cannot be resized in place.
     node.apply(&sized_deployment("bare", 2, json!({}))?.to_string())?;
-    node.apply(&autoscaler("bare", json!({"containerName": "*", "minAllowed": {"cpu": 0.05}}), json!({})))?;
+    // A first sample includes the CPU that starting a container takes, which may be more than the minimum.
+    let bounds = json!({"containerName": "*", "minAllowed": {"cpu": 0.05}, "maxAllowed": {"cpu": "50m"}});
+    node.apply(&autoscaler("bare", bounds, json!({})))?;
 
     shows(node, "get events", &["InPlaceResizedByVPA"])?;
     let resized = "get pods -l app=hungry -o jsonpath='{range .items[0].status.containerStatuses[0]}{.ready} {.resources}{end}'";
     shows(node, resized, &["true", r#""limits":{"memory":"1"#])?;
     shows(node, "get pods -l app=bare -o jsonpath='{.items[*].status.qosClass}'", &["Burstable Burstable"])?;
-    poll(SOON, "the table", || Ok(node.gaggle("get vpa bare")?.ok()?.contains(" 50m ").then_some(())))
+    poll(SOON, "the table", || {
+        let table = node.gaggle("get vpa bare")?.ok()?;
+        ensure!(table.contains(" 50m "), "{table}");
+        Ok(Some(()))
+    })
 }
