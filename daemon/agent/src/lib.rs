@@ -29,7 +29,7 @@ pub use gaggle_base::accounts::PodTokens;
 use gaggle_common::tasks;
 pub use hold::noted;
 pub use identities::Identities;
-pub use images::{ImageArchive, ImageOffer, ImageRequest};
+pub use images::{Asker as ImageAsker, ImageArchive, ImageOffer, ImageRequest};
 pub use monitor::{Owner as UsageOwner, Pressure, Total, TotalsQuery};
 pub use spec::{ApiPlace, TokenWish};
 
@@ -318,19 +318,6 @@ impl Agent {
         let problem =
             || StreamError::Unavailable(self.engine_state.borrow().problem.clone().unwrap_or_default());
         self.engine.borrow().clone().ok_or_else(problem)
-    }
-
-    /// Loads a `docker save` archive and returns the names in it. New pods on every node then run these images.
-    pub async fn load_image(&self, archive: ByteStream) -> Result<Vec<String>, StreamError> {
-        let engine = self.engine_now()?;
-        let loaded = async {
-            let names = engine.load(archive).await?;
-            self.builds.loaded(&*engine, &names).await.map(|()| names)
-        };
-        loaded.await.map_err(|error| match error {
-            EngineError::Unreachable { .. } => StreamError::Unavailable(error.to_string()),
-            error => StreamError::BadRequest(format!("Docker does not take the archive: {error}")),
-        })
     }
 
     /// A `docker save` archive of an image on this desktop. A name that is not here makes the stream fail.

@@ -129,6 +129,9 @@ async fn load(place: &Place, file: PathBuf) -> anyhow::Result<()> {
     for name in loaded {
         writeln!(std::io::stdout(), "loaded {name}")?;
     }
+    for warning in report["warnings"].as_array().into_iter().flatten() {
+        eprintln!("Warning: {}", text(warning));
+    }
     Ok(())
 }
 

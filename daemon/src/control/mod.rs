@@ -119,7 +119,10 @@ async fn recover(State(state): State<ControlState>) -> Response {
 async fn load_image(State(state): State<ControlState>, body: Body) -> Response {
     let bytes = body.into_data_stream().map_ok(|bytes| bytes.to_vec()).map_err(std::io::Error::other).boxed();
     match state.agent.load_image(bytes).await {
-        Ok(loaded) => Json(json!({"loaded": loaded})).into_response(),
+        Ok(loaded) => {
+            let warnings: Vec<_> = loaded.iter().filter_map(|name| state.agent.image_warning(name)).collect();
+            Json(json!({"loaded": loaded, "warnings": warnings})).into_response()
+        }
         Err(error) => (StatusCode::UNPROCESSABLE_ENTITY, format!("{error}\n")).into_response(),
     }
 }

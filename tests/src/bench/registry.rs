@@ -20,7 +20,7 @@ const LOGIN_KEPT: &str = "ann:$2a$04$If6bvum7DFjUnE9p2uDeDutMhAlY42tE.ke.g6Xa7Ol
 #[derive(Debug)]
 pub struct Registry {
     address: SocketAddrV4,
-    _running: Running,
+    running: Running,
 }
 
 impl Registry {
@@ -28,6 +28,14 @@ impl Registry {
     #[must_use]
     pub fn address(&self) -> SocketAddrV4 {
         self.address
+    }
+
+    /// The paths of the layers and image configurations that it has sent, once for each time.
+    #[must_use]
+    pub fn blobs_sent(&self) -> Vec<String> {
+        let log = self.running.stdout();
+        let paths = log.lines().filter_map(|line| line.split_once("\"GET ")?.1.split(' ').next());
+        paths.filter(|path| path.contains("/blobs/")).map(str::to_owned).collect()
     }
 }
 
@@ -72,7 +80,7 @@ impl Bench {
             }
             bail!("it said {:?}", running.stderr())
         })?;
-        Ok(Registry { address, _running: running })
+        Ok(Registry { address, running })
     }
 
     /// Makes what comes from the switch's own address, such as a registry's images, as slow as a line of so many

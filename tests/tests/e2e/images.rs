@@ -21,6 +21,8 @@ fn an_image_that_one_desktop_has_runs_on_all() {
         let id = |desktop: &Desktop| desktop.docker("image inspect -f '{{.Id}}' lab/special:1")?.ok();
         ensure!(id(one)? == id(two)?, "another image of the same name");
 
+        an_image_leaves_its_registry_once(bench)?;
+        an_image_for_another_architecture_replaces_nothing(one)?;
         a_rebuilt_or_loaded_tag_runs_everywhere(bench)?;
 
         // Whoever has it can pass it on, under the names that it was asked for by.
@@ -31,6 +33,56 @@ fn an_image_that_one_desktop_has_runs_on_all() {
         three.pod_in("second", &["Succeeded"])?;
         Ok(())
     });
+}
+
+fn an_image_leaves_its_registry_once(bench: &Bench) -> Result<()> {
+    let registry = bench.registry()?;
+    let one = bench.desktop(1);
+    bench.slow_gateway(8000)?;
+    for (tag, policy) in [("fixed", "IfNotPresent"), ("latest", "Always")] {
+        let name = format!("{}/{tag}:{tag}", registry.address());
+        let noise = "dd if=/dev/urandom of=/noise bs=1M count=2";
+        one.exec(&format!(
+            "export DOCKER_HOST='unix://{}'; docker run --name {tag} --network none busybox {noise} && \
+             docker commit {tag} {name} && docker rm {tag} && docker push {name} && docker image rm {name}",
+            one.engine_socket().display()
+        ))?
+        .ok()?;
+        let pods = bench.desktops().iter().map(|node| {
+            let pod = pod_on(&format!("{tag}-{}", node.name()), Some(&node.name()), &name, "test -s /noise");
+            serde_json::from_str(&pod.replace("IfNotPresent", policy))
+        });
+        let pods: Vec<Value> = pods.collect::<Result<_, _>>()?;
+        one.apply(&serde_json::json!({"apiVersion": "v1", "kind": "List", "items": pods}).to_string())?;
+        bench.each(|node| node.pod_in(&format!("{tag}-{}", node.name()), &["Succeeded"]).map(drop))?;
+        // The configuration and the new layer. Each node has busybox.
+        let mut sent = registry.blobs_sent();
+        sent.retain(|path| path.contains(tag));
+        ensure!(sent.len() == 2, "{policy}: {sent:?}");
+    }
+    Ok(())
+}
+
+fn an_image_for_another_architecture_replaces_nothing(node: &Desktop) -> Result<()> {
+    let [own, other] = if cfg!(target_arch = "x86_64") { ["amd64", "arm64"] } else { ["arm64", "amd64"] };
+    let load = |name: &str| {
+        node.exec(&format!(
+            r#"set -e; cd "$(mktemp -d -p ~)"; tar -cf layer.tar -T /dev/null; layer=$(sha256sum layer.tar | cut -c-64)
+            echo '{{"architecture": "{other}", "os": "linux", "rootfs": {{"type": "layers", "diff_ids": ["sha256:'$layer'"]}}}}' > c.json
+            echo '[{{"Config": "c.json", "RepoTags": ["{name}"], "Layers": ["layer.tar"]}}]' > manifest.json
+            tar -cf '{}/foreign.tar' *"#,
+            node.dir().display()
+        ))?
+        .ok()?;
+        node.gaggle(&format!("image load '{}/foreign.tar'", node.dir().display()))
+    };
+    let id = || node.docker("image inspect -f '{{.Id}}' lab/special:1")?.ok();
+    let before = id()?;
+    let refusal = load("lab/special:1")?.refused()?;
+    ensure!(refusal.contains(own) && refusal.contains(other) && id()? == before, "{refusal}");
+    let loaded = load("mac:1")?;
+    ensure!(loaded.success() && loaded.stderr.contains(own) && loaded.stderr.contains(other), "{loaded}");
+    Ok(())
 }
 
 /// The first node's data port is blocked, so its images travel over libp2p.
@@ -100,7 +152,7 @@ fn full_a_busy_holder_is_waited_for() {
 }
 
 #[test]
-fn full_a_registry_is_asked_first_and_the_flock_when_it_is_gone() {
+fn full_a_slow_registry_shows_progress_and_a_private_one_gets_credentials() {
     on_bench(3, |bench| {
         let registry = bench.registry()?;
         let name = format!("{}/tool:1", registry.address());
@@ -160,7 +212,7 @@ fn full_a_registry_is_asked_first_and_the_flock_when_it_is_gone() {
         .ok()?;
         let patch = r#"{"imagePullSecrets": [{"name": "regcred"}]}"#;
         one.kubectl(&format!("patch serviceaccount default -p '{patch}'"))?.ok()?;
-        one.apply(&pod_on("third", Some("d1"), &name, "sleep 100000"))?;
+        one.apply(&pod_on("third", Some("d1"), &name, "sleep 100000").replace("IfNotPresent", "Always"))?;
         let third = one.pod_in("third", &["Running"])?;
         ensure!(third["spec"]["imagePullSecrets"][0]["name"] == "regcred", "{}", third["spec"]);
         let told = events(one, "third")?;

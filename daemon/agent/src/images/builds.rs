@@ -1,6 +1,7 @@
 //! Keeps the [`Catalog`] in step with the engine, on disk, and published in the store.
 
 use super::catalog::{Arrival, Catalog, is_tracked};
+use super::fetches::Fetches;
 use crate::engine::{Engine, EngineError, Image};
 use gaggle_sched::images::{self, Published, architecture};
 use gaggle_sched::scheduler::familiar;
@@ -32,6 +33,7 @@ pub struct Builds {
     updating: tokio::sync::Mutex<Arrival>,
     /// Tags that the agent itself is replacing, once per transfer. Their changes are not a user's.
     transfers: Mutex<Vec<String>>,
+    fetches: Mutex<Fetches>,
     stale: Notify,
 }
 
@@ -41,6 +43,7 @@ pub struct Transfer<'a>(&'a Builds, &'a str);
 impl Drop for Transfer<'_> {
     fn drop(&mut self) {
         self.0.transfers().extract_if(.., |tag| tag == self.1).next();
+        self.0.fetches().end(self.1);
         self.0.request_sync();
     }
 }
@@ -67,6 +70,7 @@ impl Builds {
             catalog,
             updating,
             transfers: Mutex::default(),
+            fetches: Mutex::default(),
             stale: Notify::new(),
         }
     }
@@ -99,6 +103,10 @@ impl Builds {
         self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub fn fetches(&self) -> MutexGuard<'_, Fetches> {
+        self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Syncs on request, and publishes while the view is `current`.
     pub async fn run(
         self: Arc<Self>,
@@ -108,6 +116,7 @@ impl Builds {
         let mut is_stale = true;
         loop {
             is_stale |= tokio::time::timeout(PUBLISH_EVERY, self.stale.notified()).await.is_ok();
+            is_stale |= self.view.read(|store| self.catalog().equal_builds(store).next().is_some());
             let Some(engine) = engine.borrow().clone() else { continue };
             if is_stale && let Err(error) = self.sync(&*engine).await {
                 tracing::warn!(%error, "failed to list images; will retry");
@@ -144,6 +153,7 @@ impl Builds {
                 Err(error) => tracing::warn!(%error, tag, "cannot inspect an image"),
             }
         }
+        self.view.read(|store| catalog.match_digests(store, &images));
         *arrival = Arrival::Changed;
         self.replace(catalog).await;
         Ok(images)

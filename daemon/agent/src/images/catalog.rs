@@ -1,6 +1,6 @@
 //! The builds behind this node's tags, and the version that a changed tag gets. Pure.
 
-use crate::engine::{ImageDetails, PAUSE_IMAGE};
+use crate::engine::{Image, ImageDetails, PAUSE_IMAGE};
 use gaggle_sched::images::{self, Build, Published, architecture};
 use gaggle_sched::state::Store;
 use k8s_openapi::jiff::Timestamp;
@@ -22,6 +22,9 @@ pub struct Entry {
     /// When the agent fetched it, unless the tag was a user's before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetched: Option<Timestamp>,
+    /// Its registry digests. Docker's containerd store uses those as ids, and the classic store does not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub digests: Vec<String>,
 }
 
 /// How a tag came to name an image.
@@ -65,6 +68,26 @@ impl Catalog {
         id.is_none_or(|id| !self.satisfies(tag, id, &current.build)).then_some(current)
     }
 
+    /// The current builds that this node has under another id, by tag.
+    pub fn equal_builds<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = (String, Build)> + 'a {
+        self.tags.iter().filter(|(_, entry)| !entry.digests.is_empty()).filter_map(|(tag, entry)| {
+            let current = images::current(store, tag, &entry.build.architecture)?.build;
+            (current.id != entry.build.id && entry.digests.contains(&current.id))
+                .then(|| (tag.clone(), current))
+        })
+    }
+
+    /// Takes in the digests of the engine's images, and adopts the [equal builds](Self::equal_builds).
+    pub fn match_digests(&mut self, store: &Store, images: &[Image]) {
+        for entry in self.tags.values_mut() {
+            let image = images.iter().find(|image| image.id == entry.id);
+            entry.digests = image.map(|image| bare(&image.digests)).unwrap_or_default();
+        }
+        for (tag, build) in Vec::from_iter(self.equal_builds(store)) {
+            self.tags.entry(tag).and_modify(|entry| entry.build = build);
+        }
+    }
+
     pub fn record(
         &mut self,
         store: &Store,
@@ -89,10 +112,11 @@ impl Catalog {
         };
         let is_fetch = matches!(arrival, Arrival::Pulled | Arrival::Substituted | Arrival::Copied(_));
         let is_ours = is_fetch && self.tags.get(tag).is_none_or(|entry| entry.fetched.is_some());
+        let digests = bare(&image.digests);
         let build = match (arrival, current) {
             (Arrival::Copied(build), _) => build,
             (Arrival::Loaded, _) => new(newest, true),
-            (_, Some(current)) if current.id == image.id => current,
+            (_, Some(current)) if current.id == image.id || digests.contains(&current.id) => current,
             (Arrival::Found, _) => new(image.created.map_or(0, millis), false),
             (Arrival::ChangedEarlier, _) => {
                 new(image.tagged.map_or(newest, millis).max(after_own), !is_from_registry(tag, image))
@@ -101,9 +125,16 @@ impl Catalog {
             (Arrival::Pulled, _) => new(newest, false),
             (Arrival::Substituted, _) => new(0, false),
         };
-        self.tags
-            .insert(tag.to_owned(), Entry { id: image.id.clone(), build, fetched: is_ours.then_some(now) });
+        self.tags.insert(
+            tag.to_owned(),
+            Entry { id: image.id.clone(), build, fetched: is_ours.then_some(now), digests },
+        );
     }
+}
+
+/// Digests without their repositories.
+fn bare(digests: &[String]) -> Vec<String> {
+    digests.iter().filter_map(|digest| Some(digest.split_once('@')?.1.to_owned())).collect()
 }
 
 /// Whether the tag's registry is known to have the image. The containerd store lists every image's id as a
@@ -148,5 +179,38 @@ mod tests {
                 "{arrival:?}"
             );
         }
+    }
+
+    #[test]
+    fn one_registry_digest_is_one_build_in_both_image_stores() {
+        let digests = vec!["lab/app@sha256:manifest".to_owned()];
+        let details =
+            |id: &str| ImageDetails { id: id.into(), digests: digests.clone(), ..Default::default() };
+        let empty = Catalog { architecture: "amd64".into(), ..Catalog::default() };
+        let pull = |store: &mut Store, node: &str, id: &str, arrival| {
+            let mut catalog = empty.clone();
+            catalog.record(store, "lab/app:1", &details(id), arrival, Timestamp::UNIX_EPOCH);
+            let own = [("lab/app:1", &catalog.tags["lab/app:1"].build)].into();
+            store.apply(&images::publish(store, node, &own).into()).unwrap();
+            catalog
+        };
+        let is_current = |catalog: &Catalog, store: &Store| {
+            catalog.tags["lab/app:1"].build == images::current(store, "lab/app:1", "amd64").unwrap().build
+        };
+
+        let mut store = Store::default();
+        pull(&mut store, "containerd", "sha256:manifest", Arrival::Changed);
+        let classic = pull(&mut store, "classic", "sha256:config", Arrival::Substituted);
+        assert!(is_current(&classic, &store));
+
+        let mut store = Store::default();
+        let mut classic = pull(&mut store, "classic", "sha256:config", Arrival::Pulled);
+        let containerd = pull(&mut store, "containerd", "sha256:manifest", Arrival::Pulled);
+        assert_eq!(classic.equal_builds(&store).count(), 1);
+        let image =
+            Image { id: "sha256:config".into(), names: Vec::new(), digests: digests.clone(), bytes: 0 };
+        classic.match_digests(&store, &[image]);
+        assert!(is_current(&classic, &store) && is_current(&containerd, &store));
+        assert_eq!(classic.missing(&store, "lab/app:1", Some("sha256:config")), None);
     }
 }

@@ -3,10 +3,14 @@
 mod builds;
 mod catalog;
 mod collect;
+mod fetches;
+mod load;
 mod remove;
 
 pub(crate) use builds::Builds;
 pub(crate) use catalog::{Arrival, Catalog, is_tracked};
+pub use fetches::Asker;
+pub(crate) use fetches::Stage;
 
 use crate::{Agent, EngineError};
 use gaggle_base::pods::ByteStream;
@@ -82,6 +86,12 @@ impl Agent {
             return Ok(Some(ImageOffer { name, build, bytes: details.bytes }));
         }
         Ok(None)
+    }
+
+    /// Whether a peer should wait for this node to get an image, instead of asking its registry too.
+    pub fn is_fetching_image(&self, request: &ImageRequest, asker: Asker) -> bool {
+        check_architecture(&self.builds.catalog().architecture, &request.architecture).is_ok()
+            && self.builds.fetches().is_worth_waiting_for(&request.name, asker, std::time::Instant::now())
     }
 
     /// What this node's Docker may call an image. A digest can also be the id of a build, which may have lost its tag.

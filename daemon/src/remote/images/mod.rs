@@ -3,6 +3,7 @@
 //! 1. The node that needs an image asks all peers whether they have it (`Request::Offer`).
 //! 2. It asks those that do to send it (`Request::Send`), in the order of their answers.
 //! 3. If all are busy it starts over, so nodes that have received the image meanwhile serve the rest.
+//!    A node that is still fetching the image answers that it is busy.
 
 mod frames;
 mod serve;

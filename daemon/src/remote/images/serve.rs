@@ -1,7 +1,7 @@
 //! The sending side of image transfer.
 
 use super::{Answer, ClusterImages, PROTOCOL, Refusal, Request, frames};
-use crate::agent::{Agent, ImageRequest};
+use crate::agent::{Agent, ImageAsker, ImageRequest};
 use crate::pods::Connection;
 use crate::remote::{SERVED, request};
 use crate::wire::write_frame;
@@ -31,14 +31,16 @@ impl ClusterImages {
             large: Semaphore::new(LARGE_AT_ONCE),
             small: Semaphore::new(SMALL_AT_ONCE),
         });
+        let local = self.transport.local();
         let requests = Arc::new(Semaphore::new(SERVED));
         tasks::spawn("image server", async move {
             while let Ok(permit) = requests.clone().acquire_owned().await
                 && let Some((peer, connection)) = incoming.next().await
             {
                 let server = server.clone();
+                let asker = if peer < local { ImageAsker::Before } else { ImageAsker::After };
                 tokio::spawn(async move {
-                    if let Err(error) = server.answer(connection).await {
+                    if let Err(error) = server.answer(connection, asker).await {
                         tracing::debug!(%peer, %error, "an image request ended early");
                     }
                     drop(permit);
@@ -50,7 +52,7 @@ impl ClusterImages {
 }
 
 impl Server {
-    async fn answer(&self, mut peer: Box<dyn Connection>) -> io::Result<()> {
+    async fn answer(&self, mut peer: Box<dyn Connection>, asker: ImageAsker) -> io::Result<()> {
         let wanted = match request(&mut peer).await? {
             Request::List => return write_frame(&mut peer, &self.agent.image_builds()).await,
             Request::Entrypoint(name) => {
@@ -58,6 +60,9 @@ impl Server {
             }
             Request::Remove(name) => {
                 return write_frame(&mut peer, &self.agent.remove_image(&name).await).await;
+            }
+            Request::Offer(wanted) if self.agent.is_fetching_image(&wanted, asker) => {
+                return write_frame(&mut peer, &Answer::Err(Refusal::Busy)).await;
             }
             Request::Offer(wanted) => return write_frame(&mut peer, &self.offer(&wanted).await).await,
             Request::Send(wanted) => wanted,

@@ -1,9 +1,9 @@
 //! The order in which the sources of an image are tried.
 //!
-//! 1. Peers, if a user built or loaded the tag's current build and the pull policy is not Always.
-//! 2. The registry, briefly, unless the policy is Never.
+//! 1. Peers that have the current build or are fetching it, unless the policy is Always and the build is a user's.
+//! 2. The registry, briefly, unless the policy is Never. With Always also after a copy, whose layers it need not send.
 //! 3. The image on this node, if it is the current build.
-//! 4. Peers that have the current build.
+//! 4. Peers, if they were not asked.
 //! 5. Any build on this node or a peer, unless the current one is required.
 //! 6. The registry again, patiently, if it was only slow.
 
@@ -13,7 +13,7 @@ mod registry;
 use super::Report;
 use crate::ImagePeers;
 use crate::engine::Engine;
-use crate::images::{Arrival, Builds};
+use crate::images::{Arrival, Builds, Stage};
 use crate::planner::ImageIndex;
 use crate::spec::{ImageWish, place_of};
 use gaggle_sched::images::Published;
@@ -107,6 +107,7 @@ impl Pulls {
             let _transfer = self.builds.transfer(name);
             let pull = Pull { pulls: self, wish, name, policy, present: id.is_some(), missing, reports };
             done = Some((pull.run().await?, pull.missing));
+            self.builds.fetches().succeed(name);
         }
     }
 }
@@ -119,20 +120,24 @@ impl Pull<'_> {
             return Ok(Source::Present("not asked".to_owned()));
         }
         let mut copied = None;
-        if self.required().is_some()
-            && self.policy != "Always"
-            && copied.insert(self.copy(wanted).await).is_ok()
-        {
-            return Ok(Source::Peer(
-                "not asked, since the image was built or loaded in the cluster".to_owned(),
-            ));
+        if !is_current {
+            self.pulls.builds.fetches().begin(self.name, std::time::Instant::now());
+            if self.required().is_none() || self.policy != "Always" {
+                copied = Some(self.copy(wanted).await);
+            }
+        }
+        if copied == Some(Ok(())) {
+            self.pulls.builds.fetches().succeed(self.name);
+            if self.policy != "Always" {
+                return Ok(Source::Peer("not asked, since the cluster has the image".to_owned()));
+            }
         }
         let Err(mut refused) = self.download(REGISTRY_ANSWER).await else { return Ok(Source::Registry) };
         if is_current {
             return Ok(Source::Present(refused));
         }
         let copied = match copied {
-            Some(failed) => failed,
+            Some(copied) => copied,
             None => self.copy(wanted).await,
         };
         let Err(peers) = copied else { return Ok(Source::Peer(refused)) };
@@ -172,12 +177,22 @@ impl Pull<'_> {
         if self.present && self.required().is_none() && self.pulls.is_silent(&registry) {
             return Err(format!("registry {registry} did not answer a short time ago"));
         }
-        self.pulls.ask_with_each(self.wish, &registry, answer_within, self.reports).await?;
+        self.reach(Stage::Asking);
+        let pulled = self.pulls.ask_with_each(self.wish, &registry, answer_within, self.reports).await;
+        pulled.inspect_err(|_| self.reach(Stage::Searching))?;
         match self.required().filter(|_| self.policy != "Always") {
             None => self.record(Arrival::Pulled).await.map(drop),
-            Some(current) if self.record(Arrival::Substituted).await? == current.build.id => Ok(()),
-            Some(_) => Err("it has a different build".to_owned()),
+            Some(_) => {
+                let id = self.record(Arrival::Substituted).await?;
+                self.reach(Stage::Searching);
+                let missing = self.pulls.builds.missing(self.name, Some(&id));
+                missing.map_or(Ok(()), |_| Err("it has a different build".to_owned()))
+            }
         }
+    }
+
+    fn reach(&self, stage: Stage) {
+        self.pulls.builds.fetches().reach(self.name, stage);
     }
 
     async fn record(&self, arrival: Arrival) -> Result<String, String> {

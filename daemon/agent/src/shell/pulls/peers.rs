@@ -1,7 +1,7 @@
 //! Copies of images from other nodes: each holder is tried until one's archive loads and can run here.
 
 use super::{PROGRESS_EVERY, Pull, Report};
-use crate::images::{Arrival, ImageArchive, ImageRequest, check_architecture, digest_alias};
+use crate::images::{Arrival, ImageArchive, ImageRequest, Stage, check_architecture, digest_alias};
 use futures::{StreamExt, TryStreamExt};
 use gaggle_base::pods::ByteStream;
 use gaggle_sched::images::Build;
@@ -20,7 +20,9 @@ impl Pull<'_> {
             let found = self.pulls.peers.fetch_build(&request, &tried).await;
             let Ok(Some(archive)) = found.map_err(|why| problems.push(why)) else { break };
             let node = archive.node.clone();
+            self.reach(Stage::Receiving);
             let Err(why) = self.load(archive, &request.architecture).await else { return Ok(()) };
+            self.reach(Stage::Searching);
             tracing::warn!(image = self.name, node, why, "failed to copy an image");
             problems.push(format!("{node}: {why}"));
             tried.push(node);

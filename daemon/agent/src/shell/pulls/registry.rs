@@ -2,6 +2,7 @@
 
 use super::{PROGRESS_EVERY, Pulls, Report};
 use crate::engine::{Credentials, EngineError};
+use crate::images::Stage;
 use crate::spec::ImageWish;
 use futures::StreamExt;
 use gaggle_sched::scheduler::familiar;
@@ -76,6 +77,7 @@ impl Pulls {
             match line {
                 Ok(progress) => {
                     patience = REGISTRY_SILENCE;
+                    self.builds.fetches().reach(&familiar(&wish.image), Stage::Receiving);
                     if let (Some(current), Some(total)) = (progress.current_bytes, progress.total_bytes)
                         && progress.status == "Downloading"
                     {
