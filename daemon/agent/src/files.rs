@@ -3,6 +3,7 @@
 //! Blocking, so it is called from `spawn_blocking`. It must never know what the files mean.
 
 pub mod nested;
+pub mod network;
 pub mod pins;
 mod sub_path;
 
@@ -40,6 +41,12 @@ impl FileError {
     /// With its cause, for a message that has no chain.
     pub fn full(&self) -> String {
         format!("{self}: {}", self.source)
+    }
+}
+
+impl From<FileError> for crate::EngineError {
+    fn from(error: FileError) -> Self {
+        Self::Refused(error.full())
     }
 }
 

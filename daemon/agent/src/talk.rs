@@ -83,7 +83,10 @@ pub fn address(
     };
     let missing = || StreamError::BadRequest(format!("pod \"{}\" has no address yet", pod.name));
     let looks_inside = !is_host && reach == Reach::Inside;
-    Ok(Address { host: host.ok_or_else(missing)?, sandbox: looks_inside.then(|| sandbox.id.clone()) })
+    Ok(Address {
+        host: host.ok_or_else(missing)?,
+        sandbox: looks_inside.then(|| crate::shell::holder(&sandbox.id).to_owned()),
+    })
 }
 
 /// The first of these addresses that is this desktop's now: those of its Node may be of another network, and another machine's.

@@ -42,6 +42,7 @@ mod schemas;
 mod shared;
 mod shutdown;
 mod skim;
+mod solo;
 mod storage;
 mod streams;
 mod top;

@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// The label of a container with [`Network::Own`] that gets no network from the engine: its caller gives it this
-/// address.
+/// address, and the files in `/etc` that go with it.
 pub const ROUTED_ADDRESS: &str = "gaggle.dev/pod-ip";
 
 /// Why the engine did not do what it was asked.
@@ -198,6 +198,13 @@ pub enum Mount {
     },
 }
 
+impl Mount {
+    pub(crate) fn target(&self) -> &std::path::Path {
+        let (Self::Bind { target, .. } | Self::Memory { target, .. }) = self;
+        target.as_ref()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PublishedPort {
     /// With the protocol: `80/tcp`.
@@ -314,6 +321,10 @@ pub trait Engine: Send + Sync + 'static {
     /// Whether it can run pods whose files are in `dir`. The error names the cause and the remedy. Needs [`PAUSE_IMAGE`].
     async fn check(&self, _dir: &std::path::Path) -> Result<(), EngineError> {
         Ok(())
+    }
+    /// Changes whenever the engine starts without its containers, as after a reboot. `None` if it cannot be told.
+    async fn incarnation(&self) -> Result<Option<String>, EngineError> {
+        Ok(None)
     }
     /// How many NVIDIA GPUs it can give to containers. Known after [`Self::facts`].
     fn gpu_count(&self) -> usize {

@@ -22,6 +22,8 @@ pub(crate) struct Options {
     pub memory_group: Option<i64>,
     /// By the target of a read-only bind mount: whether the mounts below it are read-only too.
     pub recursive_read_only: Vec<(String, bool)>,
+    /// Words before its command, also where that is the image's.
+    pub command_prefix: Vec<String>,
 }
 
 impl Options {

@@ -4,7 +4,7 @@ use super::memory::Hook;
 use super::{Input, Memory};
 use crate::engine::{Exit, RunState};
 use crate::identity::{Observed, Role};
-use crate::spec::as_container;
+use crate::spec::{as_container, solo};
 use k8s_openapi::api::core::v1::{
     Container, ContainerState, ContainerStateTerminated, ContainerStatus, PodStatus,
 };
@@ -244,6 +244,7 @@ fn told(status: &ContainerStatus) -> Option<Ended> {
 fn terminated(observed: &Observed, exit: &Exit) -> ContainerStateTerminated {
     let reason = match exit {
         Exit { error, .. } if !error.is_empty() => "ContainerCannotRun",
+        Exit { code, .. } if solo::is_exec_failure(*code, &observed.message) => "ContainerCannotRun",
         Exit { oom_killed: true, .. } => "OOMKilled",
         Exit { code: 0, .. } => "Completed",
         _ => "Error",

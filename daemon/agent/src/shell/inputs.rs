@@ -3,6 +3,7 @@
 use super::entry::Entry;
 use super::link::{self, Listing};
 use super::pulls::{Pulls, Source};
+use super::solo::is_solo;
 use super::work::KILLED;
 use super::{Linked, Report, Shell, pulse};
 use crate::EngineState;
@@ -26,8 +27,7 @@ const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 impl Shell {
     /// Starts looking for the engine.
     pub fn link(&mut self) {
-        let (connect, dir) = (self.inputs.connector.clone(), self.inputs.dir.clone());
-        self.tasks.spawn(link::link(connect, dir, self.hands_for(), self.reports.clone()));
+        self.tasks.spawn(link::link(self.inputs.connector.clone(), self.hands_for(), self.reports.clone()));
     }
 
     fn linked(&mut self, listing: Listing) {
@@ -47,6 +47,7 @@ impl Shell {
         self.pod_of.clear();
         self.out_of_memory.clear();
         self.killed.clear();
+        self.early_ends.clear();
         for observed in containers {
             self.observe(observed);
         }
@@ -157,7 +158,8 @@ impl Shell {
     }
 
     fn started(&mut self, id: String, labels: BTreeMap<String, String>, at: Timestamp) {
-        if !self.known(&id, labels, RunState::Created) {
+        // A solo container has started once its gate is open, which its task reports.
+        if is_solo(&labels) || !self.known(&id, labels, RunState::Created) {
             return;
         }
         let Some(entry) = self.entry_of(&id) else { return };
@@ -174,9 +176,18 @@ impl Shell {
     }
 
     fn died(&mut self, id: String, labels: BTreeMap<String, String>, code: i32, at: Timestamp) {
+        let is_solo = is_solo(&labels);
         if !self.known(&id, labels, RunState::Created) {
             return;
         }
+        if is_solo && self.container(&id).is_some_and(|observed| observed.state == RunState::Created) {
+            self.early_ends.insert(id, (code, at));
+        } else {
+            self.conclude(id, code, at);
+        }
+    }
+
+    fn conclude(&mut self, id: String, code: i32, at: Timestamp) {
         let oom_killed = self.out_of_memory.remove(&id);
         let dir = self.pod_of.get(&id).map(|uid| self.pod_dir(uid)).unwrap_or_default();
         let (Some(hands), Some(entry)) = (self.hands(), self.entry_of(&id)) else { return };
@@ -211,6 +222,7 @@ impl Shell {
         self.pod_of.remove(id);
         self.out_of_memory.remove(id);
         self.killed.remove(id);
+        self.early_ends.remove(id);
         self.leave_alone(id);
     }
 
@@ -261,6 +273,9 @@ impl Shell {
                     if observed.state == RunState::Created {
                         observed.state = RunState::Running { started_at: at };
                     }
+                }
+                if let Some((code, at)) = self.early_ends.remove(&id) {
+                    self.conclude(id, code, at);
                 }
             }
             Report::HookEnded { id, result } => self.hook_ended(&id, result),

@@ -6,7 +6,6 @@ use crate::engine::{Engine, EngineError, Facts, Image, PAUSE_IMAGE, RunState, pa
 use crate::identity::Observed;
 use crate::planner::ImageIndex;
 use futures::future::BoxFuture;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -29,13 +28,12 @@ pub struct Listing {
 
 pub async fn link(
     connect: Connector,
-    dir: PathBuf,
     hands_for: impl Fn(Arc<dyn Engine>) -> Hands,
     reports: mpsc::Sender<Report>,
 ) {
     let mut wait = FIRST_WAIT;
     loop {
-        match list(&connect, &dir, &hands_for).await {
+        match list(&connect, &hands_for).await {
             Ok(listing) => {
                 let _ = reports.send(Report::Linked(Box::new(listing))).await;
                 return;
@@ -53,7 +51,6 @@ pub async fn link(
 
 async fn list(
     connect: &Connector,
-    dir: &std::path::Path,
     hands_for: &impl Fn(Arc<dyn Engine>) -> Hands,
 ) -> Result<Listing, EngineError> {
     let engine = connect().await?;
@@ -64,14 +61,15 @@ async fn list(
         images = engine.images().await?;
     }
     let hands = hands_for(engine.clone());
+    hands.reset_placeholders().await?;
     hands.reattach().await?;
     let owner = &hands.owner;
     let mut containers = Vec::new();
     for found in engine.list(&owner.labels()).await? {
+        containers.extend(hands.restore_placeholder(&found));
         let Some(mut observed) = owner.recognise(found) else { continue };
         if let RunState::Exited(exit) = observed.state.clone() {
-            let dir = dir.join("pods").join(&observed.pod.uid);
-            observed.message = hands.last_words(&observed, &exit, dir).await;
+            observed.message = hands.last_words(&observed, &exit, hands.pod_dir(&observed.pod)).await;
         }
         containers.push(observed);
     }

@@ -21,6 +21,7 @@ mod questions;
 mod reports;
 mod resize;
 mod settle;
+mod solo;
 mod starts;
 mod subject;
 mod work;
@@ -30,6 +31,7 @@ mod writes;
 pub use link::Connector;
 pub use questions::{QUESTIONS_WAITING, Question};
 pub use reports::Report;
+pub use solo::holder;
 
 use super::engine::{Engine, EngineEvent};
 use super::hold::Hold;
@@ -142,6 +144,9 @@ pub struct Shell {
     swept: bool,
     reports: mpsc::Sender<Report>,
     limits: Arc<Limits>,
+    placeholders: Arc<solo::Placeholders>,
+    /// Ends of solo containers that were seen before their start was reported. Without that report they are no ends.
+    early_ends: BTreeMap<String, (i32, Timestamp)>,
     proposals: FuturesUnordered<BoxFuture<'static, Outcome>>,
     tasks: JoinSet<()>,
     /// A question to the group is under way, and when it was asked.
@@ -181,8 +186,8 @@ impl Shell {
             propose.clone(),
         ));
         if let Some(network) = &shell.inputs.network {
-            let (engine, owner) = (shell.inputs.engine.subscribe(), shell.inputs.owner.clone());
-            shell.tasks.spawn(network::follow_subnet(network.subnet(), engine, owner));
+            let engine = shell.inputs.engine.subscribe();
+            shell.tasks.spawn(network::follow_subnet(network.subnet(), engine, shell.hands_for()));
         }
         shell.link();
         shell.follow();
@@ -259,6 +264,8 @@ impl Shell {
             swept: false,
             reports,
             limits: Arc::new(Limits::new()),
+            placeholders: Arc::default(),
+            early_ends: BTreeMap::new(),
             proposals: FuturesUnordered::new(),
             tasks: JoinSet::new(),
             confirming: None,
@@ -326,8 +333,12 @@ impl Shell {
         let Inputs { owner, hold, tokens, network, .. } = &self.inputs;
         let (owner, hold, tokens, network) = (owner.clone(), hold.clone(), tokens.clone(), network.clone());
         let (reports, limits) = (self.reports.clone(), self.limits.clone());
+        let dir = self.inputs.dir.clone();
+        let placeholders = self.placeholders.clone();
         move |engine| work::Hands {
             engine,
+            dir: dir.clone(),
+            placeholders: placeholders.clone(),
             owner: owner.clone(),
             reports: reports.clone(),
             limits: limits.clone(),

@@ -1,9 +1,11 @@
 //! Sandboxes in the pod network: they start without a Docker network and are attached by their label's address.
 
 use super::Shell;
+use super::solo::{Mark, is_solo};
 use super::work::Hands;
 use crate::engine::{ContainerSpec, Engine, EngineError, Network, ROUTED_ADDRESS, RunState};
-use crate::identity::{self, Owner, pod_and_role};
+use crate::files::network::open_gate;
+use crate::identity::{self, pod_and_role};
 use crate::planner::Action;
 use crate::spec::{Desktop, names};
 use gaggle_base::network::{API_SERVICE, CLUSTER_DOMAIN, DNS_ADDRESS, PodNetwork, Resolver, in_subnet};
@@ -118,10 +120,21 @@ impl Hands {
             }
         };
         if let Err(error) = attached {
-            self.engine.stop(id, Duration::ZERO).await?;
+            self.stop_detached(id, labels).await?;
             return Err(EngineError::Refused(format!("cannot attach to the pod network: {error}")));
         }
         Ok(())
+    }
+
+    /// Stops a sandbox or solo container that has no network.
+    async fn stop_detached(&self, id: &str, labels: &BTreeMap<String, String>) -> Result<(), EngineError> {
+        // One that has ended by itself meanwhile has lost nothing.
+        if let Some((pod, _)) = pod_and_role(labels).filter(|_| is_solo(labels))
+            && matches!(self.engine.inspect(id).await?.state, RunState::Running { .. })
+        {
+            Mark::Lost.set(&self.pod_dir(&pod));
+        }
+        self.engine.stop(id, Duration::ZERO).await
     }
 
     /// Attaches the sandboxes of an earlier run: it may have crashed midway, or removed the network.
@@ -130,7 +143,10 @@ impl Hands {
             return Ok(());
         }
         for running in self.engine.running(&self.owner.labels()).await? {
-            match self.attach(&running.id, &running.labels).await {
+            let attached = self.attach(&running.id, &running.labels).await;
+            let solo = pod_and_role(&running.labels).filter(|_| is_solo(&running.labels));
+            match attached.and_then(|()| solo.map_or(Ok(()), |(pod, _)| Ok(open_gate(&self.pod_dir(&pod))?)))
+            {
                 Err(error) if error.is_unreachable() => return Err(error),
                 Err(error) => tracing::warn!(%error, container = running.id, "a pod gets a new sandbox"),
                 Ok(()) => {}
@@ -144,7 +160,7 @@ impl Hands {
 pub async fn follow_subnet(
     mut subnet: watch::Receiver<Option<Ipv4Addr>>,
     engine: watch::Receiver<Option<Arc<dyn Engine>>>,
-    owner: Owner,
+    hands_for: impl Fn(Arc<dyn Engine>) -> Hands,
 ) {
     if subnet.changed().await.is_err() {
         return;
@@ -153,9 +169,10 @@ pub async fn follow_subnet(
     loop {
         let (current, linked) = (*subnet.borrow_and_update(), engine.borrow().clone());
         if let (Some(current), Some(engine)) = (current, linked) {
-            for running in engine.running(&owner.labels()).await.unwrap_or_default() {
+            let hands = hands_for(engine);
+            for running in hands.engine.running(&hands.owner.labels()).await.unwrap_or_default() {
                 if address_of(&running.labels).is_some_and(|address| !in_subnet(current, address))
-                    && let Err(error) = engine.stop(&running.id, Duration::ZERO).await
+                    && let Err(error) = hands.stop_detached(&running.id, &running.labels).await
                 {
                     tracing::warn!(%error, container = running.id, "cannot stop a sandbox in the old subnet");
                 }

@@ -278,8 +278,7 @@ impl Shell {
                 other => in_order.push(other),
             }
         }
-        let (dir, hands) = (self.pod_dir(uid), self.hands());
-        let (Some(hands), Some(entry)) = (hands, self.entries.get_mut(uid)) else { return };
+        let (Some(hands), Some(entry)) = (self.hands(), self.entries.get_mut(uid)) else { return };
         let resting = entry.is_resting();
         in_order.retain(|action| match action {
             Action::Remove { .. } => !resting,
@@ -304,8 +303,9 @@ impl Shell {
         let (id, upkeep) = (entry.id.clone(), entry.upkeep.clone());
         let (mounter, cancel) = (self.inputs.mounter.clone(), entry.volumes.cancel.clone());
         let mounts = self.inputs.view.read(|store| PodMounts::new(mounter, store, entry.pod(), cancel));
+        let solo = entry.pod().and_then(spec::solo::container);
         notes.into_iter().for_each(|note| self.note(note));
-        self.tasks.spawn(hands.perform(id, dir, upkeep, mounts, in_order));
+        self.tasks.spawn(hands.perform(id, solo, upkeep, mounts, in_order));
     }
 
     #[allow(clippy::too_many_arguments)]

@@ -1,8 +1,9 @@
 //! Starting a container: what it needs, then the container itself.
 
 use super::Report;
+use super::solo::Namespaces;
 use super::work::Hands;
-use crate::engine::{ContainerSpec, EngineError, Exit, Found, Mount, RunState};
+use crate::engine::{ContainerSpec, EngineError, Exit, Found, Mount, Network, RunState};
 use crate::files::pins::{self, Pin};
 use crate::files::{self, Upkeep};
 use crate::hold::May;
@@ -50,7 +51,7 @@ impl Hands {
             _ => None,
         };
         let read_only: Vec<_> = volumes.iter().filter_map(of_files).collect();
-        if let Err(why) = self.prepare(volumes, message, upkeep).await {
+        if let Err(why) = self.prepare(volumes, message.clone(), upkeep).await {
             self.note(pod, PodNote::warning("FailedMount", why.clone())).await;
             return self.refused(pod, Some(name), CREATE_ERROR, why).await;
         }
@@ -84,6 +85,14 @@ impl Hands {
             return self.refused(pod, Some(name), CREATE_ERROR, why).await;
         }
         self.settle_propagation(pod, &mut spec).await;
+        if spec.network != Network::Host {
+            files::network::mount(&self.pod_dir(pod), &mut spec);
+        }
+        let solo = match self.enter_sandbox(pod, &mut spec, &message.0).await {
+            Namespaces::Join => None,
+            Namespaces::Solo(unstarted) => Some(unstarted),
+            Namespaces::Replan => return,
+        };
         let _permit = self.limits.container().await;
         let made = async {
             if let Some(image_user) = &image_user {
@@ -116,7 +125,12 @@ impl Hands {
         }
         // Taken before, so that a container that ends at once does not end before it started.
         let at = Timestamp::now();
-        match self.engine.start(&id).await {
+        let started = match solo {
+            Some(unstarted) if self.start_solo(pod, &id, &spec, &unstarted).await => Ok(()),
+            Some(_) => return,
+            None => self.engine.start(&id).await,
+        };
+        match started {
             Ok(()) => {
                 self.report(Report::Started { id, at }).await;
                 self.note(pod, PodNote::normal("Started", format!("Started container {name}"))).await;

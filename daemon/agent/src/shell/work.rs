@@ -1,5 +1,6 @@
 //! Doing what a plan says to the engine, and reporting each step. One task a pod; it must never decide anything.
 
+use super::solo::Placeholders;
 use super::subject::Subject;
 use super::{Limits, Report, hooks};
 use crate::PodTokens;
@@ -24,6 +25,9 @@ use tokio::sync::{mpsc, oneshot};
 #[derive(Clone)]
 pub struct Hands {
     pub engine: Arc<dyn Engine>,
+    /// The agent's.
+    pub dir: PathBuf,
+    pub placeholders: Arc<Placeholders>,
     pub owner: Owner,
     pub reports: mpsc::Sender<Report>,
     pub limits: Arc<Limits>,
@@ -56,18 +60,23 @@ impl Hands {
         self.report(Report::Note { pod: pod.clone(), note }).await;
     }
 
-    /// Does a pod's actions one after the other.
+    pub(super) fn pod_dir(&self, pod: &PodId) -> PathBuf {
+        self.dir.join("pods").join(&pod.uid)
+    }
+
+    /// Does a pod's actions one after the other. `solo` names its container if that needs no sandbox.
     pub async fn perform(
         self,
         pod: PodId,
-        dir: PathBuf,
+        solo: Option<String>,
         upkeep: Arc<Upkeep>,
         mounts: PodMounts,
         actions: Vec<Action>,
     ) {
+        let dir = self.pod_dir(&pod);
         for action in actions {
             match action {
-                Action::StartSandbox { spec } => self.start_sandbox(&pod, *spec).await,
+                Action::StartSandbox { spec } => self.start_sandbox(&pod, *spec, solo.as_deref()).await,
                 Action::StartContainer { name, spec, volumes, needs, .. } => {
                     self.start_container(&pod, &name, *spec, volumes, *needs, (&upkeep, &mounts)).await;
                 }
@@ -99,11 +108,24 @@ impl Hands {
         self.report(Report::Refused { uid: pod.uid.clone(), container, reason, message }).await;
     }
 
-    async fn start_sandbox(&self, pod: &PodId, mut spec: ContainerSpec) {
-        let _permit = self.limits.sandbox().await;
+    async fn start_sandbox(&self, pod: &PodId, mut spec: ContainerSpec, solo: Option<&str>) {
         let started = async {
-            let _reserved = self.reserve_address(&mut spec)?;
+            let address = self.reserve_address(&mut spec)?;
             let spec = &spec;
+            match address {
+                Some(_) => files::network::write(&self.pod_dir(pod), spec)?,
+                None => files::network::remove(&self.pod_dir(pod))?,
+            }
+            let _reserved = match (address, solo) {
+                (Some(address), Some(container)) => {
+                    let Err(address) = self.start_placeholder(pod, container, spec, address).await else {
+                        return Ok(());
+                    };
+                    Some(address)
+                }
+                (address, _) => address,
+            };
+            let _permit = self.limits.sandbox().await;
             let id = match self.create(spec).await {
                 // Somebody has removed it; nothing else provides it.
                 Err(EngineError::NotFound(_)) => {
@@ -120,10 +142,11 @@ impl Hands {
                 None if spec.network == Network::Host => Vec::new(),
                 None => self.engine.inspect(&id).await?.ips,
             };
-            Ok::<_, EngineError>((id, ips))
+            self.report(Report::SandboxUp { id, ips }).await;
+            Ok::<_, EngineError>(())
         };
         match started.await {
-            Ok((id, ips)) => self.report(Report::SandboxUp { id, ips }).await,
+            Ok(()) => {}
             // The engine went: that says nothing about the pod.
             Err(error) if error.is_unreachable() => {}
             Err(error) => {
@@ -164,7 +187,10 @@ impl Hands {
         Ok(id)
     }
 
-    async fn remove(&self, id: &str, volumes: &[String]) {
+    pub(super) async fn remove(&self, id: &str, volumes: &[String]) {
+        if self.placeholders.remove(id) {
+            return self.report(Report::Gone { id: id.to_owned() }).await;
+        }
         let _permit = self.limits.removal().await;
         match self.engine.remove(id).await {
             Ok(()) => self.report(Report::Gone { id: id.to_owned() }).await,
@@ -233,6 +259,7 @@ impl Hands {
             exit.oom_killed = matches!(told, Ok(Ok(()))) || self.ran_out_of_memory(&observed.id).await;
         }
         let message = self.last_words(&observed, &exit, dir).await;
+        self.conclude_solo(&observed, &exit).await;
         self.report(Report::Ended { id: observed.id, exit, message }).await;
     }
 

@@ -14,6 +14,7 @@ mod quantity;
 mod resources;
 mod sandbox;
 mod services;
+pub(crate) mod solo;
 mod user;
 mod volumes;
 

@@ -68,5 +68,6 @@ pub(super) fn options(
         strict_groups: pod.is_some_and(|pod| pod.supplemental_groups_policy.as_deref() == Some("Strict")),
         memory_group: memory_group(context.pod),
         recursive_read_only: recursive_read_only.collect(),
+        command_prefix: Vec::new(),
     })
 }

@@ -4,9 +4,13 @@ use super::{Docker, translate};
 use crate::engine::{ContainerSpec, EngineError, Options};
 use bollard::models::{ContainerCreateBody, HostConfig, ResourcesUlimits};
 use bollard::query_parameters::CreateContainerOptions;
+use std::path::Path;
 
 /// The first API version that tells recursive read-only mounts from others: Docker 25.
 const RECURSIVE_READ_ONLY_SINCE: (usize, usize) = (1, 44);
+
+/// The first in which a container without IPv6 addresses still has `::1`: Docker 26.
+const IPV6_LOOPBACK_SINCE: (usize, usize) = (1, 45);
 
 const MAX_STARTS: usize = 3;
 
@@ -34,13 +38,44 @@ impl Docker {
         self.check_confinement(&options).await?;
         let version = self.client.client_version();
         let host = body.host_config.get_or_insert_default();
-        apply(&options, (version.major_version, version.minor_version), host)?;
+        let version = (version.major_version, version.minor_version);
+        apply(&options, version, host)?;
+        if body.network_disabled == Some(true) && Path::new("/proc/sys/net/ipv6").exists() {
+            // As this Docker does in the networks that it sets up.
+            let interfaces = if version < IPV6_LOOPBACK_SINCE { "all" } else { "default" };
+            let name = format!("net.ipv6.conf.{interfaces}.disable_ipv6");
+            host.sysctls.get_or_insert_default().entry(name).or_insert_with(|| "1".to_owned());
+        }
         host.ulimits = self.open_files.get().map(|&(soft, hard)| {
             vec![ResourcesUlimits { name: Some("nofile".to_owned()), soft: Some(soft), hard: Some(hard) }]
         });
         self.set_groups(spec, options.strict_groups, &mut body).await?;
+        self.prefix_command(spec, &options.command_prefix, &mut body).await?;
         let _reserved = self.assign_gpus(options.gpus, &mut body).await?;
         self.create_from(&spec.name, self.under_parent(body)).await
+    }
+
+    async fn prefix_command(
+        &self,
+        spec: &ContainerSpec,
+        prefix: &[String],
+        body: &mut ContainerCreateBody,
+    ) -> Result<(), EngineError> {
+        if prefix.is_empty() {
+            return Ok(());
+        }
+        // Docker takes neither part from the image once an entrypoint is given.
+        if body.entrypoint.is_none() {
+            let image = self.client.inspect_image(&spec.image).await.map_err(self.error_of())?;
+            let config = image.config.unwrap_or_default();
+            body.entrypoint = config.entrypoint;
+            body.cmd = body.cmd.take().or(config.cmd);
+        }
+        if body.entrypoint.iter().chain(&body.cmd).all(Vec::is_empty) {
+            return Err(EngineError::Refused("no command specified".to_owned()));
+        }
+        body.entrypoint.get_or_insert_default().splice(..0, prefix.iter().cloned());
+        Ok(())
     }
 
     pub(super) async fn create_from(

@@ -22,8 +22,8 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 async fn main_process(docker: &Docker, id: &str) -> io::Result<Pid> {
     let found = docker.client.inspect_container(id, None::<InspectContainerOptions>).await;
-    let pid = found.map_err(io::Error::other)?.state.and_then(|state| state.pid).unwrap_or_default();
-    own(docker, id, pid)
+    let found = found.map_err(io::Error::other)?;
+    own(docker, &found.id.unwrap_or_default(), found.state.and_then(|state| state.pid).unwrap_or_default())
 }
 
 pub async fn network_namespace(docker: &Docker, id: &str) -> io::Result<File> {

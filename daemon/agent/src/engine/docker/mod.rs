@@ -177,6 +177,14 @@ impl Engine for Docker {
         self.trial(dir).await
     }
 
+    /// Docker makes its default network anew at such a start.
+    async fn incarnation(&self) -> Result<Option<String>, EngineError> {
+        match self.client.inspect_network("bridge", None).await.map_err(self.error_of()) {
+            Err(error) if error.is_unreachable() => Err(error),
+            network => Ok(network.ok().and_then(|network| network.id)),
+        }
+    }
+
     fn gpu_count(&self) -> usize {
         self.gpus.get().map_or(0, Vec::len)
     }

@@ -247,11 +247,17 @@ pub fn create_body(spec: &ContainerSpec) -> ContainerCreateBody {
         working_dir: spec.working_dir.clone(),
         labels: Some(spec.labels.clone().into_iter().collect()),
         stop_signal: spec.stop_signal.clone(),
+        // Docker's set-up of an empty network takes more CPU than all the rest of a start.
+        network_disabled: is_routed(spec).then_some(true),
         // Pods have probes instead.
         healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..Default::default() }),
         host_config: Some(host_config(spec)),
         ..Default::default()
     }
+}
+
+fn is_routed(spec: &ContainerSpec) -> bool {
+    spec.network == Network::Own && spec.labels.contains_key(ROUTED_ADDRESS)
 }
 
 fn host_config(spec: &ContainerSpec) -> HostConfig {
@@ -273,7 +279,7 @@ fn host_config(spec: &ContainerSpec) -> HostConfig {
     }
     HostConfig {
         network_mode: match &spec.network {
-            Network::Own => spec.labels.contains_key(ROUTED_ADDRESS).then(|| "none".to_owned()),
+            Network::Own => is_routed(spec).then(|| "none".to_owned()),
             Network::Host => Some("host".to_owned()),
             Network::Join(id) => Some(format!("container:{id}")),
         },

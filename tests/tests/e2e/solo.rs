@@ -1,0 +1,137 @@
+//! Pods whose only container runs without a sandbox container.
+
+use anyhow::{Result, ensure};
+use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Engines, Image, poll, with_bench};
+use gaggle_tests::kube::{SOON, pod};
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+#[test]
+fn a_pod_needs_one_container_and_is_disrupted_with_its_engine() {
+    // These engines stop their containers when they end.
+    with_bench(BenchConfig { engines: Engines::Swarm, ..BenchConfig::desktops(1) }, |bench| {
+        let node = bench.desktop(1);
+        node.load(&bench.image(&Image::busybox())?)?;
+        bench.up()?;
+        it_has_what_a_sandbox_would_give(node)?;
+        commands_are_found_as_by_docker(bench)?;
+        only_an_exit_beside_a_running_engine_counts(node)
+    });
+}
+
+fn edited(name: &str, line: &str, edit: impl FnOnce(&mut Value)) -> Result<Value> {
+    let mut pod: Value = serde_json::from_str(&pod(name, line))?;
+    edit(&mut pod["spec"]["containers"][0]);
+    Ok(pod)
+}
+
+fn containers(node: &Desktop, pod: &str) -> Result<usize> {
+    Ok(node.docker(&format!("ps -aq --filter label=gaggle.dev/pod-name={pod}"))?.ok()?.lines().count())
+}
+
+/// The first thing that it does needs the network.
+const WEB: &str = r#"set -e; nslookup -type=a kubernetes.default.svc.cluster.local > /dev/null
+[ $$$$ = 1 ]; [ "$(hostname)" = web ]; [ "$(cat /etc/hostname)" = web ]; [ "$(hostname -i)" = "$ADDRESS" ]
+echo hello > /dev/shm/index.html; exec httpd -f -p 127.0.0.1:8080 -h /dev/shm"#;
+
+fn it_has_what_a_sandbox_would_give(node: &Desktop) -> Result<()> {
+    node.deploy(&[edited("web", WEB, |main| {
+        main["env"] = json!([{"name": "ADDRESS", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]);
+        main["securityContext"] = json!({"runAsUser": 1000, "readOnlyRootFilesystem": true});
+        main["readinessProbe"] =
+            json!({"exec": {"command": ["wget", "-qO-", "127.0.0.1:8080"]}, "periodSeconds": 1});
+    })?])?;
+    ensure!(containers(node, "web")? == 1, "it has a sandbox container");
+    node.kill_daemon()?;
+    node.restart_daemon()?;
+    let next = pod("next", "[ ! -e /dev/shm/index.html ] && ! wget -qO- 127.0.0.1:8080");
+    poll(SOON, "the API to take a pod", || node.apply(&next).map(Some))?;
+    node.pod_in("next", &["Succeeded"])?;
+    let forward = node.start("kubectl port-forward pod/web 18080:8080")?;
+    forward.wait_for("Forwarding from", SOON)?;
+    ensure!(node.exec("curl -sSf --max-time 20 http://127.0.0.1:18080/")?.ok()? == "hello\n");
+    let debug = "debug web -c look --image=busybox --image-pull-policy=IfNotPresent";
+    node.kubectl(&format!(
+        "{debug} -- sh -c 'wget -qO- 127.0.0.1:8080; cat /dev/shm/index.html /etc/hostname'"
+    ))?
+    .ok()?;
+    poll(SOON, "an ephemeral container to share the namespaces", || {
+        let seen = node.kubectl("logs web -c look")?.ok()?;
+        ensure!(seen == "hello\nhello\nweb\n", "{seen}");
+        Ok(Some(()))
+    })
+}
+
+fn commands_are_found_as_by_docker(bench: &Bench) -> Result<()> {
+    let node = bench.desktop(1);
+    let words = |text: &str| text.split(' ').map(str::to_owned).collect();
+    let image = Image {
+        entrypoint: words("echo entrypoint"),
+        command: words("default"),
+        ..Image::named(&["says:1"])
+    };
+    node.load(&bench.image(&image)?)?;
+    let cases = [
+        ("image", json!(null), json!(null), 0, "entrypoint default\n"),
+        ("arguments", json!(null), json!(["own"]), 0, "entrypoint own\n"),
+        ("command", json!(["/bin/echo", "own"]), json!(null), 0, "own\n"),
+        (
+            "absent",
+            json!(["absent"]),
+            json!(null),
+            127,
+            "exec: \"absent\": executable file not found in $PATH",
+        ),
+        ("directory", json!(["/bin"]), json!(null), 126, "exec: \"/bin\": permission denied"),
+    ];
+    for (name, command, arguments, ..) in &cases {
+        let pod = edited(name, "", |main| {
+            main["image"] = "says:1".into();
+            main["command"] = command.clone();
+            main["args"] = arguments.clone();
+        });
+        node.apply(&pod?.to_string())?;
+    }
+    for (name, _, _, code, said) in cases {
+        let pod = node.pod_in(name, &["Succeeded", "Failed"])?;
+        let end = &pod["status"]["containerStatuses"][0]["state"]["terminated"];
+        ensure!(end["exitCode"] == code, "{name}: {end}");
+        match code {
+            0 => ensure!(node.kubectl(&format!("logs {name}"))?.ok()? == said, "{name}"),
+            _ => ensure!(end["reason"] == "ContainerCannotRun" && end["message"] == said, "{name}: {end}"),
+        }
+    }
+    Ok(())
+}
+
+/// Both Jobs exit with 0 while no daemon watches: one by itself, and one because Docker is stopped.
+fn only_an_exit_beside_a_running_engine_counts(node: &Desktop) -> Result<()> {
+    let unwatched = |name: &str, end: &dyn Fn(&str) -> Result<()>| {
+        let pod: Value =
+            serde_json::from_str(&pod(name, "trap 'exit 0' TERM; touch /trapped; sleep 100000 & wait"))?;
+        let spec = json!({"template": {"metadata": {"labels": {"app": name}}, "spec": pod["spec"]}});
+        node.apply(
+            &json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec})
+                .to_string(),
+        )?;
+        let pods = node.replicas(name, 1, SOON)?;
+        let pod = pods[0]["metadata"]["name"].as_str().unwrap_or_default();
+        poll(SOON, "the trap", || node.in_pod(pod, "test -e /trapped").map(Some))?;
+        node.kill_daemon()?;
+        end(pod)?;
+        node.restart_daemon()?;
+        node.pod_in(pod, &["Succeeded", "Failed"])
+    };
+    let finished = unwatched("finished", &|pod| {
+        node.docker(&format!("stop $(docker ps -qf label=gaggle.dev/pod-name={pod})"))?.ok().map(drop)
+    })?;
+    ensure!(finished["status"]["phase"] == "Succeeded", "{}", finished["status"]);
+    let cut_off = unwatched("cut-off", &|_| {
+        node.engine().signal(Signal::SIGTERM)?;
+        node.engine().wait_end(SOON)?;
+        node.start_engine()
+    })?;
+    let status = &cut_off["status"];
+    ensure!(status["phase"] == "Failed" && status.to_string().contains("DisruptionTarget"), "{status}");
+    Ok(())
+}
