@@ -56,3 +56,8 @@ fn map_keys_and_random_edits() {
 fn map_environment_and_control() {
     share(2, scenarios![commands::map::cases::runs_have_an_environment_and_can_be_controlled]);
 }
+
+#[test]
+fn map_in_batches() {
+    share(1, scenarios![commands::map::batch::batches_give_each_task_its_own_result]);
+}

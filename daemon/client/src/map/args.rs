@@ -1,5 +1,6 @@
 //! The command line of `gaggle map`.
 
+use super::batch;
 use super::params::Param;
 use crate::duration;
 use crate::target::NamespaceArgs;
@@ -81,6 +82,9 @@ pub struct MapArgs {
     /// The most containers at a time [default: as many as fit]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) parallel: Option<u32>,
+    /// Run this many tasks one after another in each container; much faster for short tasks
+    #[arg(long, value_name = "N|auto", conflicts_with = "dry_run", value_parser = batch::Size::parse)]
+    pub(super) batch: Option<batch::Size>,
     /// Run all tasks again, even those that are up to date
     #[arg(long)]
     pub(super) force: bool,

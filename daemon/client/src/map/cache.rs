@@ -2,6 +2,8 @@
 //!
 //! A marker in the volume is not enough: a pod fails after its command has succeeded if its files could not be stored.
 
+use super::batch::journal::{End, Failure};
+use super::batch::store::{Batches, Found};
 use super::digest::of_entry;
 use super::inputs::Source;
 use super::plan::{Plan, Reduce, Task};
@@ -14,18 +16,26 @@ use crate::workflow::client::{Client, WORKFLOWS};
 use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_workflow::record::Phase;
-use std::cell::RefCell;
+use std::cell::{Ref, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 /// Requests at a time.
 const PARALLEL: usize = 8;
+
+/// How a task of a batch ended: its run time, or its last failure.
+pub type Outcome = Result<Duration, Failure>;
+/// By workflow and key.
+pub type Outcomes = HashMap<String, HashMap<String, Outcome>>;
 
 pub struct Cache<'a> {
     client: &'a Client,
     plan: &'a Plan,
     pub store: Store<'a>,
+    pub batches: Batches<'a>,
     results: RefCell<HashMap<String, Rc<Stored>>>,
+    outcomes: RefCell<Outcomes>,
     /// Keys of tasks whose input in a volume changed before their result was accepted.
     outdated: RefCell<HashSet<String>>,
     /// Keys whose broken seal was reported.
@@ -37,8 +47,10 @@ impl<'a> Cache<'a> {
         Self {
             client,
             plan,
+            batches: store.batches(plan),
             store,
             results: RefCell::default(),
+            outcomes: RefCell::default(),
             outdated: RefCell::default(),
             damaged: RefCell::default(),
         }
@@ -59,10 +71,35 @@ impl<'a> Cache<'a> {
     /// The reduce step, if `workflow` produces the results that are missing.
     pub fn reduce(&self, workflow: &str) -> Option<Reduce> {
         let results = self.results.borrow();
-        self.plan.reduce(|task| match task.keys().find_map(|key| results.get(key)) {
+        let reduce = self.plan.reduce(|task| match task.keys().find_map(|key| results.get(key)) {
             Some(stored) => (&stored.key, &stored.workflow),
             None => (&task.key, workflow),
-        })
+        })?;
+        let packed = results.iter().filter(|(_, stored)| stored.packed.is_some());
+        Some(Reduce { packed: packed.map(|(key, stored)| (key.clone(), stored.clone())).collect(), ..reduce })
+    }
+
+    pub fn outcomes(&self) -> Ref<'_, Outcomes> {
+        self.outcomes.borrow()
+    }
+
+    /// Takes in what the journals of batches have gained. Adds the keys that have succeeded to `succeeded`.
+    pub async fn read_journals(&self, succeeded: &mut Vec<String>) -> Result<()> {
+        let take = |Found { workflow, mtime_ns, record }| {
+            let Some(task) = self.plan.task(&record.key) else { return };
+            let outcome = match record.end {
+                End::Packed { suffix, content } => {
+                    let stored = Stored::from_journal(task, &workflow, mtime_ns, &suffix, content);
+                    self.results.borrow_mut().entry(record.key.clone()).or_insert(stored.into());
+                    Ok(record.took)
+                }
+                End::Stored => Ok(record.took),
+                End::Failed(failure) => Err(failure),
+            };
+            succeeded.extend(outcome.is_ok().then(|| record.key.clone()));
+            self.outcomes.borrow_mut().entry(workflow).or_default().insert(record.key, outcome);
+        };
+        self.batches.read_new(take).await
     }
 
     /// The result of the reduce step over the present results.
@@ -74,14 +111,23 @@ impl<'a> Cache<'a> {
     pub async fn refresh(&self) -> Result<()> {
         self.admit(self.store.list(|key| self.plan.task(key).is_some() && self.get(key).is_none()).await?)
             .await?;
+        self.read_journals(&mut Vec::new()).await?;
         match self.reduce("").filter(|reduce| self.get(&reduce.key).is_none()) {
             Some(reduce) => self.admit(Vec::from_iter(self.store.get(&reduce.key).await?)).await,
             None => Ok(()),
         }
     }
 
-    /// Takes in the result of a pod of `workflow` that has succeeded.
-    pub async fn collect(&self, key: &str, workflow: &str) -> Result<()> {
+    /// Takes in the results of tasks of `workflow` that have succeeded.
+    pub async fn collect(&self, keys: &[&str], workflow: &str) -> Result<()> {
+        let unpacked = keys.iter().filter(|key| self.get(key).is_none_or(|stored| stored.packed.is_none()));
+        stream::iter(unpacked)
+            .map(Ok)
+            .try_for_each_concurrent(PARALLEL, |key| self.collect_one(key, workflow))
+            .await
+    }
+
+    async fn collect_one(&self, key: &str, workflow: &str) -> Result<()> {
         match self
             .store
             .get(key)
@@ -95,7 +141,10 @@ impl<'a> Cache<'a> {
 
     /// Removes results from the volume.
     pub async fn discard(&self, keys: Vec<&str>) -> Result<()> {
-        let present = keys.into_iter().filter(|key| self.results.borrow_mut().remove(*key).is_some());
+        self.batches.discard(&keys.iter().copied().collect()).await?;
+        let present = keys.into_iter().filter(|key| {
+            self.results.borrow_mut().remove(*key).is_some_and(|stored| stored.packed.is_none())
+        });
         stream::iter(present).map(Ok).try_for_each_concurrent(PARALLEL, |key| self.store.discard(key)).await
     }
 

@@ -147,8 +147,9 @@ impl Command {
         self.words.iter().map(|word| fill(word, &all, escape_text)).collect()
     }
 
-    /// The same for the reduce step. The file `list` holds one pattern for the results of each task.
-    pub fn reduce_words(&self, list: &str, output: &str) -> Vec<String> {
+    /// The same for the reduce step. The file `list` holds one pattern for the results of each task. The script `unpack`
+    /// creates those that are packed.
+    pub fn reduce_words(&self, list: &str, unpack: Option<&str>, output: &str) -> Vec<String> {
         let line = self
             .reduce
             .as_deref()
@@ -156,10 +157,11 @@ impl Command {
             .replace("\"{inputs}\"", INPUTS)
             .replace("'{inputs}'", INPUTS);
         let line = fill(&line, &[(INPUTS, "\"$@\""), (OUTPUT, output)], str::to_owned);
+        let unpack = unpack.map(|script| format!("sh {script} || exit; ")).unwrap_or_default();
         vec![
             "sh".into(),
             "-c".into(),
-            escape_text(&format!("read -r all < {list} || exit; set -- $all; {line}")),
+            escape_text(&format!("{unpack}read -r all < {list} || exit; set -- $all; {line}")),
         ]
     }
 }
@@ -207,6 +209,23 @@ pub fn escape(bytes: &[u8]) -> String {
     escaped
 }
 
+/// The bytes that [`escape`] was given.
+pub fn unescape(escaped: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let mut rest = escaped.as_bytes();
+    loop {
+        let (byte, after) = match rest {
+            [b'\\', b'0', high, middle, low, after @ ..] => {
+                ([high, middle, low].into_iter().fold(0, |byte, digit| byte << 3 | digit & 7), after)
+            }
+            [b'$', byte, after @ ..] | [byte, after @ ..] => (*byte, after),
+            [] => return bytes,
+        };
+        bytes.push(byte);
+        rest = after;
+    }
+}
+
 fn escape_text(text: &str) -> String {
     escape(text.as_bytes())
 }
@@ -233,6 +252,12 @@ mod tests {
             assert_eq!(command(words).path_inside("a $(b).txt".as_ref()), Path::new(name), "{words:?}");
         }
         assert_eq!(command(&["cat", "{input}"]).path_inside(".d/.a.b".as_ref()), Path::new("_d/_a.b"));
+    }
+
+    #[test]
+    fn escaping_can_be_undone() {
+        let bytes: Vec<u8> = (0..=255).chain(*br"$$ \0101 $\").chain("é".bytes()).collect();
+        assert_eq!(unescape(&escape(&bytes)), bytes);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use crate::sudo;
 use crate::volume::printable;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use gaggle_base::listing::Entry;
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
@@ -103,6 +103,19 @@ impl Hashed {
         let (stamp, content) = read().with_context(|| format!("cannot read {}", printable(path)))?;
         self.0.insert(path.into(), (stamp, content.clone()));
         Ok(content)
+    }
+
+    pub fn size(&self, path: &Path) -> Option<u64> {
+        self.0.get(path).map(|((size, _), _)| *size)
+    }
+
+    /// The content that was hashed.
+    pub fn read(&self, path: &Path) -> Result<Vec<u8>> {
+        let bytes = fs::read(path).with_context(|| format!("cannot read {}", printable(path)))?;
+        let is_same =
+            self.0.get(path).is_some_and(|(_, then)| *then == digest([blake3::hash(&bytes).as_bytes()]));
+        ensure!(is_same, "{} changed while it was read; repeat the command", printable(path));
+        Ok(bytes)
     }
 
     pub fn has_changed(&self, path: &Path) -> bool {

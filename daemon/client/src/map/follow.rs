@@ -117,7 +117,7 @@ impl Follower<'_> {
         if is_finished(&summary) {
             return self.client.get(WORKFLOWS, name).await.map(Some);
         }
-        let failed = self.tracker.borrow().count(|_, stage| *stage == Stage::Failed);
+        let failed = self.tracker.borrow().failed();
         if self.max_fails.is_some_and(|limit| failed >= limit) && summary["spec"]["shutdown"].is_null() {
             terminate(self.client, name).await?;
             display.say(&format!("stopping {name}: --max-fails is reached"));

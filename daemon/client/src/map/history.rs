@@ -1,13 +1,19 @@
 //! What happened to the tasks while this process watched them.
 
+use super::batch::{self, store::Members};
+use super::cache::Outcome;
 use super::plan::Plan;
 use super::tracker::{Stage, Tracker};
 use super::workflow::{self, State};
 use crate::usage;
 use crate::workflow::client::Client;
 use crate::workflow::text;
+use gaggle_workflow::record::Phase;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
+
+/// A task that runs no longer than this takes less time than its container's start and end.
+const SHORT_SECONDS: i64 = 1;
 
 #[derive(Default)]
 pub struct History {
@@ -20,6 +26,8 @@ pub struct History {
     /// Seconds, and the task.
     pub longest: Option<(i64, String)>,
     pub peak_bytes: u64,
+    /// Tasks that had a container of their own and were short.
+    pub short: usize,
 }
 
 impl History {
@@ -40,17 +48,46 @@ impl History {
             ));
         }
         for (key, why) in tracker.lost.into_values() {
-            let name = plan.task(&key).map_or("--reduce".into(), |task| task.item.to_string());
+            let name = match plan.task(&key) {
+                Some(task) => task.item.to_string(),
+                None if batch::is_key(&key) => key,
+                None => "--reduce".into(),
+            };
             history.restarts.entry(why).or_default().push(name);
         }
         let times = tracker.attempts.iter().filter_map(|(key, attempt)| match attempt.stage {
             Stage::Succeeded(seconds) => Some((seconds, plan.task(key)?.item.to_string())),
             _ => None,
         });
+        history.short = times.clone().filter(|(seconds, _)| *seconds <= SHORT_SECONDS).count();
         history.longest = times.max();
         let totals = usage::of_owner(&client.connection, workflow).await.items;
         history.peak_bytes = totals.iter().map(|item| item.total.peak_bytes).max().unwrap_or_default();
         history
+    }
+
+    /// Replaces the state of each batch by those of its tasks.
+    pub fn open_batches(&mut self, plan: &Plan, members: Members, outcomes: &HashMap<String, Outcome>) {
+        for (index, keys) in members.into_iter().enumerate() {
+            let batch = self.states.remove(&batch::key(index)).unwrap_or_default();
+            for key in keys {
+                let state = match outcomes.get(&key) {
+                    Some(Ok(_)) => State { phase: Phase::Succeeded, ..State::default() },
+                    Some(Err(failure)) => State {
+                        phase: Phase::Failed,
+                        pod: batch.pod.clone(),
+                        message: failure.cause.message(),
+                        log: Some(failure.log.clone()),
+                    },
+                    None => batch.clone(),
+                };
+                self.states.insert(key, state);
+            }
+        }
+        let times =
+            outcomes.iter().filter_map(|(key, outcome)| Some((outcome.as_ref().ok()?, plan.task(key)?)));
+        let longest = times.max_by_key(|(took, _)| *took);
+        self.longest = longest.map(|(took, task)| (took.as_secs().cast_signed(), task.item.to_string()));
     }
 
     pub fn merge(&mut self, later: Self) {
@@ -62,5 +99,6 @@ impl History {
             .for_each(|(why, names)| self.restarts.entry(why).or_default().extend(names));
         self.longest = self.longest.take().max(later.longest);
         self.peak_bytes = self.peak_bytes.max(later.peak_bytes);
+        self.short += later.short;
     }
 }

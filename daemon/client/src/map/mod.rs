@@ -6,12 +6,13 @@
 //! | The command line, lists and tables | `args`, `command`, `inputs`, `params`, `table`, `grid`, `includes` |
 //! | Tasks and their keys | `image`, `digest`, `plan` |
 //! | Stored and local results | `store`, `cache`, `results`, `origins` |
-//! | Submitting | `preflight`, `pod`, `workflow`, `secrets` |
+//! | Submitting | `preflight`, `pod`, `workflow`, `secrets`, `batch` |
 //! | Following | `follow`, `tracker`, `progress`, `waiting`, `history`, `report` |
 //!
 //! `session` puts them in order.
 
 mod args;
+mod batch;
 mod cache;
 mod command;
 mod digest;

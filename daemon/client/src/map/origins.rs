@@ -60,14 +60,13 @@ pub async fn check(plan: &Plan, cache: &Cache<'_>, target: &Target, can_write: b
         eprintln!("To keep both, name all inputs in one run, or choose another --output.");
     }
     if can_write && after != before {
-        let json = serde_json::to_vec(&after)?;
-        file.upload(file.query(), json.len() as u64, json.into()).await?;
+        file.write(serde_json::to_vec(&after)?).await?;
     }
     Ok(())
 }
 
 async fn read(file: &Remote<'_>) -> Result<Record> {
-    Ok(serde_json::from_slice(&axum::body::to_bytes(file.download().await?, usize::MAX).await?)?)
+    Ok(serde_json::from_slice(&file.read().await?)?)
 }
 
 /// Whether the task has a result, and no local file differs from it.

@@ -7,12 +7,14 @@ use super::grid::Item;
 use super::image::Image;
 use super::includes::{self, Includes};
 use super::inputs::Source;
+use super::store::Stored;
 use crate::volume::Local;
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 pub struct Plan {
     pub command: Command,
@@ -21,6 +23,8 @@ pub struct Plan {
     pub tasks: Vec<Task>,
     pub includes: Option<Includes>,
     pub hashed: Hashed,
+    /// A hash of what all keys have in common.
+    pub recipe: String,
     by_key: HashMap<String, usize>,
 }
 
@@ -52,6 +56,8 @@ pub struct Reduce {
     pub list: String,
     /// The key of each result, and the number of directories above its files.
     pub parts: Vec<(String, usize)>,
+    /// The results that have no files in the volume, by key.
+    pub packed: BTreeMap<String, Rc<Stored>>,
 }
 
 impl Environment {
@@ -86,6 +92,8 @@ impl Plan {
         let files =
             digest([environment.image.id.as_str(), includes.as_ref().map_or("", |includes| &includes.hash)]);
         let words = digest(&command.words);
+        let options = environment.options.as_deref().unwrap_or_default();
+        let recipe = digest([files.as_str(), &words, options]);
         let mut tasks = Vec::new();
         for item in bar.wrap_iter(items.into_iter()) {
             let source = item.input.as_ref().map(|input| &input.source);
@@ -105,7 +113,6 @@ impl Plan {
             };
             let values =
                 digest(item.values.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
-            let options = environment.options.as_deref().unwrap_or_default();
             let key = hash(&[item.result.as_os_str().as_bytes(), values.as_bytes(), options.as_bytes()]);
             let old_key = (options.is_empty() && item.values.is_empty())
                 .then(|| hash(&[name.file_name().unwrap_or_default().as_bytes()]));
@@ -120,7 +127,7 @@ impl Plan {
             .iter()
             .enumerate()
             .flat_map(|(index, task)| task.keys().map(move |key| (key.to_owned(), index)));
-        Ok(Self { by_key: by_key.collect(), command, environment, tasks, includes, hashed })
+        Ok(Self { by_key: by_key.collect(), command, environment, tasks, includes, hashed, recipe })
     }
 
     /// By either of its keys.
@@ -142,6 +149,7 @@ impl Plan {
             parts: tasks()
                 .map(|(task, key)| ((*key).to_owned(), task.directory(key).components().count()))
                 .collect(),
+            packed: BTreeMap::new(),
         })
     }
 

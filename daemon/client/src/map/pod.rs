@@ -1,20 +1,31 @@
 //! The pod of a task: its mounts, its resources, and the shell script around the user's command. Pure.
 
 use super::MapArgs;
+use super::batch::store::{JOURNAL, SCRIPT};
 use super::command::escape;
 use super::inputs::Source;
-use super::plan::Plan;
-use super::store::{DONE, INCLUDES, INPUTS, OUTPUT, TASKS};
+use super::plan::{Plan, Task};
+use super::store::{BATCHES, DONE, INCLUDES, INPUTS, OUTPUT, TASKS};
 use crate::duration::whole_seconds;
 use gaggle_sched::images::{PINS, Pins};
 use gaggle_sched::required_paths::REQUIRE;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
 /// Where a task has its own directory of the volume.
 pub const TASK_DIRECTORY: &str = "/gaggle/task";
 /// Where the shared volumes that hold inputs are, by name.
 pub const VOLUMES_DIRECTORY: &str = "/gaggle/volumes";
+/// Where a batch has its script and journal.
+pub const BATCH_DIRECTORY: &str = "/gaggle/batch";
+/// Where a batch has the uploaded inputs.
+pub const STORED_DIRECTORY: &str = "/gaggle/stored";
+/// Where the reduce step unpacks the results that batches have packed.
+pub const PACKED_DIRECTORY: &str = "/gaggle/packed";
+/// The annotation of a batch's pod with the batch's key.
+pub const BATCH: &str = "gaggle.dev/map-batch";
 /// The pod's volume of the Secret.
 pub const SECRETS: &str = "secrets";
 
@@ -27,7 +38,7 @@ gaggle_stdout=$1 gaggle_dir=${2%/*}; shift 2
 const COPY_INCLUDES: &str =
     "if command -v cp > /dev/null; then cp -R /gaggle/include/. .; else cd /gaggle/include; fi || exit\n";
 /// Stands in for a working directory that the image's user cannot write to. Links keep relative paths working.
-const MIRROR: &str = r#"if [ ! -w . ] && command -v ln > /dev/null; then (
+pub const MIRROR: &str = r#"if [ ! -w . ] && command -v ln > /dev/null; then (
   mkdir -p "/gaggle/work$PWD"; d=${PWD%/}
   while for f in "$d"/* "$d"/.[!.]*; do [ ! -e "$f" ] || [ -e "/gaggle/work$f" ] || ln -s "$f" "/gaggle/work$f"; done; [ "$d" ]
   do d=${d%/*}; done
@@ -132,17 +143,87 @@ pub fn trial(args: &MapArgs, name: &str) -> Value {
     })
 }
 
+/// A task's `{input}`, escaped.
+pub fn input(plan: &Plan, task: &Task) -> Option<String> {
+    let escaped = |path: &Path| escape(path.as_os_str().as_bytes());
+    let input = task.item.input.as_ref()?;
+    Some(match &input.source {
+        Source::File(_) => {
+            format!(
+                "/gaggle/{INPUTS}/{}/{}",
+                task.content,
+                escaped(&plan.command.path_inside(&input.relative))
+            )
+        }
+        Source::Address(address) => escape(address.as_bytes()),
+        Source::Volume(file) => format!("{VOLUMES_DIRECTORY}/{}/{}", file.volume, escaped(&file.path)),
+    })
+}
+
+/// The variables, `--` and the entrypoint, escaped.
+pub fn before_command(plan: &Plan) -> impl Iterator<Item = String> {
+    let environment = &plan.environment;
+    let variables = environment.variables.iter().map(|(name, value)| format!("{name}={}", escape(value)));
+    variables.chain(["--".into()]).chain(environment.entrypoint.iter().map(|word| escape(word.as_bytes())))
+}
+
+/// A read-only mount of a directory of the run's volume.
+fn of_run(at: &str, from: &str) -> Value {
+    json!({"name": "data", "mountPath": format!("/gaggle/{at}"), "subPath": from, "readOnly": true})
+}
+
 /// The pod's part of a step's template. It has the input parameter `key`. `output` and `words` are escaped.
 pub fn template(args: &MapArgs, plan: &Plan, step: Step, output: &str, words: Vec<String>) -> Value {
     let mut pod = Placement::new(args);
-    let mut template = json!({});
-    let of_run = |at: &str, from: &str| json!({"name": "data", "mountPath": format!("/gaggle/{at}"), "subPath": from, "readOnly": true});
     let own = format!("{TASKS}/{{{{inputs.parameters.key}}}}");
     pod.mounts.extend([
         json!({"name": "data", "mountPath": TASK_DIRECTORY, "subPath": own}),
         of_run(INPUTS, INPUTS),
     ]);
-    pod.mounts.extend((step == Step::Reduce).then(|| of_run(TASKS, TASKS)));
+    if step == Step::Reduce {
+        pod.mounts.push(of_run(TASKS, TASKS));
+        pod.add("packed", json!({"emptyDir": {}}), json!({"mountPath": PACKED_DIRECTORY}));
+    }
+    let stdout = if plan.command.writes_output(step) { "-" } else { output };
+    let arguments = [stdout.into(), output.into()].into_iter().chain(before_command(plan)).chain(words);
+    let command = json!(["sh", "-c", script(args, plan, step), step.name()]);
+    complete(args, plan, step, pod, command, arguments.collect())
+}
+
+/// The same for a batch, whose key is the parameter.
+pub fn batch_template(args: &MapArgs, plan: &Plan) -> Value {
+    let mut pod = Placement::new(args);
+    pod.add("task", json!({"emptyDir": {}}), json!({"mountPath": TASK_DIRECTORY}));
+    pod.add(INPUTS, json!({"emptyDir": {}}), json!({"mountPath": format!("/gaggle/{INPUTS}")}));
+    let own = format!("{BATCHES}/{}/{{{{workflow.name}}}}", plan.recipe);
+    pod.mounts.extend([
+        json!({"name": "data", "mountPath": BATCH_DIRECTORY, "subPath": own}),
+        json!({"name": "data", "mountPath": STORED_DIRECTORY, "subPath": INPUTS, "readOnly": true}),
+        json!({"name": "data", "mountPath": format!("/gaggle/{TASKS}"), "subPath": TASKS}),
+    ]);
+    let key = "{{inputs.parameters.key}}";
+    pod.annotations[BATCH] = key.into();
+    // Every process would inherit a script that is open in the volume, and ask the mount to flush it.
+    let script = format!(
+        "trap 'exit 143' TERM INT; gaggle_journal=$$1{JOURNAL} gaggle_workflow=$$2 gaggle_attempt=$$3\n\
+         command -v cp > /dev/null || ! echo '--batch needs cp in the image' > /dev/termination-log || exit\n\
+         cp \"$$1{SCRIPT}\" {TASK_DIRECTORY}/script && . {TASK_DIRECTORY}/script"
+    );
+    let attempt = if args.retries > 0 { "{{retries}}" } else { "0" };
+    let arguments = json!([format!("{BATCH_DIRECTORY}/{key}"), "{{workflow.name}}", attempt]);
+    complete(args, plan, Step::Map, pod, json!(["sh", "-c", script, "batch"]), arguments)
+}
+
+/// Adds the environment that all pods of a run share.
+fn complete(
+    args: &MapArgs,
+    plan: &Plan,
+    step: Step,
+    mut pod: Placement,
+    command: Value,
+    arguments: Value,
+) -> Value {
+    let mut template = json!({});
     pod.add("work", json!({"emptyDir": {}}), json!({"mountPath": "/gaggle/work"}));
     for (index, volume) in input_volumes(plan).into_iter().filter(|_| step == Step::Map).enumerate() {
         let mount =
@@ -179,13 +260,8 @@ pub fn template(args: &MapArgs, plan: &Plan, step: Step, output: &str, words: Ve
         let pins = Pins::from([(args.image.clone(), environment.image.builds.clone())]);
         pod.annotations[PINS] = json!(pins).to_string().into();
     }
-    let stdout = if plan.command.writes_output(step) { "-" } else { output };
-    let variables = environment.variables.iter().map(|(name, value)| format!("{name}={}", escape(value)));
-    let entrypoint = environment.entrypoint.iter().map(|word| escape(word.as_bytes()));
-    let arguments =
-        [stdout.into(), output.into()].into_iter().chain(variables).chain(["--".into()]).chain(entrypoint);
-    pod.container["command"] = json!(["sh", "-c", script(args, plan, step), step.name()]);
-    pod.container["args"] = arguments.chain(words).collect();
+    pod.container["command"] = command;
+    pod.container["args"] = arguments;
     pod.container["volumeMounts"] = pod.mounts.into();
     template["container"] = pod.container;
     template["volumes"] = pod.volumes.into();

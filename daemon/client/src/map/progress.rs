@@ -1,7 +1,8 @@
 //! A run's progress: a bar with an estimate on a terminal, and in a pipe a line for each tenth and whenever it stalls.
 
+use super::batch;
 use super::plan::Plan;
-use super::tracker::{Stage, Tracker};
+use super::tracker::{Counts, Stage, Tracker};
 use crate::describe::age::span;
 use crate::workflow::watch::printable;
 use anyhow::Result;
@@ -67,6 +68,7 @@ impl<'a> Display<'a> {
     pub fn name(&self, key: &str) -> String {
         match self.plan.task(key) {
             Some(task) => task.item.title(),
+            None if batch::is_key(key) => key.into(),
             None if self.keys.contains(key) => "a task of another run".into(),
             None => "--reduce".into(),
         }
@@ -75,11 +77,13 @@ impl<'a> Display<'a> {
     pub fn show(&mut self, tracker: &Tracker) {
         let count =
             |wanted: fn(&Stage) -> bool| tracker.count(|key, stage| wanted(stage) && self.keys.contains(key));
-        let done = count(|stage| matches!(stage, Stage::Succeeded(_)));
-        let failed = count(|stage| *stage == Stage::Failed);
+        let Counts { total, done, failed } = tracker.batched.unwrap_or_else(|| Counts {
+            total: self.keys.len(),
+            done: count(|stage| matches!(stage, Stage::Succeeded(_))),
+            failed: count(|stage| *stage == Stage::Failed),
+        });
         let running = count(|stage| matches!(stage, Stage::Running(_)));
         let ended = done + failed;
-        let total = self.keys.len();
         if ended > self.estimate.map_or(0, |(before, ..)| before) {
             let each = (self.head_start + self.bar.elapsed()).div_f64(ended as f64);
             self.estimate = Some((ended, Instant::now(), each.mul_f64((total - ended) as f64)));
@@ -103,6 +107,7 @@ impl<'a> Display<'a> {
             self.printed = Instant::now();
             eprintln!("{line}");
         }
+        self.bar.set_length(total as u64);
         self.bar.set_position(ended as u64);
         self.bar.set_message(line);
     }

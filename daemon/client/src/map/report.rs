@@ -1,6 +1,7 @@
 //! The summary at the end of a run.
 
 use super::MapArgs;
+use super::batch;
 use super::cache::Cache;
 use super::history::History;
 use super::image;
@@ -22,8 +23,10 @@ use gaggle_base::listing::Kind;
 
 /// Failed tasks whose logs are shown, and how much of each.
 const MAX_LOGS: usize = 20;
-const LOG_LINES: &str = "10";
+const LOG_LINES: usize = 10;
 const LINE_CHARS: usize = 300;
+/// From this many short tasks on, `--batch` is suggested.
+const MIN_SHORT: usize = 10;
 /// Tasks that one line names.
 const MAX_NAMED: usize = 3;
 /// What release 0.2.0 calls itself.
@@ -87,16 +90,18 @@ impl Report<'_> {
             let pod = state.pod.as_ref().map(|pod| format!(" [pod {pod}]")).unwrap_or_default();
             eprintln!("FAILED {name}: {}{pod}", printable(why));
             if let Some(pod) = state.pod.filter(|_| index < MAX_LOGS) {
-                let log =
-                    self.last_lines(&pod).await.unwrap_or_else(|error| vec![format!("(no log: {error})")]);
-                log.iter().for_each(|line| eprintln!("    {:.LINE_CHARS$}", printable(line)));
+                let log = match state.log {
+                    Some(log) => log,
+                    None => self.log(&pod).await.unwrap_or_else(|error| format!("(no log: {error})").into()),
+                };
+                last_lines(&log).iter().for_each(|line| eprintln!("    {:.LINE_CHARS$}", printable(line)));
             }
         }
         Err(AlreadyReported.into())
     }
 
     fn print_figures(&self) {
-        let History { restarts, longest, peak_bytes, .. } = &self.history;
+        let History { restarts, longest, peak_bytes, short, .. } = &self.history;
         let is_killed = self.history.states.values().any(|state| state.message.contains("OOMKilled"));
         let memory = match peak_bytes {
             _ if is_killed => {
@@ -113,11 +118,15 @@ impl Report<'_> {
             None => {}
         }
         for (why, names) in restarts {
+            let what = match names.iter().all(|name| batch::is_key(name)) {
+                true => "unfinished tasks".to_owned(),
+                false => self.plan.count(names.len()),
+            };
+            eprintln!("{what} started again ({}): {}", printable(why), some(names.iter()));
+        }
+        if *short >= MIN_SHORT && 2 * short > self.history.states.len() {
             eprintln!(
-                "{} started again ({}): {}",
-                self.plan.count(names.len()),
-                printable(why),
-                some(names.iter())
+                "Most tasks were shorter than the start of a container; --batch auto runs many in each."
             );
         }
     }
@@ -189,15 +198,20 @@ impl Report<'_> {
         }
     }
 
-    async fn last_lines(&self, pod: &str) -> Result<Vec<String>> {
+    async fn log(&self, pod: &str) -> Result<Vec<u8>> {
         let path = format!("/api/v1/namespaces/{}/pods/{pod}/log", self.client.namespace);
-        let path = Query::default().with("tailLines", LOG_LINES).with("limitBytes", "1048576").on(&path);
+        let path =
+            Query::default().with("tailLines", LOG_LINES.to_string()).with("limitBytes", "1048576").on(&path);
         let log = self.client.connection.stream(Method::GET, &path, "*/*").await?;
-        let bytes: Vec<u8> = log.map_ok(Vec::from).try_concat().await?;
-        // Of a line that a progress bar has redrawn, the last state.
-        let visible = |line: &str| line.rsplit('\r').next().unwrap_or(line).to_owned();
-        Ok(String::from_utf8_lossy(&bytes).lines().map(visible).collect())
+        Ok(log.map_ok(Vec::from).try_concat().await?)
     }
+}
+
+fn last_lines(log: &[u8]) -> Vec<String> {
+    // Of a line that a progress bar has redrawn, the last state.
+    let visible = |line: &str| line.rsplit('\r').next().unwrap_or(line).to_owned();
+    let mut lines: Vec<_> = String::from_utf8_lossy(log).lines().map(visible).collect();
+    lines.split_off(lines.len().saturating_sub(LOG_LINES))
 }
 
 /// "a, b, c and 7 more".

@@ -6,12 +6,14 @@ use super::plan::Task;
 use super::store::{Store, Stored};
 use super::workflow::REDUCED;
 use crate::failure::Usage;
-use crate::volume::{Progress, below, download_into, path_of, printable, walk};
+use crate::volume::{self, Progress, Remote, below, download_into, path_of, printable, walk};
 use anyhow::{Context, Result, bail};
 use gaggle_base::listing::{Entry, Kind};
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
+use std::fmt;
+use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -27,6 +29,29 @@ pub struct Target {
 
 /// A stored result and its task, which is `None` for the reduce step.
 pub type Delivery<'a> = (Option<&'a Task>, Rc<Stored>);
+
+enum Content<'a> {
+    File(Remote<'a>),
+    Packed(&'a [u8]),
+}
+
+impl fmt::Display for Content<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(file) => file.fmt(f),
+            Self::Packed(_) => f.write_str("a result"),
+        }
+    }
+}
+
+impl volume::Source for Content<'_> {
+    async fn copy_to(&self, to: &mut impl Write) -> Result<()> {
+        match self {
+            Self::File(file) => file.copy_to(to).await,
+            Self::Packed(bytes) => Ok(to.write_all(bytes)?),
+        }
+    }
+}
 
 impl Target {
     pub fn new(root: &Path, items: &[Item]) -> Result<Self> {
@@ -94,7 +119,11 @@ impl Target {
                 directories.extend(
                     (entry.kind == Kind::Directory && path.parent() == name.parent()).then(|| path.clone()),
                 );
-                copies.push((store.output(&stored.key).join(path_of(&entry.path)), entry, path));
+                let content = match &stored.packed {
+                    Some(bytes) => Content::Packed(bytes),
+                    None => Content::File(store.output(&stored.key).join(path_of(&entry.path))),
+                };
+                copies.push((content, entry, path));
             }
         }
         download_into(&self.root, &copies, progress).await?;

@@ -1,16 +1,17 @@
 //! One run from start to end: attach to earlier workflows, submit what is left, download and report.
 
+use super::batch::{self, store::Members};
 use super::cache::Cache;
 use super::follow::{Follower, terminate};
 use super::history::History;
 use super::inputs::Source;
-use super::plan::{Plan, Task};
+use super::plan::{Plan, Reduce, Task};
 use super::preflight::{self, Preflight, has_quorum, require_quorum};
 use super::report::Report;
 use super::results::{Delivery, Target};
 use super::secrets::{self, Secrets};
 use super::store::NewInputs;
-use super::tracker::Tracker;
+use super::tracker::{Counts, Tracker};
 use super::workflow::{self, LABEL};
 use super::{MapArgs, origins};
 use crate::connection::RequestError;
@@ -19,12 +20,25 @@ use crate::volume::Progress;
 use crate::workflow::client::{Client, WORKFLOWS};
 use crate::workflow::watch::{POLL, is_finished};
 use crate::workflow::{say, text};
-use anyhow::Result;
+use anyhow::{Context, Result};
 use indicatif::ProgressDrawTarget;
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
+
+/// From this many tasks on, `--batch` is mentioned before they run.
+const MANY_TASKS: usize = 1000;
+
+/// A workflow whose inputs are being uploaded.
+struct Prepared<'a> {
+    workflow: Value,
+    /// How many of the open tasks it has.
+    count: usize,
+    members: Option<Members>,
+    rest: NewInputs<'a>,
+}
 
 pub struct Session<'a> {
     pub client: &'a Client,
@@ -106,7 +120,16 @@ impl Session<'_> {
         let query = Query::default().with("labelSelector", format!("{LABEL}={}", self.args.volume));
         for workflow in self.client.list(WORKFLOWS, query).await? {
             let name = text(&workflow["metadata"]["name"]);
-            if !workflow::keys(&workflow).any(is_ours) {
+            let has_batches = workflow::has_batches_of(&workflow, self.plan);
+            let members = match has_batches && !is_finished(&workflow) {
+                true => Some(self.cache.batches.members(name).await?),
+                false => None,
+            };
+            let is_related = match &members {
+                Some(members) => members.iter().flatten().any(|key| is_ours(key)),
+                None => has_batches || workflow::keys(&workflow).any(is_ours),
+            };
+            if !is_related {
                 continue;
             } else if is_finished(&workflow) {
                 // One that was detached has nobody else to do this.
@@ -115,7 +138,7 @@ impl Session<'_> {
                 }
                 continue;
             }
-            let rest = self.resume_upload(&workflow).await?;
+            let rest = self.resume_upload(&workflow, members.as_ref()).await?;
             if self.args.detach {
                 if let Some(rest) = rest {
                     rest.send().await?;
@@ -126,7 +149,7 @@ impl Session<'_> {
             eprintln!(
                 "{name} is at work on these files; following it. To end it: gaggle workflow terminate {name}"
             );
-            let history = self.follow(&workflow, rest).await?;
+            let history = self.follow(&workflow, members, rest).await?;
             // What a workflow leaves undone that is being stopped already is for this run to do.
             if workflow["spec"]["shutdown"].is_null() {
                 self.state.history.borrow_mut().merge(history);
@@ -138,14 +161,59 @@ impl Session<'_> {
     }
 
     /// The command that submitted a workflow may have ended before it had uploaded all inputs.
-    async fn resume_upload(&self, workflow: &Value) -> Result<Option<NewInputs<'_>>> {
+    async fn resume_upload(
+        &self,
+        workflow: &Value,
+        members: Option<&Members>,
+    ) -> Result<Option<NewInputs<'_>>> {
         if !workflow::awaits_inputs(workflow) || !workflow["spec"]["shutdown"].is_null() {
             return Ok(None);
         }
-        let tasks = workflow::task_keys(workflow).filter_map(|key| self.plan.task(key));
-        let tasks: Vec<_> = tasks.filter(|task| self.cache.result_of(task).is_none()).collect();
-        Ok(Some(self.cache.store.begin_upload(self.plan, &tasks, None).await?)
-            .filter(|rest| !rest.is_empty()))
+        let rest = match members {
+            Some(members) => self.upload_batches(text(&workflow["metadata"]["name"]), members).await?,
+            None => {
+                let tasks = workflow::task_keys(workflow).filter_map(|key| self.plan.task(key));
+                let tasks: Vec<_> = tasks.filter(|task| self.cache.result_of(task).is_none()).collect();
+                self.cache.store.begin_upload(self.plan, &tasks, None).await?
+            }
+        };
+        Ok(Some(rest).filter(|rest| !rest.is_empty()))
+    }
+
+    async fn upload_batches(&self, name: &str, members: &Members) -> Result<NewInputs<'_>> {
+        let scripts = self.cache.batches.pending(self.args, self.plan, name, members).await?;
+        self.cache.store.begin_batch_upload(self.plan, scripts).await
+    }
+
+    /// A workflow with a pod for each of the first tasks that fit, and with the reduce step if those are all.
+    async fn prepare_tasks(&self, open: &[&Task], reduce: &mut Option<Reduce>) -> Result<Prepared<'_>> {
+        let list = workflow::loop_items(self.plan, open);
+        let count = list.len();
+        reduce.take_if(|_| count < open.len());
+        let rest = self.cache.store.begin_upload(self.plan, &open[..count], reduce.as_ref()).await?;
+        Ok(Prepared {
+            workflow: workflow::build(self.args, self.plan, list, reduce.as_ref()),
+            count,
+            members: None,
+            rest,
+        })
+    }
+
+    /// A workflow with the first batches that fit.
+    async fn prepare_batches(&self, name: &str, open: &[&Task], size: batch::Size) -> Result<Prepared<'_>> {
+        let nodes = preflight::nodes(self.client, self.args).await?;
+        let nodes = nodes.context("--batch needs a newer gaggle on the nodes")?;
+        let batches = size.split(open, batch::places(self.args, &nodes));
+        let list = workflow::batch_items(self.plan, &batches);
+        let keys = |tasks: &Vec<&Task>| tasks.iter().map(|task| task.key.clone()).collect();
+        let members: Members = batches.iter().take(list.len()).map(keys).collect();
+        self.cache.batches.write_members(name, &members).await?;
+        Ok(Prepared {
+            rest: self.upload_batches(name, &members).await?,
+            workflow: workflow::build(self.args, self.plan, list, None),
+            count: members.iter().map(Vec::len).sum(),
+            members: Some(members),
+        })
     }
 
     /// Whether these tasks can be submitted before their inputs are in the volume. One whose input is in another volume
@@ -172,21 +240,29 @@ impl Session<'_> {
         while self.state.history.borrow().stop.is_none() && self.failures_left() != Some(0) {
             let missing = self.plan.tasks.iter().filter(|task| self.cache.result_of(task).is_none());
             let (failed, open): (Vec<_>, Vec<_>) = missing.partition(|task| is_watched(&task.key));
-            let list = workflow::loop_items(self.plan, &open);
-            let (tasks, later) = open.split_at(list.len());
             let name = workflow::unique_name(&workflow::prefix(self.args));
-            let reduce = self.cache.reduce(&name).filter(|_| failed.is_empty() && later.is_empty());
-            let reduce =
+            let size = self.args.batch.filter(|_| !open.is_empty());
+            // Where the results of batches are is known only afterwards.
+            let reduce = self.cache.reduce(&name).filter(|_| failed.is_empty() && size.is_none());
+            let mut reduce =
                 reduce.filter(|reduce| self.cache.get(&reduce.key).is_none() && !is_watched(&reduce.key));
-            if tasks.is_empty() && reduce.is_none() {
+            if open.is_empty() && reduce.is_none() {
                 break;
             }
             match std::mem::replace(&mut is_checked, true) {
                 true => require_quorum(self.client).await?,
                 false => self.preflight.check().await?,
             }
-            let rest = self.cache.store.begin_upload(self.plan, tasks, reduce.as_ref()).await?;
-            let mut workflow = workflow::build(self.args, self.plan, list, reduce.as_ref());
+            if size.is_none() && open.len() >= MANY_TASKS && self.state.history.borrow().states.is_empty() {
+                eprintln!(
+                    "Each of these tasks gets a container. If they are short, --batch auto is much faster."
+                );
+            }
+            let Prepared { mut workflow, count, members, rest } = match size {
+                Some(size) => self.prepare_batches(&name, &open, size).await?,
+                None => self.prepare_tasks(&open, &mut reduce).await?,
+            };
+            let (tasks, later) = open.split_at(count);
             let rest = if !rest.is_empty() && self.can_await_inputs(tasks).await? {
                 workflow::await_inputs(&mut workflow);
                 Some(rest)
@@ -199,13 +275,17 @@ impl Session<'_> {
                 0 => reduce.map_or("", |_| ", then --reduce").to_owned(),
                 more => format!("; {more} more do not fit one workflow, and follow it"),
             };
-            eprintln!("workflow {name}: {}{then}", self.plan.count(tasks.len()));
+            let batches = members.as_ref().map_or(String::new(), |members| match members.len() {
+                1 => " in 1 batch".into(),
+                count => format!(" in {count} batches"),
+            });
+            eprintln!("workflow {name}: {}{batches}{then}", self.plan.count(tasks.len()));
             if self.args.detach {
                 let flags = if self.args.force { "--detach and --force" } else { "--detach" };
                 eprintln!("repeat the command without {flags} to follow it and download the results");
                 return say(name).map(ControlFlow::Break);
             }
-            let history = self.follow(&created, rest).await?;
+            let history = self.follow(&created, members, rest).await?;
             self.state.own.take();
             self.state.history.borrow_mut().merge(history);
         }
@@ -231,10 +311,19 @@ impl Session<'_> {
     }
 
     /// Uploads the `rest` of the inputs and downloads results while the workflow runs.
-    async fn follow(&self, workflow: &Value, rest: Option<NewInputs<'_>>) -> Result<History> {
+    async fn follow(
+        &self,
+        workflow: &Value,
+        members: Option<Members>,
+        rest: Option<NewInputs<'_>>,
+    ) -> Result<History> {
         let Self { client, args, plan, .. } = *self;
         let name = text(&workflow["metadata"]["name"]);
         let tracker = RefCell::new(Tracker::new(workflow::retries(workflow)));
+        tracker.borrow_mut().batched = members.as_ref().map(|members| Counts {
+            total: members.iter().flatten().filter(|key| plan.task(key).is_some()).count(),
+            ..Counts::default()
+        });
         let has_ended = Cell::new(false);
         let upload = rest.as_ref().map(|rest| &rest.progress.bar);
         upload.inspect(|bar| bar.set_draw_target(ProgressDrawTarget::hidden()));
@@ -274,7 +363,11 @@ impl Session<'_> {
             secrets::delete(client, name).await?;
         }
         self.cache.refresh().await?;
-        Ok(History::of(client, plan, &ended, tracker.take()).await)
+        let mut history = History::of(client, plan, &ended, tracker.take()).await;
+        if let Some(members) = members {
+            history.open_batches(plan, members, self.cache.outcomes().get(name).unwrap_or(&HashMap::new()));
+        }
+        Ok(history)
     }
 
     async fn download_until(
@@ -286,11 +379,15 @@ impl Session<'_> {
         // With --force, these are about to be replaced.
         let mut results = if self.args.force { Vec::new() } else { self.stored_results() };
         while !has_ended.get() {
-            let succeeded = std::mem::take(&mut tracker.borrow_mut().succeeded);
-            for (key, task) in succeeded.iter().filter_map(|key| Some((key, self.plan.task(key)?))) {
-                self.cache.collect(key, workflow).await?;
-                results.extend(self.cache.get(key).map(|stored| (Some(task), stored)));
+            if tracker.borrow().batched.is_some() {
+                self.follow_journals(workflow, tracker).await;
             }
+            let succeeded = std::mem::take(&mut tracker.borrow_mut().succeeded);
+            let tasks: Vec<_> =
+                succeeded.iter().filter_map(|key| Some((key.as_str(), self.plan.task(key)?))).collect();
+            self.cache.collect(&Vec::from_iter(tasks.iter().map(|(key, _)| *key)), workflow).await?;
+            results
+                .extend(tasks.into_iter().filter_map(|(key, task)| Some((Some(task), self.cache.get(key)?))));
             match results.is_empty() {
                 true => tokio::time::sleep(POLL / 5).await,
                 false => {
@@ -301,5 +398,22 @@ impl Session<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn follow_journals(&self, workflow: &str, tracker: &RefCell<Tracker>) {
+        tokio::time::sleep(POLL).await;
+        let mut succeeded = Vec::new();
+        // A journal may be out of reach for a while. An error that lasts is reported when the workflow has ended.
+        _ = self.cache.read_journals(&mut succeeded).await;
+        let outcomes = self.cache.outcomes();
+        let own = || outcomes.get(workflow).into_iter().flat_map(HashMap::values);
+        let tracker = &mut *tracker.borrow_mut();
+        tracker.succeeded.extend(succeeded);
+        if let Some(counts) = &mut tracker.batched {
+            counts.done = own().filter(|outcome| outcome.is_ok()).count();
+            counts.failed = own()
+                .filter(|outcome| outcome.as_ref().is_err_and(|failure| failure.attempt >= tracker.retries))
+                .count();
+        }
     }
 }

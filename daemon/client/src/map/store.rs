@@ -6,10 +6,13 @@
 //! | `includes/HASH/` | A working directory |
 //! | `tasks/KEY/output/` | What a task wrote |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
+//! | `batches/RECIPE/WORKFLOW/` | The [scripts and journals](super::batch) of batches |
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
 //!
 //! Once its pod is known to have succeeded, a result is sealed: `done-WORKFLOW` becomes a link to the hash of the output.
 
+use super::batch::script::{for_unpacking, packed_input};
+use super::batch::store::{Batches, Pending};
 use super::digest::{digest, of_entry};
 use super::inputs::Source;
 use super::plan::{Plan, Reduce, Task};
@@ -20,8 +23,9 @@ use crate::volume::{Progress, Remote, Sources, Upload, claims, list_uploads, pri
 use crate::workflow::client::Client;
 use anyhow::{Result, bail, ensure};
 use axum::http::Method;
-use gaggle_base::listing::Entry;
+use gaggle_base::listing::{Entry, Kind, escape};
 use std::collections::{HashMap, HashSet};
+use std::os::unix::ffi::OsStrExt;
 
 pub const INPUTS: &str = "inputs";
 pub const INCLUDES: &str = "includes";
@@ -29,6 +33,8 @@ pub const TASKS: &str = "tasks";
 pub const OUTPUT: &str = "output";
 pub const DONE: &str = "done-";
 pub const LIST: &str = "results.txt";
+pub const UNPACK: &str = "unpack.sh";
+pub const BATCHES: &str = "batches";
 const ORIGINS: &str = "origins";
 /// A limit, not a reservation.
 const SIZE: &str = "1Ti";
@@ -42,6 +48,8 @@ pub struct Stored {
     pub workflow: String,
     /// With paths below its output directory, parents first.
     pub entries: Vec<Entry>,
+    /// The content of its only file, if that is in a batch's journal.
+    pub packed: Option<Vec<u8>>,
     seal: Option<String>,
 }
 
@@ -54,6 +62,26 @@ pub enum Seal {
 }
 
 impl Stored {
+    pub fn from_journal(task: &Task, workflow: &str, mtime_ns: i64, suffix: &str, content: Vec<u8>) -> Self {
+        let size = content.len() as u64;
+        let entry = Entry {
+            path: escape(task.name.as_os_str().as_bytes()) + suffix,
+            kind: Kind::File,
+            size,
+            mode: 0o644,
+            mtime_ns,
+            target: None,
+            parts: vec![(size, Some(blake3::hash(&content).to_string()))],
+        };
+        Self {
+            key: task.key.clone(),
+            workflow: workflow.into(),
+            entries: vec![entry],
+            packed: Some(content),
+            seal: None,
+        }
+    }
+
     /// `entry` is at `path` in the task's directory.
     fn add(&mut self, path: &str, entry: &Entry) {
         if let Some((OUTPUT, path)) = path.split_once('/') {
@@ -109,6 +137,10 @@ impl<'a> Store<'a> {
 
     pub fn output(&self, key: &str) -> Remote<'a> {
         self.0.join(TASKS).join(key).join(OUTPUT)
+    }
+
+    pub fn batches(&self, plan: &Plan) -> Batches<'a> {
+        Batches::new(self.0.join(BATCHES).join(&plan.recipe))
     }
 
     pub fn origins(&self, hash: &str) -> Remote<'a> {
@@ -179,28 +211,61 @@ impl<'a> Store<'a> {
         let progress = Progress::new(first.iter().chain(&uploads).map(Upload::bytes).sum());
         send_all(&first, &progress).await?;
         if let Some(reduce) = reduce {
-            let list = self.0.join(INPUTS).join(&reduce.list).join(LIST);
-            let patterns = result_patterns(reduce);
-            list.upload(list.query(), patterns.len() as u64, patterns.into()).await?;
+            let dir = self.0.join(INPUTS).join(&reduce.list);
+            dir.join(LIST).write(result_patterns(reduce).into()).await?;
+            if !reduce.packed.is_empty() {
+                dir.join(UNPACK).write(for_unpacking(reduce.packed.values().map(|stored| &**stored))).await?;
+            }
         }
-        Ok(NewInputs { has_files: !first.is_empty() || !uploads.is_empty(), uploads, progress })
+        let has_files = !first.is_empty() || !uploads.is_empty();
+        Ok(NewInputs { has_files, uploads, scripts: Vec::new(), progress })
+    }
+
+    /// As [`Self::begin_upload`], for batches.
+    pub async fn begin_batch_upload(&self, plan: &Plan, scripts: Vec<Pending<'a>>) -> Result<NewInputs<'a>> {
+        let tasks = scripts.iter().flat_map(|script| script.tasks.iter().copied());
+        let tasks: Vec<_> = tasks.filter(|task| packed_input(plan, task).is_none()).collect();
+        let rest = self.begin_upload(plan, &tasks, None).await?;
+        let packed: Vec<_> = scripts.iter().flat_map(Pending::packed_sizes).collect();
+        rest.progress.bar.inc_length(packed.iter().sum());
+        Ok(NewInputs { has_files: rest.has_files || !packed.is_empty(), scripts, ..rest })
     }
 }
 
 /// The rest of an upload, which may go on while tasks run.
 pub struct NewInputs<'a> {
+    /// In the order of the tasks.
     uploads: Vec<Upload<'a>>,
+    scripts: Vec<Pending<'a>>,
     pub progress: Progress,
     has_files: bool,
 }
 
 impl NewInputs<'_> {
     pub fn is_empty(&self) -> bool {
-        self.uploads.is_empty()
+        self.uploads.is_empty() && self.scripts.is_empty()
     }
 
     pub async fn send(&self) -> Result<()> {
-        send_all(&self.uploads, &self.progress).await?;
+        let mut rest = self.uploads.as_slice();
+        // A batch's script follows all its inputs.
+        for script in &self.scripts {
+            let sources = script.tasks.iter().filter_map(|task| match &task.item.input.as_ref()?.source {
+                Source::File(path) => Some(path.as_path()),
+                _ => None,
+            });
+            let sources: HashSet<_> = sources.collect();
+            let (own, later) =
+                rest.split_at(rest.iter().take_while(|upload| sources.contains(upload.source())).count());
+            rest = later;
+            send_all(own, &self.progress).await?;
+            script.upload().await?;
+            for size in script.packed_sizes() {
+                self.progress.bar.inc(size);
+                self.progress.copied(size);
+            }
+        }
+        send_all(rest, &self.progress).await?;
         if self.has_files {
             eprintln!("upload: {}", self.progress.summary());
         }

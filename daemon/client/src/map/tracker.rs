@@ -2,7 +2,7 @@
 //!
 //! Pods tell more than the Workflow does, and sooner: a large one is published only every few seconds.
 
-use super::pod::TASK_DIRECTORY;
+use super::pod::{BATCH, TASK_DIRECTORY};
 use super::store::TASKS;
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use gaggle_workflow::names::NODE_NAME;
@@ -35,9 +35,20 @@ pub struct Attempt {
     uid: String,
 }
 
+/// The tasks of a workflow.
+#[derive(Clone, Copy, Default)]
+pub struct Counts {
+    pub total: usize,
+    pub done: usize,
+    /// With no attempt left.
+    pub failed: usize,
+}
+
 #[derive(Default)]
 pub struct Tracker {
-    retries: u32,
+    pub retries: u32,
+    /// Set if its pods are batches, from their journals.
+    pub batched: Option<Counts>,
     /// By key.
     pub attempts: HashMap<String, Attempt>,
     /// Keys that have succeeded, until the caller takes them.
@@ -53,6 +64,11 @@ impl Tracker {
 
     pub fn count(&self, is_wanted: impl Fn(&str, &Stage) -> bool) -> usize {
         self.attempts.iter().filter(|(key, attempt)| is_wanted(key, &attempt.stage)).count()
+    }
+
+    /// Tasks with no attempt left.
+    pub fn failed(&self) -> usize {
+        self.batched.map_or_else(|| self.count(|_, stage| *stage == Stage::Failed), |batched| batched.failed)
     }
 
     /// Before all pods are listed again, since some may be gone.
@@ -103,6 +119,9 @@ impl Tracker {
 }
 
 fn key_of(pod: &Pod) -> Option<&str> {
+    if let Some(batch) = pod.metadata.annotations.as_ref().and_then(|all| all.get(BATCH)) {
+        return Some(batch);
+    }
     let mut mounts = pod.spec.as_ref()?.containers.first()?.volume_mounts.iter().flatten();
     mounts
         .find(|mount| mount.mount_path == TASK_DIRECTORY)?

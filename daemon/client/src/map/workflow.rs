@@ -1,11 +1,12 @@
 //! The Argo Workflow of a run, and what its status says about each task. Pure.
 
 use super::MapArgs;
+use super::batch::script::stored_input;
+use super::batch::{self, store::SCRIPT};
 use super::command::escape;
-use super::inputs::Source;
 use super::plan::{Plan, Reduce, Task};
-use super::pod::{self, SECRETS, Step, TASK_DIRECTORY, VOLUMES_DIRECTORY};
-use super::store::{INPUTS, LIST, OUTPUT, TASKS};
+use super::pod::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, SECRETS, Step, TASK_DIRECTORY};
+use super::store::{INPUTS, LIST, OUTPUT, TASKS, UNPACK};
 use crate::workflow::{items, text};
 use gaggle_sched::scheduler::{AWAIT_READS, READS, USER};
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
@@ -15,13 +16,16 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
 
 /// Its value is the volume's name.
 pub const LABEL: &str = "gaggle.dev/map";
 /// Annotations that the dashboard shows.
 const TITLE: &str = "workflows.argoproj.io/title";
 const COMMAND: &str = "gaggle.dev/command";
+/// The annotation of a workflow of batches with its [recipe](Plan::recipe).
+const RECIPE: &str = "gaggle.dev/map-recipe";
+/// The inputs by which a batch is placed.
+const MAX_READS: usize = 8;
 const MAX_SHOWN_CHARS: usize = 1000;
 /// The name of the reduce step's `{output}`.
 pub const REDUCED: &str = "reduced";
@@ -47,10 +51,11 @@ pub fn unique_name(prefix: &str) -> String {
 
 /// The line that tells the reduce step where the results are.
 pub fn result_patterns(reduce: &Reduce) -> String {
-    let patterns = reduce
-        .parts
-        .iter()
-        .map(|(key, depth)| format!("/gaggle/{TASKS}/{key}/{OUTPUT}/{}* ", "*/".repeat(*depth)));
+    let stored = format!("/gaggle/{TASKS}");
+    let patterns = reduce.parts.iter().map(|(key, depth)| {
+        let root = if reduce.packed.contains_key(key) { PACKED_DIRECTORY } else { &stored };
+        format!("{root}/{key}/{OUTPUT}/{}* ", "*/".repeat(*depth))
+    });
     patterns.collect::<String>() + "\n"
 }
 
@@ -60,6 +65,21 @@ pub fn loop_items(plan: &Plan, tasks: &[&Task]) -> Vec<Value> {
     if list.iter().all(|item| item["title"] == item["name"]) {
         list.iter_mut().filter_map(Value::as_object_mut).for_each(|item| drop(item.remove("title")));
     }
+    fitting(list)
+}
+
+/// The same for batches.
+pub fn batch_items(plan: &Plan, batches: &[Vec<&Task>]) -> Vec<Value> {
+    let item = |(index, tasks): (usize, &Vec<&Task>)| {
+        let key = batch::key(index);
+        let inputs = tasks.iter().filter_map(|task| stored_input(plan, task)).take(MAX_READS);
+        let reads: Vec<_> = [format!("{BATCH_DIRECTORY}/{key}{SCRIPT}")].into_iter().chain(inputs).collect();
+        json!({"key": key, "title": key, "input": reads.join("\n")})
+    };
+    fitting(batches.iter().enumerate().map(item).collect())
+}
+
+fn fitting(mut list: Vec<Value>) -> Vec<Value> {
     let mut bytes = 1024;
     let fitting = list.iter().take_while(|item| {
         bytes += item.to_string().len() + 1;
@@ -70,20 +90,10 @@ pub fn loop_items(plan: &Plan, tasks: &[&Task]) -> Vec<Value> {
 }
 
 fn item(plan: &Plan, task: &Task) -> Value {
-    let escaped = |path: &Path| escape(path.as_os_str().as_bytes());
     let title = task.item.title().replace("{{", "{ { ");
-    let mut item = json!({"key": task.key, "name": escaped(&task.name), "title": title});
-    if let Some(input) = &task.item.input {
-        item["input"] = match &input.source {
-            Source::File(_) => format!(
-                "/gaggle/{INPUTS}/{}/{}",
-                task.content,
-                escaped(&plan.command.path_inside(&input.relative))
-            ),
-            Source::Address(address) => escape(address.as_bytes()),
-            Source::Volume(file) => format!("{VOLUMES_DIRECTORY}/{}/{}", file.volume, escaped(&file.path)),
-        }
-        .into();
+    let mut item = json!({"key": task.key, "name": escape(task.name.as_os_str().as_bytes()), "title": title});
+    if let Some(input) = pod::input(plan, task) {
+        item["input"] = input.into();
     }
     for (index, name) in plan.command.parameters().enumerate() {
         item[format!("p{index}")] = escape(task.item.value(name).as_bytes()).into();
@@ -91,7 +101,7 @@ fn item(plan: &Plan, task: &Task) -> Value {
     item
 }
 
-/// A Workflow without a name. `list` is from [`loop_items`].
+/// A Workflow without a name. `list` is from [`loop_items`], or with `--batch` from [`batch_items`].
 pub fn build(args: &MapArgs, plan: &Plan, list: Vec<Value>, reduce: Option<&Reduce>) -> Value {
     let mut steps = Vec::new();
     let mut templates = Vec::new();
@@ -100,7 +110,10 @@ pub fn build(args: &MapArgs, plan: &Plan, list: Vec<Value>, reduce: Option<&Redu
     if let Some(fields) = list.first().and_then(Value::as_object) {
         let output = output(&tag("name"));
         let words = plan.command.map_words(&tag("input"), &output, |index| tag(&format!("p{index}")));
-        let mut template = pod::template(args, plan, Step::Map, &output, words);
+        let mut template = match args.batch {
+            Some(_) => pod::batch_template(args, plan),
+            None => pod::template(args, plan, Step::Map, &output, words),
+        };
         let title = tag(if fields.contains_key("title") { "title" } else { "name" });
         template["annotations"][DISPLAY_NAME] = title.as_str().into();
         template["metadata"]["annotations"][DISPLAY_NAME] = title.into();
@@ -115,7 +128,9 @@ pub fn build(args: &MapArgs, plan: &Plan, list: Vec<Value>, reduce: Option<&Redu
     }
     if let Some(reduce) = reduce {
         let output = output(REDUCED);
-        let words = plan.command.reduce_words(&format!("/gaggle/{INPUTS}/{}/{LIST}", reduce.list), &output);
+        let file = |name: &str| format!("/gaggle/{INPUTS}/{}/{name}", reduce.list);
+        let unpack = (!reduce.packed.is_empty()).then(|| file(UNPACK));
+        let words = plan.command.reduce_words(&file(LIST), unpack.as_deref(), &output);
         let mut template = pod::template(args, plan, Step::Reduce, &output, words);
         steps.push([call(args, Step::Reduce, &mut template, &[("key".into(), reduce.key.clone())])]);
         templates.push(template);
@@ -130,6 +145,9 @@ pub fn build(args: &MapArgs, plan: &Plan, list: Vec<Value>, reduce: Option<&Redu
             "ttlStrategy": {"secondsAfterCompletion": KEPT_SECONDS},
         },
     });
+    if task_keys(&workflow).any(batch::is_key) {
+        workflow["metadata"]["annotations"][RECIPE] = plan.recipe.as_str().into();
+    }
     if let Some(parallel) = args.parallel {
         workflow["spec"]["parallelism"] = parallel.into();
     }
@@ -184,6 +202,11 @@ pub fn keys(workflow: &Value) -> impl Iterator<Item = &str> {
     task_keys(workflow).chain(reduce.filter_map(|step| key_in(&step["arguments"])))
 }
 
+/// Whether it is a workflow of batches that could have tasks of this plan.
+pub fn has_batches_of(workflow: &Value, plan: &Plan) -> bool {
+    workflow["metadata"]["annotations"][RECIPE] == plan.recipe
+}
+
 /// How often the workflow tries a task again.
 pub fn retries(workflow: &Value) -> u32 {
     text(&workflow["spec"]["templates"][1]["retryStrategy"]["limit"]).parse().unwrap_or(0)
@@ -210,6 +233,8 @@ pub struct State {
     /// These are of the latest attempt.
     pub pod: Option<String>,
     pub message: String,
+    /// The end of the log of a task in a batch.
+    pub log: Option<Vec<u8>>,
 }
 
 impl State {

@@ -111,6 +111,22 @@ impl<'a> Remote<'a> {
         self.send(Method::GET, query, 0, Body::empty()).await
     }
 
+    /// Replaces the file with this content.
+    pub async fn write(&self, content: Vec<u8>) -> anyhow::Result<()> {
+        self.upload(self.query(), content.len() as u64, content.into()).await
+    }
+
+    /// The whole file, in memory.
+    pub async fn read(&self) -> anyhow::Result<Vec<u8>> {
+        let mut content = Vec::new();
+        super::receive(self, self.download(), &mut content).await.map(|()| content)
+    }
+
+    pub async fn read_part(&self, offset: u64, length: u64) -> anyhow::Result<Vec<u8>> {
+        let mut content = Vec::new();
+        super::receive(self, self.download_part(offset, length), &mut content).await.map(|()| content)
+    }
+
     async fn send(&self, method: Method, query: Query, length: u64, body: Body) -> anyhow::Result<Body> {
         let request =
             Request::builder().method(method).uri(self.url(&query)).header(header::CONTENT_LENGTH, length);

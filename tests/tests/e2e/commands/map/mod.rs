@@ -1,5 +1,6 @@
 //! `gaggle map` on generated files.
 
+pub mod batch;
 pub mod cases;
 mod faults;
 pub mod model;
