@@ -13,6 +13,9 @@ const LARGE_FILES: u64 = 32;
 const LARGE_BYTES: u64 = 16 * MIB;
 const TINY_FILES: u64 = 120;
 const TINY_BYTES: u64 = 100;
+const BATCHED_FILES: u64 = 64;
+const MANY_FILES: u64 = 5000;
+const BATCH: &str = "--batch auto";
 const VINE_PORT: u16 = 9123;
 
 /// Runs a checksum over files that start on one test node. Each round has a new cluster.
@@ -26,6 +29,9 @@ struct Arguments {
     peers: PathBuf,
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
+    /// Cuts the power of the last node when a third of the results of a measured run have arrived.
+    #[arg(long)]
+    lose_node: bool,
     /// What to measure; by default everything.
     parts: Vec<Part>,
 }
@@ -36,29 +42,36 @@ enum Part {
     Large,
     /// 120 tiny files on three nodes.
     Tiny,
+    /// 64 files of 16 MiB as in `large`, again with another command, with `--batch auto`.
+    Batched,
+    /// 5,000 and then 50,000 tiny files on three nodes, with `--batch auto`.
+    Many,
     /// uproot reads 3 of 100 branches on a node without a copy.
     Branches,
 }
 
 /// Named figures of one round.
 type Figures = Vec<(&'static str, f64)>;
-type Measure = fn(&Bench, &Path) -> Result<Figures>;
+type Measure = fn(&Bench, &Arguments) -> Result<Figures>;
 
 fn main() -> Result<()> {
-    let Arguments { binary, peers, rounds, parts } = Arguments::parse();
-    for part in if parts.is_empty() { Part::value_variants() } else { &parts } {
+    let arguments = Arguments::parse();
+    let Arguments { binary, rounds, parts, .. } = &arguments;
+    for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         let (nodes, measure): (usize, Measure) = match part {
             Part::Large => (4, large),
             Part::Tiny => (3, tiny),
+            Part::Batched => (4, batched),
+            Part::Many => (3, many),
             Part::Branches => (3, branches),
         };
         let mut results = Vec::new();
-        for round in 1..=rounds {
+        for round in 1..=*rounds {
             eprintln!("round {round} of {rounds}");
             let bench = Bench::new(BenchConfig { binary: binary.clone(), ..BenchConfig::desktops(nodes) })?;
             let busybox = bench.image(&Image::busybox())?;
             bench.each(|node| node.load(&busybox))?;
-            results.push(measure(&bench, &peers).with_context(|| bench.report())?);
+            results.push(measure(&bench, &arguments).with_context(|| bench.report())?);
         }
         for (index, (name, _)) in results[0].iter().enumerate() {
             let mut values: Vec<f64> = results.iter().map(|figures| figures[index].1).collect();
@@ -70,10 +83,11 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Runs a script in a node's home directory, with a shell function `gaggle` for that node. Returns its output.
+/// Runs a script in a node's home directory, with a shell function `gaggle` for that node, which leaves its peak
+/// memory in the file `peak`. Returns the script's output.
 fn run(bench: &Bench, node: &Desktop, script: &str) -> Result<String> {
     let gaggle = format!("'{}' --data-dir '{}'", bench.layout().binary.display(), node.data_dir().display());
-    let script = format!("set -e; cd; gaggle() {{ {gaggle} \"$@\"; }}; {script}");
+    let script = format!("set -e; cd; gaggle() {{ /usr/bin/time -f %M -o peak {gaggle} \"$@\"; }}; {script}");
     node.start(&script)?.wait(DEADLINE)?.context("it took too long")?.ok()
 }
 
@@ -82,8 +96,10 @@ fn python(bench: &Bench, node: &Desktop, peers: &Path, program: &str, arguments:
 }
 
 fn make_files(bench: &Bench, count: u64, bytes: u64) -> Result<()> {
-    let script =
-        format!("mkdir in; head -c {} /dev/urandom | split -b {bytes} - in/; sync -f .", count * bytes);
+    let script = format!(
+        "rm -rf in; mkdir in; head -c {} /dev/urandom | split -a 4 -b {bytes} - in/; sync -f .",
+        count * bytes
+    );
     run(bench, bench.desktop(1), &script).map(drop)
 }
 
@@ -92,8 +108,16 @@ fn sent_mib(nodes: &[Desktop]) -> Result<f64> {
     Ok(nodes.iter().map(|node| Ok(node.traffic()?.sent)).sum::<Result<u64>>()? as f64 / MIB as f64)
 }
 
-fn cpu_seconds(bench: &Bench) -> Result<f64> {
-    bench.desktops().iter().map(Desktop::cpu_seconds).sum()
+fn cpu_seconds(nodes: &[Desktop]) -> Result<f64> {
+    nodes.iter().map(Desktop::cpu_seconds).sum()
+}
+
+/// The most memory that a node's daemon has had.
+fn peak_kib(node: &Desktop) -> Result<u64> {
+    let status =
+        std::fs::read_to_string(format!("/proc/{}/status", node.daemon().pid().context("no daemon")?))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
+    Ok(line.trim_end_matches("kB").trim().parse()?)
 }
 
 struct Cost {
@@ -102,18 +126,39 @@ struct Cost {
     /// By the node that has the files.
     source_mib: f64,
     cpu_seconds: f64,
+    /// The client's peak memory.
+    client_kib: f64,
 }
 
-fn map(bench: &Bench, program: &str) -> Result<Cost> {
+/// Runs `gaggle map` on the first node.
+fn map(bench: &Bench, options: &str, program: &str, loses_node: bool) -> Result<Cost> {
     let source = &bench.desktops()[..1];
-    let before = [sent_mib(bench.desktops())?, sent_mib(source)?, cpu_seconds(bench)?];
+    let (victim, others) = bench.desktops().split_last().context("no nodes")?;
+    let watched = if loses_node { others } else { bench.desktops() };
+    let before = [sent_mib(watched)?, sent_mib(source)?, cpu_seconds(watched)?];
     let began = Instant::now();
-    run(bench, &source[0], &format!("gaggle map --image busybox -o {program} in/* -- {program} {{input}}"))?;
+    let line = format!("gaggle map --image busybox {options} -o {program} in/* -- {program} {{input}}");
+    let seconds = std::thread::scope(|scope| {
+        let loss = scope.spawn(|| {
+            if !loses_node {
+                return Ok(());
+            }
+            let third = format!(
+                "n=$(ls in | wc -l); until [ $(ls {program} | wc -l) -gt $((n / 3)) ]; do sleep 0.2; done"
+            );
+            run(bench, &source[0], &third)?;
+            victim.power_cut()
+        });
+        run(bench, &source[0], &line)?;
+        let seconds = began.elapsed().as_secs_f64();
+        loss.join().ok().context("the fault panicked")?.map(|()| seconds)
+    })?;
     let cost = Cost {
-        seconds: began.elapsed().as_secs_f64(),
-        sent_mib: sent_mib(bench.desktops())? - before[0],
+        seconds,
+        sent_mib: sent_mib(watched)? - before[0],
         source_mib: sent_mib(source)? - before[1],
-        cpu_seconds: cpu_seconds(bench)? - before[2],
+        cpu_seconds: cpu_seconds(watched)? - before[2],
+        client_kib: run(bench, &source[0], "cat peak")?.trim().parse()?,
     };
     check(bench, program, program)?;
     Ok(cost)
@@ -144,16 +189,25 @@ fn taskvine(bench: &Bench, peers: &Path, programs: &[&str]) -> Result<Vec<f64>> 
     times.lines().map(|line| Ok(line.parse()?)).collect()
 }
 
-fn large(bench: &Bench, peers: &Path) -> Result<Figures> {
+/// Switches a lost node on again, and waits for the third copies, which would count as traffic of the next run.
+fn restore(bench: &Bench) -> Result<()> {
+    for node in bench.desktops().iter().filter(|node| !node.is_on()) {
+        node.on()?;
+        node.restart_daemon()?;
+    }
+    bench.assembled(&Vec::from_iter(1..=bench.desktops().len()))?;
+    poll(DEADLINE, "all copies", || bench.desktop(1).gaggle("volume check")?.ok().map(Some)).map(drop)
+}
+
+fn large(bench: &Bench, Arguments { peers, lose_node, .. }: &Arguments) -> Result<Figures> {
     make_files(bench, LARGE_FILES, LARGE_BYTES)?;
     bench.shape_links(LINK_MEGABITS)?;
     let vine = taskvine(bench, peers, &["md5sum", "sha1sum"])?;
     run(bench, bench.desktop(1), "sync -f .")?;
     bench.up()?;
-    let first = map(bench, "md5sum")?;
-    // Or the third copies would count as traffic of the second run.
-    poll(DEADLINE, "all copies", || bench.desktop(1).gaggle("volume check")?.ok().map(Some))?;
-    let second = map(bench, "sha1sum")?;
+    let first = map(bench, "", "md5sum", *lose_node)?;
+    restore(bench)?;
+    let second = map(bench, "", "sha1sum", *lose_node)?;
     let bytes = (LARGE_FILES * LARGE_BYTES) as f64;
     let on_the_wire = 8.0 * bytes / (1e6 * f64::from(LINK_MEGABITS));
     Ok(vec![
@@ -168,7 +222,7 @@ fn large(bench: &Bench, peers: &Path) -> Result<Figures> {
     ])
 }
 
-fn tiny(bench: &Bench, peers: &Path) -> Result<Figures> {
+fn tiny(bench: &Bench, Arguments { peers, lose_node, .. }: &Arguments) -> Result<Figures> {
     make_files(bench, TINY_FILES, TINY_BYTES)?;
     let vine = taskvine(bench, peers, &["md5sum"])?;
     // As many at a time as `map` runs, which requests one CPU for a task.
@@ -181,7 +235,7 @@ fn tiny(bench: &Bench, peers: &Path) -> Result<Figures> {
     bench.each(|node| run(bench, node, &containers).map(drop))?;
     let docker = began.elapsed().as_secs_f64();
     bench.up()?;
-    let ours = map(bench, "md5sum")?;
+    let ours = map(bench, "", "md5sum", *lose_node)?;
     Ok(vec![
         ("tiny files, seconds", ours.seconds),
         ("  docker run, seconds", docker),
@@ -191,7 +245,50 @@ fn tiny(bench: &Bench, peers: &Path) -> Result<Figures> {
     ])
 }
 
-fn branches(bench: &Bench, peers: &Path) -> Result<Figures> {
+fn batched(bench: &Bench, Arguments { peers, lose_node, .. }: &Arguments) -> Result<Figures> {
+    make_files(bench, BATCHED_FILES, LARGE_BYTES)?;
+    bench.shape_links(LINK_MEGABITS)?;
+    let vine = taskvine(bench, peers, &["md5sum", "sha1sum"])?;
+    run(bench, bench.desktop(1), "sync -f .")?;
+    bench.up()?;
+    let first = map(bench, BATCH, "md5sum", false)?;
+    restore(bench)?;
+    let second = map(bench, BATCH, "sha1sum", *lose_node)?;
+    Ok(vec![
+        ("batches, first run, seconds", first.seconds),
+        ("  TaskVine, seconds", vine[0]),
+        ("batches, second run, seconds", second.seconds),
+        ("  TaskVine, seconds", vine[1]),
+        ("  relative to TaskVine", second.seconds / vine[1]),
+        ("  MiB sent", second.sent_mib),
+    ])
+}
+
+fn many(bench: &Bench, Arguments { peers, lose_node, .. }: &Arguments) -> Result<Figures> {
+    make_files(bench, MANY_FILES, TINY_BYTES)?;
+    let vine = taskvine(bench, peers, &["md5sum"])?;
+    bench.up()?;
+    let few = map(bench, BATCH, "md5sum", *lose_node)?;
+    restore(bench)?;
+    make_files(bench, 10 * MANY_FILES, TINY_BYTES)?;
+    let many = map(bench, BATCH, "sha1sum", *lose_node)?;
+    let on = bench.desktops().iter().filter(|node| node.is_on());
+    let daemons = on.map(peak_kib).collect::<Result<Vec<_>>>()?;
+    Ok(vec![
+        ("5,000 tiny files in batches, seconds", few.seconds),
+        ("  TaskVine without containers, seconds", vine[0]),
+        ("  rate relative to TaskVine", vine[0] / few.seconds),
+        ("50,000 such files, seconds", many.seconds),
+        ("  time per file, relative to 5,000", many.seconds / few.seconds / 10.0),
+        ("  peak MB of the client", many.client_kib * 1024.0 / 1e6),
+        (
+            "  peak MB of the largest daemon",
+            daemons.into_iter().max().unwrap_or_default() as f64 * 1024.0 / 1e6,
+        ),
+    ])
+}
+
+fn branches(bench: &Bench, Arguments { peers, .. }: &Arguments) -> Result<Figures> {
     const PROGRAM: &str = include_str!("branches.py");
     let [writer, reader] = [1, 3].map(|index| bench.desktop(index));
     bench.up()?;
