@@ -104,7 +104,7 @@ gaggle_keep() {
     done
     gaggle_suffix=${gaggle_only#"$gaggle_file"}
     case $gaggle_suffix in *[!A-Za-z0-9._-]*) gaggle_how=store ;; esac
-    if [ $gaggle_how = pack ] && [ -f "$gaggle_only" ] && [ ! -L "$gaggle_only" ] && [ ! -x "$gaggle_only" ] && [ -r "$gaggle_only" ]; then
+    if [ "$gaggle_how" = pack ] && [ -f "$gaggle_only" ] && [ ! -L "$gaggle_only" ] && [ ! -x "$gaggle_only" ] && [ -r "$gaggle_only" ]; then
         # A dot is no digit of base64.
         gaggle_content=$({ { head -c $((gaggle_small + 1)) "$gaggle_only" || echo . >&3; } | base64 || echo .; } 3>&1)
         gaggle_what="packed,$gaggle_suffix,$gaggle_content"
