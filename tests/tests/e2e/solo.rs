@@ -104,34 +104,39 @@ fn commands_are_found_as_by_docker(bench: &Bench) -> Result<()> {
     Ok(())
 }
 
-/// Both Jobs exit with 0 while no daemon watches: one by itself, and one because Docker is stopped.
+/// Each Job exits with 0 on SIGTERM.
 fn only_an_exit_beside_a_running_engine_counts(node: &Desktop) -> Result<()> {
-    let unwatched = |name: &str, end: &dyn Fn(&str) -> Result<()>| {
+    let end_of = |name: &str, end: &dyn Fn(&str) -> Result<()>| -> Result<String> {
         let pod: Value =
             serde_json::from_str(&pod(name, "trap 'exit 0' TERM; touch /trapped; sleep 100000 & wait"))?;
         let spec = json!({"template": {"metadata": {"labels": {"app": name}}, "spec": pod["spec"]}});
-        node.apply(
-            &json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec})
-                .to_string(),
-        )?;
+        let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec});
+        node.apply(&job.to_string())?;
         let pods = node.replicas(name, 1, SOON)?;
         let pod = pods[0]["metadata"]["name"].as_str().unwrap_or_default();
         poll(SOON, "the trap", || node.in_pod(pod, "test -e /trapped").map(Some))?;
-        node.kill_daemon()?;
-        end(pod)?;
-        node.restart_daemon()?;
-        node.pod_in(pod, &["Succeeded", "Failed"])
+        end(&format!("$(docker ps -qf label=gaggle.dev/pod-name={pod})"))?;
+        Ok(node.pod_in(pod, &["Succeeded", "Failed"])?["status"].to_string())
     };
-    let finished = unwatched("finished", &|pod| {
-        node.docker(&format!("stop $(docker ps -qf label=gaggle.dev/pod-name={pod})"))?.ok().map(drop)
+    let finished = end_of("finished", &|container| {
+        node.kill_daemon()?;
+        node.exec(&format!(
+            "id={container}; kill $(docker inspect -f '{{{{.State.Pid}}}}' $id); docker wait $id"
+        ))?
+        .ok()?;
+        node.restart_daemon()
     })?;
-    ensure!(finished["status"]["phase"] == "Succeeded", "{}", finished["status"]);
-    let cut_off = unwatched("cut-off", &|_| {
+    ensure!(finished.contains("Succeeded"), "{finished}");
+    let stopped = end_of("stopped", &|container| node.docker(&format!("stop {container}"))?.ok().map(drop))?;
+    let cut_off = end_of("cut-off", &|_| {
+        node.kill_daemon()?;
         node.engine().signal(Signal::SIGTERM)?;
         node.engine().wait_end(SOON)?;
-        node.start_engine()
+        node.start_engine()?;
+        node.restart_daemon()
     })?;
-    let status = &cut_off["status"];
-    ensure!(status["phase"] == "Failed" && status.to_string().contains("DisruptionTarget"), "{status}");
+    for status in [stopped, cut_off] {
+        ensure!(status.contains(r#""phase":"Failed""#) && status.contains("DisruptionTarget"), "{status}");
+    }
     Ok(())
 }

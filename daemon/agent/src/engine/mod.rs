@@ -27,6 +27,9 @@ use tokio::net::TcpStream;
 /// address, and the files in `/etc` that go with it.
 pub const ROUTED_ADDRESS: &str = "gaggle.dev/pod-ip";
 
+/// Among the labels of [`EngineEvent::Died`] if somebody had the engine stop or kill the container.
+pub(crate) const WAS_STOPPED: &str = "gaggle.dev/was-stopped";
+
 /// Why the engine did not do what it was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {

@@ -3,11 +3,11 @@
 use super::entry::Entry;
 use super::link::{self, Listing};
 use super::pulls::{Pulls, Source};
-use super::solo::is_solo;
+use super::solo::{Mark, is_solo};
 use super::work::KILLED;
 use super::{Linked, Report, Shell, pulse};
 use crate::EngineState;
-use crate::engine::{EngineError, EngineEvent, Exit, Found, Image, RunState};
+use crate::engine::{EngineError, EngineEvent, Exit, Found, Image, RunState, WAS_STOPPED};
 use crate::identity::{Observed, Role};
 use crate::planner::{Hook, ImageIndex, PodNote, note_for};
 use crate::spec::ImageWish;
@@ -177,14 +177,22 @@ impl Shell {
 
     fn died(&mut self, id: String, labels: BTreeMap<String, String>, code: i32, at: Timestamp) {
         let is_solo = is_solo(&labels);
+        let was_stopped = labels.contains_key(WAS_STOPPED);
         if !self.known(&id, labels, RunState::Created) {
             return;
         }
         if is_solo && self.container(&id).is_some_and(|observed| observed.state == RunState::Created) {
             self.early_ends.insert(id, (code, at));
-        } else {
-            self.conclude(id, code, at);
+            return;
         }
+        // `docker stop $(docker ps -q)` would have ended a real sandbox too.
+        let entry = self.pod_of.get(&id).and_then(|uid| self.entries.get(uid));
+        if let Some(entry) =
+            entry.filter(|entry| is_solo && was_stopped && !entry.memory.is_stopping(&id, false))
+        {
+            Mark::Lost.set(&self.pod_dir(&entry.id.uid));
+        }
+        self.conclude(id, code, at);
     }
 
     fn conclude(&mut self, id: String, code: i32, at: Timestamp) {

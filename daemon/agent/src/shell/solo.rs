@@ -40,7 +40,7 @@ fn placeholder_of(container: &Observed) -> String {
 pub enum Mark {
     /// The container ended while the engine went on.
     Ended,
-    /// It lost its network, or never got it. If the pod goes on, it gets a real sandbox.
+    /// It was stopped from outside, lost its network, or never got it. If the pod goes on, it gets a real sandbox.
     Lost,
 }
 
@@ -257,7 +257,7 @@ impl Hands {
         self.remove(placeholder, &[]).await;
     }
 
-    /// Records the end of a container that may be solo. Its placeholder ends too if it has lost its network.
+    /// Records the end of a container that may be solo. Its placeholder ends too if it was [lost](Mark::Lost).
     pub(super) async fn conclude_solo(&self, container: &Observed, exit: &Exit) {
         let id = placeholder_of(container);
         if !self.placeholders.lock().all.contains_key(&id) {

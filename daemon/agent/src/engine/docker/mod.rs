@@ -327,7 +327,8 @@ impl Engine for Docker {
 
     fn events(&self, since: Option<Timestamp>) -> BoxStream<'static, Result<EngineEvent, EngineError>> {
         let kinds = vec!["container".to_owned(), "image".to_owned()];
-        let actions = ["start", "die", "oom", "destroy", "pull", "load", "import", "tag", "untag", "delete"];
+        let actions =
+            ["start", "kill", "die", "oom", "destroy", "pull", "load", "import", "tag", "untag", "delete"];
         let filters = HashMap::from([
             ("type".to_owned(), kinds),
             ("event".to_owned(), actions.map(str::to_owned).to_vec()),
@@ -335,11 +336,12 @@ impl Engine for Docker {
         let since = since.map(translate::unix_nanos);
         let options = EventsOptions { since, filters: Some(filters), ..Default::default() };
         let (error, host) = (self.error_of(), self.host.clone());
+        let mut events = translate::Events::default();
         let gone = EngineError::Unreachable { host, why: "its event stream ended".to_owned() };
         self.client
             .events(Some(options))
             .map_err(error)
-            .try_filter_map(async |event| Ok(translate::event(event)))
+            .try_filter_map(move |event| std::future::ready(Ok(events.translate(event))))
             .chain(futures::stream::once(async { Err(gone) }))
             .boxed()
     }

@@ -2,7 +2,7 @@
 
 use super::super::{
     ContainerSpec, Counters, Credentials, EngineError, EngineEvent, Exit, Facts, Found, Image, ImageDetails,
-    Mount, Network, PullProgress, ROUTED_ADDRESS, RunState, Running,
+    Mount, Network, PullProgress, ROUTED_ADDRESS, RunState, Running, WAS_STOPPED,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
@@ -18,7 +18,7 @@ use bollard::{BollardRequest, ClientVersion};
 use hyper::header::{HeaderName, HeaderValue};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The scheduler's period that CPU quotas are given for.
@@ -149,7 +149,34 @@ pub fn counters(stats: ContainerStatsResponse) -> Option<Counters> {
     })
 }
 
-pub fn event(event: EventMessage) -> Option<EngineEvent> {
+/// Translates one stream of events.
+#[derive(Default)]
+pub struct Events {
+    /// Containers that Docker has sent SIGTERM or SIGKILL, until they are removed or started again.
+    signalled: HashSet<String>,
+}
+
+impl Events {
+    pub fn translate(&mut self, message: EventMessage) -> Option<EngineEvent> {
+        if message.action.as_deref() == Some("kill") {
+            let actor = message.actor?;
+            let is_to_end = matches!(actor.attributes?.get("signal")?.as_str(), "9" | "15");
+            self.signalled.extend(actor.id.filter(|_| is_to_end));
+            return None;
+        }
+        let mut event = event(message)?;
+        match &mut event {
+            EngineEvent::Died { id, labels, .. } if self.signalled.contains(id) => {
+                labels.insert(WAS_STOPPED.to_owned(), String::new());
+            }
+            EngineEvent::Destroyed { id } | EngineEvent::Started { id, .. } => _ = self.signalled.remove(id),
+            _ => {}
+        }
+        Some(event)
+    }
+}
+
+fn event(event: EventMessage) -> Option<EngineEvent> {
     if event.typ == Some(EventMessageTypeEnum::IMAGE) {
         return Some(EngineEvent::ImagesChanged);
     }
