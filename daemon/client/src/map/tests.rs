@@ -39,7 +39,8 @@ fn keys(line: &str) -> Vec<String> {
 #[test]
 fn a_key_covers_what_a_result_depends_on_and_nothing_else() {
     let key = |options: &str| keys(&format!("@/a/x {options} -- cat {{input}}")).remove(0);
-    let neutral = "--cpu 2 -m 1g --gpus 1 --on a=b --timeout 5 --retries 2 --name n --secret @/t.csv --force";
+    let neutral =
+        "--cpu 2 -m 1g --gpus 1 --on a=b --timeout 5 --retries 2 --name n --batch 2 --secret @/t.csv --force";
     assert_eq!(key(neutral), key(""));
     assert_eq!(key("-e A=0 -e B=2 -e A=1"), key("-e B=2 -e A=1"));
     let changes = [
@@ -117,4 +118,14 @@ fn tasks_beyond_one_workflow_are_left_for_the_next() {
         &workflow["spec"]["templates"][template]["container"]["resources"]["limits"]["nvidia.com/gpu"]
     };
     assert!(gpus(1) == "2" && gpus(2).is_null(), "the reduce step needs no GPU");
+}
+
+#[test]
+fn the_largest_run_fits_one_workflow_of_batches() {
+    let (args, plan) = plan("--param s=1..100000 --batch auto -- x {s}").unwrap();
+    let batches = batch::Size::Auto.split(&Vec::from_iter(&plan.tasks), 6);
+    let list = workflow::batch_items(&plan, &batches);
+    assert_eq!((list.len(), batches.concat().len()), (100, 100_000));
+    let workflow = workflow::build(&args, &plan, list, None);
+    assert!(workflow::has_batches_of(&workflow, &plan) && workflow.to_string().len() < 20_000);
 }

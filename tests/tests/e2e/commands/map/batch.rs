@@ -33,6 +33,7 @@ ok random --param n=1,2; cp -r random first
 ok random --param n=1 --force; says '1 done'; no cmp random/n-1 first/n-1; cp random/n-1 first/n-1; rm -r random
 ok random --param n=1,2; says '2 up to date'; diff -r random first
 exits 1 map -o out --batch 9 --max-fails 1 --param n=1..3 -- sh -c '[ {n} != 1 ] && sleep 100'; says '1 failed, 2 not run'
+ok map -o hint --param n=1..12 -- echo {n}; says '--batch auto'
 exits 2 map -o out --batch 0 --param n=1 -- echo {n}; says 'write auto'
 "#;
 
