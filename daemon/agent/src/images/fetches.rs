@@ -33,6 +33,8 @@ struct Fetch {
     began: Instant,
     /// `None` after a failure.
     stage: Option<Stage>,
+    /// An earlier node has asked during the search, perhaps after it had answered that it needs nothing.
+    is_overtaken: bool,
 }
 
 #[derive(Default)]
@@ -41,8 +43,10 @@ pub struct Fetches(BTreeMap<String, Fetch>);
 impl Fetches {
     pub fn begin(&mut self, name: &str, now: Instant) {
         self.0.retain(|_, fetch| fetch.stage.is_some() || now - fetch.began < MEMORY);
-        self.0.entry(name.to_owned()).or_insert(Fetch { began: now, stage: None }).stage =
-            Some(Stage::Searching);
+        self.0
+            .entry(name.to_owned())
+            .or_insert(Fetch { began: now, stage: None, is_overtaken: false })
+            .stage = Some(Stage::Searching);
     }
 
     /// Has no effect on a fetch that has not begun.
@@ -50,6 +54,15 @@ impl Fetches {
         if let Some(present) = self.0.get_mut(name).and_then(|fetch| fetch.stage.as_mut()) {
             *present = stage;
         }
+    }
+
+    /// Ends a search that has found nothing. `false` if it must be repeated, since another node may be about to pull.
+    pub fn take_turn(&mut self, name: &str) -> bool {
+        let is_overtaken = self.0.get_mut(name).is_some_and(|fetch| std::mem::take(&mut fetch.is_overtaken));
+        if !is_overtaken {
+            self.reach(name, Stage::Asking);
+        }
+        !is_overtaken
     }
 
     pub fn succeed(&mut self, name: &str) {
@@ -60,12 +73,16 @@ impl Fetches {
         self.0.entry(name.to_owned()).and_modify(|fetch| fetch.stage = None);
     }
 
-    pub fn is_worth_waiting_for(&self, name: &str, asker: Asker, now: Instant) -> bool {
-        self.0.get(name).is_some_and(|fetch| match fetch.stage {
+    /// Answers a node that needs the image.
+    pub fn is_worth_waiting_for(&mut self, name: &str, asker: Asker, now: Instant) -> bool {
+        self.0.get_mut(name).is_some_and(|fetch| match fetch.stage {
             Some(Stage::Receiving) => true,
             _ if now - fetch.began >= PATIENCE => false,
             Some(Stage::Asking) => true,
-            Some(Stage::Searching) => asker == Asker::After,
+            Some(Stage::Searching) => {
+                fetch.is_overtaken |= asker == Asker::Before;
+                asker == Asker::After
+            }
             None => false,
         })
     }
@@ -79,23 +96,27 @@ mod tests {
     fn nodes_wait_for_a_fetch_that_can_succeed_and_never_for_each_other() {
         let now = Instant::now();
         let late = now + PATIENCE;
-        let waits = |fetches: &Fetches, at| {
+        let waits = |fetches: &mut Fetches, at| {
             [Asker::Before, Asker::After].map(|asker| fetches.is_worth_waiting_for("a:1", asker, at))
         };
         let mut fetches = Fetches::default();
         fetches.reach("a:1", Stage::Receiving);
-        assert_eq!(waits(&fetches, now), [false, false]);
+        assert_eq!(waits(&mut fetches, now), [false, false]);
         fetches.begin("a:1", now);
-        assert_eq!(waits(&fetches, now), [false, true]);
-        fetches.reach("a:1", Stage::Asking);
-        assert_eq!([waits(&fetches, now), waits(&fetches, late)], [[true, true], [false, false]]);
+        assert_eq!(waits(&mut fetches, now), [false, true]);
+        assert_eq!(
+            [fetches.take_turn("a:1"), fetches.take_turn("a:1")],
+            [false, true],
+            "it was overtaken once"
+        );
+        assert_eq!([waits(&mut fetches, now), waits(&mut fetches, late)], [[true, true], [false, false]]);
         fetches.end("a:1");
-        assert_eq!(waits(&fetches, now), [false, false]);
+        assert_eq!(waits(&mut fetches, now), [false, false]);
         fetches.begin("a:1", late);
-        assert_eq!(waits(&fetches, late), [false, false], "a retry");
+        assert_eq!(waits(&mut fetches, late), [false, false], "a retry");
         fetches.reach("a:1", Stage::Receiving);
-        assert_eq!(waits(&fetches, late), [true, true]);
+        assert_eq!(waits(&mut fetches, late), [true, true]);
         fetches.succeed("a:1");
-        assert_eq!(waits(&fetches, late), [false, false]);
+        assert_eq!(waits(&mut fetches, late), [false, false]);
     }
 }

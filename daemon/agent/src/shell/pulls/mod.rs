@@ -123,7 +123,7 @@ impl Pull<'_> {
         if !is_current {
             self.pulls.builds.fetches().begin(self.name, std::time::Instant::now());
             if self.required().is_none() || self.policy != "Always" {
-                copied = Some(self.copy(wanted).await);
+                copied = Some(self.copy_or_take_turn().await);
             }
         }
         if copied == Some(Ok(())) {
@@ -162,6 +162,16 @@ impl Pull<'_> {
         Err(format!(
             "failed to pull image \"{image}\": the registry: {refused}; the other nodes: {peers}. {remedy}"
         ))
+    }
+
+    /// After an error, it is this node's turn to ask the registry.
+    async fn copy_or_take_turn(&self) -> Result<(), String> {
+        loop {
+            let copied = self.copy(self.missing.as_ref().map(|published| &published.build)).await;
+            if copied.is_ok() || self.pulls.builds.fetches().take_turn(self.name) {
+                return copied;
+            }
+        }
     }
 
     fn required(&self) -> Option<&Published> {
