@@ -66,22 +66,20 @@ pub fn mount(pod_dir: &Path, container: &mut ContainerSpec) {
     }
 }
 
-/// Returns where the gate is; `None` if containers cannot run it from there.
-pub fn install_gate(agent_dir: &Path) -> Result<Option<PathBuf>, FileError> {
-    private_dir(agent_dir)?;
-    if GATE.is_empty() || statvfs(agent_dir).is_ok_and(|found| found.flags().contains(FsFlags::ST_NOEXEC)) {
-        return Ok(None);
-    }
-    let path = agent_dir.join("gate");
-    // Containers may be running the present one.
-    let new = path.with_extension("new");
-    fs::write(&new, GATE).map_err(at("cannot write", &new))?;
-    mode(&new, 0o755)?;
-    fs::rename(&new, &path).map_err(at("cannot replace", &path))?;
-    Ok(Some(path))
+/// Whether containers can run a gate that is below this directory.
+pub fn can_run_gate(agent_dir: &Path) -> bool {
+    !GATE.is_empty() && !statvfs(agent_dir).is_ok_and(|found| found.flags().contains(FsFlags::ST_NOEXEC))
 }
 
-pub fn close_gate(pod_dir: &Path) -> Result<(), FileError> {
+pub fn gate(pod_dir: &Path) -> PathBuf {
+    pod_dir.join("gate")
+}
+
+/// Writes a pod's gate, closed.
+pub fn install_gate(pod_dir: &Path) -> Result<(), FileError> {
+    let path = gate(pod_dir);
+    fs::write(&path, GATE).map_err(at("cannot write", &path))?;
+    mode(&path, 0o755)?;
     mode(&pod_dir.join(ETC).join(HOSTS), READABLE | STICKY)
 }
 

@@ -72,22 +72,16 @@ pub struct Placeholders(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// `None` if this node cannot run solo pods.
-    support: Option<Support>,
+    /// The engine's. `None` if this node cannot run solo pods.
+    incarnation: Option<String>,
     /// By id. One whose container has yet to start has what that needs.
     all: BTreeMap<String, Option<Arc<Unstarted>>>,
-}
-
-#[derive(Clone)]
-struct Support {
-    gate: PathBuf,
-    incarnation: String,
 }
 
 pub struct Unstarted {
     id: String,
     sandbox: ContainerSpec,
-    support: Support,
+    incarnation: String,
     _address: Reservation,
 }
 
@@ -116,14 +110,9 @@ pub enum Namespaces {
 impl Hands {
     /// Before the engine's containers are listed.
     pub(super) async fn reset_placeholders(&self) -> Result<(), EngineError> {
-        let incarnation = self.engine.incarnation().await?.filter(|_| self.network.is_some());
-        let support = incarnation.and_then(|incarnation| {
-            let gate = network::install_gate(&self.dir).inspect_err(
-                |error| tracing::warn!(error = %error.full(), "every pod gets a sandbox container"),
-            );
-            Some(Support { gate: gate.ok()??, incarnation })
-        });
-        *self.placeholders.lock() = State { support, all: BTreeMap::new() };
+        let is_possible = self.network.is_some() && network::can_run_gate(&self.dir);
+        let incarnation = self.engine.incarnation().await?.filter(|_| is_possible);
+        *self.placeholders.lock() = State { incarnation, all: BTreeMap::new() };
         Ok(())
     }
 
@@ -134,7 +123,7 @@ impl Hands {
         let dir = self.pod_dir(&container.pod);
         let running = RunState::Running { started_at: Timestamp::now() };
         let mut placeholders = self.placeholders.lock();
-        let is_same_engine = placeholders.support.as_ref().is_some_and(|now| now.incarnation == *started_by);
+        let is_same_engine = placeholders.incarnation.as_ref() == Some(started_by);
         let state = match &container.state {
             RunState::Created => return None,
             RunState::Running { .. } => running,
@@ -161,7 +150,7 @@ impl Hands {
         sandbox: &ContainerSpec,
         address: Reservation,
     ) -> Result<(), Reservation> {
-        let support = self.placeholders.lock().support.clone();
+        let incarnation = self.placeholders.lock().incarnation.clone();
         let id = format!("{PLACEHOLDER}{container}");
         let placeholder = self.owner.recognise(Found {
             id: id.clone(),
@@ -176,8 +165,15 @@ impl Hands {
                 && sandbox.mounts.is_empty()
                 && !Mark::Lost.is_set(&self.pod_dir(pod))
         };
-        let Some((support, placeholder)) = support.zip(placeholder.filter(fits)) else { return Err(address) };
-        let unstarted = Unstarted { id: id.clone(), sandbox: sandbox.clone(), support, _address: address };
+        let Some((incarnation, placeholder)) = incarnation.zip(placeholder.filter(fits)) else {
+            return Err(address);
+        };
+        if let Err(error) = network::install_gate(&self.pod_dir(pod)) {
+            tracing::warn!(error = %error.full(), pod = pod.name, "a pod gets a sandbox container");
+            return Err(address);
+        }
+        let unstarted =
+            Unstarted { id: id.clone(), sandbox: sandbox.clone(), incarnation, _address: address };
         self.placeholders.lock().all.insert(id, Some(Arc::new(unstarted)));
         self.report(Report::Created { observed: Box::new(placeholder), image: String::new() }).await;
         Ok(())
@@ -196,8 +192,8 @@ impl Hands {
         let is_first_start = spec.labels.get(identity::RESTART_COUNT).is_some_and(|count| count == "0");
         match unstarted {
             Some(Some(unstarted)) if spec.name == holder => {
-                solo::absorb(spec, &unstarted.sandbox, &unstarted.support.gate, message);
-                spec.labels.insert(INCARNATION.to_owned(), unstarted.support.incarnation.clone());
+                solo::absorb(spec, &unstarted.sandbox, &network::gate(&self.pod_dir(pod)), message);
+                spec.labels.insert(INCARNATION.to_owned(), unstarted.incarnation.clone());
                 Namespaces::Solo(unstarted)
             }
             // An ephemeral container.
@@ -225,7 +221,6 @@ impl Hands {
     ) -> bool {
         let dir = self.pod_dir(pod);
         let started = async {
-            network::close_gate(&dir)?;
             self.engine.start(id).await?;
             self.attach(id, &spec.labels).await?;
             if spec.labels.contains_key(identity::SINGLE) && self.hold.may(true) != May::Run {
