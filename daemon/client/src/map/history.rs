@@ -12,8 +12,10 @@ use gaggle_workflow::record::Phase;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 
-/// A task that runs no longer than this takes less time than its container's start and end.
-const SHORT_SECONDS: i64 = 1;
+/// Up to this run time, a container's start and end take a good part of a task's place.
+const SHORT_SECONDS: i64 = 3;
+/// With fewer short tasks, `--batch` saves nothing to speak of.
+const MIN_SHORT: usize = 10;
 
 #[derive(Default)]
 pub struct History {
@@ -26,8 +28,8 @@ pub struct History {
     /// Seconds, and the task.
     pub longest: Option<(i64, String)>,
     pub peak_bytes: u64,
-    /// Tasks that had a container of their own and were short.
-    pub short: usize,
+    /// The run time of each task that succeeded in a container of its own.
+    seconds: Vec<i64>,
 }
 
 impl History {
@@ -59,7 +61,7 @@ impl History {
             Stage::Succeeded(seconds) => Some((seconds, plan.task(key)?.item.to_string())),
             _ => None,
         });
-        history.short = times.clone().filter(|(seconds, _)| *seconds <= SHORT_SECONDS).count();
+        history.seconds = times.clone().map(|(seconds, _)| seconds).collect();
         history.longest = times.max();
         let totals = usage::of_owner(&client.connection, workflow).await.items;
         history.peak_bytes = totals.iter().map(|item| item.total.peak_bytes).max().unwrap_or_default();
@@ -90,6 +92,11 @@ impl History {
         self.longest = longest.map(|(took, task)| (took.as_secs().cast_signed(), task.item.to_string()));
     }
 
+    pub fn suggests_batches(&self) -> bool {
+        let short = self.seconds.iter().filter(|seconds| **seconds <= SHORT_SECONDS).count();
+        short >= MIN_SHORT && 2 * short > self.seconds.len()
+    }
+
     pub fn merge(&mut self, later: Self) {
         self.states.extend(later.states);
         self.stop = later.stop;
@@ -99,6 +106,23 @@ impl History {
             .for_each(|(why, names)| self.restarts.entry(why).or_default().extend(names));
         self.longest = self.longest.take().max(later.longest);
         self.peak_bytes = self.peak_bytes.max(later.peak_bytes);
-        self.short += later.short;
+        self.seconds.extend(later.seconds);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_are_suggested_after_many_tasks_of_which_most_were_short() {
+        for (short, long, expected) in [(10, 9, true), (10, 10, false), (9, 0, false)] {
+            let seconds = [vec![SHORT_SECONDS; short], vec![SHORT_SECONDS + 1; long]].concat();
+            assert_eq!(
+                History { seconds, ..History::default() }.suggests_batches(),
+                expected,
+                "{short} {long}"
+            );
+        }
     }
 }

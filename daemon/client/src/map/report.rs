@@ -25,8 +25,6 @@ use gaggle_base::listing::Kind;
 const MAX_LOGS: usize = 20;
 const LOG_LINES: usize = 10;
 const LINE_CHARS: usize = 300;
-/// From this many short tasks on, `--batch` is suggested.
-const MIN_SHORT: usize = 10;
 /// Tasks that one line names.
 const MAX_NAMED: usize = 3;
 /// What release 0.2.0 calls itself.
@@ -101,7 +99,7 @@ impl Report<'_> {
     }
 
     fn print_figures(&self) {
-        let History { restarts, longest, peak_bytes, short, .. } = &self.history;
+        let History { restarts, longest, peak_bytes, .. } = &self.history;
         let is_killed = self.history.states.values().any(|state| state.message.contains("OOMKilled"));
         let memory = match peak_bytes {
             _ if is_killed => {
@@ -124,9 +122,9 @@ impl Report<'_> {
             };
             eprintln!("{what} started again ({}): {}", printable(why), some(names.iter()));
         }
-        if *short >= MIN_SHORT && 2 * short > self.history.states.len() {
+        if self.history.suggests_batches() {
             eprintln!(
-                "Most tasks were shorter than the start of a container; --batch auto runs many in each."
+                "Most tasks took only seconds. --batch auto is faster: it runs many in each container."
             );
         }
     }

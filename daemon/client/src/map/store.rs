@@ -266,6 +266,7 @@ impl NewInputs<'_> {
             }
         }
         send_all(rest, &self.progress).await?;
+        self.progress.bar.finish_and_clear();
         if self.has_files {
             eprintln!("upload: {}", self.progress.summary());
         }

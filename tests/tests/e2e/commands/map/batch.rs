@@ -22,7 +22,7 @@ ok run -o again --volume single --batch auto; says '0 done, 6 up to date'
 const OWN_ENDS: &str = r#"
 line='case {n} in 2) seq 30 >&2; exit 3;; 3) sleep 100 & sleep 100;; 4) exit;; 5) [ -e /tmp/1 ] || exit 9;; esac
     ! pidof top || exit 8; top -b > /dev/null & touch /tmp/{n}; echo log of {n}; head -c8 /dev/urandom > {output}'
-run() { map -o out --batch 6 --timeout 3 "$@" --param n=1..6 -- sh -c "$line"; }
+run() { map -o out --batch 6 --timeout 5 "$@" --param n=1..6 -- sh -c "$line"; }
 exits 1 run; says '3 done, 0 up to date, 3 failed' 'FAILED n=2: Error (exit code 3)' '    30' 'FAILED n=3: timed out' 'FAILED n=4: the command wrote nothing'
 never_says '    20'; [ "$(ls out | xargs)" = 'n-1 n-5 n-6' ]
 ok gaggle workflow logs "$(grep -o 'map-[a-z0-9]*' ~/said | head -1)"; says '== n=5: 0' 'log of 5'
@@ -32,8 +32,7 @@ random() { map -o random --batch 2 "$@" -- sh -c 'echo {n}; head -c8 /dev/urando
 ok random --param n=1,2; cp -r random first
 ok random --param n=1 --force; says '1 done'; no cmp random/n-1 first/n-1; cp random/n-1 first/n-1; rm -r random
 ok random --param n=1,2; says '2 up to date'; diff -r random first
-exits 1 map -o out --batch 9 --max-fails 1 --param n=1..3 -- sh -c '[ {n} != 1 ] && sleep 100'; says '1 failed, 2 not run'
-ok map -o hint --param n=1..12 -- echo {n}; says '--batch auto'
+exits 1 map -o out --batch 9 --max-fails 1 --param n=1..3 -- sh -c '[ {n} != 1 ] && sleep 100'; says '1 failed, 2 not run'; never_says uploaded
 exits 2 map -o out --batch 0 --param n=1 -- echo {n}; says 'write auto'
 "#;
 
@@ -54,7 +53,7 @@ for shell in dash bash; do
     for tool in base64 cat cp cut head ln mkdir rm sleep tail; do cp /bin/$tool $shell/bin; done
     cp --parents $(ldd $shell/bin/* | grep -o '[[:space:]]/[^ ]*' | sort -u) $shell
     tar -C $shell -c . | docker import - $shell:1; image=$shell:1
-    exits 1 map -o $shell.out --batch 4 --timeout 3 small slow bad large -- \
+    exits 1 map -o $shell.out --batch 4 --timeout 5 small slow bad large -- \
         sh -c 'case {input} in *slow) sleep 100;; *bad) exit 200;; esac; cat {input}'
     says '2 done, 0 up to date, 2 failed' 'FAILED slow: timed out' 'FAILED bad: Error (exit code 200)'
     cmp small $shell.out/small; cmp large $shell.out/large
