@@ -236,8 +236,9 @@ fn sub_path(mount: &VolumeMount) -> Vec<Name> {
     names(mount.sub_path.as_deref().unwrap_or_default().as_bytes())
 }
 
-fn unescape(line: &str) -> Vec<u8> {
-    let mut rest = line.as_bytes();
+/// The bytes that text with the escapes of [`READS`] stands for.
+pub fn unescape(text: &str) -> Vec<u8> {
+    let mut rest = text.as_bytes();
     let mut bytes = Vec::new();
     loop {
         let (byte, length) = match *rest {

@@ -26,7 +26,7 @@ pub mod sleep;
 pub(crate) use filter::tolerates;
 pub use filter::volume_allows_node;
 pub use image::familiar;
-pub use inputs::{AWAIT_READS, NOT_THERE_YET, READS};
+pub use inputs::{AWAIT_READS, NOT_THERE_YET, READS, unescape};
 pub use round::Round;
 pub use shares::USER;
 

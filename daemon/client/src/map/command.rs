@@ -209,23 +209,6 @@ pub fn escape(bytes: &[u8]) -> String {
     escaped
 }
 
-/// The bytes that [`escape`] was given.
-pub fn unescape(escaped: &str) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let mut rest = escaped.as_bytes();
-    loop {
-        let (byte, after) = match rest {
-            [b'\\', b'0', high, middle, low, after @ ..] => {
-                ([high, middle, low].into_iter().fold(0, |byte, digit| byte << 3 | digit & 7), after)
-            }
-            [b'$', byte, after @ ..] | [byte, after @ ..] => (*byte, after),
-            [] => return bytes,
-        };
-        bytes.push(byte);
-        rest = after;
-    }
-}
-
 fn escape_text(text: &str) -> String {
     escape(text.as_bytes())
 }
@@ -257,7 +240,7 @@ mod tests {
     #[test]
     fn escaping_can_be_undone() {
         let bytes: Vec<u8> = (0..=255).chain(*br"$$ \0101 $\").chain("é".bytes()).collect();
-        assert_eq!(unescape(&escape(&bytes)), bytes);
+        assert_eq!(gaggle_sched::scheduler::unescape(&escape(&bytes)), bytes);
     }
 
     #[test]

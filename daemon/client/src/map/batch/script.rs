@@ -5,13 +5,14 @@
 use super::SMALL_BYTES;
 use crate::duration::whole_seconds;
 use crate::map::MapArgs;
-use crate::map::command::{escape, unescape};
+use crate::map::command::escape;
 use crate::map::inputs::Source;
 use crate::map::plan::{Plan, Task};
 use crate::map::pod::{self, PACKED_DIRECTORY, STORED_DIRECTORY, Step, TASK_DIRECTORY};
 use crate::map::store::{INPUTS, OUTPUT, Stored};
 use crate::volume::path_of;
 use anyhow::Result;
+use gaggle_sched::scheduler::unescape;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
