@@ -8,10 +8,11 @@ use crate::files::PIPELINE;
 use crate::packs::{SMALL_BYTES, hash_of};
 use crate::partial::Located;
 use gaggle_sched::storage::{Error, Extent, Hash, INLINE_BYTES, Ino, PIECE_BYTES};
+use rustix::io::{ReadWriteFlags, preadv2};
 use serde_bytes::ByteBuf;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, IoSliceMut, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -113,33 +114,30 @@ impl Content {
 
     pub async fn read(&mut self, mut offset: u64, size: u32) -> Result<Vec<u8>, Error> {
         let end = self.size().min(offset.saturating_add(size.into()));
-        let mut out = Vec::with_capacity(end.saturating_sub(offset) as usize);
+        let mut out = vec![0; end.saturating_sub(offset) as usize];
+        let mut rest = out.as_mut_slice();
         while offset < end {
             let index = self.index_of(offset);
             self.settle(index).await?;
             let within = offset - self.segments[index].start;
             let count = (self.segments[index].size - within).min(end - offset);
-            let filled = out.len() + count as usize;
-            let mut read = |mut file: File| {
-                file.seek(SeekFrom::Start(within))?;
-                block_in_place(|| file.take(count).read_to_end(&mut out))
-            };
+            let part;
+            (part, rest) = rest.split_at_mut(count as usize);
             match &self.segments[index].data {
                 &Data::Stored(Extent::Piece(hash, size)) => {
                     let range = within as u32..(within + count) as u32;
-                    if read(self.open_piece(hash, size, range).await?)? as u64 != count {
+                    if read_at(&self.open_piece(hash, size, range).await?, part, within)? < part.len() {
                         self.located.remove(&hash);
                         return Err(Error::Io("a piece was truncated on the local disk".into()));
                     }
                 }
-                Data::Scratch { path, .. } => drop(read(File::open(path)?)?),
+                Data::Scratch { path, .. } => drop(read_at(&File::open(path)?, part, within)?),
                 Data::Stored(Extent::Inline(bytes)) => {
-                    out.extend(&bytes[within as usize..][..count as usize])
+                    part.copy_from_slice(&bytes[within as usize..][..count as usize])
                 }
-                Data::Memory(bytes) => out.extend(&bytes[within as usize..][..count as usize]),
+                Data::Memory(bytes) => part.copy_from_slice(&bytes[within as usize..][..count as usize]),
                 Data::Stored(Extent::Zeros(_)) | Data::Storing(_) | Data::Lost(_) => {}
             }
-            out.extend_from_slice(&vec![0; filled - out.len()]);
             offset += count;
         }
         Ok(out)
@@ -427,6 +425,21 @@ impl Content {
         }
         Ok(extents)
     }
+}
+
+/// Fills the buffer as far as the file goes, and returns how far that is.
+fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    // Leaving the runtime's thread costs more than a read from the page cache.
+    let mut filled =
+        preadv2(file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT).unwrap_or(0);
+    while filled < buffer.len() {
+        match block_in_place(|| file.read_at(&mut buffer[filled..], offset + filled as u64)) {
+            Ok(0) => break,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            count => filled += count?,
+        }
+    }
+    Ok(filled)
 }
 
 fn scratch(client: &Client, bytes: &[u8]) -> io::Result<Data> {
