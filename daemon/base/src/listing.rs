@@ -44,6 +44,9 @@ pub struct Details {
     /// Set if a piece of the file has too few copies on reachable nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shortage: Option<Shortage>,
+    /// The nodes that have a copy of every piece of the file.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub holders: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,8 @@
 //! Running tasks beside their input.
 //!
-//! A task goes to a node that holds most of its input, if one has room. If those are only busy, it lets the pods behind it
-//! go first. A node that has found no local task of a run for about as long as the transfer would take then accepts any.
+//! A task goes to the node with room that holds the most of its input, if that is more than half. If such nodes are only
+//! busy, it lets the pods behind it go first. A node that has found no local task of a run for about as long as the
+//! transfer would take then accepts any.
 
 use super::cluster::Machine;
 use super::demand::Demand;
@@ -14,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Smaller inputs are not worth a worse spread.
+/// Fewer bytes are not worth a worse spread.
 const MIN_BYTES: u64 = 1 << 20;
 /// What a transfer is taken to get of a link that it shares.
 const BYTES_PER_SECOND: f64 = 4e6;
@@ -79,13 +80,17 @@ impl Applicant<'_> {
 }
 
 impl Locality {
-    fn is_local(&self, inputs: &Inputs, machine: &Machine) -> bool {
-        let Some(id) = machine.id else { return false };
+    fn local_bytes(&self, inputs: &Inputs, machine: &Machine) -> u64 {
+        let Some(id) = machine.id else { return 0 };
         let is_here = |sample: &&Sample| {
             sample.holders.contains(&id)
                 || self.cached.get(&sample.hash).is_some_and(|nodes| nodes.contains(&id))
         };
-        2 * inputs.samples.iter().filter(is_here).map(|sample| sample.bytes).sum::<u64>() > inputs.bytes()
+        inputs.samples.iter().filter(is_here).map(|sample| sample.bytes).sum()
+    }
+
+    fn is_local(&self, inputs: &Inputs, machine: &Machine) -> bool {
+        2 * self.local_bytes(inputs, machine) > inputs.bytes()
     }
 
     /// Reduces the nodes that fit a pod. `crowded` are those that would fit it if pods ended.
@@ -108,8 +113,9 @@ impl Locality {
                 && filter::intolerable_preferences(pod.demand, machine) == 0
                 && self.is_local(pod.inputs, machine)
         };
-        if candidates.iter().any(is_preferred) {
-            candidates.retain(is_preferred);
+        let held = |index: &usize| self.local_bytes(pod.inputs, &machines[*index]);
+        if let Some(most) = candidates.iter().filter(|index| is_preferred(index)).map(held).max() {
+            candidates.retain(|index| is_preferred(index) && most - held(index) < MIN_BYTES);
             return Ok(());
         }
         // A pod with a priority would later have to preempt those that overtake it.

@@ -25,7 +25,7 @@ pub struct MapArgs {
     /// The input files: local paths, or VOLUME:PATH for files in a shared volume
     #[arg(value_name = "FILE", required_unless_present_any = ["from_list", "param", "params"])]
     pub(super) files: Vec<PathBuf>,
-    /// The image; it must contain sh, rm and mkdir
+    /// The image; it must contain sh, rm and mkdir, and for --batch also base64, cp, cut, head, ln, sleep and tail
     #[arg(long, value_name = "NAME")]
     pub(super) image: String,
     /// The local directory for the results

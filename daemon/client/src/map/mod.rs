@@ -6,7 +6,7 @@
 //! | The command line, lists and tables | `args`, `command`, `inputs`, `params`, `table`, `grid`, `includes` |
 //! | Tasks and their keys | `image`, `digest`, `plan` |
 //! | Stored and local results | `store`, `cache`, `results`, `origins` |
-//! | Submitting | `preflight`, `pod`, `workflow`, `secrets`, `batch` |
+//! | Submitting | `preflight`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
 //! | Following | `follow`, `tracker`, `progress`, `waiting`, `history`, `report` |
 //!
 //! `session` puts them in order.
@@ -27,6 +27,7 @@ mod params;
 mod plan;
 mod pod;
 mod preflight;
+mod prepare;
 mod progress;
 mod report;
 mod results;

@@ -1,12 +1,13 @@
 //! One run from start to end: attach to earlier workflows, submit what is left, download and report.
 
-use super::batch::{self, store::Members};
+use super::batch::store::Members;
 use super::cache::Cache;
 use super::follow::{Follower, terminate};
 use super::history::History;
 use super::inputs::Source;
-use super::plan::{Plan, Reduce, Task};
+use super::plan::{Plan, Task};
 use super::preflight::{self, Preflight, has_quorum, require_quorum};
+use super::prepare::{Prepared, Preparer};
 use super::report::Report;
 use super::results::{Delivery, Target};
 use super::secrets::{self, Secrets};
@@ -20,7 +21,7 @@ use crate::volume::Progress;
 use crate::workflow::client::{Client, WORKFLOWS};
 use crate::workflow::watch::{POLL, is_finished};
 use crate::workflow::{say, text};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use indicatif::ProgressDrawTarget;
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
@@ -30,15 +31,6 @@ use std::ops::ControlFlow;
 
 /// From this many tasks on, `--batch` is mentioned before they run.
 const MANY_TASKS: usize = 1000;
-
-/// A workflow whose inputs are being uploaded.
-struct Prepared<'a> {
-    workflow: Value,
-    /// How many of the open tasks it has.
-    count: usize,
-    members: Option<Members>,
-    rest: NewInputs<'a>,
-}
 
 pub struct Session<'a> {
     pub client: &'a Client,
@@ -109,6 +101,10 @@ impl Session<'_> {
         Ok(())
     }
 
+    fn preparer(&self) -> Preparer<'_> {
+        Preparer { client: self.client, args: self.args, plan: self.plan, cache: &self.cache }
+    }
+
     fn stored_results(&self) -> Vec<Delivery<'_>> {
         self.plan.tasks.iter().filter_map(|task| Some((Some(task), self.cache.result_of(task)?))).collect()
     }
@@ -138,7 +134,7 @@ impl Session<'_> {
                 }
                 continue;
             }
-            let rest = self.resume_upload(&workflow, members.as_ref()).await?;
+            let rest = self.preparer().resume_upload(&workflow, members.as_ref()).await?;
             if self.args.detach {
                 if let Some(rest) = rest {
                     rest.send().await?;
@@ -158,62 +154,6 @@ impl Session<'_> {
         // A workflow may have ended between the first look at the volume and the list.
         self.cache.refresh().await?;
         Ok(ControlFlow::Continue(()))
-    }
-
-    /// The command that submitted a workflow may have ended before it had uploaded all inputs.
-    async fn resume_upload(
-        &self,
-        workflow: &Value,
-        members: Option<&Members>,
-    ) -> Result<Option<NewInputs<'_>>> {
-        if !workflow::awaits_inputs(workflow) || !workflow["spec"]["shutdown"].is_null() {
-            return Ok(None);
-        }
-        let rest = match members {
-            Some(members) => self.upload_batches(text(&workflow["metadata"]["name"]), members).await?,
-            None => {
-                let tasks = workflow::task_keys(workflow).filter_map(|key| self.plan.task(key));
-                let tasks: Vec<_> = tasks.filter(|task| self.cache.result_of(task).is_none()).collect();
-                self.cache.store.begin_upload(self.plan, &tasks, None).await?
-            }
-        };
-        Ok(Some(rest).filter(|rest| !rest.is_empty()))
-    }
-
-    async fn upload_batches(&self, name: &str, members: &Members) -> Result<NewInputs<'_>> {
-        let scripts = self.cache.batches.pending(self.args, self.plan, name, members).await?;
-        self.cache.store.begin_batch_upload(self.plan, scripts).await
-    }
-
-    /// A workflow with a pod for each of the first tasks that fit, and with the reduce step if those are all.
-    async fn prepare_tasks(&self, open: &[&Task], reduce: &mut Option<Reduce>) -> Result<Prepared<'_>> {
-        let list = workflow::loop_items(self.plan, open);
-        let count = list.len();
-        reduce.take_if(|_| count < open.len());
-        let rest = self.cache.store.begin_upload(self.plan, &open[..count], reduce.as_ref()).await?;
-        Ok(Prepared {
-            workflow: workflow::build(self.args, self.plan, list, reduce.as_ref()),
-            count,
-            members: None,
-            rest,
-        })
-    }
-
-    /// A workflow with the first batches that fit.
-    async fn prepare_batches(&self, name: &str, open: &[&Task], size: batch::Size) -> Result<Prepared<'_>> {
-        let nodes = preflight::nodes(self.client, self.args).await?;
-        let nodes = nodes.context("--batch needs a newer gaggle on the nodes")?;
-        let batches = size.split(open, batch::places(self.args, &nodes));
-        let list = workflow::batch_items(self.plan, &batches);
-        let keys = |tasks: &Vec<&Task>| tasks.iter().map(|task| task.key.clone()).collect();
-        let members: Members = batches.iter().take(list.len()).map(keys).collect();
-        self.cache.batches.write_members(name, &members).await?;
-        Ok(Prepared {
-            rest: self.upload_batches(name, &members).await?,
-            workflow: workflow::build(self.args, self.plan, list, None),
-            count: members.iter().map(Vec::len).sum(),
-            members: Some(members),
-        })
     }
 
     /// Whether these tasks can be submitted before their inputs are in the volume. One whose input is in another volume
@@ -258,12 +198,11 @@ impl Session<'_> {
                     "Each of these tasks gets a container. If they are short, --batch auto is much faster."
                 );
             }
-            let Prepared { mut workflow, count, members, rest } = match size {
-                Some(size) => self.prepare_batches(&name, &open, size).await?,
-                None => self.prepare_tasks(&open, &mut reduce).await?,
+            let Prepared { mut workflow, tasks, members, rest } = match size {
+                Some(size) => self.preparer().batches(&name, &open, size).await?,
+                None => self.preparer().tasks(&open, &mut reduce).await?,
             };
-            let (tasks, later) = open.split_at(count);
-            let rest = if !rest.is_empty() && self.can_await_inputs(tasks).await? {
+            let rest = if !rest.is_empty() && self.can_await_inputs(&tasks).await? {
                 workflow::await_inputs(&mut workflow);
                 Some(rest)
             } else {
@@ -271,7 +210,7 @@ impl Session<'_> {
                 None
             };
             let created = self.submit(&name, workflow).await?;
-            let then = match later.len() {
+            let then = match open.len() - tasks.len() {
                 0 => reduce.map_or("", |_| ", then --reduce").to_owned(),
                 more => format!("; {more} more do not fit one workflow, and follow it"),
             };

@@ -14,7 +14,7 @@
 use super::batch::script::{for_unpacking, packed_input};
 use super::batch::store::{Batches, Pending};
 use super::digest::{digest, of_entry};
-use super::inputs::Source;
+use super::inputs::{Input, Source};
 use super::plan::{Plan, Reduce, Task};
 use super::preflight::require_quorum;
 use super::workflow::result_patterns;
@@ -135,6 +135,11 @@ impl<'a> Store<'a> {
         Ok(Self(root))
     }
 
+    /// Where a task's local input is uploaded to.
+    pub fn input(&self, plan: &Plan, task: &Task, input: &Input) -> Remote<'a> {
+        self.0.join(INPUTS).join(&task.content).join(plan.command.path_inside(&input.relative))
+    }
+
     pub fn output(&self, key: &str) -> Remote<'a> {
         self.0.join(TASKS).join(key).join(OUTPUT)
     }
@@ -190,8 +195,7 @@ impl<'a> Store<'a> {
         for task in tasks {
             if let Some(input) = &task.item.input
                 && let Source::File(path) = &input.source
-                && let target =
-                    self.0.join(INPUTS).join(&task.content).join(plan.command.path_inside(&input.relative))
+                && let target = self.input(plan, task, input)
                 && seen.insert(target.path.clone())
             {
                 inputs.push((target, walk(path)?));

@@ -12,6 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 use gaggle_base::listing::{Details, Entry, Kept, Listed, escape, unescape};
 use gaggle_sched::storage::is_valid_handle;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -148,6 +149,12 @@ impl<'a> Remote<'a> {
     /// As [`Remote::list`], and empty if the path does not exist.
     pub async fn list_if_present(&self, depth: u32) -> anyhow::Result<Vec<Entry>> {
         empty_if_absent(self.list(depth).await)
+    }
+
+    /// The nodes that store this file, if it exists.
+    pub async fn holders(&self) -> anyhow::Result<BTreeSet<String>> {
+        let listed = empty_if_absent(self.list_as::<Listed>(0).await)?.pop();
+        Ok(listed.and_then(|listed| listed.details).unwrap_or_default().holders)
     }
 
     /// Everything at and below this path, with owners and missing copies.

@@ -1,9 +1,9 @@
 //! Listings and downloads.
 
 use super::{Parameters, Place};
-use crate::Storage;
 use crate::health::shortage;
 use crate::listing::{Details, Entry, Kept, Listed};
+use crate::{Peer, Storage};
 use axum::Json;
 use axum::body::Body;
 use axum::http::header;
@@ -62,13 +62,17 @@ impl Place<'_> {
         let lines =
             [(Vec::new(), top)].into_iter().chain(below.into_iter().flatten()).map(move |(path, inode)| {
                 let records = Records(&state);
-                let holders =
-                    pieces_of(&inode.extents).map(|(hash, _)| records.holders(hash).unwrap_or_default());
+                let holders: Vec<_> = pieces_of(&inode.extents)
+                    .map(|(hash, _)| records.holders(hash).unwrap_or_default())
+                    .collect();
+                let has_all =
+                    |peer: &&Peer| !holders.is_empty() && holders.iter().all(|ids| ids.contains(&peer.id));
                 let mut details = Details::default();
                 details.uid = inode.uid;
                 details.gid = inode.gid;
                 details.linked = (records.tree(&tree).links(inode.ino) > 1).then_some(inode.ino);
-                details.shortage = shortage(holders, wanted, &peers);
+                details.holders = peers.iter().filter(has_all).map(|peer| peer.name.clone()).collect();
+                details.shortage = shortage(holders.into_iter(), wanted, &peers);
                 let listed = Listed { entry: Entry::of(&path, &inode), details: Some(details) };
                 serde_json::to_string(&listed).map(|line| line + "\n")
             });

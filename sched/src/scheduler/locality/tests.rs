@@ -121,6 +121,19 @@ fn every_way_of_naming_an_input_leads_to_its_holder() {
 }
 
 #[test]
+fn of_the_nodes_that_hold_most_files_of_a_task_it_gets_the_one_that_holds_all() {
+    for best in ["a", "b", "c"] {
+        let mut lab = Lab::new();
+        lab.store("pv", b"in/1", &["a", "b", "c"]);
+        lab.store("pv", b"in/2", &["a", "b", "c"]);
+        lab.store("pv", b"in/3", &[best]);
+        let task = lab.task("task", |_| ());
+        lab.run_after(0);
+        assert_eq!(lab.places(&[&task]), best);
+    }
+}
+
+#[test]
 fn a_task_waits_briefly_for_its_holder_and_lets_local_tasks_go_first() {
     let mut lab = Lab::new();
     let [first, second, third, fourth, local] = [("1", "a"), ("2", "a"), ("3", "a"), ("4", "a"), ("5", "b")]

@@ -39,7 +39,7 @@ exits 2 map -o out --batch 0 --param n=1 -- echo {n}; says 'write auto'
 /// The image's user is not root.
 const DETACHED: &str = r#"
 docker create --name plain busybox; docker commit -c 'USER 1000' plain user:1; image=user:1
-run() { map -o out --batch auto --parallel 1 "$@" --param n=1,9000,2,3 -- sh -c 'sleep 1; touch here; seq {n}'; }
+run() { map -o out --batch 2 --parallel 1 "$@" --param n=1,9000,2,3 -- sh -c 'sleep 1; touch here; seq {n}'; }
 before=$(pods)
 ok run --detach; ok run; says '0 failed'; [ $(pods) = $((before + 2)) ]
 seq 9000 | cmp - out/n-9000; is 1 out/n-1
@@ -68,6 +68,17 @@ pub fn batches_give_each_task_its_own_result(bench: &Bench) -> Result<()> {
     )
 }
 
+/// Each file has one copy on d1, and one on d2 or d3. The inputs alternate between those two.
+const BESIDE_INPUTS: &str = r#"
+head -c 24M /dev/urandom | split -b 1M - f; gaggle volume create data; gaggle volume put f* data:
+kubectl get --raw '/api/v1/namespaces/default/persistentvolumeclaims/data/files?depth=1' > listing
+stored_on() { grep -F "\"holders\":[\"d1\",\"$1\"]" listing | cut -d '"' -f 4 | head -n 2; }
+names=$(paste <(stored_on d2) <(stored_on d3)); kubectl cordon d1
+ok map -o out --batch 2 $(printf 'data:%s ' $names) -- sh -ec 'test -s {input}; hostname'; says '4 files in 2 batches'
+node_of() { kubectl get pod "$(cat out/$1)" -o 'jsonpath={.spec.nodeName} '; }
+[ "$(for name in $names; do node_of $name; done)" = 'd2 d3 d2 d3 ' ]
+"#;
+
 /// Each task prints its pod's address. The third hangs in a container that has run the second.
 const HELD: &str = r#"
 kubectl cordon d1 d2
@@ -87,10 +98,10 @@ name=$(grep -o 'map-[a-z0-9]*' log | head -1); gaggle volume get gaggle-map:batc
 "#;
 
 #[test]
-fn a_batch_goes_on_where_its_lost_node_left_off() {
+fn a_batch_runs_beside_its_inputs_and_goes_on_where_its_lost_node_left_off() {
     on_bench(3, |bench| {
         bench.up()?;
-        run(bench.desktop(1), &[("held", HELD)])?;
+        run(bench.desktop(1), &[("beside", BESIDE_INPUTS), ("held", HELD)])?;
         bench.desktop(3).power_cut()?;
         run(bench.desktop(1), &[("held", CONTINUED)])
     });

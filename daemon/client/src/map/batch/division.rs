@@ -1,0 +1,148 @@
+//! Which tasks share a batch. Pure.
+
+use crate::map::MapArgs;
+use gaggle_base::capacity::NodeCapacity;
+use gaggle_sched::scheduler::quantity;
+use std::collections::BTreeSet;
+
+const MAX_TASKS: usize = 10_000;
+/// Of `auto`. More would save less than 1 % of the containers' cost.
+const MAX_AUTO_TASKS: usize = 1000;
+/// Of `auto`, unless places would stay empty. A container costs as much as several short tasks.
+const MIN_AUTO_TASKS: usize = 8;
+/// With `auto`, so that a fast node can take over from a slow one.
+const BATCHES_PER_PLACE: usize = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Size {
+    Auto,
+    Tasks(usize),
+}
+
+impl Size {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        match text.parse() {
+            Ok(tasks @ 1..=MAX_TASKS) => Ok(Self::Tasks(tasks)),
+            _ if text == "auto" => Ok(Self::Auto),
+            _ => Err(format!("write auto, or the number of tasks for each container, from 1 to {MAX_TASKS}")),
+        }
+    }
+
+    /// The indexes of each batch's tasks. `holders` has, for each task, the nodes that store its input.
+    pub fn divide(
+        self,
+        args: &MapArgs,
+        nodes: &[NodeCapacity],
+        holders: &[BTreeSet<String>],
+    ) -> Vec<Vec<usize>> {
+        let places = nodes.iter().map(|node| (node.name.as_str(), places_on(args, node)));
+        let places: Vec<_> = places.filter(|(_, count)| *count > 0).collect();
+        let total: usize = places.iter().map(|(_, count)| count).sum();
+        let size = self.of_each(holders.len(), total.min(args.parallel.map_or(total, |most| most as usize)));
+        order_by_holder(holders, &places, size).chunks(size).map(<[_]>::to_vec).collect()
+    }
+
+    fn of_each(self, tasks: usize, places: usize) -> usize {
+        let per_place = tasks.div_ceil(places.max(1));
+        match self {
+            Self::Tasks(size) => size,
+            Self::Auto => per_place
+                .div_ceil(BATCHES_PER_PLACE)
+                .clamp(per_place.clamp(1, MIN_AUTO_TASKS), MAX_AUTO_TASKS),
+        }
+    }
+}
+
+/// How many containers of a run fit on a node now.
+fn places_on(args: &MapArgs, node: &NodeCapacity) -> usize {
+    let cpu = quantity::millis(&args.cpu).unwrap_or(1);
+    let memory = args.memory.as_deref().and_then(|memory| quantity::units(memory).ok()).unwrap_or(0);
+    let shares = [(node.cpu_millis, cpu), (node.memory_bytes, memory), (node.gpus, args.gpus.into())];
+    let fitting = shares.into_iter().filter_map(|(has, needs)| i128::from(has).checked_div(needs));
+    let fitting = fitting.min().filter(|_| node.ready && node.selected);
+    usize::try_from(fitting.unwrap_or(0)).unwrap_or(0)
+}
+
+/// The nodes take turns to fill a batch for each of their places with inputs that they store. Other tasks come last.
+fn order_by_holder(holders: &[BTreeSet<String>], places: &[(&str, usize)], size: usize) -> Vec<usize> {
+    // Inputs with equal holders stay together, so that the scheduler has several nodes for their batch.
+    let mut sorted = Vec::from_iter(0..holders.len());
+    sorted.sort_by_key(|task| &holders[*task]);
+    let stored_on =
+        |node: &str| Vec::from_iter(sorted.iter().copied().filter(|task| holders[*task].contains(node)));
+    let mut queues: Vec<_> =
+        places.iter().map(|(node, count)| (stored_on(node).into_iter(), *count)).collect();
+    // A node that stores much can use what the others leave.
+    queues.sort_by_key(|(queue, count)| queue.len() / count);
+    let mut is_taken = vec![false; holders.len()];
+    let mut order = Vec::with_capacity(holders.len());
+    while !queues.is_empty() {
+        queues.retain_mut(|(queue, count)| {
+            let room = count.saturating_mul(size) - order.len() % size;
+            order.extend(queue.filter(|task| !std::mem::replace(&mut is_taken[*task], true)).take(room));
+            queue.len() > 0
+        });
+    }
+    order.extend((0..holders.len()).filter(|task| !is_taken[*task]));
+    order
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::map::tests::args;
+
+    fn node(name: &str, cpus: i64) -> NodeCapacity {
+        NodeCapacity {
+            name: name.into(),
+            ready: true,
+            selected: true,
+            cpu_millis: cpus * 1000,
+            memory_bytes: 8 << 30,
+            gpus: 1,
+            ..Default::default()
+        }
+    }
+
+    /// Each word has a letter for each holder of a task's input.
+    fn divided(size: usize, nodes: &[NodeCapacity], tasks: &str) -> Vec<Vec<usize>> {
+        let holders: Vec<_> = tasks.split(' ').map(|word| word.chars().map(String::from).collect()).collect();
+        Size::Tasks(size).divide(&args("-o out f -- x"), nodes, &holders)
+    }
+
+    #[test]
+    fn auto_gives_each_place_two_batches_unless_they_would_be_small_or_large() {
+        let sizes = [(3, 8), (24, 8), (64, 8), (100, 8), (160, 8), (100_000, 6), (20, 0), (0, 8)];
+        assert_eq!(
+            sizes.map(|(tasks, places)| Size::Auto.of_each(tasks, places)),
+            [1, 3, 8, 8, 10, 1000, 10, 1]
+        );
+        assert!(["0", "10001", "-1", "Auto", ""].iter().all(|text| Size::parse(text).is_err()));
+    }
+
+    #[test]
+    fn places_are_limited_by_every_resource() {
+        let nodes = [node("a", 8), node("b", 8), NodeCapacity { ready: false, ..node("c", 8) }];
+        for (options, places) in
+            [("", 16), ("--cpu 3", 4), ("-m 3g", 4), ("--gpus 1", 2), ("--parallel 5", 5)]
+        {
+            let args = args(&format!("-o out {options} f -- x"));
+            let batches = Size::Auto.divide(&args, &nodes, &vec![BTreeSet::new(); 1600]);
+            assert_eq!(batches.len(), BATCHES_PER_PLACE * places, "{options}");
+        }
+    }
+
+    #[test]
+    fn a_batch_has_the_inputs_of_one_node_and_each_place_gets_one() {
+        let nodes = [node("a", 1), node("b", 2), node("c", 1)];
+        assert_eq!(divided(2, &nodes, "ac ab ac ac ab ab ab ab"), [[1, 4], [5, 6], [0, 2], [7, 3]]);
+        assert_eq!(divided(2, &nodes, "c b a c a b"), [[1, 5], [2, 4], [0, 3]]);
+    }
+
+    #[test]
+    fn every_task_is_in_one_batch_and_those_without_a_holder_keep_their_order() {
+        let nodes = [node("a", 1), node("b", 1), NodeCapacity { ready: false, ..node("c", 1) }];
+        assert_eq!(divided(2, &nodes, "x c b a b x b x"), [[3, 2], [4, 6], [0, 1], [5, 7]]);
+        assert_eq!(divided(2, &[], "b a x"), [vec![0, 1], vec![2]]);
+    }
+}
