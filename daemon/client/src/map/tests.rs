@@ -123,7 +123,9 @@ fn tasks_beyond_one_workflow_are_left_for_the_next() {
 #[test]
 fn the_largest_run_fits_one_workflow_of_batches() {
     let (args, plan) = plan("--param s=1..100000 --batch auto -- x {s}").unwrap();
-    let batches = batch::Size::Auto.split(&Vec::from_iter(&plan.tasks), 6);
+    let batches = batch::Size::Auto.divide(&args, &[], &vec![Default::default(); plan.tasks.len()]);
+    let batches: Vec<Vec<_>> =
+        batches.iter().map(|batch| batch.iter().map(|index| &plan.tasks[*index]).collect()).collect();
     let list = workflow::batch_items(&plan, &batches);
     assert_eq!((list.len(), batches.concat().len()), (100, 100_000));
     let workflow = workflow::build(&args, &plan, list, None);

@@ -24,7 +24,7 @@ const TITLE: &str = "workflows.argoproj.io/title";
 const COMMAND: &str = "gaggle.dev/command";
 /// The annotation of a workflow of batches with its [recipe](Plan::recipe).
 const RECIPE: &str = "gaggle.dev/map-recipe";
-/// The inputs by which a batch is placed.
+/// The inputs by which a batch is placed. They are evenly spaced, and include its last.
 const MAX_READS: usize = 8;
 const MAX_SHOWN_CHARS: usize = 1000;
 /// The name of the reduce step's `{output}`.
@@ -72,7 +72,9 @@ pub fn loop_items(plan: &Plan, tasks: &[&Task]) -> Vec<Value> {
 pub fn batch_items(plan: &Plan, batches: &[Vec<&Task>]) -> Vec<Value> {
     let item = |(index, tasks): (usize, &Vec<&Task>)| {
         let key = batch::key(index);
-        let inputs = tasks.iter().filter_map(|task| stored_input(plan, task)).take(MAX_READS);
+        let inputs: Vec<_> = tasks.iter().filter_map(|task| stored_input(plan, task)).collect();
+        let step = inputs.len().div_ceil(MAX_READS).max(1);
+        let inputs = inputs.into_iter().rev().step_by(step);
         let reads: Vec<_> = [format!("{BATCH_DIRECTORY}/{key}{SCRIPT}")].into_iter().chain(inputs).collect();
         json!({"key": key, "title": key, "input": reads.join("\n")})
     };

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 const MAX_TASKS: usize = 10_000;
 /// Of `auto`. More would save less than 1 % of the containers' cost.
 const MAX_AUTO_TASKS: usize = 1000;
-/// Of `auto`, unless places would stay empty. A container costs as much as several short tasks.
+/// `auto` does not split a place's tasks into smaller batches. A container costs as much as several short tasks.
 const MIN_AUTO_TASKS: usize = 8;
 /// With `auto`, so that a fast node can take over from a slow one.
 const BATCHES_PER_PLACE: usize = 2;
@@ -39,16 +39,22 @@ impl Size {
         let places: Vec<_> = places.filter(|(_, count)| *count > 0).collect();
         let total: usize = places.iter().map(|(_, count)| count).sum();
         let size = self.of_each(holders.len(), total.min(args.parallel.map_or(total, |most| most as usize)));
-        order_by_holder(holders, &places, size).chunks(size).map(<[_]>::to_vec).collect()
+        let is_off = |name: &String| nodes.iter().all(|node| node.name != *name || !node.ready);
+        let mut order = order_by_holder(holders, &places, size);
+        // Inputs whose nodes are all off come last, so that they hold up few others. A batch waits for its last input.
+        order.sort_by_cached_key(|task| !holders[*task].is_empty() && holders[*task].iter().all(is_off));
+        order.chunks(size).map(<[_]>::to_vec).collect()
     }
 
     fn of_each(self, tasks: usize, places: usize) -> usize {
-        let per_place = tasks.div_ceil(places.max(1));
         match self {
             Self::Tasks(size) => size,
-            Self::Auto => per_place
-                .div_ceil(BATCHES_PER_PLACE)
-                .clamp(per_place.clamp(1, MIN_AUTO_TASKS), MAX_AUTO_TASKS),
+            Self::Auto => {
+                // All places get equally many batches, or a few would run theirs while the others are idle.
+                let per_place = tasks.div_ceil(places.max(1)).max(1);
+                let batches = (per_place / MIN_AUTO_TASKS).min(BATCHES_PER_PLACE);
+                per_place.div_ceil(batches.max(per_place.div_ceil(MAX_AUTO_TASKS)))
+            }
         }
     }
 }
@@ -106,7 +112,10 @@ mod tests {
 
     /// Each word has a letter for each holder of a task's input.
     fn divided(size: usize, nodes: &[NodeCapacity], tasks: &str) -> Vec<Vec<usize>> {
-        let holders: Vec<_> = tasks.split(' ').map(|word| word.chars().map(String::from).collect()).collect();
+        let holders: Vec<_> = tasks
+            .split(' ')
+            .map(|word| word.matches(char::is_alphabetic).map(String::from).collect())
+            .collect();
         Size::Tasks(size).divide(&args("-o out f -- x"), nodes, &holders)
     }
 
@@ -115,9 +124,21 @@ mod tests {
         let sizes = [(3, 8), (24, 8), (64, 8), (100, 8), (160, 8), (100_000, 6), (20, 0), (0, 8)];
         assert_eq!(
             sizes.map(|(tasks, places)| Size::Auto.of_each(tasks, places)),
-            [1, 3, 8, 8, 10, 1000, 10, 1]
+            [1, 3, 8, 13, 10, 981, 10, 1]
         );
         assert!(["0", "10001", "-1", "Auto", ""].iter().all(|text| Size::parse(text).is_err()));
+    }
+
+    #[test]
+    fn auto_gives_no_place_much_more_than_its_share() {
+        for tasks in (1..500_usize).chain((500..=100_000).step_by(199)) {
+            for places in [1, 3, 8, 50] {
+                let size = Size::Auto.of_each(tasks, places);
+                let rounds = tasks.div_ceil(size).div_ceil(places);
+                assert!(size <= MAX_AUTO_TASKS);
+                assert!(rounds * (size - 1) < tasks.div_ceil(places), "{tasks} tasks on {places} places");
+            }
+        }
     }
 
     #[test]
@@ -140,9 +161,9 @@ mod tests {
     }
 
     #[test]
-    fn every_task_is_in_one_batch_and_those_without_a_holder_keep_their_order() {
+    fn new_inputs_keep_their_order_and_unreachable_ones_come_last() {
         let nodes = [node("a", 1), node("b", 1), NodeCapacity { ready: false, ..node("c", 1) }];
-        assert_eq!(divided(2, &nodes, "x c b a b x b x"), [[3, 2], [4, 6], [0, 1], [5, 7]]);
+        assert_eq!(divided(2, &nodes, "- c b a b - b -"), [[3, 2], [4, 6], [0, 5], [7, 1]]);
         assert_eq!(divided(2, &[], "b a x"), [vec![0, 1], vec![2]]);
     }
 }

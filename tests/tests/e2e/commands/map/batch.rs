@@ -70,7 +70,7 @@ pub fn batches_give_each_task_its_own_result(bench: &Bench) -> Result<()> {
 
 /// Each file has one copy on d1, and one on d2 or d3. The inputs alternate between those two.
 const BESIDE_INPUTS: &str = r#"
-head -c 24M /dev/urandom | split -b 1M - f; gaggle volume create data; gaggle volume put f* data:
+head -c 48M /dev/urandom | split -b 1M - f; gaggle volume create data; gaggle volume put f* data:
 kubectl get --raw '/api/v1/namespaces/default/persistentvolumeclaims/data/files?depth=1' > listing
 stored_on() { grep -F "\"holders\":[\"d1\",\"$1\"]" listing | cut -d '"' -f 4 | head -n 2; }
 names=$(paste <(stored_on d2) <(stored_on d3)); kubectl cordon d1
@@ -97,12 +97,22 @@ name=$(grep -o 'map-[a-z0-9]*' log | head -1); gaggle volume get gaggle-map:batc
 [ "$(cat $(find all -path "*/$name/*.journal") | grep : | sort -u | wc -l)" = 4 ]
 "#;
 
+/// d3 is off, and has the only copy of an input in the middle of a batch.
+const UNREACHABLE_INPUT: &str = r#"
+lone=$(grep -F '"holders":["d1","d3"]' listing | tail -n 1)
+rm $GAGGLE_DATA_DIR/storage/pieces/$(grep -oE '[0-9a-f]{64}' <<< "$lone")
+is_noticed() { gaggle volume check data | grep '1 unreadable'; }; soon is_noticed
+name=$(cut -d '"' -f 4 <<< "$lone"); others=($(ls f?? | grep -vx $name))
+start -o waits --batch 48 $(printf 'data:%s ' ${others[@]::20} $name ${others[@]:20}) -- md5sum {input}
+soon says "$name is on nodes that are off: switch on d3"; interrupt
+"#;
+
 #[test]
 fn a_batch_runs_beside_its_inputs_and_goes_on_where_its_lost_node_left_off() {
     on_bench(3, |bench| {
         bench.up()?;
         run(bench.desktop(1), &[("beside", BESIDE_INPUTS), ("held", HELD)])?;
         bench.desktop(3).power_cut()?;
-        run(bench.desktop(1), &[("held", CONTINUED)])
+        run(bench.desktop(1), &[("held", CONTINUED), ("beside", UNREACHABLE_INPUT)])
     });
 }
