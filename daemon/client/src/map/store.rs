@@ -19,12 +19,15 @@ use super::plan::{Plan, Reduce, Task};
 use super::preflight::require_quorum;
 use super::workflow::result_patterns;
 use crate::connection::{JSON, RequestError};
-use crate::volume::{Progress, Remote, Sources, Upload, claims, list_uploads, printable, send_all, walk};
+use crate::volume::{
+    Progress, Remote, Sources, Upload, claims, list_uploads, printable, send_all, send_each, walk,
+};
 use crate::workflow::client::Client;
 use anyhow::{Result, bail, ensure};
 use axum::http::Method;
+use futures::TryStreamExt;
 use gaggle_base::listing::{Entry, Kind, escape};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::os::unix::ffi::OsStrExt;
 
 pub const INPUTS: &str = "inputs";
@@ -251,25 +254,30 @@ impl NewInputs<'_> {
     }
 
     pub async fn send(&self) -> Result<()> {
-        let mut rest = self.uploads.as_slice();
-        // A batch's script follows all its inputs.
+        let mut sent = send_each(&self.uploads, &self.progress);
+        let mut unsent = BTreeSet::from_iter(0..self.uploads.len());
+        let mut needed = 0;
+        // A batch's script follows all its inputs. Those of the next batches keep the link busy meanwhile.
         for script in &self.scripts {
             let sources = script.tasks.iter().filter_map(|task| match &task.item.input.as_ref()?.source {
                 Source::File(path) => Some(path.as_path()),
                 _ => None,
             });
             let sources: HashSet<_> = sources.collect();
-            let (own, later) =
-                rest.split_at(rest.iter().take_while(|upload| sources.contains(upload.source())).count());
-            rest = later;
-            send_all(own, &self.progress).await?;
+            needed +=
+                self.uploads[needed..].iter().take_while(|upload| sources.contains(upload.source())).count();
+            while unsent.first().is_some_and(|first| *first < needed)
+                && let Some(index) = sent.try_next().await?
+            {
+                unsent.remove(&index);
+            }
             script.upload().await?;
             for size in script.packed_sizes() {
                 self.progress.bar.inc(size);
                 self.progress.copied(size);
             }
         }
-        send_all(rest, &self.progress).await?;
+        while sent.try_next().await?.is_some() {}
         self.progress.bar.finish_and_clear();
         if self.has_files {
             eprintln!("upload: {}", self.progress.summary());

@@ -7,7 +7,7 @@ use crate::failure::Usage;
 use anyhow::{Context, bail, ensure};
 use axum::body::Body;
 use axum::http::Method;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::{Entry, Kind, Listed, escape};
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
@@ -108,10 +108,16 @@ pub async fn list_uploads<'a>(
 }
 
 pub async fn send_all(uploads: &[Upload<'_>], progress: &Progress) -> anyhow::Result<()> {
-    let send = async |upload: &Upload| {
-        upload.send(progress).await.with_context(|| format!("cannot copy {}", upload.source.display()))
-    };
-    stream::iter(uploads).map(Ok).try_for_each_concurrent(PARALLEL, &send).await
+    send_each(uploads, progress).map_ok(drop).try_collect().await
+}
+
+/// Starts the uploads in order, and yields the index of each as it ends.
+pub fn send_each(uploads: &[Upload<'_>], progress: &Progress) -> impl Stream<Item = anyhow::Result<usize>> {
+    let sends = uploads.iter().enumerate().map(move |(index, upload)| async move {
+        upload.send(progress).await.with_context(|| format!("cannot copy {}", upload.source.display()))?;
+        Ok(index)
+    });
+    stream::iter(sends).buffer_unordered(PARALLEL)
 }
 
 fn is_unchanged(path: &Path, before: &Metadata) -> bool {

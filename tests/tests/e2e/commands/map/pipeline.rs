@@ -6,7 +6,7 @@ use gaggle_tests::bench::on_bench;
 /// On the slow link, the large file would take minutes.
 const BEGIN: &str = r#"
 echo 1 > a; head -c 300MB /dev/urandom > b
-start -o out a b -- md5sum {input}
+start -o out $options a b -- md5sum {input}
 has_result() { for minute in 1 2; do soon test -s out/a && return; done; }
 has_result; no sh -c 'gaggle volume ls -R gaggle-map:inputs | grep /b$'
 soon sh -c 'gaggle get pods -o yaml | grep "does not exist yet"'
@@ -15,7 +15,7 @@ kill -KILL $run
 
 /// The kept hash is then falsified: only a run that does not read the file can believe it.
 const CONTINUE: &str = r#"
-sums() { map -o out a b -- md5sum {input}; }
+sums() { map -o out $options a b -- md5sum {input}; }
 ok sums; says 'following it' '0 failed'; [ $(pods) = 2 ]
 [ "$(cut -c-32 out/a out/b)" = "$(md5sum a b | cut -c-32)" ]
 key() { map --dry-run -o out b -- md5sum {input} | grep inputs/; }
@@ -24,13 +24,23 @@ ln -sf "$(readlink $note | sed 's/[^ ]*$/00000000000000000000/')" $note; key | g
 touch -r b then; printf x | dd of=b conv=notrunc; touch -r then b; key | no grep /00000000000000000000/
 "#;
 
-#[test]
-fn full_map_starts_tasks_during_the_upload_and_resumes_it() {
+fn kill_during_upload(options: &str) {
     on_bench(2, |bench| {
+        let script = |text| run(bench.desktop(1), &[("pipeline", &format!("options='{options}'{text}"))]);
         bench.up()?;
         bench.shape_links(20)?;
-        run(bench.desktop(1), &[("pipeline", BEGIN)])?;
+        script(BEGIN)?;
         bench.shape_links(1000)?;
-        run(bench.desktop(1), &[("pipeline", CONTINUE)])
+        script(CONTINUE)
     });
+}
+
+#[test]
+fn full_map_starts_tasks_during_the_upload_and_resumes_it() {
+    kill_during_upload("");
+}
+
+#[test]
+fn full_map_starts_batches_during_the_upload_and_resumes_it() {
+    kill_during_upload("--batch 1");
 }
