@@ -131,6 +131,7 @@ impl Storage {
         let mut refusals: Vec<(NodeId, Error)> = Vec::new();
         let mut since = Instant::now();
         while holders.len() < WRITTEN_COPIES {
+            self.statuses.note_write();
             let mut next = self.candidates(order);
             next.retain(|peer| !holders.contains(&peer.id));
             if next.is_empty() {

@@ -18,6 +18,9 @@ pub struct Status {
     pub uptime: f64,
     /// It is handing over its copies, and will stop.
     pub is_leaving: bool,
+    /// It is storing new data for an upload or a pod.
+    #[serde(default)]
+    pub is_writing: bool,
 }
 
 pub struct Candidate {
@@ -88,7 +91,7 @@ mod tests {
     fn nodes(facts: &[(u64, f64)]) -> Vec<Candidate> {
         let node = |(id, &(free, uptime))| Candidate {
             id: NodeId(id),
-            status: Some(Status { free_bytes: free << 30, uptime, is_leaving: false }),
+            status: Some(Status { free_bytes: free << 30, uptime, is_leaving: false, is_writing: false }),
             on_battery: false,
         };
         (0..).zip(facts).map(node).collect()

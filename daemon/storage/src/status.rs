@@ -21,11 +21,14 @@ const SAVE_UPTIME_EVERY: Duration = Duration::from_secs(600);
 const FRESH_FOR: Duration = Duration::from_secs(20);
 /// A write does not wait longer for a node's status.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// A node counts as writing for this long after it has stored a piece. On a slow link the next one takes seconds.
+const WRITING_FOR: Duration = Duration::from_secs(15);
 
 pub struct Statuses {
     /// With the time of its last update, on a clock that stands during suspend.
     uptime: Mutex<(Uptime, Instant)>,
     is_leaving: AtomicBool,
+    last_write: Mutex<Option<Instant>>,
     /// When each node was last asked, and its answer.
     answers: tokio::sync::Mutex<HashMap<NodeId, (Instant, Option<Status>)>>,
 }
@@ -41,12 +44,17 @@ impl Statuses {
         Self {
             uptime: Mutex::new((uptime, Instant::now())),
             is_leaving: AtomicBool::new(false),
+            last_write: Mutex::default(),
             answers: tokio::sync::Mutex::default(),
         }
     }
 
     pub fn is_leaving(&self) -> bool {
         self.is_leaving.load(Ordering::SeqCst)
+    }
+
+    pub fn note_write(&self) {
+        *locked(&self.last_write) = Some(Instant::now());
     }
 
     pub fn announce_leaving(&self) {
@@ -62,7 +70,19 @@ impl Storage {
         });
         let free_bytes = self.disk.run(Disk::free_bytes).await?;
         let uptime = if is_always_on { 1.0 } else { locked(&self.statuses.uptime).0.share };
-        Ok(Status { free_bytes, uptime, is_leaving: self.statuses.is_leaving() })
+        let recent = WRITING_FOR.min(self.config.grace / 8);
+        let is_writing = locked(&self.statuses.last_write).is_some_and(|at| at.elapsed() < recent);
+        Ok(Status { free_bytes, uptime, is_leaving: self.statuses.is_leaving(), is_writing })
+    }
+
+    /// Whether any node is storing new data. The replica cannot tell: it shows a file only when that is complete.
+    pub(crate) async fn has_writers(&self) -> bool {
+        let peers = self.config.cluster.peers();
+        let asked = peers
+            .iter()
+            .filter(|peer| peer.is_reachable())
+            .map(|peer| self.status_of(peer.id, ANSWER_WITHIN));
+        join_all(asked).await.into_iter().flatten().any(|status| status.is_writing)
     }
 
     pub(crate) async fn record_uptime(&self) -> Result<(), Error> {

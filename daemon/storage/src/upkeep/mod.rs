@@ -12,10 +12,11 @@ use crate::storage::blocking;
 use collect::Collector;
 use gaggle_sched::storage::{Demand, Error, Records, Survey};
 use nix::time::ClockId;
+use repair::{Deferral, Repair};
 use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_secs(10);
 /// The pause is at least this many times as long as the scan, which bounds its CPU share on a large cluster.
@@ -25,14 +26,12 @@ const MAX_REPAIRS: usize = 2048;
 
 pub async fn run(storage: Arc<Storage>) {
     let mut collector = Collector::default();
-    let mut arrivals = repair::Arrivals::default();
+    let mut deferral = Deferral::default();
     let shortest = PAUSE.min(storage.config.grace / 8);
     let mut pause = shortest;
     loop {
         tokio::time::sleep(pause).await;
-        let pieces = storage.read(|records| records.piece_count());
-        let is_busy = arrivals.is_busy(pieces, Instant::now(), storage.config.grace / 2);
-        pause = match pass(&storage, &mut collector, is_busy).await {
+        pause = match pass(&storage, &mut collector, &mut deferral).await {
             Ok(wanted) => wanted.clamp(shortest, storage.config.grace / 4),
             Err(error) => {
                 tracing::warn!(%error, "storage upkeep failed; will retry");
@@ -48,7 +47,11 @@ fn thread_cpu_time() -> io::Result<Duration> {
 }
 
 /// Returns how long to pause.
-async fn pass(storage: &Arc<Storage>, collector: &mut Collector, is_busy: bool) -> Result<Duration, Error> {
+async fn pass(
+    storage: &Arc<Storage>,
+    collector: &mut Collector,
+    deferral: &mut Deferral,
+) -> Result<Duration, Error> {
     if storage.config.cluster.leader().is_none() || storage.config.cluster.is_merging() {
         // All grace periods start again.
         *collector = Collector::default();
@@ -71,12 +74,14 @@ async fn pass(storage: &Arc<Storage>, collector: &mut Collector, is_busy: bool) 
             peers: &peers,
             replace_after: this.config.grace / 2,
             is_upgraded: records.is_upgraded(),
-            is_busy,
         };
         let repairs = Demand::of(records)?.into_iter().filter_map(|(hash, demand)| {
             Some((hash, demand, policy.repair(hash, demand, &records.holders(hash)?, local.contains(&hash))?))
         });
-        let repairs: Vec<_> = repairs.take(MAX_REPAIRS).collect();
+        let mut repairs: Vec<_> = repairs.collect();
+        // Copies that may wait must not crowd out the other repairs.
+        repairs.sort_by_key(|(.., repair)| *repair == Repair::Extra);
+        repairs.truncate(MAX_REPAIRS);
         collect::sweep_disk(&this, records, local, &policy)?;
         let garbage = if this.is_leader() { Survey::of(records)?.garbage(records) } else { Vec::new() };
         Ok::<_, Error>((repairs, garbage, thread_cpu_time()? - began))
@@ -86,6 +91,6 @@ async fn pass(storage: &Arc<Storage>, collector: &mut Collector, is_busy: bool) 
     if storage.is_leader() {
         storage.expire_deleted_volumes().await;
     }
-    let repaired = repair::run(storage, repairs).await;
+    let repaired = repair::run(storage, repairs, deferral).await;
     Ok(if repaired > 0 { Duration::ZERO } else { scan * PAUSE_PER_SCAN })
 }

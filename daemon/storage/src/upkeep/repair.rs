@@ -11,11 +11,15 @@ const THIRD_COPY_FROM: usize = 5;
 /// Further copies are dropped, unless a claim asks for them.
 const MAX_COPIES: usize = 3;
 const PARALLEL: usize = 2;
+/// Extra copies between two checks for writers.
+const EXTRA_PER_CHECK: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
     /// Send a copy to another node.
     Copy,
+    /// The same for a copy beyond the second, which waits while new data is written.
+    Extra,
     /// Record the copy that this node has.
     Offer,
     /// Record that this node's copy is gone.
@@ -24,19 +28,15 @@ pub enum Repair {
     Drop(usize),
 }
 
-/// Whether new data is arriving anywhere in the cluster, judged by its number of pieces at each scan.
+/// Since when extra copies have been waiting for writers.
 #[derive(Default)]
-pub struct Arrivals {
-    pieces: Option<usize>,
-    since: Option<Instant>,
-}
+pub struct Deferral(Option<Instant>);
 
-impl Arrivals {
-    /// It is not busy any more once data has arrived without a pause for `limit`.
-    pub fn is_busy(&mut self, pieces: usize, now: Instant, limit: Duration) -> bool {
-        let has_grown = self.pieces.replace(pieces).is_some_and(|before| pieces > before);
-        self.since = has_grown.then(|| self.since.unwrap_or(now));
-        self.since.is_some_and(|since| now - since < limit)
+impl Deferral {
+    /// They stop waiting once there have been writers without a pause for `limit`.
+    fn goes_on(&mut self, has_writers: bool, now: Instant, limit: Duration) -> bool {
+        self.0 = has_writers.then(|| self.0.unwrap_or(now));
+        self.0.is_some_and(|since| now - since < limit)
     }
 }
 
@@ -46,8 +46,6 @@ pub struct Policy<'a> {
     pub replace_after: Duration,
     /// Otherwise this node must decide as release 0.2.0 does, or the two would undo or await each other's repairs.
     pub is_upgraded: bool,
-    /// Copies beyond the second are left for later.
-    pub is_busy: bool,
 }
 
 impl Policy<'_> {
@@ -78,9 +76,9 @@ impl Policy<'_> {
         let position =
             || self.reachable(holders).filter(|node| rank(seed, *node) < rank(seed, self.me)).count();
         match self.peers.iter().filter(counts).count() {
-            copies if copies < wanted && copies >= WRITTEN_COPIES && self.is_busy => None,
             copies if copies < wanted => {
-                (usable().any(|peer| !holders.contains(&peer.id)) && position() == 0).then_some(Repair::Copy)
+                let repair = if copies < WRITTEN_COPIES { Repair::Copy } else { Repair::Extra };
+                (usable().any(|peer| !holders.contains(&peer.id)) && position() == 0).then_some(repair)
             }
             copies => (copies > most && position() >= most).then_some(Repair::Drop(most)),
         }
@@ -88,7 +86,23 @@ impl Policy<'_> {
 }
 
 /// Returns how many repairs succeeded.
-pub async fn run(storage: &Storage, repairs: Vec<(Hash, Demand, Repair)>) -> usize {
+pub async fn run(storage: &Storage, repairs: Vec<(Hash, Demand, Repair)>, deferral: &mut Deferral) -> usize {
+    let (extra, urgent): (Vec<_>, Vec<_>) =
+        repairs.into_iter().partition(|(.., repair)| *repair == Repair::Extra);
+    let mut repaired = run_now(storage, urgent).await;
+    if extra.is_empty() {
+        *deferral = Deferral::default();
+    }
+    for repairs in extra.chunks(EXTRA_PER_CHECK) {
+        if deferral.goes_on(storage.has_writers().await, Instant::now(), storage.config.grace / 2) {
+            break;
+        }
+        repaired += run_now(storage, repairs.to_vec()).await;
+    }
+    repaired
+}
+
+async fn run_now(storage: &Storage, repairs: Vec<(Hash, Demand, Repair)>) -> usize {
     // A node that stops needs its link for the handover, and then to give up its vote.
     let repairs = repairs.into_iter().take_while(|_| !storage.statuses.is_leaving());
     let outcomes = stream::iter(repairs).map(|(hash, demand, repair)| storage.repair(hash, demand, repair));
@@ -107,7 +121,7 @@ impl Storage {
     async fn repair(&self, hash: Hash, demand: Demand, repair: Repair) -> Result<(), Error> {
         let me = vec![self.config.id];
         match repair {
-            Repair::Copy => {
+            Repair::Copy | Repair::Extra => {
                 let peers = self.config.cluster.peers();
                 let targets = peers.iter().filter(|peer| peer.is_reachable()).map(|peer| peer.id);
                 self.add_copy(hash, demand, &targets.collect::<Vec<_>>()).await
@@ -169,14 +183,13 @@ mod tests {
 
     #[derive(Clone, Copy, PartialEq)]
     enum Cluster {
-        Quiet,
-        Busy,
+        Upgraded,
         Mixed,
     }
 
     /// The repairs that all reachable nodes decide on. `away` gives each node's absence in minutes.
     fn decided(away: &[u64], holders: &[u64], on_disk: &[u64]) -> Vec<Repair> {
-        decided_for(2, Cluster::Quiet, away, holders, on_disk)
+        decided_for(2, Cluster::Upgraded, away, holders, on_disk)
     }
 
     fn decided_for(
@@ -196,15 +209,9 @@ mod tests {
         let peers: Vec<Peer> = (0..).zip(away).map(peer).collect();
         let holders: Vec<NodeId> = holders.iter().copied().map(NodeId).collect();
         let is_upgraded = cluster != Cluster::Mixed;
-        let is_busy = cluster == Cluster::Busy;
         let decide = |me: &Peer| {
-            let policy = Policy {
-                me: me.id,
-                peers: &peers,
-                replace_after: Duration::from_mins(10),
-                is_upgraded,
-                is_busy,
-            };
+            let policy =
+                Policy { me: me.id, peers: &peers, replace_after: Duration::from_mins(10), is_upgraded };
             let demand = Demand { first: Hash([2; 32]), copies, mtime_ns: 0 };
             policy.repair(Hash([1; 32]), demand, &holders, on_disk.contains(&me.id.0))
         };
@@ -217,7 +224,7 @@ mod tests {
         assert_eq!(decided(&[0, 11, 0], &[0, 1], &[0, 1]), [Repair::Copy]);
         assert_eq!(decided(&[0, 0], &[0, 7], &[0]), [Repair::Copy], "a holder has left the cluster");
         assert_eq!(decided(&[0, 11], &[0, 1], &[0, 1]), [], "no node could take a copy");
-        assert_eq!(decided(&[0; 5], &[0, 1], &[0, 1]), [Repair::Copy], "the third copy");
+        assert_eq!(decided(&[0; 5], &[0, 1], &[0, 1]), [Repair::Extra], "the third copy");
         assert_eq!(decided(&[0; 5], &[0, 1, 2, 3], &[0, 1, 2, 3]), [Repair::Drop(3)]);
         assert_eq!(decided(&[0, 0, 0, 1], &[0, 1, 2, 3], &[0, 1, 2, 3]), []);
         assert_eq!(decided(&[0, 0], &[0, 1], &[0]), [Repair::Withdraw]);
@@ -226,13 +233,13 @@ mod tests {
 
     #[test]
     fn third_copies_wait_while_data_arrives_but_not_for_ever() {
-        assert_eq!(decided_for(2, Cluster::Busy, &[0; 5], &[0, 1], &[0, 1]), []);
-        assert_eq!(decided_for(2, Cluster::Busy, &[0; 5], &[0], &[0]), [Repair::Copy]);
+        assert_eq!(decided(&[0; 5], &[0], &[0]), [Repair::Copy], "the second does not wait");
         let start = Instant::now();
-        let mut arrivals = Arrivals::default();
-        let scans = [(5, 0), (6, 1), (6, 2), (7, 3), (8, 12), (9, 14), (3, 15), (4, 16)];
-        let busy = scans.map(|(pieces, minutes)| {
-            arrivals.is_busy(pieces, start + Duration::from_mins(minutes), Duration::from_mins(10))
+        let mut deferral = Deferral::default();
+        let checks =
+            [(false, 0), (true, 1), (false, 2), (true, 3), (true, 12), (true, 14), (false, 15), (true, 16)];
+        let busy = checks.map(|(has_writers, minutes)| {
+            deferral.goes_on(has_writers, start + Duration::from_mins(minutes), Duration::from_mins(10))
         });
         assert_eq!(busy, [false, true, false, true, true, false, false, true]);
     }
@@ -240,10 +247,10 @@ mod tests {
     #[test]
     fn a_claim_gets_the_copies_that_it_asks_for() {
         let on = [0; 6];
-        assert_eq!(decided_for(4, Cluster::Quiet, &on, &[0, 1, 2], &[0, 1, 2]), [Repair::Copy]);
-        assert_eq!(decided_for(4, Cluster::Quiet, &on, &[0, 1, 2, 3], &[0, 1, 2, 3]), []);
+        assert_eq!(decided_for(4, Cluster::Upgraded, &on, &[0, 1, 2], &[0, 1, 2]), [Repair::Extra]);
+        assert_eq!(decided_for(4, Cluster::Upgraded, &on, &[0, 1, 2, 3], &[0, 1, 2, 3]), []);
         assert_eq!(
-            decided_for(4, Cluster::Quiet, &on, &[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4]),
+            decided_for(4, Cluster::Upgraded, &on, &[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4]),
             [Repair::Drop(4)]
         );
         assert_eq!(
@@ -251,6 +258,6 @@ mod tests {
             [],
             "an older node would drop it"
         );
-        assert_eq!(decided_for(0, Cluster::Quiet, &on, &[0], &[0]), [], "a deleted volume");
+        assert_eq!(decided_for(0, Cluster::Upgraded, &on, &[0], &[0]), [], "a deleted volume");
     }
 }

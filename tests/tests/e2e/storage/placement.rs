@@ -243,3 +243,20 @@ fn full_a_slow_handover_takes_the_newest_files_and_map_sends_the_rest_again() {
         Ok(())
     });
 }
+
+/// The large file takes 40 s, which is four scans, and the replica shows nothing of it meanwhile.
+#[test]
+fn full_third_copies_wait_for_the_upload_of_a_large_file() {
+    on_bench(5, |bench| {
+        let one = bench.desktop(1);
+        bench.up()?;
+        at_home(one, "gaggle volume create data; seq 99999 > first; head -c 250MB /dev/urandom > large")?
+            .ok()?;
+        bench.shape_links(50)?;
+        at_home(one, "gaggle volume put first data:; gaggle volume put large data:")?.ok()?;
+        let copies = |path: &str| anyhow::Ok(Vec::from_iter(holders(bench, path)?.iter().map(BTreeSet::len)));
+        ensure!(copies("data:first")? == [2]);
+        bench.shape_links(10_000)?;
+        poll(SOON, "the third copies", || Ok((copies("data")? == [3, 3]).then_some(())))
+    });
+}
