@@ -191,11 +191,15 @@ impl Desktop {
 
     /// Starts the engine and waits until it answers.
     pub fn start_engine(&self) -> Result<()> {
+        self.start_engine_from(std::env::var(NEW_DOCKER).ok().as_deref())
+    }
+
+    /// Starts the machine's engine, or the one in the directory that `scripts/setup --new-docker` prints.
+    pub fn start_engine_from(&self, new_docker: Option<&str>) -> Result<()> {
         let socket = self.engine_socket();
         let _ = std::fs::remove_file(&socket);
         let service = self.engine();
-        let new_docker = std::env::var(NEW_DOCKER).ok();
-        let (store, environment) = match &new_docker {
+        let (store, environment) = match new_docker {
             Some(dir) => {
                 let path = format!("{dir}:{}", std::env::var("PATH")?);
                 ("--feature=containerd-snapshotter=true", vec![("PATH".to_owned(), path)])

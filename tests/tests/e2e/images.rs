@@ -35,19 +35,27 @@ fn an_image_that_one_desktop_has_runs_on_all() {
     });
 }
 
+/// Pushes an image that no node has. Its file `/noise` cannot be compressed.
+pub fn publish(node: &Desktop, name: &str, mebibytes: u32) -> Result<()> {
+    let steps = [
+        format!(
+            "run --name grow --network none busybox dd if=/dev/urandom of=/noise bs=1M count={mebibytes}"
+        ),
+        format!("commit grow {name}"),
+        "rm grow".to_owned(),
+        format!("push {name}"),
+        format!("image rm {name}"),
+    ];
+    steps.iter().try_for_each(|step| node.docker(step)?.ok().map(drop))
+}
+
 fn an_image_leaves_its_registry_once(bench: &Bench) -> Result<()> {
     let registry = bench.registry()?;
     let one = bench.desktop(1);
     bench.slow_gateway(8000)?;
     for (tag, policy) in [("fixed", "IfNotPresent"), ("latest", "Always")] {
         let name = format!("{}/{tag}:{tag}", registry.address());
-        let noise = "dd if=/dev/urandom of=/noise bs=1M count=2";
-        one.exec(&format!(
-            "export DOCKER_HOST='unix://{}'; docker run --name {tag} --network none busybox {noise} && \
-             docker commit {tag} {name} && docker rm {tag} && docker push {name} && docker image rm {name}",
-            one.engine_socket().display()
-        ))?
-        .ok()?;
+        publish(one, &name, 2)?;
         let pods = bench.desktops().iter().map(|node| {
             let pod = pod_on(&format!("{tag}-{}", node.name()), Some(&node.name()), &name, "test -s /noise");
             serde_json::from_str(&pod.replace("IfNotPresent", policy))
@@ -152,18 +160,39 @@ fn full_a_busy_holder_is_waited_for() {
 }
 
 #[test]
+fn full_a_node_pulls_when_the_one_that_it_waits_for_is_lost() {
+    on_bench(3, |bench| {
+        let registry = bench.registry()?;
+        let name = format!("{}/tool:1", registry.address());
+        let one = bench.desktop(1);
+        publish(one, &name, 16)?;
+        bench.up()?;
+        // The pull would take minutes.
+        bench.slow_gateway(500)?;
+        let pulling = format!("Pulling image \"{name}\"");
+        // Only the first receives bytes.
+        for (node, sign) in [("d2", format!("{pulling}: ")), ("d3", pulling)] {
+            one.apply(&pod_on(node, Some(node), &name, "test -s /noise"))?;
+            poll(SOON, &format!("{node} to say {sign:?}"), || {
+                let events =
+                    one.kubectl(&format!("get events --field-selector involvedObject.name={node}"))?.ok()?;
+                ensure!(events.contains(&sign), "{events}");
+                Ok(Some(()))
+            })?;
+        }
+        bench.desktop(2).power_cut()?;
+        bench.slow_gateway(1_000_000)?;
+        one.pod_in("d3", &["Succeeded"]).map(drop)
+    });
+}
+
+#[test]
 fn full_a_slow_registry_shows_progress_and_a_private_one_gets_credentials() {
     on_bench(3, |bench| {
         let registry = bench.registry()?;
         let name = format!("{}/tool:1", registry.address());
         let (one, two, three) = (bench.desktop(1), bench.desktop(2), bench.desktop(3));
-        // Noise, which no compression makes quick to send.
-        one.docker("run --name grow --network none busybox dd if=/dev/urandom of=/noise bs=1M count=8")?
-            .ok()?;
-        one.docker(&format!("commit grow {name}"))?.ok()?;
-        one.docker("rm grow")?.ok()?;
-        one.docker(&format!("push {name}"))?.ok()?;
-        one.docker(&format!("image rm {name}"))?.ok()?;
+        publish(one, &name, 8)?;
         let id = |desktop: &Desktop| desktop.docker(&format!("image inspect -f '{{{{.Id}}}}' {name}"))?.ok();
         for desktop in bench.desktops() {
             ensure!(id(desktop).is_err(), "{} has {name} already", desktop.name());

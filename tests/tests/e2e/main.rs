@@ -21,6 +21,7 @@ mod fields;
 mod founding;
 mod guide;
 mod history;
+mod image_stores;
 mod images;
 mod install;
 mod intent;

@@ -15,6 +15,7 @@ fn a_pod_needs_one_container_and_is_disrupted_with_its_engine() {
         bench.up()?;
         it_has_what_a_sandbox_would_give(node)?;
         commands_are_found_as_by_docker(bench)?;
+        a_pod_that_cannot_start_alone_gets_a_sandbox(node)?;
         only_an_exit_beside_a_running_engine_counts(node)
     });
 }
@@ -102,6 +103,19 @@ fn commands_are_found_as_by_docker(bench: &Bench) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn a_pod_that_cannot_start_alone_gets_a_sandbox(node: &Desktop) -> Result<()> {
+    node.docker("create --name plain busybox")?.ok()?;
+    node.docker("commit -c 'USER ghost' plain ghost:1")?.ok()?;
+    node.apply(&edited("ghost", "true", |main| main["image"] = "ghost:1".into())?.to_string())?;
+    poll(SOON, "the second attempt to report the cause", || {
+        let status = node.get("pod", "ghost")?["status"].to_string();
+        let events = node.kubectl("get events --field-selector involvedObject.name=ghost")?.ok()?;
+        ensure!(status.contains("unable to find user ghost"), "{status}");
+        ensure!(events.contains("Using a sandbox container"), "{events}");
+        Ok(Some(()))
+    })
 }
 
 /// Each Job exits with 0 on SIGTERM.
