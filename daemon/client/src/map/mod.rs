@@ -6,7 +6,7 @@
 //! | The command line, lists and tables | `args`, `command`, `inputs`, `params`, `table`, `grid`, `includes` |
 //! | Tasks and their keys | `image`, `digest`, `plan` |
 //! | Stored and local results | `store`, `cache`, `results`, `origins` |
-//! | Submitting | `preflight`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
+//! | Submitting | `preflight`, `stopping`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
 //! | Following | `follow`, `tracker`, `progress`, `waiting`, `history`, `report` |
 //!
 //! `session` puts them in order.
@@ -33,6 +33,7 @@ mod report;
 mod results;
 mod secrets;
 mod session;
+mod stopping;
 mod store;
 mod table;
 #[cfg(test)]

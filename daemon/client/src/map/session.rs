@@ -14,7 +14,7 @@ use super::secrets::{self, Secrets};
 use super::store::NewInputs;
 use super::tracker::{Counts, Tracker};
 use super::workflow::{self, LABEL};
-use super::{MapArgs, origins};
+use super::{MapArgs, origins, stopping};
 use crate::connection::RequestError;
 use crate::target::Query;
 use crate::volume::Progress;
@@ -167,12 +167,19 @@ impl Session<'_> {
         Ok(nodes.is_some_and(|nodes| nodes.iter().all(|node| node.awaits_reads)))
     }
 
+    /// Refuses a run that could never start, and waits until it is the only writer of its results.
+    async fn before_first_change(&self) -> Result<()> {
+        self.preflight.check().await?;
+        let reduce = self.cache.reduce("").map(|reduce| reduce.key);
+        stopping::wait(self.client, &self.args.volume, self.plan, reduce.as_deref()).await
+    }
+
     /// Runs the tasks without a result, in as many workflows as they need.
     async fn submit_missing(&self) -> Result<ControlFlow<()>> {
         let is_watched = |key: &str| self.state.history.borrow().states.contains_key(key);
         let mut is_checked = self.args.force;
         if self.args.force {
-            self.preflight.check().await?;
+            self.before_first_change().await?;
             self.cache
                 .discard(self.plan.tasks.iter().flat_map(Task::keys).filter(|key| !is_watched(key)).collect())
                 .await?;
@@ -191,7 +198,7 @@ impl Session<'_> {
             }
             match std::mem::replace(&mut is_checked, true) {
                 true => require_quorum(self.client).await?,
-                false => self.preflight.check().await?,
+                false => self.before_first_change().await?,
             }
             if size.is_none() && open.len() >= MANY_TASKS && self.state.history.borrow().states.is_empty() {
                 eprintln!(

@@ -120,6 +120,21 @@ ok env -u GAGGLE_DATA_DIR KUBECONFIG=$PWD/config gaggle get nodes; says d2
 exits 1 env -u GAGGLE_DATA_DIR KUBECONFIG=$PWD/config gaggle pause; says --kubeconfig
 "#;
 
+/// A task outlasts its terminated workflow, and then a batch its deleted one, because their process 1 is stopped.
+const OUTLASTING: &str = r#"
+hang() { start -o out --cpu 100m --on kubernetes.io/hostname=d1 --param n=4322 "$@" -- sleep {n}; }
+hold() {
+    soon says 'workflow map-'; name=$(grep -oP '^workflow \Kmap-\w+' ~/said); soon pgrep -xf 'sleep 4322'
+    held=$(docker inspect -f '{{.State.Pid}}' $(docker ps -qf name=$name -f label=gaggle.dev/container=main))
+    kill -STOP $held; interrupt
+}
+release() { soon says 'a stopped run to end on d1'; sleep 1; never_says 'workflow map-'; kill -CONT $held; }
+hang; hold; hang --batch 1; release
+hold; gaggle delete workflow $name --wait=false
+ok map -o other --param n=1 -- echo {n}; never_says 'a stopped run'
+hang; release; soon says 'workflow map-'; interrupt
+"#;
+
 /// Only d1 ever had the first build under its tag, so d2 must fetch it by its id.
 const REBUILT: &str = r#"
 docker create --name cal busybox
@@ -171,6 +186,12 @@ pub fn runs_have_an_environment_and_can_be_controlled(bench: &Bench) -> Result<(
     site.wait_for("ready", gaggle_tests::kube::SOON)?;
     run(
         bench.desktop(1),
-        &[("environment", ENVIRONMENT), ("mounts", MOUNTS), ("control", CONTROL), ("shares", SHARES)],
+        &[
+            ("environment", ENVIRONMENT),
+            ("mounts", MOUNTS),
+            ("control", CONTROL),
+            ("shares", SHARES),
+            ("outlasting", OUTLASTING),
+        ],
     )
 }
