@@ -15,6 +15,8 @@ const TINY_FILES: u64 = 120;
 const TINY_BYTES: u64 = 100;
 const BATCHED_FILES: u64 = 64;
 const MANY_FILES: u64 = 5000;
+/// As in `branches.py`.
+const BRANCH_BYTES: u64 = 2_000_000;
 const BATCH: &str = "--batch auto";
 const VINE_PORT: u16 = 9123;
 
@@ -29,11 +31,27 @@ struct Arguments {
     peers: PathBuf,
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Cuts the power of the last node when a third of the results of a measured run have arrived.
+    /// Repeats each measured run, and cuts a node's power when a third of it is done. The baselines keep all nodes.
     #[arg(long)]
     lose_node: bool,
+    /// The number of files in the second run of `many`.
+    #[arg(long, default_value_t = 10 * MANY_FILES, value_parser = clap::value_parser!(u64).range(1..))]
+    files: u64,
     /// What to measure; by default everything.
     parts: Vec<Part>,
+}
+
+impl Arguments {
+    /// Measures with all nodes, and then with a loss if that is wanted.
+    fn each_case(&self, measure: impl Fn(Fault) -> Result<Figures>) -> Result<Vec<Figures>> {
+        [Fault::None].into_iter().chain(self.lose_node.then_some(Fault::NodeLoss)).map(measure).collect()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    None,
+    NodeLoss,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -44,15 +62,15 @@ enum Part {
     Tiny,
     /// 64 files of 16 MiB as in `large`, again with another command, with `--batch auto`.
     Batched,
-    /// 5,000 and then 50,000 tiny files on three nodes, with `--batch auto`.
+    /// 5,000 and then `--files` tiny files on three nodes, with `--batch auto`.
     Many,
     /// uproot reads 3 of 100 branches on a node without a copy.
     Branches,
 }
 
-/// Named figures of one round.
+/// Named figures of one case in one round.
 type Figures = Vec<(&'static str, f64)>;
-type Measure = fn(&Bench, &Arguments) -> Result<Figures>;
+type Measure = fn(&Bench, &Arguments) -> Result<Vec<Figures>>;
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
@@ -73,11 +91,14 @@ fn main() -> Result<()> {
             bench.each(|node| node.load(&busybox))?;
             results.push(measure(&bench, &arguments).with_context(|| bench.report())?);
         }
-        for (index, (name, _)) in results[0].iter().enumerate() {
-            let mut values: Vec<f64> = results.iter().map(|figures| figures[index].1).collect();
-            values.sort_by(f64::total_cmp);
-            let [least, median, most] = [0, values.len() / 2, values.len() - 1].map(|at| values[at]);
-            println!("{name}: {median:.2} ({least:.2} to {most:.2})");
+        for (index, (name, _)) in results[0][0].iter().enumerate() {
+            let cases = (0..results[0].len()).map(|case| {
+                let mut values: Vec<f64> = results.iter().map(|round| round[case][index].1).collect();
+                values.sort_by(f64::total_cmp);
+                let [least, median, most] = [0, values.len() / 2, values.len() - 1].map(|at| values[at]);
+                format!("{median:.2} ({least:.2} to {most:.2})")
+            });
+            println!("{name}: {}", Vec::from_iter(cases).join("; with a node lost: "));
         }
     }
     Ok(())
@@ -104,8 +125,8 @@ fn make_files(bench: &Bench, count: u64, bytes: u64) -> Result<()> {
 }
 
 /// What the nodes have sent, with all headers.
-fn sent_mib(nodes: &[Desktop]) -> Result<f64> {
-    Ok(nodes.iter().map(|node| Ok(node.traffic()?.sent)).sum::<Result<u64>>()? as f64 / MIB as f64)
+fn sent_mib<'a>(nodes: impl IntoIterator<Item = &'a Desktop>) -> Result<f64> {
+    Ok(nodes.into_iter().map(|node| Ok(node.traffic()?.sent)).sum::<Result<u64>>()? as f64 / MIB as f64)
 }
 
 fn cpu_seconds(nodes: &[Desktop]) -> Result<f64> {
@@ -130,36 +151,60 @@ struct Cost {
     client_kib: f64,
 }
 
-/// Runs `gaggle map` on the first node.
-fn map(bench: &Bench, options: &str, program: &str, loses_node: bool) -> Result<Cost> {
-    let source = &bench.desktops()[..1];
-    let (victim, others) = bench.desktops().split_last().context("no nodes")?;
-    let watched = if loses_node { others } else { bench.desktops() };
-    let before = [sent_mib(watched)?, sent_mib(source)?, cpu_seconds(watched)?];
-    let began = Instant::now();
-    let line = format!("gaggle map --image busybox {options} -o {program} in/* -- {program} {{input}}");
-    let seconds = std::thread::scope(|scope| {
-        let loss = scope.spawn(|| {
-            if !loses_node {
-                return Ok(());
+/// Runs `work`, and cuts the victim's power as soon as `is_due`. Also returns the MiB that it had sent by then.
+fn with_loss<T: Send>(
+    victim: Option<&Desktop>,
+    is_due: impl Fn() -> Result<bool>,
+    work: impl FnOnce() -> Result<T> + Send,
+) -> Result<(T, f64)> {
+    let Some(victim) = victim else { return Ok((work()?, 0.0)) };
+    std::thread::scope(|scope| {
+        let worker = scope.spawn(work);
+        while !worker.is_finished() {
+            let asked = Instant::now();
+            if is_due()? {
+                break;
             }
-            let third = format!(
-                "n=$(ls in | wc -l); until [ $(ls {program} | wc -l) -gt $((n / 3)) ]; do sleep 0.2; done"
-            );
-            run(bench, &source[0], &third)?;
-            victim.power_cut()
-        });
-        run(bench, &source[0], &line)?;
-        let seconds = began.elapsed().as_secs_f64();
-        loss.join().ok().context("the fault panicked")?.map(|()| seconds)
-    })?;
+            // Looking must not take CPU from the run.
+            std::thread::sleep(Duration::from_millis(20).max(20 * asked.elapsed()));
+        }
+        let sent = sent_mib([victim])?;
+        let is_in_time = !worker.is_finished();
+        victim.power_cut()?;
+        let done = worker.join().ok().context("the run panicked")??;
+        ensure!(is_in_time, "the run ended before its node was lost");
+        Ok((done, sent))
+    })
+}
+
+/// Runs `gaggle map` on the first node. The last is the one that may be lost.
+fn map(bench: &Bench, options: &str, program: &str, fault: Fault) -> Result<Cost> {
+    let source = bench.desktop(1);
+    let nodes = bench.desktops();
+    let (survivors, lost) = nodes.split_at(nodes.len() - usize::from(fault == Fault::NodeLoss));
+    run(bench, source, &format!("printf '%s\\n' in/* > list; rm -rf {program}; mkdir {program}"))?;
+    let home = source.dir().join("home");
+    let count = |dir: &str| anyhow::Ok(std::fs::read_dir(home.join(dir))?.count());
+    let third = count("in")? / 3;
+    // The variable keeps the second case from reusing the results of the first.
+    let line = format!(
+        "gaggle map --image busybox {options} -e FAULT={fault:?} -o {program} --from-list list -- {program} {{input}}"
+    );
+    let before = [sent_mib(nodes)?, sent_mib([source])?, cpu_seconds(survivors)?];
+    let began = Instant::now();
+    let (seconds, sent_by_lost) = with_loss(
+        lost.first(),
+        || Ok(count(program)? > third),
+        || run(bench, source, &line).map(|_| began.elapsed().as_secs_f64()),
+    )?;
     let cost = Cost {
         seconds,
-        sent_mib: sent_mib(watched)? - before[0],
-        source_mib: sent_mib(source)? - before[1],
-        cpu_seconds: cpu_seconds(watched)? - before[2],
-        client_kib: run(bench, &source[0], "cat peak")?.trim().parse()?,
+        sent_mib: sent_mib(survivors)? + sent_by_lost - before[0],
+        source_mib: sent_mib([source])? - before[1],
+        cpu_seconds: cpu_seconds(survivors)? - before[2],
+        client_kib: run(bench, source, "cat peak")?.trim().parse()?,
     };
+    eprintln!("  {program}: {seconds:.1} s");
     check(bench, program, program)?;
     Ok(cost)
 }
@@ -168,7 +213,7 @@ fn map(bench: &Bench, options: &str, program: &str, loses_node: bool) -> Result<
 fn check(bench: &Bench, program: &str, results: &str) -> Result<()> {
     let sums = |command: &str| run(bench, bench.desktop(1), &format!("{command} | cut -d ' ' -f 1"));
     ensure!(
-        sums(&format!("cat {results}/*"))? == sums(&format!("{program} in/*"))?,
+        sums(&format!("echo {results}/* | xargs cat"))? == sums(&format!("echo in/* | xargs {program}"))?,
         "the results in {results} are wrong"
     );
     Ok(())
@@ -199,32 +244,35 @@ fn restore(bench: &Bench) -> Result<()> {
     poll(DEADLINE, "all copies", || bench.desktop(1).gaggle("volume check")?.ok().map(Some)).map(drop)
 }
 
-fn large(bench: &Bench, Arguments { peers, lose_node, .. }: &Arguments) -> Result<Figures> {
+fn large(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
     make_files(bench, LARGE_FILES, LARGE_BYTES)?;
     bench.shape_links(LINK_MEGABITS)?;
-    let vine = taskvine(bench, peers, &["md5sum", "sha1sum"])?;
+    let vine = taskvine(bench, &arguments.peers, &["md5sum", "sha1sum"])?;
     run(bench, bench.desktop(1), "sync -f .")?;
     bench.up()?;
-    let first = map(bench, "", "md5sum", *lose_node)?;
-    restore(bench)?;
-    let second = map(bench, "", "sha1sum", *lose_node)?;
-    let bytes = (LARGE_FILES * LARGE_BYTES) as f64;
-    let on_the_wire = 8.0 * bytes / (1e6 * f64::from(LINK_MEGABITS));
-    Ok(vec![
-        ("first run, seconds", first.seconds),
-        ("  relative to one copy on the wire", first.seconds / on_the_wire),
-        ("  TaskVine, seconds", vine[0]),
-        ("  MiB sent", first.sent_mib),
-        ("  MiB sent by the source", first.source_mib),
-        ("second run, seconds", second.seconds),
-        ("  TaskVine, seconds", vine[1]),
-        ("  bytes sent, in % of the dataset", 100.0 * second.sent_mib * MIB as f64 / bytes),
-    ])
+    arguments.each_case(|fault| {
+        make_files(bench, LARGE_FILES, LARGE_BYTES)?;
+        let first = map(bench, "", "md5sum", fault)?;
+        restore(bench)?;
+        let second = map(bench, "", "sha1sum", fault)?;
+        let bytes = (LARGE_FILES * LARGE_BYTES) as f64;
+        let on_the_wire = 8.0 * bytes / (1e6 * f64::from(LINK_MEGABITS));
+        Ok(vec![
+            ("first run, seconds", first.seconds),
+            ("  relative to one copy on the wire", first.seconds / on_the_wire),
+            ("  TaskVine, seconds", vine[0]),
+            ("  MiB sent", first.sent_mib),
+            ("  MiB sent by the source", first.source_mib),
+            ("second run, seconds", second.seconds),
+            ("  TaskVine, seconds", vine[1]),
+            ("  bytes sent, in % of the dataset", 100.0 * second.sent_mib * MIB as f64 / bytes),
+        ])
+    })
 }
 
-fn tiny(bench: &Bench, Arguments { peers, lose_node, .. }: &Arguments) -> Result<Figures> {
+fn tiny(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
     make_files(bench, TINY_FILES, TINY_BYTES)?;
-    let vine = taskvine(bench, peers, &["md5sum"])?;
+    let vine = taskvine(bench, &arguments.peers, &["md5sum"])?;
     // As many at a time as `map` runs, which requests one CPU for a task.
     let share = TINY_FILES / bench.desktops().len() as u64;
     let containers = format!(
@@ -235,75 +283,97 @@ fn tiny(bench: &Bench, Arguments { peers, lose_node, .. }: &Arguments) -> Result
     bench.each(|node| run(bench, node, &containers).map(drop))?;
     let docker = began.elapsed().as_secs_f64();
     bench.up()?;
-    let ours = map(bench, "", "md5sum", *lose_node)?;
-    Ok(vec![
-        ("tiny files, seconds", ours.seconds),
-        ("  docker run, seconds", docker),
-        ("  rate relative to docker run", docker / ours.seconds),
-        ("  TaskVine without containers, seconds", vine[0]),
-        ("  ms of the daemons' CPU per task", 1e3 * ours.cpu_seconds / TINY_FILES as f64),
-    ])
+    arguments.each_case(|fault| {
+        make_files(bench, TINY_FILES, TINY_BYTES)?;
+        let ours = map(bench, "", "md5sum", fault)?;
+        Ok(vec![
+            ("tiny files, seconds", ours.seconds),
+            ("  docker run, seconds", docker),
+            ("  rate relative to docker run", docker / ours.seconds),
+            ("  TaskVine without containers, seconds", vine[0]),
+            ("  ms of the daemons' CPU per task", 1e3 * ours.cpu_seconds / TINY_FILES as f64),
+        ])
+    })
 }
 
-fn batched(bench: &Bench, Arguments { peers, lose_node, .. }: &Arguments) -> Result<Figures> {
+fn batched(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
     make_files(bench, BATCHED_FILES, LARGE_BYTES)?;
     bench.shape_links(LINK_MEGABITS)?;
-    let vine = taskvine(bench, peers, &["md5sum", "sha1sum"])?;
+    let vine = taskvine(bench, &arguments.peers, &["md5sum", "sha1sum"])?;
     run(bench, bench.desktop(1), "sync -f .")?;
     bench.up()?;
-    let first = map(bench, BATCH, "md5sum", false)?;
+    let first = map(bench, BATCH, "md5sum", Fault::None)?;
     restore(bench)?;
-    let second = map(bench, BATCH, "sha1sum", *lose_node)?;
-    Ok(vec![
-        ("batches, first run, seconds", first.seconds),
-        ("  TaskVine, seconds", vine[0]),
-        ("batches, second run, seconds", second.seconds),
-        ("  TaskVine, seconds", vine[1]),
-        ("  relative to TaskVine", second.seconds / vine[1]),
-        ("  MiB sent", second.sent_mib),
-    ])
+    arguments.each_case(|fault| {
+        let second = map(bench, BATCH, "sha1sum", fault)?;
+        Ok(vec![
+            ("batches, first run (always with all nodes), seconds", first.seconds),
+            ("  TaskVine, seconds", vine[0]),
+            ("batches, second run, seconds", second.seconds),
+            ("  TaskVine, seconds", vine[1]),
+            ("  relative to TaskVine", second.seconds / vine[1]),
+            ("  MiB sent", second.sent_mib),
+        ])
+    })
 }
 
-fn many(bench: &Bench, Arguments { peers, lose_node, .. }: &Arguments) -> Result<Figures> {
+fn many(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
     make_files(bench, MANY_FILES, TINY_BYTES)?;
-    let vine = taskvine(bench, peers, &["md5sum"])?;
+    let vine = taskvine(bench, &arguments.peers, &["md5sum"])?;
     bench.up()?;
-    let few = map(bench, BATCH, "md5sum", *lose_node)?;
-    restore(bench)?;
-    make_files(bench, 10 * MANY_FILES, TINY_BYTES)?;
-    let many = map(bench, BATCH, "sha1sum", *lose_node)?;
-    let on = bench.desktops().iter().filter(|node| node.is_on());
-    let daemons = on.map(peak_kib).collect::<Result<Vec<_>>>()?;
-    Ok(vec![
-        ("5,000 tiny files in batches, seconds", few.seconds),
-        ("  TaskVine without containers, seconds", vine[0]),
-        ("  rate relative to TaskVine", vine[0] / few.seconds),
-        ("50,000 such files, seconds", many.seconds),
-        ("  time per file, relative to 5,000", many.seconds / few.seconds / 10.0),
-        ("  peak MB of the client", many.client_kib * 1024.0 / 1e6),
-        (
-            "  peak MB of the largest daemon",
-            daemons.into_iter().max().unwrap_or_default() as f64 * 1024.0 / 1e6,
-        ),
-    ])
+    arguments.each_case(|fault| {
+        make_files(bench, MANY_FILES, TINY_BYTES)?;
+        let few = map(bench, BATCH, "md5sum", fault)?;
+        restore(bench)?;
+        make_files(bench, arguments.files, TINY_BYTES)?;
+        let many = map(bench, BATCH, "sha1sum", fault)?;
+        let on = bench.desktops().iter().filter(|node| node.is_on());
+        let daemons = on.map(peak_kib).collect::<Result<Vec<_>>>()?;
+        Ok(vec![
+            ("5,000 tiny files in batches, seconds", few.seconds),
+            ("  TaskVine without containers, seconds", vine[0]),
+            ("  rate relative to TaskVine", vine[0] / few.seconds),
+            ("more such files, seconds", many.seconds),
+            (
+                "  time per file, relative to 5,000",
+                many.seconds / few.seconds * MANY_FILES as f64 / arguments.files as f64,
+            ),
+            ("  peak MB of the client", many.client_kib * 1024.0 / 1e6),
+            (
+                "  peak MB of the largest daemon",
+                daemons.into_iter().max().unwrap_or_default() as f64 * 1024.0 / 1e6,
+            ),
+        ])
+    })
 }
 
-fn branches(bench: &Bench, Arguments { peers, .. }: &Arguments) -> Result<Figures> {
+fn branches(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
     const PROGRAM: &str = include_str!("branches.py");
-    let [writer, reader] = [1, 3].map(|index| bench.desktop(index));
+    let [writer, holder, reader] = [1, 2, 3].map(|index| bench.desktop(index));
+    let peers = &arguments.peers;
     bench.up()?;
     // The reader is off during the upload, so that it gets no copy.
     reader.stop_daemon()?;
-    python(bench, writer, peers, PROGRAM, "write events.root")?;
-    run(bench, writer, "gaggle volume create data; gaggle volume put events.root data:")?;
+    run(bench, writer, "gaggle volume create data")?;
+    for fault in [Fault::None, Fault::NodeLoss] {
+        python(bench, writer, peers, PROGRAM, &format!("write {fault:?}.root"))?;
+    }
+    run(bench, writer, "gaggle volume put *.root data:")?;
     reader.restart_daemon()?;
     bench.assembled(&[1, 2, 3])?;
     let mount = reader.mount_volume("reader", "data")?;
-    let before = reader.traffic()?.received;
-    let read = python(bench, reader, peers, PROGRAM, &format!("read '{}/events.root'", mount.display()))?;
-    let received = reader.traffic()?.received - before;
-    Ok(vec![(
-        "uproot: bytes received, relative to bytes read",
-        received as f64 / read.trim().parse::<f64>()?,
-    )])
+    bench.shape_links(LINK_MEGABITS)?;
+    arguments.each_case(|fault| {
+        let before = reader.traffic()?.received;
+        let (read, _) = with_loss(
+            (fault == Fault::NodeLoss).then_some(holder),
+            || Ok(reader.traffic()?.received - before > BRANCH_BYTES),
+            || python(bench, reader, peers, PROGRAM, &format!("read '{}/{fault:?}.root'", mount.display())),
+        )?;
+        let received = reader.traffic()?.received - before;
+        Ok(vec![(
+            "uproot: bytes received, relative to bytes read",
+            received as f64 / read.trim().parse::<f64>()?,
+        )])
+    })
 }
