@@ -211,7 +211,12 @@ pub fn batch_template(args: &MapArgs, plan: &Plan) -> Value {
     );
     let attempt = if args.retries > 0 { "{{retries}}" } else { "0" };
     let arguments = json!([format!("{BATCH_DIRECTORY}/{key}"), "{{workflow.name}}", attempt]);
-    complete(args, plan, Step::Map, pod, json!(["sh", "-c", script, "batch"]), arguments)
+    let mut template = complete(args, plan, Step::Map, pod, json!(["sh", "-c", script, "batch"]), arguments);
+    // A pod waits for a silent node according to its run time, but a batch loses only its current task.
+    template["tolerations"] = json!([
+        {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 0},
+    ]);
+    template
 }
 
 /// Adds the environment that all pods of a run share.

@@ -24,10 +24,12 @@ use crate::workflow::{say, text};
 use anyhow::Result;
 use indicatif::ProgressDrawTarget;
 use serde_json::Value;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 /// From this many tasks on, `--batch` is mentioned before they run.
 const MANY_TASKS: usize = 1000;
@@ -270,7 +272,7 @@ impl Session<'_> {
             total: members.iter().flatten().filter(|key| plan.task(key).is_some()).count(),
             ..Counts::default()
         });
-        let has_ended = Cell::new(false);
+        let end = CancellationToken::new();
         let upload = rest.as_ref().map(|rest| &rest.progress.bar);
         upload.inspect(|bar| bar.set_draw_target(ProgressDrawTarget::hidden()));
         let uploading = async {
@@ -293,11 +295,11 @@ impl Session<'_> {
                 }
                 ended = follower.run(workflow) => ended,
             };
-            has_ended.set(true);
+            end.cancel();
             ended
         };
         let downloading = async {
-            if let Err(error) = self.download_until(&has_ended, name, &tracker).await {
+            if let Err(error) = self.download_until(&end, name, &tracker).await {
                 eprintln!(
                     "Warning: the remaining results are downloaded at the end, since this failed: {error:#}"
                 );
@@ -318,14 +320,15 @@ impl Session<'_> {
 
     async fn download_until(
         &self,
-        has_ended: &Cell<bool>,
+        end: &CancellationToken,
         workflow: &str,
         tracker: &RefCell<Tracker>,
     ) -> Result<()> {
         // With --force, these are about to be replaced.
         let mut results = if self.args.force { Vec::new() } else { self.stored_results() };
-        while !has_ended.get() {
+        while !end.is_cancelled() {
             if tracker.borrow().batched.is_some() {
+                end.run_until_cancelled(sleep(POLL)).await;
                 self.follow_journals(workflow, tracker).await;
             }
             let succeeded = std::mem::take(&mut tracker.borrow_mut().succeeded);
@@ -335,7 +338,7 @@ impl Session<'_> {
             results
                 .extend(tasks.into_iter().filter_map(|(key, task)| Some((Some(task), self.cache.get(key)?))));
             match results.is_empty() {
-                true => tokio::time::sleep(POLL / 5).await,
+                true => _ = end.run_until_cancelled(sleep(POLL / 5)).await,
                 false => {
                     self.target
                         .download(&self.cache.store, &std::mem::take(&mut results), &self.state.downloads)
@@ -347,7 +350,6 @@ impl Session<'_> {
     }
 
     async fn follow_journals(&self, workflow: &str, tracker: &RefCell<Tracker>) {
-        tokio::time::sleep(POLL).await;
         let mut succeeded = Vec::new();
         // A journal may be out of reach for a while. An error that lasts is reported when the workflow has ended.
         _ = self.cache.read_journals(&mut succeeded).await;

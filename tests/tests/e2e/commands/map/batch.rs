@@ -86,6 +86,7 @@ line='[ {n} != 3 ] || [ ! -e /tmp/2 ] || sleep 1000; touch /tmp/{n}; hostname -i
 setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o out --batch 4 --param n=1..4 \
     -- sh -c "$line" > log 2>&1
 soon test -s out/n-2; cp -r out first
+lists 'pods -o yaml' 'tolerationSeconds: 0'
 "#;
 
 const CONTINUED: &str = r#"
