@@ -1,8 +1,8 @@
 //! Running tasks beside their input.
 //!
-//! A task goes to the node with room that holds the most of its input, if that is more than half. If such nodes are only
-//! busy, it lets the pods behind it go first. A node that has found no local task of a run for about as long as the
-//! transfer would take then accepts any.
+//! A task goes to the node with room that holds the most of its input. If all nodes that hold more than half are busy, it
+//! lets the pods behind it go first. A node that has found no local task of a run for about as long as the transfer would
+//! take then accepts any.
 
 use super::cluster::Machine;
 use super::demand::Demand;
@@ -105,26 +105,35 @@ impl Locality {
         if candidates.is_empty() || !pod.follows_its_input() {
             return Ok(());
         }
-        let is_preferred = |index: &usize| {
+        let held = |locality: &Self, index: &usize| {
             let machine = &machines[*index];
             // Pods without a request always fit, and would pile up beside their input.
             let cores = machine.offers.get("cpu").map_or(0, |millis| millis / 1000);
-            (pod.requests_cpu() || (machine.pods.len() as i64) < cores)
-                && filter::intolerable_preferences(pod.demand, machine) == 0
-                && self.is_local(pod.inputs, machine)
+            let is_suitable = (pod.requests_cpu() || (machine.pods.len() as i64) < cores)
+                && filter::intolerable_preferences(pod.demand, machine) == 0;
+            if is_suitable { locality.local_bytes(pod.inputs, machine) } else { 0 }
         };
-        let held = |index: &usize| self.local_bytes(pod.inputs, &machines[*index]);
-        if let Some(most) = candidates.iter().filter(|index| is_preferred(index)).map(held).max() {
-            candidates.retain(|index| is_preferred(index) && most - held(index) < MIN_BYTES);
-            return Ok(());
-        }
+        let holds_majority = |index: &usize| 2 * held(self, index) > pod.inputs.bytes();
         // A pod with a priority would later have to preempt those that overtake it.
-        if pod.demand.priority() > 0
-            || self.passed_over >= MAX_PASSED_OVER
-            || !crowded.iter().any(is_preferred)
-        {
-            return Ok(());
+        let may_wait = pod.demand.priority() <= 0 && self.passed_over < MAX_PASSED_OVER;
+        if may_wait && !candidates.iter().any(holds_majority) && crowded.iter().any(holds_majority) {
+            self.keep_idle(pod, machines, candidates, now)?;
         }
+        let most = candidates.iter().map(|index| held(self, index)).max().unwrap_or(0);
+        if 2 * most > MIN_BYTES {
+            candidates.retain(|index| most - held(self, index) < MIN_BYTES.min(most));
+        }
+        Ok(())
+    }
+
+    /// Keeps the nodes that have waited long enough for a local task.
+    fn keep_idle(
+        &mut self,
+        pod: &Applicant,
+        machines: &[Machine],
+        candidates: &mut Vec<usize>,
+        now: &Time,
+    ) -> Result<(), PassedOver> {
         let patience = MAX_WAIT.min(Duration::from_secs_f64(pod.inputs.bytes() as f64 / BYTES_PER_SECOND));
         candidates.retain(|index| {
             let idle = self.idle.entry((pod.share.clone(), machines[*index].name.clone()));

@@ -134,6 +134,19 @@ fn of_the_nodes_that_hold_most_files_of_a_task_it_gets_the_one_that_holds_all() 
 }
 
 #[test]
+fn a_task_whose_files_no_node_has_most_of_gets_the_node_that_has_more_than_the_others() {
+    for best in ["a", "b", "c"] {
+        let mut lab = Lab::new();
+        for (index, holder) in ["a", "b", "c", best].into_iter().enumerate() {
+            lab.store("pv", format!("in/{index}").as_bytes(), &[holder]);
+        }
+        let task = lab.task("task", |_| ());
+        lab.run_after(0);
+        assert_eq!(lab.places(&[&task]), best);
+    }
+}
+
+#[test]
 fn a_task_waits_briefly_for_its_holder_and_lets_local_tasks_go_first() {
     let mut lab = Lab::new();
     let [first, second, third, fourth, local] = [("1", "a"), ("2", "a"), ("3", "a"), ("4", "a"), ("5", "b")]

@@ -3,7 +3,7 @@
 use crate::map::MapArgs;
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_sched::scheduler::quantity;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_TASKS: usize = 10_000;
 /// Of `auto`. More would save less than 1 % of the containers' cost.
@@ -42,7 +42,16 @@ impl Size {
         let is_off = |name: &String| nodes.iter().all(|node| node.name != *name || !node.ready);
         let mut order = order_by_holder(holders, &places, size);
         // Inputs whose nodes are all off come last, so that they hold up few others. A batch waits for its last input.
-        order.sort_by_cached_key(|task| !holders[*task].is_empty() && holders[*task].iter().all(is_off));
+        let is_unreachable = |task: &usize| !holders[*task].is_empty() && holders[*task].iter().all(is_off);
+        order.sort_by_cached_key(is_unreachable);
+        for batch in order.chunks_mut(size) {
+            let mut counts = BTreeMap::<_, usize>::new();
+            batch.iter().for_each(|task| *counts.entry(&holders[*task]).or_default() += 1);
+            // A batch that loses its node goes on beside most of its inputs, so it reads the others first.
+            batch.sort_by_cached_key(|task| {
+                (is_unreachable(task), holders[*task].is_empty(), counts[&holders[*task]])
+            });
+        }
         order.chunks(size).map(<[_]>::to_vec).collect()
     }
 
@@ -158,6 +167,12 @@ mod tests {
         let nodes = [node("a", 1), node("b", 2), node("c", 1)];
         assert_eq!(divided(2, &nodes, "ac ab ac ac ab ab ab ab"), [[1, 4], [5, 6], [0, 2], [7, 3]]);
         assert_eq!(divided(2, &nodes, "c b a c a b"), [[1, 5], [2, 4], [0, 3]]);
+    }
+
+    #[test]
+    fn a_batch_ends_with_the_inputs_whose_other_holder_would_take_it_over() {
+        let nodes = [node("a", 1), node("b", 0), node("c", 0)];
+        assert_eq!(divided(6, &nodes, "ab - ab ac ab ac"), [[3, 5, 0, 2, 4, 1]]);
     }
 
     #[test]
