@@ -96,8 +96,11 @@ impl<'a> Cache<'a> {
                 End::Stored => Ok(record.took),
                 End::Failed(failure) => Err(failure),
             };
-            succeeded.extend(outcome.is_ok().then(|| record.key.clone()));
-            self.outcomes.borrow_mut().entry(workflow).or_default().insert(record.key, outcome);
+            let is_ok = outcome.is_ok();
+            let earlier =
+                self.outcomes.borrow_mut().entry(workflow).or_default().insert(record.key.clone(), outcome);
+            // A journal may repeat a line.
+            succeeded.extend((is_ok && !matches!(earlier, Some(Ok(_)))).then_some(record.key));
         };
         self.batches.read_new(take).await
     }
