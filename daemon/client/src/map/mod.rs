@@ -6,7 +6,7 @@
 //! | The command line, lists and tables | `args`, `command`, `inputs`, `params`, `table`, `grid`, `includes` |
 //! | Tasks and their keys | `image`, `digest`, `plan` |
 //! | Stored and local results | `store`, `cache`, `results`, `origins` |
-//! | Submitting | `preflight`, `stopping`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
+//! | Submitting | `preflight`, `related`, `stopping`, `lock`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
 //! | Following | `follow`, `tracker`, `progress`, `waiting`, `history`, `report` |
 //!
 //! `session` puts them in order.
@@ -22,6 +22,7 @@ mod history;
 mod image;
 mod includes;
 mod inputs;
+mod lock;
 mod origins;
 mod params;
 mod plan;
@@ -29,6 +30,7 @@ mod pod;
 mod preflight;
 mod prepare;
 mod progress;
+mod related;
 mod report;
 mod results;
 mod secrets;
@@ -54,6 +56,7 @@ use command::Command;
 use gaggle_model::format::yaml;
 use grid::Item;
 use image::Image;
+use lock::Lock;
 use plan::{Environment, Plan};
 use preflight::Preflight;
 use results::Target;
@@ -96,6 +99,7 @@ pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
         target: &target,
         secrets: &secrets,
         cache,
+        lock: Lock::new(client),
         state: SessionState::default(),
     };
     let ended = interrupts.allow(session.run()).await;

@@ -5,27 +5,28 @@ use super::cache::Cache;
 use super::follow::{Follower, terminate};
 use super::history::History;
 use super::inputs::Source;
+use super::lock::Lock;
 use super::plan::{Plan, Task};
 use super::preflight::{self, Preflight, has_quorum, require_quorum};
 use super::prepare::{Prepared, Preparer};
+use super::related::{self, Related};
 use super::report::Report;
 use super::results::{Delivery, Target};
 use super::secrets::{self, Secrets};
 use super::store::NewInputs;
 use super::tracker::{Counts, Tracker};
-use super::workflow::{self, LABEL};
-use super::{MapArgs, origins, stopping};
+use super::{MapArgs, origins, stopping, workflow};
 use crate::connection::RequestError;
 use crate::target::Query;
 use crate::volume::Progress;
-use crate::workflow::client::{Client, WORKFLOWS};
+use crate::workflow::client::Client;
 use crate::workflow::watch::{POLL, is_finished};
 use crate::workflow::{say, text};
 use anyhow::Result;
 use indicatif::ProgressDrawTarget;
 use serde_json::Value;
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use tokio::time::sleep;
@@ -42,12 +43,15 @@ pub struct Session<'a> {
     pub target: &'a Target,
     pub secrets: &'a Secrets,
     pub cache: Cache<'a>,
+    pub lock: Lock<'a>,
     pub state: SessionState,
 }
 
 pub struct SessionState {
     /// The unfinished workflow that this process has submitted, or is about to.
     own: RefCell<Option<String>>,
+    /// The related workflows whose results have been taken into account.
+    known: RefCell<HashSet<String>>,
     history: RefCell<History>,
     downloads: Progress,
 }
@@ -57,7 +61,7 @@ impl Default for SessionState {
         let downloads = Progress::new(0);
         // While tasks run, their own bar has the line.
         downloads.bar.set_draw_target(ProgressDrawTarget::hidden());
-        Self { own: RefCell::default(), history: RefCell::default(), downloads }
+        Self { own: RefCell::default(), known: RefCell::default(), history: RefCell::default(), downloads }
     }
 }
 
@@ -79,6 +83,7 @@ impl Session<'_> {
 
     /// After Ctrl-C: stops what this process has started.
     pub async fn stop(&self) -> Result<()> {
+        self.lock.release().await;
         let Some(name) = self.state.own.take() else { return Ok(()) };
         match terminate(self.client, &name).await {
             Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => return Ok(()),
@@ -111,28 +116,18 @@ impl Session<'_> {
         self.plan.tasks.iter().filter_map(|task| Some((Some(task), self.cache.result_of(task)?))).collect()
     }
 
-    /// Follows the workflows that are at work on these tasks. Two must not work on one key at the same time.
+    async fn related(&self) -> Result<Vec<Related>> {
+        related::list(self.client, &self.args.volume, self.plan, &self.cache).await
+    }
+
+    /// Follows the workflows that are at work on these tasks.
     async fn attach(&self) -> Result<ControlFlow<()>> {
-        let reduce = self.cache.reduce("").map(|reduce| reduce.key);
-        let is_ours = |key: &str| self.plan.task(key).is_some() || Some(key) == reduce.as_deref();
-        let query = Query::default().with("labelSelector", format!("{LABEL}={}", self.args.volume));
-        for workflow in self.client.list(WORKFLOWS, query).await? {
-            let name = text(&workflow["metadata"]["name"]);
-            let has_batches = workflow::has_batches_of(&workflow, self.plan);
-            let members = match has_batches && !is_finished(&workflow) {
-                true => Some(self.cache.batches.members(name).await?),
-                false => None,
-            };
-            let is_related = match &members {
-                Some(members) => members.iter().flatten().any(|key| is_ours(key)),
-                None => has_batches || workflow::keys(&workflow).any(is_ours),
-            };
-            if !is_related {
-                continue;
-            } else if is_finished(&workflow) {
+        for Related { name, workflow, members } in self.related().await? {
+            self.state.known.borrow_mut().insert(name.clone());
+            if is_finished(&workflow) {
                 // One that was detached has nobody else to do this.
                 if workflow::has_secret(&workflow) && has_quorum(self.client).await? {
-                    secrets::delete(self.client, name).await?;
+                    secrets::delete(self.client, &name).await?;
                 }
                 continue;
             }
@@ -218,7 +213,13 @@ impl Session<'_> {
                 rest.send().await?;
                 None
             };
-            let created = self.submit(&name, workflow).await?;
+            let Some(created) = self.submit(&name, workflow).await? else {
+                if self.attach().await?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+                is_checked = false;
+                continue;
+            };
             let then = match open.len() - tasks.len() {
                 0 => reduce.map_or("", |_| ", then --reduce").to_owned(),
                 more => format!("; {more} more do not fit one workflow, and follow it"),
@@ -240,15 +241,26 @@ impl Session<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    async fn submit(&self, name: &str, mut workflow: Value) -> Result<Value> {
+    /// `None` if another command has submitted some of the tasks since [`Self::attach`].
+    async fn submit(&self, name: &str, mut workflow: Value) -> Result<Option<Value>> {
         workflow["metadata"]["name"] = name.into();
-        self.state.own.replace(Some(name.into()));
-        let created = self.client.create(&workflow, Query::default()).await?;
+        let created = async {
+            self.lock.acquire().await?;
+            if self.related().await?.iter().any(|other| !self.state.known.borrow().contains(&other.name)) {
+                return Ok(None);
+            }
+            self.state.known.borrow_mut().insert(name.into());
+            self.state.own.replace(Some(name.into()));
+            anyhow::Ok(Some(self.client.create(&workflow, Query::default()).await?))
+        };
+        let created = created.await;
+        self.lock.release().await;
+        let Some(created) = created? else { return Ok(None) };
         if let Err(error) = self.secrets.create(self.client, &created).await {
             self.stop().await?;
             return Err(error);
         }
-        Ok(created)
+        Ok(Some(created))
     }
 
     /// How many more tasks may fail.

@@ -135,6 +135,19 @@ ok map -o other --param n=1 -- echo {n}; never_says 'a stopped run'
 hang; release; soon says 'workflow map-'; interrupt
 "#;
 
+/// Both commands have found no related workflow by the time that they wait for the lock.
+const AT_ONCE: &str = r#"
+for options in '' '--batch 1'; do
+    kubectl create -f - <<< '{"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "gaggle-map-submit"}}'
+    run() { map -o $1 $options --param n=1,2 -- sh -c "echo $options {n}; head -c8 /dev/urandom" > $1.log 2>&1; }
+    start -o out --param n=7 -- echo {n}; soon says 'waiting for another'; interrupt; lists leases gaggle-map-submit
+    before=$(pods); rm -f ?.log; run a & a=$!; run b & b=$!
+    for log in a.log b.log; do soon grep 'waiting for another' $log; done
+    kubectl delete lease gaggle-map-submit; wait $a; wait $b; cat ?.log
+    [ $(pods) = $((before + 2)) ]; [ -s a/n-2 ]; diff -r a b; no lists leases gaggle-map-submit
+done
+"#;
+
 /// Only d1 ever had the first build under its tag, so d2 must fetch it by its id.
 const REBUILT: &str = r#"
 docker create --name cal busybox
@@ -177,6 +190,7 @@ pub fn results_are_what_their_keys_say(bench: &Bench) -> Result<()> {
         ("working", WORKING_DIRECTORY),
         ("parameters", PARAMETERS),
         ("rebuilt", REBUILT),
+        ("once", AT_ONCE),
     ];
     run(bench.desktop(1), &named)
 }

@@ -95,6 +95,18 @@ done
 [ -z "$(ls out)" ]
 "#;
 
+/// A command was killed while it held the lock. Then a user who may not take the lock.
+const LOCK: &str = r#"
+gaggle apply -f - <<< '{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: gaggle-map-submit}}'
+ok gaggle map --image tool:1 -o out --param n=1 -- echo {n}; says 'waiting for another' '1 done'
+gaggle apply -f - <<END
+{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: no-leases},
+ rules: [{apiGroups: ["", argoproj.io], resources: ["*"], verbs: ["*"]}]}
+END
+gaggle kubeconfig --user ben --role no-leases -n default > ben
+ok gaggle --kubeconfig ben map --image tool:1 -o out --param n=2 -- echo {n}; says 'it has no lock' '1 done'
+"#;
+
 /// No node has the image at first. Its build must be known before the first run, or the second would repeat it.
 const PULLED: &str = r#"
 echo 1 > f
@@ -136,6 +148,9 @@ fn full_map_detaches_stops_and_pulls() {
             registry.address(),
             socket.display()
         );
-        scripts(node, &[("detached", DETACHED), ("pulled", &pulled), ("interrupted", INTERRUPTED)])
+        scripts(
+            node,
+            &[("detached", DETACHED), ("lock", LOCK), ("pulled", &pulled), ("interrupted", INTERRUPTED)],
+        )
     });
 }
