@@ -3,6 +3,9 @@
 use crate::pods::{ByteStream, PodRef};
 use std::path::PathBuf;
 
+/// The reason of the Event of a pod that waits, in a read, for nodes that are off.
+pub const INPUT_OFFLINE: &str = "InputOffline";
+
 /// Why a pod's writes are not all committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DrainError {

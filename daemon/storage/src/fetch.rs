@@ -1,23 +1,26 @@
 //! Fetching a piece, or a part of one, from whichever node has it.
 
-use crate::Storage;
 use crate::blobs::{PATIENCE, RETRY_AFTER};
 use crate::outline::Outline;
 use crate::packs::SMALL_BYTES;
 use crate::partial::{Located, Partial};
 use crate::storage::blocking;
+use crate::{Peer, Storage};
 use gaggle_sched::storage::{Error, Hash, NodeId};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-/// Repeats a read while its holders are away.
-async fn retried<T, F: Future<Output = Result<T, Error>>>(attempt: impl Fn() -> F) -> Result<T, Error> {
+/// Repeats a read while its holders are away, for as long as `patience` says after each failure.
+async fn retried<T, F: Future<Output = Result<T, Error>>>(
+    mut patience: impl FnMut() -> Duration,
+    attempt: impl Fn() -> F,
+) -> Result<T, Error> {
     let since = Instant::now();
     loop {
         match attempt().await {
-            Err(Error::Io(_)) if since.elapsed() < PATIENCE => tokio::time::sleep(RETRY_AFTER).await,
+            Err(Error::Io(_)) if since.elapsed() < patience() => tokio::time::sleep(RETRY_AFTER).await,
             done => return done,
         }
     }
@@ -34,13 +37,16 @@ impl Storage {
 
     /// A local file with the piece's verified content. The cache may evict it later.
     pub(crate) async fn fetch_piece(&self, hash: Hash) -> Result<PathBuf, Error> {
-        retried(|| async {
-            let _turn = self.transfers.turn(hash).await;
-            match self.local_piece(hash).await {
-                Ok(path) => Ok(path),
-                Err(_) => self.download(hash).await,
-            }
-        })
+        retried(
+            || PATIENCE,
+            || async {
+                let _turn = self.transfers.turn(hash).await;
+                match self.local_piece(hash).await {
+                    Ok(path) => Ok(path),
+                    Err(_) => self.download(hash).await,
+                }
+            },
+        )
         .await
     }
 
@@ -50,6 +56,7 @@ impl Storage {
         hash: Hash,
         size: u32,
         range: Range<u32>,
+        patience: impl FnMut() -> Duration,
     ) -> Result<Located, Error> {
         if range.is_empty() || range.end > size {
             return Err(Error::Io(format!("a piece of {size} bytes has no range {range:?}")));
@@ -58,7 +65,7 @@ impl Storage {
         if let Some(present) = self.disk.partials.locate(hash, &range) {
             return Ok(present);
         }
-        retried(|| self.try_fetch_range(hash, size, &range)).await
+        retried(patience, || self.try_fetch_range(hash, size, &range)).await
     }
 
     async fn try_fetch_range(&self, hash: Hash, size: u32, range: &Range<u32>) -> Result<Located, Error> {
@@ -107,6 +114,15 @@ impl Storage {
     ) -> Result<(), Error> {
         let bytes = self.range_from(node, hash, partial.bytes_of(&blocks)).await?;
         blocking(move || partial.add(blocks, &bytes)).await
+    }
+
+    /// The names of the piece's recorded holders, if there are any and none is reachable.
+    pub(crate) fn holders_if_off(&self, hash: Hash) -> Option<Vec<String>> {
+        let holders = self.read(|records| records.holders(hash))?;
+        let mut peers = self.config.cluster.peers();
+        peers.retain(|peer| holders.contains(&peer.id));
+        let are_off = !peers.is_empty() && !peers.iter().any(Peer::is_reachable);
+        are_off.then(|| peers.into_iter().map(|peer| peer.name).collect())
     }
 
     /// Asks the piece's holders in random order, until one succeeds.

@@ -1,7 +1,7 @@
 //! Whole files as byte streams, for users of a volume that have no mount.
 
 use crate::Storage;
-use crate::blobs::{Payload, Room, seed_of, small_pieces};
+use crate::blobs::{PATIENCE, Payload, Room, seed_of, small_pieces};
 use crate::disk::{CHUNK_BYTES, Received, unless_silent};
 use crate::packs::{SMALL_BYTES, hash_of};
 use crate::storage::{blocking, new_ino};
@@ -190,7 +190,10 @@ impl Storage {
             Extent::Inline(bytes) => Box::new(Cursor::new(bytes[within.start as usize..].to_vec())),
             Extent::Zeros(_) => Box::new(tokio::io::repeat(0)),
             Extent::Piece(hash, size) => loop {
-                let path = self.fetch_range(hash, size, within.start as u32..within.end as u32).await?.path;
+                let path = self
+                    .fetch_range(hash, size, within.start as u32..within.end as u32, || PATIENCE)
+                    .await?
+                    .path;
                 let file = blocking(move || {
                     let mut file = File::open(path)?;
                     file.seek(SeekFrom::Start(within.start)).map(|_| file)

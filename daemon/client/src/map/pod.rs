@@ -9,6 +9,7 @@ use super::store::{BATCHES, DONE, INCLUDES, INPUTS, OUTPUT, TASKS};
 use crate::duration::whole_seconds;
 use gaggle_sched::images::{PINS, Pins};
 use gaggle_sched::required_paths::REQUIRE;
+use gaggle_sched::scheduler::READS;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
@@ -265,6 +266,8 @@ fn complete(
         let pins = Pins::from([(args.image.clone(), environment.image.builds.clone())]);
         pod.annotations[PINS] = json!(pins).to_string().into();
     }
+    // With this annotation, reads of included files and of results also wait for nodes that are off.
+    pod.annotations[READS] = "".into();
     pod.container["command"] = command;
     pod.container["args"] = arguments;
     pod.container["volumeMounts"] = pod.mounts.into();

@@ -8,10 +8,13 @@ use super::workflow;
 use crate::connection::JSON;
 use crate::target::Query;
 use crate::workflow::client::{Client, WORKFLOWS};
-use crate::workflow::{items, text};
+use crate::workflow::items;
 use anyhow::Result;
 use gaggle_base::capacity::NodeCapacity;
+use gaggle_base::storage::INPUT_OFFLINE;
 use gaggle_sched::scheduler::NOT_THERE_YET;
+use k8s_openapi::api::core::v1::Event;
+use serde::Deserialize;
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
@@ -33,6 +36,8 @@ pub struct Waiting<'a> {
     told: HashSet<String>,
     /// The reasons of the last inquiry, by topic.
     details: BTreeMap<String, String>,
+    /// The UIDs of the Events that have been printed.
+    shown_events: HashSet<Option<String>>,
 }
 
 /// The scheduler's message without the part that only repeats it.
@@ -50,6 +55,7 @@ impl<'a> Waiting<'a> {
             inquired: None,
             told: HashSet::new(),
             details: BTreeMap::new(),
+            shown_events: HashSet::new(),
         }
     }
 
@@ -72,6 +78,9 @@ impl<'a> Waiting<'a> {
                     format!("waiting for node {node}, which does not answer: it has {}", names.join(", "));
                 reasons.insert(format!("node {node}"), why);
             }
+        }
+        if nodes.iter().any(|node| !node.ready) {
+            self.explain_reads(open, display).await?;
         }
         let is_stalled = self.active.elapsed() > STALL;
         if !preflight::has_quorum(self.client).await? {
@@ -106,6 +115,30 @@ impl<'a> Waiting<'a> {
         Ok(())
     }
 
+    /// Names the running tasks that wait in a read.
+    async fn explain_reads(&mut self, open: &[(String, Attempt)], display: &Display<'_>) -> Result<()> {
+        for event in self.events(format!("reason={INPUT_OFFLINE}")).await? {
+            let pod = event.involved_object.name.unwrap_or_default();
+            if let Some((key, _)) = open.iter().find(|(_, attempt)| attempt.pod == pod)
+                && self.shown_events.insert(event.metadata.uid)
+            {
+                display.say(&format!(
+                    "waiting in {}: {}",
+                    display.name(key),
+                    event.message.unwrap_or_default()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    async fn events(&self, selector: String) -> Result<Vec<Event>> {
+        let query = Query::default().with("fieldSelector", selector);
+        let path = query.on(&format!("/api/v1/namespaces/{}/events", self.client.namespace));
+        let events = self.client.connection.get(&path, JSON).await?;
+        items(&events["items"]).iter().map(|event| Ok(Event::deserialize(event)?)).collect()
+    }
+
     async fn starting(&self, attempts: impl Iterator<Item = &Attempt>) -> Result<BTreeMap<String, String>> {
         let mut reasons = BTreeMap::new();
         for Attempt { pod, node, stage, .. } in attempts {
@@ -118,11 +151,8 @@ impl<'a> Waiting<'a> {
                 reasons.insert(format!("start on {node}"), format!("waiting on node {node}: {advice}{why}"));
                 continue;
             }
-            let query = Query::default().with("fieldSelector", format!("involvedObject.name={pod}"));
-            let path = query.on(&format!("/api/v1/namespaces/{}/events", self.client.namespace));
-            let events = self.client.connection.get(&path, JSON).await?;
-            let has =
-                |reason: &str| items(&events["items"]).iter().any(|event| text(&event["reason"]) == reason);
+            let events = self.events(format!("involvedObject.name={pod}")).await?;
+            let has = |reason: &str| events.iter().any(|event| event.reason.as_deref() == Some(reason));
             if has("Pulling") && !has("Pulled") {
                 reasons.insert(
                     format!("image on {node}"),

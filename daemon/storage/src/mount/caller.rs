@@ -4,6 +4,9 @@
 //! interrupts do not solve this: they come for harmless signals too, where EINTR for an operation that still completes
 //! would mislead the program, and they do not cover the `flush` of an exiting process.
 
+use nix::errno::Errno;
+use nix::sys::signal::kill;
+use nix::unistd::Pid;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -70,6 +73,24 @@ pub async fn unless_dying<T: Send + 'static>(
     while_alive(pid, work).await.map_err(tokio::spawn).ok()
 }
 
+/// Cancels `work` and returns `None` if the thread `pid` dies or is gone. The kernel's read-ahead outlives its process,
+/// and a mount has only a few such requests at a time.
+pub async fn while_wanted<T>(pid: u32, work: impl Future<Output = T>) -> Option<T> {
+    let gone = async {
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            if kill(Pid::from_raw(pid as i32), None) == Err(Errno::ESRCH) {
+                return;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        done = while_alive(pid, work) => done.ok(),
+        () = gone => None,
+    }
+}
+
 /// The number of a pod's changes, on any of its volumes, that go on after their processes have ended.
 #[derive(Clone, Default)]
 pub struct Abandoned(Arc<watch::Sender<usize>>);
@@ -121,5 +142,14 @@ mod tests {
         assert_eq!(fate_in(&stat(0x40_0404, 0)), Fate::Killed);
         assert_eq!(fate_in(&stat(0x40_0000, 1 << 8)), Fate::Killed);
         assert_eq!(fate_in(""), Fate::Running);
+    }
+
+    #[tokio::test]
+    async fn a_read_is_cancelled_only_when_its_process_is_gone() {
+        let mut child = std::process::Command::new("true").spawn().unwrap();
+        child.wait().unwrap();
+        let slow = || tokio::time::sleep(3 * CHECK_EVERY);
+        let ends = [child.id(), std::process::id(), 0].map(|pid| while_wanted(pid, slow()));
+        assert_eq!(futures::future::join_all(ends).await, [None, Some(()), Some(())]);
     }
 }

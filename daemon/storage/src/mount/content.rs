@@ -3,7 +3,7 @@
 use super::ahead::ReadAhead;
 use super::client::Client;
 use super::layout::{self, Ranges};
-use super::protocol::Query;
+use super::protocol::{Location, Notice, Query};
 use crate::files::PIPELINE;
 use crate::packs::{SMALL_BYTES, hash_of};
 use crate::partial::Located;
@@ -16,7 +16,7 @@ use std::io::{self, IoSliceMut, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tempfile::{NamedTempFile, TempPath};
 use tokio::task::{JoinHandle, block_in_place};
 
@@ -29,6 +29,8 @@ const MAX_PACKED_BYTES: usize = 1 << 20;
 const MAX_READ_AHEAD: usize = 16;
 /// A join is given up if its pieces cannot be read within this time.
 const JOIN_WITHIN: Duration = Duration::from_secs(5);
+/// Events expire, so that of a waiting read is repeated.
+const REPORT_WAIT_EVERY: Duration = Duration::from_secs(600);
 
 enum Data {
     Stored(Extent),
@@ -155,13 +157,14 @@ impl Content {
                 && !self.located.get(&hash).is_some_and(|found| found.covers(&range))
             {
                 let client = self.client.clone();
-                tokio::spawn(async move { client.ask::<Located>(Query::Locate(hash, size, range)).await });
+                tokio::spawn(async move { client.ask::<Location>(Query::Locate(hash, size, range)).await });
             }
         }
     }
 
     /// A file that has this range of a piece.
     async fn open_piece(&mut self, hash: Hash, size: u32, range: Range<u32>) -> Result<File, Error> {
+        let mut reported: Option<Instant> = None;
         loop {
             let found = self.located.get(&hash).filter(|found| found.covers(&range));
             match found.map(|found| File::open(&found.path)) {
@@ -170,7 +173,14 @@ impl Content {
                 Some(opened) => return Ok(opened?),
                 None => {}
             }
-            self.located.insert(hash, self.client.ask(Query::Locate(hash, size, range.clone())).await?);
+            match self.client.ask(Query::Locate(hash, size, range.clone())).await? {
+                Location::Found(found) => _ = self.located.insert(hash, found),
+                Location::Awaited(_) if reported.is_some_and(|at| at.elapsed() < REPORT_WAIT_EVERY) => {}
+                Location::Awaited(nodes) => {
+                    reported = Some(Instant::now());
+                    self.client.notify(Notice::Waiting(self.ino, nodes));
+                }
+            }
         }
     }
 

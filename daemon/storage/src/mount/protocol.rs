@@ -3,6 +3,7 @@
 //! A mount process outlives an upgrade of the daemon. Add variants freely; for any other change, serve a socket with
 //! the next number beside the old one.
 
+use crate::partial::Located;
 use gaggle_base::pods::PodRef;
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{FileOp, Hash, Ino, Inode, Lock, Name, Operation, Session};
@@ -81,6 +82,13 @@ pub enum Source {
     Leader,
 }
 
+#[derive(Serialize, Deserialize)]
+pub enum Location {
+    Found(Located),
+    /// The pod waits for one of these nodes, which are off. Ask again.
+    Awaited(Vec<String>),
+}
+
 /// What a pod's owner should know.
 #[derive(Serialize, Deserialize)]
 pub enum Notice {
@@ -90,6 +98,8 @@ pub enum Notice {
     NoHardLinks,
     /// The mount accepts no more changes, for this reason.
     Blocked(String),
+    /// A read of this file waits for one of these nodes.
+    Waiting(Ino, Vec<String>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -106,7 +116,7 @@ pub enum Query {
     Durability,
     /// Checks that the volume has room for so many more bytes and the disk for a piece. Answered with the free bytes.
     Room(u64),
-    /// A range within a piece of this size. Answered with `Located`.
+    /// A range within a piece of this size. Answered with [`Location`].
     Locate(Hash, u32, Range<u32>),
     /// Stores the scratch file of this name as a piece of the file. Answered with its hash.
     StorePiece(Ino, String),

@@ -1,13 +1,15 @@
 //! The daemon's answers to the mount process.
 
-use super::protocol::{Call, Described, Notice, PAGE, Query, Reserved, SCRATCH, Source};
+use super::protocol::{Call, Described, Location, Notice, PAGE, Query, Reserved, SCRATCH, Source};
 use super::socket::Stream;
 use crate::Storage;
-use crate::blobs::{Payload, Room, seed_of, small_pieces};
+use crate::blobs::{PATIENCE, Payload, Room, seed_of, small_pieces};
 use crate::disk::{Disk, hash_file};
 use crate::peers::FRAME_BYTES;
 use crate::storage::{blocking, new_ino};
+use gaggle_base::storage::INPUT_OFFLINE;
 use gaggle_base::wire::{read_frame, write_frame};
+use gaggle_sched::scheduler::READS;
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{
     Durability, Error, Extent, FileOp, Hash, Ino, Inode, Kind, Lock, Name, NodeId, Operation, Outcome,
@@ -16,6 +18,7 @@ use gaggle_sched::storage::{
 use serde::Serialize;
 use serde_bytes::ByteBuf;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +26,8 @@ use std::time::Duration;
 const JOIN_WITHIN: Duration = Duration::from_secs(5);
 /// A mount that still waits for a lock asks again after this time.
 const AWAIT_UNLOCK: Duration = Duration::from_secs(5);
+/// A pod that waits for a piece's nodes is told so after this time.
+const REPORT_OFFLINE_AFTER: Duration = Duration::from_secs(3);
 
 pub async fn serve(storage: Arc<Storage>, mut stream: Stream) -> io::Result<()> {
     loop {
@@ -61,9 +66,7 @@ impl Mount<'_> {
             }
             Query::Durability => self.answer(to, Ok(self.durability())).await,
             Query::Room(bytes) => self.answer(to, self.room(bytes).await).await,
-            Query::Locate(hash, size, range) => {
-                self.answer(to, storage.fetch_range(hash, size, range).await).await
-            }
+            Query::Locate(hash, size, range) => self.answer(to, self.locate(hash, size, range).await).await,
             Query::StorePiece(ino, name) => self.answer(to, self.store_piece(ino, &name).await).await,
             Query::StoreSmall(ino, pieces) => self.answer(to, self.store_small(ino, pieces).await).await,
             Query::Reserve { mount, ino, parent, name, lease } => {
@@ -160,6 +163,28 @@ impl Mount<'_> {
             self.storage.catch_up().await;
         }
         self.read(|tree| tree.directory(ino).map(|_| tree.entries(ino, after).take(PAGE).collect()))
+    }
+
+    /// A pod that names its inputs waits for their nodes. A program may take `EIO` for the end of the file.
+    async fn locate(&self, hash: Hash, size: u32, range: Range<u32>) -> Result<Location, Error> {
+        let mut awaited = None;
+        let patience = || {
+            awaited = self.storage.holders_if_off(hash).filter(|_| self.names_its_inputs());
+            if awaited.is_some() { REPORT_OFFLINE_AFTER } else { PATIENCE }
+        };
+        match self.storage.fetch_range(hash, size, range, patience).await {
+            Err(error @ Error::Io(_)) => awaited.map(Location::Awaited).ok_or(error),
+            fetched => fetched.map(Location::Found),
+        }
+    }
+
+    /// False once the pod has ended, so that no read outlasts it for long.
+    fn names_its_inputs(&self) -> bool {
+        self.storage.config.view.read(|store| {
+            store.get(&self.pod).is_some_and(|pod| {
+                pod.annotation(READS).is_some() && !matches!(pod.phase(), "Succeeded" | "Failed")
+            })
+        })
     }
 
     fn durability(&self) -> Durability {
@@ -278,6 +303,10 @@ impl Mount<'_> {
                     "a file could not be saved ({why}); until the pod is replaced, it can only read and remove files"
                 ),
             ),
+            Notice::Waiting(ino, nodes) => {
+                let name = self.name_of(ino).unwrap_or_else(|| "a file".into());
+                (INPUT_OFFLINE, format!("{name} is on nodes that are off: switch on {}", nodes.join(" or ")))
+            }
         };
         self.storage.warn(&self.pod, reason, message);
     }

@@ -2,7 +2,7 @@
 
 use super::FileSystem;
 use super::convert::{attr, attributes_of, errno, file_type, lock_response, name_of, new_inode};
-use crate::mount::caller::{Fate, fate};
+use crate::mount::caller::{Fate, fate, while_wanted};
 use crate::mount::file::{OpenFile, Position};
 use crate::mount::outbox::Urgency;
 use crate::mount::protocol::{Described, Query, Source};
@@ -224,9 +224,8 @@ impl AsyncFilesystem for FileSystem {
         _: Option<LockOwner>,
     ) -> Result<ReadResponse> {
         let file = self.handle(handle)?.file;
-        self.run(context, ino, |_| async move { file.state.lock().await.read(offset, size).await })
-            .await
-            .map(ReadResponse::new)
+        let read = async { file.state.lock().await.read(offset, size).await };
+        self.answer(context, ino, while_wanted(context.pid(), read).await).map(ReadResponse::new)
     }
 
     async fn write(

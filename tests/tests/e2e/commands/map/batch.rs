@@ -2,7 +2,7 @@
 
 use super::cases::run;
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, on_bench};
+use gaggle_tests::bench::{Bench, Desktop, on_bench};
 
 /// Small and large inputs, and results that are packed and stored, with names that a shell could misread.
 const SAME_RESULTS: &str = r#"
@@ -89,24 +89,75 @@ soon test -s out/n-2; cp -r out first
 lists 'pods -o yaml' 'tolerationSeconds: 0'
 "#;
 
+/// Until its connection times out, a dead node would hold up every question about images, such as the last of a run.
 const CONTINUED: &str = r#"
+soon lists 'node d3' NotReady; exits 1 gaggle image rm absent:1; says 'd3 may still have'; never_says 'd3 keeps'
 kubectl uncordon d1 d2
 soon test -s code || soon test -s code || soon test -s code; cp log ~/said; cat log; is 0 code
-says '4 done' 'unfinished tasks started again (on d3: '
+says '4 done' 'unfinished tasks started again (on d3: '; grep 'download: 4 copied .*, 0 already' log
 cmp out/n-1 first/n-1; cmp out/n-2 first/n-2; no cmp out/n-2 out/n-3; cmp out/n-3 out/n-4
 name=$(grep -o 'map-[a-z0-9]*' log | head -1); gaggle volume get gaggle-map:batches all
 [ "$(cat $(find all -path "*/$name/*.journal") | grep : | sort -u | wc -l)" = 4 ]
 "#;
 
-/// d3 is off, and has the only copy of an input in the middle of a batch.
-const UNREACHABLE_INPUT: &str = r#"
+/// Leaves the only copy of the file named in `lone` on d3, which is off.
+const LONE_COPY: &str = r#"
 lone=$(grep -F '"holders":["d1","d3"]' listing | tail -n 1)
 rm $GAGGLE_DATA_DIR/storage/pieces/$(grep -oE '[0-9a-f]{64}' <<< "$lone")
 is_noticed() { gaggle volume check data | grep '1 unreadable'; }; soon is_noticed
-name=$(cut -d '"' -f 4 <<< "$lone"); others=($(ls f?? | grep -vx $name))
+cut -d '"' -f 4 <<< "$lone" > lone
+"#;
+
+/// That file is an input in the middle of a batch.
+const UNREACHABLE_INPUT: &str = r#"
+name=$(cat lone); others=($(ls f?? | grep -vx $name))
 start -o waits --batch 48 $(printf 'data:%s ' ${others[@]::20} $name ${others[@]:20}) -- md5sum {input}
 soon says "$name is on nodes that are off: switch on d3"; interrupt
 "#;
+
+/// The scheduler does not know that the task reads that file. After a read error, `wc` would still succeed.
+const WAITING_READ: &str = r#"
+name=$(cat lone); other=$(ls f?? | grep -vxm1 $name)
+setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o counted --batch 2 data:$other \
+    -- sh -c "test -s {input}; cat /gaggle/volumes/data/$name | wc -c" > log 2>&1
+soon grep -F "waiting in batch-1: \"$name\" is on nodes that are off: switch on d3" log
+"#;
+
+const FINISHED_READ: &str = r#"
+soon test -s code || soon test -s code; cat log; is 0 code; is 1048576 counted/*
+"#;
+
+/// More tasks time out in a read than a mount has background requests. Only a pod without the annotation gets an error.
+const LONG_OUTAGE: &str = r#"
+name=$(cat lone); other=$(ls f?? | grep -vxm1 $name)
+gaggle apply -f - <<END
+{apiVersion: v1, kind: Pod, metadata: {name: plain}, spec: {restartPolicy: Never,
+ containers: [{name: main, image: busybox, command: [cat, /data/$name], volumeMounts: [{name: data, mountPath: /data}]}],
+ volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}
+END
+exits 1 map -o late --batch 30 --timeout 2 data:$other --param n=0..20 -- sh -c \
+    "[ {n} = 20 ] || dd if=/gaggle/volumes/data/$name of=/dev/null bs=32k skip={n}; [ {n} = 20 ] && md5sum {input}"
+says '1 done, 0 up to date, 20 failed' 'timed out'
+for try in 1 2 3 4; do soon lists 'pod plain' Error && break; done; gaggle logs plain | grep 'Input/output error'
+sleep 15; [ ! -e code ]
+"#;
+
+fn switch_on(node: &Desktop) -> Result<()> {
+    node.on()?;
+    node.restart_daemon()
+}
+
+#[test]
+fn full_a_task_waits_in_a_read_through_a_long_outage() {
+    on_bench(3, |bench| {
+        bench.up()?;
+        run(bench.desktop(1), &[("beside", BESIDE_INPUTS), ("beside", "kubectl uncordon d1")])?;
+        bench.desktop(3).power_cut()?;
+        run(bench.desktop(1), &[("beside", LONE_COPY), ("beside", WAITING_READ), ("beside", LONG_OUTAGE)])?;
+        switch_on(bench.desktop(3))?;
+        run(bench.desktop(1), &[("beside", FINISHED_READ)])
+    });
+}
 
 #[test]
 fn a_batch_runs_beside_its_inputs_and_goes_on_where_its_lost_node_left_off() {
@@ -114,6 +165,9 @@ fn a_batch_runs_beside_its_inputs_and_goes_on_where_its_lost_node_left_off() {
         bench.up()?;
         run(bench.desktop(1), &[("beside", BESIDE_INPUTS), ("held", HELD)])?;
         bench.desktop(3).power_cut()?;
-        run(bench.desktop(1), &[("held", CONTINUED), ("beside", UNREACHABLE_INPUT)])
+        run(bench.desktop(1), &[("held", CONTINUED), ("beside", LONE_COPY)])?;
+        run(bench.desktop(1), &[("beside", UNREACHABLE_INPUT), ("beside", WAITING_READ)])?;
+        switch_on(bench.desktop(3))?;
+        run(bench.desktop(1), &[("beside", FINISHED_READ)])
     });
 }
