@@ -77,11 +77,12 @@ pub(crate) struct ClusterImages {
 }
 
 impl ClusterImages {
-    /// The connected peers and their node names.
+    /// The reachable peers and their node names. The connection to a node that has lost power lasts for several seconds.
     fn peers(&self) -> Vec<(PeerId, String)> {
         let members = self.membership.members().borrow().clone();
-        let others =
-            members.iter().filter(|member| member.connected && member.peer != self.transport.local());
+        let others = members
+            .iter()
+            .filter(|member| member.alive && member.connected && member.peer != self.transport.local());
         others.filter_map(|member| Some((member.peer, member.node.as_ref()?.name.clone()))).collect()
     }
 
@@ -105,7 +106,7 @@ impl ClusterImages {
         timeout(LIST_TIMEOUT, answers.filter_map(std::future::ready).next()).await.ok()?
     }
 
-    /// Asks all connected peers to remove an image. Returns whether each had it, by node.
+    /// Asks all reachable peers to remove an image. Returns whether each had it, by node.
     pub async fn remove(&self, name: &str) -> Vec<(String, Result<bool, String>)> {
         let removals = self.peers().into_iter().map(|(peer, node)| async move {
             let asked = async {
