@@ -101,3 +101,39 @@ async fn a_runtime_class_must_exist_and_adds_overhead_and_placement() {
     assert_eq!(spec["nodeSelector"], json!({"a": "b", "x": "y"}));
     assert_eq!((&spec["overhead"]["cpu"], &spec["tolerations"][0]["key"]), (&json!("1"), &json!("t")));
 }
+
+#[tokio::test]
+async fn services_take_no_address_and_no_low_port_unless_the_namespace_is_exempt() {
+    const SERVICES: &str = "/api/v1/namespaces/class/services";
+    let server = with_namespace().await;
+    let service = |name: &str, port: u16, mut spec: Value| {
+        spec["ports"] = json!([{"port": port}]);
+        json!({"metadata": {"name": name}, "spec": spec})
+    };
+    let external = json!({"externalIPs": ["192.0.2.1"]});
+    let balancer = json!({"type": "LoadBalancer"});
+    assert_eq!(server.post(SERVICES, &service("old", 80, external.clone())).await.code, 201);
+    assert_eq!(label(&server, "enforce", "baseline").await.code, 200);
+
+    let refused = [
+        (service("a", 8080, external.clone()), "externalIPs"),
+        (service("b", 1023, balancer.clone()), "port 1023"),
+    ];
+    for (service, why) in &refused {
+        assert_refused(&server.post(SERVICES, service).await, 403, why);
+    }
+    assert_eq!(server.post(SERVICES, &service("high", 1024, balancer.clone())).await.code, 201);
+    assert_eq!(server.post(SERVICES, &service("inner", 22, json!({}))).await.code, 201);
+    for change in [external, balancer] {
+        let changed = patch(&server, &format!("{SERVICES}/inner"), json!({"spec": change})).await;
+        assert_refused(&changed, 403, "gaggle.dev/privileged-services=true");
+    }
+    for change in [json!({"metadata": {"labels": {"a": "b"}}}), json!({"spec": {"externalIPs": null}})] {
+        assert_eq!(patch(&server, &format!("{SERVICES}/old"), change).await.code, 200);
+    }
+    let exempt = json!({"metadata": {"labels": {"gaggle.dev/privileged-services": "true"}}});
+    assert_eq!(patch(&server, NAMESPACE, exempt).await.code, 200);
+    for (service, _) in &refused {
+        assert_eq!(server.post(SERVICES, service).await.code, 201);
+    }
+}

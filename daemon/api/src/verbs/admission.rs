@@ -8,7 +8,7 @@ use crate::model::value::{remove, set, text};
 use crate::state::ApiState;
 use gaggle_sched::admission::{self, Ledger};
 use gaggle_sched::state::{Resource, Write};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -66,6 +66,7 @@ pub fn admit(state: &ApiState, kind: &Kind, object: &Value) -> Result<Vec<Write>
     if !kind.is_namespaced() || kind.resource() == Resource::fixed("events") {
         return Ok(Vec::new());
     }
+    check_service(state, kind, object)?;
     let admitted = state.view.read(|store| -> Result<Result<Vec<Write>, String>, ApiError> {
         let mut ledger = Ledger::new(store);
         if kind.is("", "Pod") {
@@ -106,6 +107,9 @@ pub fn admit_change(
     if !is_claim && !kind.is("", "Service") {
         return Ok(Vec::new());
     }
+    if before.get("spec") != after.get("spec") {
+        check_service(state, kind, after)?;
+    }
     let forbidden = |why: String| ApiError::forbidden(kind, text(after, "/metadata/name"), &why);
     let claim: Option<PersistentVolumeClaim> = is_claim.then(|| typed(after)).transpose()?;
     let admitted = state.view.read(|store| {
@@ -133,6 +137,16 @@ pub fn check_pod_change(
     let namespace = text(before, "/metadata/namespace");
     let allowed = state.view.read(|store| admission::security::check_change(store, namespace, before, after));
     allowed.map_err(|why| ApiError::forbidden(kind, text(after, "/metadata/name"), &why))
+}
+
+fn check_service(state: &ApiState, kind: &Kind, object: &Value) -> Result<(), ApiError> {
+    if !kind.is("", "Service") {
+        return Ok(());
+    }
+    let spec = typed::<Service>(object)?.spec.unwrap_or_default();
+    let namespace = text(object, "/metadata/namespace");
+    let allowed = state.view.read(|store| admission::security::check_service(store, namespace, &spec));
+    allowed.map_err(|why| ApiError::forbidden(kind, text(object, "/metadata/name"), &why))
 }
 
 fn check_room(state: &ApiState, kind: &Kind, object: &Value) -> Result<(), ApiError> {

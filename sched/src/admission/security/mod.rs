@@ -2,6 +2,9 @@
 //! (<https://kubernetes.io/docs/concepts/security/pod-security-admission/>).
 
 mod checks;
+mod services;
+
+pub use services::{MIN_UNPRIVILEGED_PORT, check_service};
 
 use super::fields::{APPARMOR_ANNOTATION, containers};
 use crate::state::{Key, Store};
