@@ -1,10 +1,12 @@
-"""A test server on port 8080. HTTP answers `HOSTNAME CLIENT PATH`, UDP answers the host name, and a WebSocket
-upgrade becomes an echo. After SIGTERM it serves for two more seconds and closes each connection after its answer."""
+"""A test server on port 8080. GET answers `HOSTNAME CLIENT PATH`, and POST the request's headers and body, after the
+seconds in its `X-Delay`. UDP answers the host name, and a WebSocket upgrade becomes an echo. After SIGTERM it serves
+for two more seconds and closes each connection after its answer."""
 
 import os
 import signal
 import socket
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 NAME = socket.gethostname()
@@ -18,7 +20,14 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         if self.headers.get("Upgrade") == "websocket":
             return self.echo()
-        body = f"{NAME} {self.client_address[0]} {self.path}\n".encode()
+        self.answer(f"{NAME} {self.client_address[0]} {self.path}\n".encode())
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        time.sleep(int(self.headers.get("X-Delay", 0)))
+        self.answer(str(self.headers).lower().encode() + body)
+
+    def answer(self, body: bytes) -> None:
         self.send_response(200)
         self.send_header("Content-Length", str(len(body)))
         if self.close_connection or draining.is_set():

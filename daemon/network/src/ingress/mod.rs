@@ -1,40 +1,43 @@
 //! The Ingress proxy. It listens on port 80 while an Ingress exists, and on 443 while one has a certificate.
 
+mod forward;
+mod path;
 pub mod routes;
 
 use crate::ports::{ACCEPT_BACKOFF, Listening};
 use axum::body::Body;
-use axum::extract::ConnectInfo;
-use axum::http::{Request, StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum_reverse_proxy::{HostBehaviour, ProxyPolicy, ReverseProxy};
+use axum::http::Request;
+use forward::Forwarder;
 use gaggle_base::pods::Connection;
 use gaggle_common::tasks;
 use gaggle_sched::state::Key;
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rand::seq::IndexedRandom;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use routes::Routes;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use std::collections::BTreeMap;
-use std::convert::Infallible;
+use socket2::{SockRef, TcpKeepalive};
+use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{Id, JoinSet};
 use tokio_rustls::TlsAcceptor;
 
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
-/// Client connections per port; more are closed.
+/// Client connections per port.
 const MAX_CONNECTIONS: usize = 2048;
+/// Further ones, for addresses that have only a few, so that one client cannot lock the others out. More are closed.
+const RESERVED_CONNECTIONS: usize = 512;
+const FEW_CONNECTIONS: usize = 16;
 /// For the TLS handshake, for a request's headers, and between requests.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A client or backend that acknowledges nothing for this long is gone. One that is only quiet answers keep-alive probes.
+const PEER_TIMEOUT: Duration = Duration::from_secs(60);
+const PROBE_EVERY: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
 pub struct Proxy {
@@ -84,9 +87,19 @@ impl ResolvesServerCert for Certificates {
 
 #[derive(Clone)]
 struct Server {
-    routes: watch::Receiver<Arc<Routes>>,
     tls: Option<TlsAcceptor>,
-    client: Client<HttpConnector, Body>,
+    forwarder: Forwarder,
+}
+
+/// Whether a client gets another connection. `open` has the address of each open one.
+fn has_room<'a>(open: impl ExactSizeIterator<Item = &'a IpAddr>, client: IpAddr) -> bool {
+    match open.len().checked_sub(MAX_CONNECTIONS) {
+        None => true,
+        Some(reserved) => {
+            reserved < RESERVED_CONNECTIONS
+                && open.filter(|address| **address == client).count() < FEW_CONNECTIONS
+        }
+    }
 }
 
 impl Server {
@@ -95,35 +108,37 @@ impl Server {
             let config = rustls::ServerConfig::builder().with_no_client_auth();
             Arc::new(config.with_cert_resolver(Arc::new(Certificates(routes.clone())))).into()
         });
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let client = Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector);
-        Self { routes, tls, client }
+        Self { tls, forwarder: Forwarder::new(routes, port) }
     }
 
     async fn accept_forever(self, listener: TcpListener) {
         let mut connections = JoinSet::new();
+        let mut clients = HashMap::<Id, IpAddr>::new();
         loop {
             let Ok((stream, from)) = listener.accept().await else {
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
-            while connections.try_join_next().is_some() {}
-            if connections.len() < MAX_CONNECTIONS {
-                connections.spawn(self.clone().serve(stream, from));
+            while let Some(ended) = connections.try_join_next_with_id() {
+                clients.remove(&ended.map_or_else(|error| error.id(), |(id, _)| id));
+            }
+            if has_room(clients.values(), from.ip()) {
+                clients.insert(connections.spawn(self.clone().serve(stream, from)).id(), from.ip());
             }
         }
     }
 
     async fn serve(self, stream: TcpStream, from: SocketAddr) -> io::Result<()> {
         stream.set_nodelay(true)?;
+        let socket = SockRef::from(&stream);
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_EVERY).with_interval(PROBE_EVERY))?;
+        socket.set_tcp_user_timeout(Some(PEER_TIMEOUT))?;
         let stream: Box<dyn Connection> = match &self.tls {
             Some(tls) => Box::new(tokio::time::timeout(CLIENT_TIMEOUT, tls.accept(stream)).await??),
             None => Box::new(stream),
         };
         let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
-            self.clone().forward(request.map(Body::new), from)
+            self.forwarder.clone().forward(request.map(Body::new), from)
         });
         let connection = hyper::server::conn::http1::Builder::new()
             .timer(TokioTimer::new())
@@ -131,31 +146,22 @@ impl Server {
             .serve_connection(TokioIo::new(stream), service);
         connection.with_upgrades().await.map_err(io::Error::other)
     }
+}
 
-    async fn forward(self, mut request: Request<Body>, from: SocketAddr) -> Result<Response, Infallible> {
-        let host =
-            request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-        let host = host.split(':').next().unwrap_or_default().to_ascii_lowercase();
-        let (routes, path) = (self.routes.borrow().clone(), request.uri().path());
-        let Some(endpoints) = routes.endpoints(&host, path).filter(|_| path.starts_with('/')) else {
-            return Ok(
-                (StatusCode::NOT_FOUND, "no Ingress rule matches this host and path\n").into_response()
-            );
-        };
-        let Some(endpoint) = endpoints.choose(&mut rand::rng()) else {
-            return Ok(
-                (StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoint\n").into_response()
-            );
-        };
-        // This is the first proxy, so whatever the client claims about earlier ones is unverified.
-        for name in ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto"] {
-            request.headers_mut().remove(name);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_that_fills_the_port_locks_no_other_out() {
+        let [greedy, other] = [1, 2].map(|host| IpAddr::from([192, 0, 2, host]));
+        let mut open = Vec::new();
+        for (client, connections) in [(greedy, MAX_CONNECTIONS), (other, FEW_CONNECTIONS)] {
+            for _ in 0..connections {
+                assert!(has_room(open.iter(), client));
+                open.push(client);
+            }
+            assert!(!has_room(open.iter(), client));
         }
-        request.extensions_mut().insert(ConnectInfo(from));
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let policy =
-            ProxyPolicy::new().with_host_behaviour(HostBehaviour::Preserve).with_public_scheme(scheme);
-        let proxy = ReverseProxy::new_with_client("", format!("http://{endpoint}"), self.client);
-        proxy.with_policy(policy).proxy_request(request).await
     }
 }

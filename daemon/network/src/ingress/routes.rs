@@ -1,5 +1,6 @@
 //! Ingress rules resolved to endpoints and certificates.
 
+use super::path::canonical;
 use crate::services::{Backed, Locality};
 use gaggle_sched::state::{Key, Store};
 use k8s_openapi::api::core::v1::Secret;
@@ -7,6 +8,7 @@ use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressClass};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 
@@ -15,10 +17,10 @@ const CONTROLLER: &str = "gaggle.dev/ingress";
 #[derive(Debug)]
 struct Route {
     host: String,
-    /// `None` for a default backend.
+    /// In its canonical form. `None` for a default backend.
     path: Option<String>,
     exact: bool,
-    endpoints: Vec<SocketAddrV4>,
+    endpoints: Arc<[SocketAddrV4]>,
 }
 
 /// Older Ingresses come first and win a tie.
@@ -59,6 +61,8 @@ fn certificate(store: &Store, namespace: &str, name: &str) -> Option<Arc<Certifi
 impl Routes {
     pub fn of(store: &Store, services: &[Backed], nodes: &Locality) -> Self {
         let mut all = Self::default();
+        // Paths share the endpoints of a Service's port.
+        let mut resolved = BTreeMap::new();
         let mut ingresses = store.list_as::<Ingress>(None);
         ingresses.sort_by_key(|ingress| ingress.metadata.creation_timestamp.clone());
         for ingress in ingresses.iter().filter(|ingress| is_served(store, ingress)) {
@@ -77,7 +81,8 @@ impl Routes {
                                 || (wanted.name.is_some() && wanted.name == port.name)
                         },
                     )?;
-                    Some(service.usable(port, None, nodes))
+                    let endpoints = resolved.entry((&service.key, port.port));
+                    Some(Arc::clone(endpoints.or_insert_with(|| service.usable(port, None, nodes).into())))
                 });
                 if backend.resource.is_some() {
                     all.faults
@@ -96,7 +101,12 @@ impl Routes {
             for rule in spec.rules.iter().flatten() {
                 for path in rule.http.iter().flat_map(|http| &http.paths) {
                     let (host, text) = (rule.host.as_deref().unwrap_or_default(), path.path.clone());
-                    add(host, Some(text.unwrap_or_default()), path.path_type == "Exact", &path.backend);
+                    add(
+                        host,
+                        Some(canonical(&text.unwrap_or_default())),
+                        path.path_type == "Exact",
+                        &path.backend,
+                    );
                 }
             }
             for tls in spec.tls.iter().flatten() {
@@ -118,6 +128,7 @@ impl Routes {
 
     /// The endpoints of the best rule: by host, then the longest path, then `Exact` before `Prefix`.
     pub fn endpoints(&self, host: &str, path: &str) -> Option<&[SocketAddrV4]> {
+        let path = &canonical(path);
         let ranked = self.routes.iter().rev().filter_map(|route| {
             let length = match route.path.as_deref() {
                 None => None,
@@ -132,7 +143,7 @@ impl Routes {
             };
             Some(((host_rank(&route.host, host)?, length, route.exact), route))
         });
-        ranked.max_by_key(|(rank, _)| *rank).map(|(_, route)| route.endpoints.as_slice())
+        ranked.max_by_key(|(rank, _)| *rank).map(|(_, route)| &*route.endpoints)
     }
 
     pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {

@@ -75,6 +75,7 @@ fn full_service_and_resolver_options_work() {
         outside_names_resolve_through_a_loopback_stub,
         dns_policies_and_config,
         a_udp_socket_follows_its_endpoints,
+        ingress_gives_up_on_silent_peers_only,
     ]);
 }
 
