@@ -11,6 +11,9 @@ pub const DNS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
 /// The Service `default/kubernetes`. It leads to the API of the client's own node.
 pub const API_SERVICE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 96, 0, 1)), 443);
 
+/// Where every node serves Argo's REST API and the dashboard.
+pub const ARGO_PORT: u16 = 2746;
+
 /// Whether `address` is in the /24 that begins at `subnet`.
 pub fn in_subnet(subnet: Ipv4Addr, address: Ipv4Addr) -> bool {
     subnet.octets()[..3] == address.octets()[..3]

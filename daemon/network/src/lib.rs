@@ -1,8 +1,9 @@
 //! The pod network, Services, DNS, NetworkPolicy and Ingress of one node, and their controllers.
 //!
-//! `subnet`, `services`, `policy`, `rules`, `dns::zone`, `ingress::routes` and `controller` are pure. `node` is the
-//! loop that applies their results through `host`. This crate knows neither Docker nor libp2p.
+//! `subnet`, `services`, `policy`, `budget`, `rules`, `dns::zone`, `ingress::{path, routes}` and `controller` are pure.
+//! `node` is the loop that applies their results through `host`. This crate knows neither Docker nor libp2p.
 
+mod budget;
 mod controller;
 mod dns;
 mod host;
@@ -24,7 +25,16 @@ pub use node::{Config, Network};
 pub use subnet::{Peer, is_subnet_label};
 pub use tunnel::{Carrier, PROTOCOL};
 
+use gaggle_sched::state::Key;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Something that an object asks for and does not get. It becomes an Event.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Fault {
+    about: Key,
+    reason: &'static str,
+    message: String,
+}
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

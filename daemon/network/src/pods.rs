@@ -37,6 +37,14 @@ pub fn container_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
     containers.flat_map(|container| container.ports.iter().flatten())
 }
 
+pub fn named_port(pod: &Pod, name: &str, protocol: Option<&str>) -> Option<i32> {
+    let same = container_ports(pod).find(|port| {
+        port.name.as_deref() == Some(name)
+            && port.protocol.as_deref().unwrap_or("TCP") == protocol.unwrap_or("TCP")
+    });
+    same.map(|port| port.container_port)
+}
+
 pub fn has_finished(pod: &Object) -> bool {
     matches!(pod.phase(), "Succeeded" | "Failed")
 }

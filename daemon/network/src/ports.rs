@@ -4,12 +4,13 @@
 
 use crate::lock;
 use crate::services::{Entry, Frontend, Protocol};
+use gaggle_base::network::ARGO_PORT;
 use gaggle_common::tasks;
 use gaggle_sched::state::Key;
 use rand::seq::IndexedRandom;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{SocketAddrV4, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
@@ -48,7 +49,13 @@ pub struct Ports(BTreeMap<(Protocol, SocketAddrV4), Held>);
 
 impl Ports {
     /// Holds the ports of `frontends`, and removes those whose port is taken. Returns them with the reason.
-    pub async fn hold(&mut self, frontends: &mut Vec<Frontend>) -> Vec<(Key, String)> {
+    ///
+    /// An external IP that is the address of another of the `nodes` is left to that node, which knows its taken ports.
+    pub async fn hold(
+        &mut self,
+        frontends: &mut Vec<Frontend>,
+        nodes: &BTreeSet<Ipv4Addr>,
+    ) -> Vec<(Key, String)> {
         let place = |frontend: &Frontend| match frontend.entry {
             Entry::Node(address) | Entry::External(address) => {
                 Some((frontend.protocol, SocketAddrV4::new(address, frontend.port)))
@@ -68,8 +75,16 @@ impl Ports {
                 frontends.push(frontend);
                 continue;
             };
+            let is_local = || UdpSocket::bind((*place.1.ip(), 0)).is_ok();
+            if matches!(frontend.entry, Entry::External(address) if nodes.contains(&address)) && !is_local() {
+                continue;
+            }
             let held = match owners.get(&place) {
                 Some(owner) => Err(format!("{owner} has it")),
+                // The daemon's other ports are bound before any Service is published.
+                None if (place.0, frontend.port) == (Protocol::Tcp, ARGO_PORT) && is_local() => {
+                    Err("gaggle serves Argo's API there".to_owned())
+                }
                 None => match self.take(place, &frontend.endpoints).await {
                     // An external IP need not be this node's.
                     Err(error)

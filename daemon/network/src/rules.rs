@@ -1,6 +1,6 @@
 //! The node's nftables table as text. Only parsed addresses and numbers go into it, never users' strings.
 
-use crate::policy::{Allow, Direction, Isolation};
+use crate::policy::{Allow, Direction, Isolation, Ports};
 use crate::services::{Entry, Frontend};
 use crate::subnet;
 use gaggle_base::network::DNS_ADDRESS;
@@ -8,6 +8,7 @@ use ipnet::Ipv4Net;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 
 pub const TABLE: &str = "ip gaggle";
 /// The bit of the conntrack mark on connections to a published port.
@@ -155,18 +156,8 @@ impl Ruleset {
         cluster_ips: &BTreeSet<Ipv4Addr>,
         isolation: &Isolation,
     ) {
-        let (mut ingress, mut egress) = (Vec::new(), Vec::new());
-        for ((direction, pod), allowed) in isolation {
-            let (jumps, name, peer) = match direction {
-                Direction::Ingress => (&mut ingress, format!("ingress-{pod}"), "ip saddr"),
-                Direction::Egress => (&mut egress, format!("egress-{pod}"), "ip daddr"),
-            };
-            let rules = allowed.iter().map(|allow| allow_rule(peer, allow));
-            self.chain(&name, rules.chain([format!("{peer} {pod} return"), "drop".into()]).map(Some));
-            jumps.push(format!("{pod} : jump {name}"));
-        }
-        let ingress = set(ingress).map(|jumps| format!("ip daddr vmap {jumps}"));
-        let egress = set(egress).map(|jumps| format!("ip saddr vmap {jumps}"));
+        let ingress = self.isolate(Direction::Ingress, isolation);
+        let egress = self.isolate(Direction::Egress, isolation);
         self.chain("refuse", ["meta l4proto tcp reject with tcp reset", "reject"].map(|it| Some(it.into())));
         self.chain("unserved", [set(cluster_ips).map(|ips| format!("ip daddr {ips} goto refuse"))]);
 
@@ -190,9 +181,10 @@ impl Ruleset {
                 Some(format!("iifname {OURS} ct state invalid drop")),
                 Some(format!("iifname {OURS} jump unserved")),
                 egress.clone(),
-                ingress,
             ],
         );
+        // A base chain of its own, since a packet that the sender's policy accepts needs the receiver's too.
+        self.chain("filter-ingress", [hook("forward"), established(), ingress]);
         let idle =
             frontends.iter().filter(|one| matches!(one.entry, Entry::Node(_)) && one.endpoints.is_empty());
         let idle = set(idle.map(|one| format!("{} . {}", one.protocol, one.port)));
@@ -209,16 +201,54 @@ impl Ruleset {
             ],
         );
     }
+
+    /// Adds a chain for each policy and each isolated pod. Returns the rule that leads to them.
+    fn isolate(&mut self, direction: Direction, isolation: &Isolation) -> Option<String> {
+        let (prefix, own, peer) = match direction {
+            Direction::Ingress => ("ingress", "ip daddr", "ip saddr"),
+            Direction::Egress => ("egress", "ip saddr", "ip daddr"),
+        };
+        for (index, (_, allows)) in
+            isolation.policies.iter().enumerate().filter(|(_, (of, _))| *of == direction)
+        {
+            self.chain(&format!("policy-{index}"), allows.iter().map(|allow| allow_rule(peer, allow)));
+        }
+        let mut jumps = Vec::new();
+        for ((_, pod), policies) in isolation.pods.iter().filter(|((of, _), _)| *of == direction) {
+            let name = format!("{prefix}-{pod}");
+            let rules = policies.iter().map(|index| format!("jump policy-{index}"));
+            self.chain(&name, rules.chain([format!("{peer} {pod} accept"), "drop".into()]).map(Some));
+            jumps.push(format!("{pod} : jump {name}"));
+        }
+        Some(format!("{own} vmap {}", set(jumps)?))
+    }
 }
 
-fn allow_rule(peer: &str, allow: &Allow) -> String {
-    let matches = [
-        allow.peers.as_ref().and_then(set).map(|peers| format!("{peer} {peers} ")),
-        set(&allow.except).map(|except| format!("{peer} != {except} ")),
-        allow.ports.map(|(protocol, first, last)| match first == last {
-            true => format!("{protocol} dport {first} "),
-            false => format!("{protocol} dport {first}-{last} "),
-        }),
-    ];
-    matches.into_iter().flatten().collect::<String>() + "return"
+fn interval<T: Display + PartialEq>(range: RangeInclusive<T>) -> String {
+    match range.into_inner() {
+        (first, last) if first == last => first.to_string(),
+        (first, last) => format!("{first}-{last}"),
+    }
 }
+
+/// `None` if a set is empty, so that nothing is allowed.
+fn allow_rule(peer: &str, allow: &Allow) -> Option<String> {
+    let peers = allow
+        .peers
+        .iter()
+        .map(|range| Ipv4Addr::from_bits(*range.start())..=Ipv4Addr::from_bits(*range.end()));
+    let ports = match &allow.ports {
+        Ports::Any => String::new(),
+        Ports::Numbered(protocol, ranges) => {
+            format!("{protocol} dport {} ", set(ranges.iter().cloned().map(interval))?)
+        }
+        Ports::Named(protocol, pairs) => {
+            let pairs = set(pairs.iter().map(|(address, port)| format!("{address} . {port}")))?;
+            format!("ip daddr . {protocol} dport {pairs} ")
+        }
+    };
+    Some(format!("{peer} {} {ports}accept", set(peers.map(interval))?))
+}
+
+#[cfg(test)]
+pub mod tests;

@@ -1,5 +1,8 @@
 //! Services joined with their EndpointSlices, and the endpoints that one node sends to.
 
+use crate::Fault;
+use crate::budget::{Budget, EXCEEDED_REASON, PUBLISHED_PORT, RULE, RULE_WITH_SETS};
+use gaggle_sched::admission::security::{MIN_UNPRIVILEGED_PORT, check_service};
 use gaggle_sched::state::{Key, Store};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
@@ -79,6 +82,8 @@ pub struct Backed {
     pub key: Key,
     pub service: Arc<Service>,
     pub slices: Vec<Arc<EndpointSlice>>,
+    /// How it violates Pod Security. It may be older than the namespace's label.
+    violation: Option<String>,
 }
 
 /// All Services, oldest first: the oldest gets a port that several ask for.
@@ -96,9 +101,31 @@ pub fn list(store: &Store) -> Vec<Backed> {
     let backed = services.into_iter().map(|service| {
         let (namespace, name) = (service.metadata.namespace.clone(), service.metadata.name.clone());
         let key = Key::of::<Service>(namespace.unwrap_or_default(), name.unwrap_or_default());
-        Backed { slices: slices.remove(&key).unwrap_or_default(), key, service }
+        let violation =
+            service.spec.as_ref().and_then(|spec| check_service(store, &key.namespace, spec).err());
+        Backed { slices: slices.remove(&key).unwrap_or_default(), key, service, violation }
     });
     backed.collect()
+}
+
+/// Removes the Services that their namespace has no budget for. Returns all that is not served.
+pub fn admit(services: &mut Vec<Backed>) -> Vec<Fault> {
+    let mut budget = Budget::default();
+    let mut faults = Vec::new();
+    services.retain(|service| {
+        let mut report = |reason, message| faults.push(Fault { about: service.key.clone(), reason, message });
+        if let Some(violation) = &service.violation {
+            report("NotPublished", format!("its external IPs and low ports are not published: it {violation}"));
+        }
+        let fits = budget.spend(&service.key.namespace, service.cost()).is_ok();
+        if !fits {
+            let message = "it is not served, since the namespace's Services are too large for a node; use fewer ports, \
+                           external IPs or endpoints";
+            report(EXCEEDED_REASON, message.into());
+        }
+        fits
+    });
+    faults
 }
 
 pub fn is_ready(endpoint: &Endpoint) -> bool {
@@ -121,6 +148,17 @@ impl Backed {
 
     pub fn ports(&self) -> impl Iterator<Item = &ServicePort> {
         self.service.spec.iter().flat_map(|spec| spec.ports.iter().flatten())
+    }
+
+    /// At least the cost of its [`frontends`](Self::frontends), without making them.
+    fn cost(&self) -> usize {
+        let Some(spec) = &self.service.spec else { return 0 };
+        let endpoints: usize = self.slices.iter().map(|slice| slice.endpoints.len()).sum();
+        let has_affinity = spec.session_affinity.as_deref() == Some("ClientIP");
+        let frontend = RULE + endpoints * if has_affinity { RULE_WITH_SETS } else { RULE };
+        let shared = spec.external_ips.as_ref().map_or(0, Vec::len) + usize::from(is_balanced(spec));
+        let published = self.ports().map(|port| shared + usize::from(port.node_port.is_some()));
+        published.map(|count| frontend + count * (frontend + PUBLISHED_PORT)).fold(0, usize::saturating_add)
     }
 
     /// Every endpoint of a port, ready or not.
@@ -187,13 +225,14 @@ impl Backed {
             };
             let (everywhere, external) = (Entry::Node(Ipv4Addr::UNSPECIFIED), &spec.external_traffic_policy);
             add(Entry::Cluster(cluster_ip), port.port, &spec.internal_traffic_policy, None);
-            for address in spec.external_ips.iter().flatten().filter_map(|text| text.parse().ok()) {
+            let external_ips = spec.external_ips.iter().flatten().filter(|_| self.violation.is_none());
+            for address in external_ips.filter_map(|text| text.parse().ok()) {
                 add(Entry::External(address), port.port, external, None);
             }
             if let Some(number) = port.node_port.filter(|number| !is_balanced(spec) || *number != port.port) {
                 add(everywhere, number, external, ranges.clone());
             }
-            if is_balanced(spec) {
+            if is_balanced(spec) && (self.violation.is_none() || port.port >= MIN_UNPRIVILEGED_PORT.into()) {
                 add(everywhere, port.port, external, ranges.clone());
             }
         }

@@ -3,14 +3,15 @@
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// The second pool is for sites whose own networks cover the first.
-const POOLS: [Ipv4Net; 2] = [
+pub const POOLS: [Ipv4Net; 2] = [
     Ipv4Net::new_assert(Ipv4Addr::new(10, 112, 0, 0), 12),
     Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 0), 15),
 ];
-const PREFIX: u8 = 24;
+pub const PREFIX: u8 = 24;
 
 pub const SUBNET_LABEL: &str = "gaggle.dev/pod-subnet";
 const SINCE_LABEL: &str = "gaggle.dev/pod-subnet-since";
@@ -25,6 +26,7 @@ pub struct Peer {
     pub id: String,
     pub name: String,
     pub alive: bool,
+    /// The best first.
     pub addresses: Vec<IpAddr>,
     pub labels: BTreeMap<String, String>,
 }
@@ -42,13 +44,16 @@ impl Peer {
         Some(Claim { subnet, since_s: self.labels.get(SINCE_LABEL)?.parse().ok()? })
     }
 
+    pub(crate) fn ipv4_addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.addresses.iter().filter_map(|address| match address {
+            IpAddr::V4(address) => Some(*address),
+            IpAddr::V6(_) => None,
+        })
+    }
+
     fn networks(&self) -> impl Iterator<Item = Ipv4Net> {
         let listed = self.labels.get(AVOID_LABEL).into_iter().flat_map(|list| list.split('_'));
-        let addresses = self.addresses.iter().filter_map(|address| match address {
-            IpAddr::V4(address) => Some(Ipv4Net::from(*address)),
-            IpAddr::V6(_) => None,
-        });
-        listed.filter_map(|network| network.replace('-', "/").parse().ok()).chain(addresses)
+        listed.filter_map(|network| network.replace('-', "/").parse().ok())
     }
 }
 
@@ -78,39 +83,68 @@ pub fn overlaps(networks: &[Ipv4Net], other: Ipv4Net) -> bool {
     networks.iter().any(|network| network.contains(&other) || other.contains(network))
 }
 
-/// Keeps `current` unless a desktop's network or an older claim overlaps it. `None` if no subnet is free.
-/// `local`: this desktop's networks. `reserved`: subnets of nodes that may be off.
+/// Why a node has to give its subnet up. Another desktop's routes are no reason: they matter only there.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Conflict<'a> {
+    OwnNetwork(Ipv4Net),
+    AddressOf(&'a str),
+    OlderClaimOf(&'a str),
+}
+
+impl fmt::Display for Conflict<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OwnNetwork(network) => write!(f, "the desktop has a route to {network}"),
+            Self::AddressOf(node) => write!(f, "node {node} has its address there"),
+            Self::OlderClaimOf(node) => write!(f, "node {node} had it first"),
+        }
+    }
+}
+
+/// `local`: this desktop's networks.
+pub fn conflict<'a>(id: &str, own: Claim, local: &[Ipv4Net], peers: &'a [Peer]) -> Option<Conflict<'a>> {
+    let with = |peer: &'a Peer| {
+        let is_older = peer.claim().is_some_and(|other| {
+            other.subnet == own.subnet && (other.since_s, peer.id.as_str()) < (own.since_s, id)
+        });
+        match peer.ipv4_addresses().next() {
+            Some(main) if own.subnet.contains(&main) => Some(Conflict::AddressOf(&peer.name)),
+            _ => is_older.then_some(Conflict::OlderClaimOf(&peer.name)),
+        }
+    };
+    let network = local.iter().find(|network| overlaps(&[**network], own.subnet));
+    network
+        .copied()
+        .map(Conflict::OwnNetwork)
+        .or_else(|| peers.iter().filter(|peer| peer.alive).find_map(with))
+}
+
+/// A new subnet, outside all desktops' networks if possible. `None` if this desktop has none free.
+/// `reserved`: subnets of nodes that may be off.
 pub fn choose(
     id: &str,
-    current: Option<Claim>,
     local: &[Ipv4Net],
     peers: &[Peer],
     reserved: &[Ipv4Net],
     now_s: i64,
 ) -> Option<Claim> {
     let alive = || peers.iter().filter(|peer| peer.alive);
-    let mut avoided: Vec<_> = local.iter().copied().chain(alive().flat_map(Peer::networks)).collect();
-    if let Some(own) = current {
-        let wins = |peer: &Peer| {
-            peer.claim().is_some_and(|other| {
-                other.subnet == own.subnet && (other.since_s, peer.id.as_str()) < (own.since_s, id)
-            })
-        };
-        if !overlaps(&avoided, own.subnet) && !alive().any(wins) {
-            return current;
-        }
-    }
+    let addresses = alive().flat_map(Peer::ipv4_addresses).map(Ipv4Net::from);
+    let mut avoided: Vec<_> = local.iter().copied().chain(addresses).collect();
     avoided.extend(peers.iter().filter_map(|peer| Some(peer.claim()?.subnet)));
     avoided.extend(reserved);
     let hash =
         id.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    let mut candidates = POOLS.iter().flat_map(|pool| {
+    let candidates = POOLS.iter().flat_map(|pool| {
         let count = 1_u32 << (PREFIX - pool.prefix_len());
         (0..count).map(move |step| {
             of(Ipv4Addr::from_bits(pool.network().to_bits() + (((hash % count + step) % count) << 8)))
         })
     });
-    candidates.find(|subnet| !overlaps(&avoided, *subnet)).map(|subnet| Claim { subnet, since_s: now_s })
+    let mut free = candidates.filter(|subnet| !overlaps(&avoided, *subnet));
+    let of_others: Vec<_> = alive().flat_map(Peer::networks).collect();
+    let subnet = free.clone().find(|subnet| !overlaps(&of_others, *subnet)).or_else(|| free.next())?;
+    Some(Claim { subnet, since_s: now_s })
 }
 
 pub fn labels(claim: Claim, local: &[Ipv4Net]) -> BTreeMap<String, String> {
@@ -129,3 +163,6 @@ pub fn labels(claim: Claim, local: &[Ipv4Net]) -> BTreeMap<String, String> {
     }
     labels
 }
+
+#[cfg(test)]
+mod tests;

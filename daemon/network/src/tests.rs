@@ -1,54 +1,31 @@
 //! Tests of the pure parts. The end-to-end suite `network` covers the kernel.
 
 use crate::ingress::routes::Routes;
-use crate::services::{self, Locality};
-use crate::subnet::{self, Claim, Peer};
+use crate::services::{self, Entry, Locality};
 use gaggle_sched::state::{Expect, Key, Resource, Store, Write};
-use ipnet::Ipv4Net;
+use proptest::test_runner::{Config as ProptestConfig, RngSeed};
 use serde_json::{Value, json};
 
-fn networks(texts: &[&str]) -> Vec<Ipv4Net> {
-    texts.iter().map(|text| text.parse().unwrap()).collect()
+pub fn seeded() -> ProptestConfig {
+    ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() }
 }
 
-fn peer(claim: Claim, local: &[&str]) -> Peer {
-    Peer {
-        id: "other".into(),
-        alive: true,
-        labels: subnet::labels(claim, &networks(local)),
-        ..Peer::default()
-    }
+pub fn insert(store: &mut Store, resource: &'static str, namespace: &str, name: &str, mut value: Value) {
+    value["metadata"]["name"] = json!(name);
+    value["metadata"]["namespace"] = json!(namespace);
+    value["metadata"]["uid"] = json!(name);
+    let key = Key::new(Resource::fixed(resource), namespace, name);
+    store.apply(&Write::Put { key, value, expect: Expect::Any, intent: None }.into()).unwrap();
 }
 
-#[test]
-fn the_older_claim_keeps_a_shared_subnet() {
-    let own = subnet::choose("me", None, &[], &[], &[], 100).unwrap();
-    let after = |other: Peer| subnet::choose("me", Some(own), &[], &[other], &[], 200).unwrap();
-    let older = peer(Claim { since_s: 99, ..own }, &[]);
-    assert_eq!(after(peer(Claim { since_s: 101, ..own }, &[])), own);
-    assert_eq!(after(Peer { alive: false, ..older.clone() }), own);
-    assert_ne!(after(older).subnet, own.subnet);
-    assert_ne!(subnet::choose("me", None, &[], &[], &[own.subnet], 100).unwrap().subnet, own.subnet);
-}
-
-#[test]
-fn subnets_avoid_every_desktops_networks() {
-    let own = subnet::choose("me", None, &[], &[], &[], 100).unwrap();
-    let elsewhere = Claim { subnet: "198.18.0.0/24".parse().unwrap(), since_s: 300 };
-    let moved = subnet::choose("me", Some(own), &[], &[peer(elsewhere, &["10.0.0.0/8"])], &[], 200).unwrap();
-    assert_eq!(moved.subnet.addr().octets()[0], 198);
-    assert_eq!(subnet::choose("me", None, &networks(&["10.0.0.0/8", "198.18.0.0/15"]), &[], &[], 0), None);
-    let many: Vec<Ipv4Net> = (112..128).map(|byte| format!("10.{byte}.200.0/24").parse().unwrap()).collect();
-    assert!(subnet::labels(own, &many).values().all(|value| value.len() <= 63));
+pub fn insert_namespace(store: &mut Store, name: &str, labels: Value) {
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"labels": labels}});
+    insert(store, "namespaces", "", name, namespace);
 }
 
 /// Stores an object and runs the controllers until they rest.
-fn put(store: &mut Store, resource: &'static str, name: &str, mut value: Value) {
-    value["metadata"]["name"] = json!(name);
-    value["metadata"]["namespace"] = json!("default");
-    value["metadata"]["uid"] = json!(name);
-    let key = Key::new(Resource::fixed(resource), "default", name);
-    store.apply(&Write::Put { key, value, expect: Expect::Any, intent: None }.into()).unwrap();
+pub fn put(store: &mut Store, resource: &'static str, name: &str, value: Value) {
+    insert(store, resource, "default", name, value);
     for controller in crate::controllers() {
         for key in controller.all(store) {
             for txn in controller.reconcile(store, &key, &gaggle_base::now()).writes {
@@ -64,7 +41,7 @@ fn put_service(store: &mut Store, name: &str) {
     put(store, "services", name, json!({"apiVersion": "v1", "kind": "Service", "spec": spec}));
 }
 
-fn put_pod(store: &mut Store, app: &str, node: &str, address: &str, state: &str) {
+pub fn put_pod(store: &mut Store, app: &str, node: &str, address: &str, state: &str) {
     let ready = if state == "starting" { "False" } else { "True" };
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod",
@@ -93,6 +70,45 @@ fn draining_and_unreachable_endpoints_are_the_last_resort() {
     }
 }
 
+fn published(ports: impl IntoIterator<Item = u16>, addresses: u8) -> Value {
+    let ports: Vec<_> = ports.into_iter().map(|port| json!({"port": port})).collect();
+    let addresses: Vec<_> = (0..addresses).map(|host| format!("192.0.2.{host}")).collect();
+    let spec =
+        json!({"type": "LoadBalancer", "clusterIP": "10.96.1.1", "ports": ports, "externalIPs": addresses});
+    json!({"apiVersion": "v1", "kind": "Service", "spec": spec})
+}
+
+#[test]
+fn a_service_that_is_older_than_pod_security_keeps_only_what_that_allows() {
+    let mut store = Store::default();
+    insert(&mut store, "services", "class", "old", published([22, 8080], 1));
+    insert_namespace(&mut store, "class", json!({"pod-security.kubernetes.io/enforce": "baseline"}));
+    let mut all = services::list(&store);
+    assert_eq!(Vec::from_iter(services::admit(&mut all).iter().map(|fault| fault.reason)), ["NotPublished"]);
+    let frontends = all[0].frontends(&Locality { node: "a", alive: ["a"].into() });
+    let outer = frontends.iter().filter(|frontend| !matches!(frontend.entry, Entry::Cluster(_)));
+    assert_eq!(Vec::from_iter(outer.map(|one| (one.entry, one.port))), [(Entry::Node([0; 4].into()), 8080)]);
+    assert_eq!(frontends.len(), 3);
+}
+
+#[test]
+fn a_namespace_with_too_many_rules_loses_only_its_own_services() {
+    let mut store = Store::default();
+    for (namespace, name, service) in [
+        ("a", "huge", published(1..=250, 250)),
+        ("a", "large-1", published(1..=600, 0)),
+        ("a", "large-2", published(1..=600, 0)),
+        ("a", "small", published([80], 1)),
+        ("b", "large-3", published(1..=600, 0)),
+    ] {
+        insert(&mut store, "services", namespace, name, service);
+    }
+    let mut all = services::list(&store);
+    let faults = services::admit(&mut all);
+    assert_eq!(Vec::from_iter(faults.iter().map(|fault| &fault.about.name)), ["huge", "large-2"]);
+    assert_eq!(Vec::from_iter(all.iter().map(|service| &service.key.name)), ["large-1", "small", "large-3"]);
+}
+
 #[test]
 fn the_most_specific_ingress_rule_wins() {
     let mut store = Store::default();
@@ -116,6 +132,7 @@ fn the_most_specific_ingress_rule_wins() {
         ("site.test", "/a/bc", 1),
         ("site.test", "/a/b/", 2),
         ("site.test", "/a/b", 3),
+        ("site.test", "//%61/b", 3),
         ("other.test", "/a", 4),
         ("two.labels.test", "/a", 0),
     ] {

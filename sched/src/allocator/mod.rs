@@ -7,7 +7,7 @@
 mod pool;
 
 use crate::state::{Key, Resource, Store};
-pub use pool::API_ADDRESS;
+pub use pool::{API_ADDRESS, SERVICE_CIDR};
 use pool::{CLUSTER_IPS, NODE_PORTS};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};

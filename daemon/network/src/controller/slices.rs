@@ -1,7 +1,7 @@
 //! Endpoints grouped by their ports, and the two API forms of such groups.
 
+use crate::pods::named_port;
 use crate::pods::{pod_address, uses_host_network};
-use crate::policy::named_port;
 use gaggle_sched::controller::says_ready;
 use k8s_openapi::api::core::v1::{
     self as core, EndpointAddress, EndpointSubset, ObjectReference, Pod, ServiceSpec,

@@ -1,5 +1,6 @@
 //! The tunnel device, the pods' veth pairs, and routes.
 
+use super::routing::Table;
 use crate::rules::TUNNEL;
 use crate::subnet;
 use futures::TryStreamExt;
@@ -20,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tun_rs::{AsyncDevice, DeviceBuilder};
 
 /// Marks our routes. No routing daemon has registered this number.
-const ROUTE_PROTOCOL: u8 = 103;
+pub(super) const ROUTE_PROTOCOL: u8 = 103;
 const LOCAL_TABLE: u32 = 255;
 /// Shorter prefixes are default routes, such as a VPN's two halves.
 const MIN_NETWORK_PREFIX: u8 = 8;
@@ -58,7 +59,7 @@ fn configure(name: &str) -> io::Result<()> {
     std::fs::write(format!("/proc/sys/net/ipv4/conf/{name}/forwarding"), "1")
 }
 
-fn failed(error: rtnetlink::Error) -> io::Error {
+pub(super) fn failed(error: rtnetlink::Error) -> io::Error {
     match error {
         rtnetlink::Error::NetlinkError(message) => message.to_io(),
         other => io::Error::other(other),
@@ -84,12 +85,12 @@ fn gateway_route(gateway: Ipv4Addr, index: u32) -> RouteMessage {
 pub struct Routes {
     /// The desktop's own networks.
     pub foreign: Vec<Ipv4Net>,
-    tunnelled: BTreeSet<Ipv4Net>,
+    tunnelled: BTreeSet<(Table, Ipv4Net)>,
     gateways: BTreeSet<Ipv4Addr>,
 }
 
 #[derive(Clone)]
-pub struct Links(Handle);
+pub struct Links(pub(super) Handle);
 
 impl Links {
     pub fn connect() -> io::Result<Self> {
@@ -114,7 +115,8 @@ impl Links {
                 (false, RouteType::Unicast | RouteType::Local) => routes.foreign.push(to),
                 (true, RouteType::Local) => _ = routes.gateways.insert(to.addr()),
                 (true, _) if message.attributes.contains(&RouteAttribute::Oif(tunnel)) => {
-                    routes.tunnelled.insert(to);
+                    let is_for_pods = message.attributes.contains(&RouteAttribute::Table(Table::Pods as u32));
+                    routes.tunnelled.insert((if is_for_pods { Table::Pods } else { Table::Main }, to));
                 }
                 _ => {}
             }
@@ -143,20 +145,16 @@ impl Links {
         &self,
         routes: &mut Routes,
         gateway: Ipv4Addr,
-        wanted: &BTreeSet<Ipv4Net>,
+        wanted: &BTreeSet<(Table, Ipv4Net)>,
     ) -> io::Result<()> {
         let tunnel = index_of(TUNNEL)?;
+        let message = |(table, to): (Table, Ipv4Net)| route(to, tunnel).table_id(table as u32);
         for old in &routes.tunnelled - wanted {
             routes.tunnelled.remove(&old);
-            self.0.route().del(route(old, tunnel).build()).execute().await.map_err(failed)?;
+            self.0.route().del(message(old).build()).execute().await.map_err(failed)?;
         }
         for new in wanted - &routes.tunnelled {
-            self.0
-                .route()
-                .add(route(new, tunnel).pref_source(gateway).build())
-                .execute()
-                .await
-                .map_err(failed)?;
+            self.0.route().add(message(new).pref_source(gateway).build()).execute().await.map_err(failed)?;
             routes.tunnelled.insert(new);
         }
         Ok(())

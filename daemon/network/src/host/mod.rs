@@ -3,14 +3,16 @@
 pub mod conntrack;
 pub mod firewall;
 pub mod links;
+pub mod routing;
 
 use crate::rules::TUNNEL;
 use std::io;
 
 /// Removes the interfaces, with their routes, and the rules. Tries every step and returns the first failure.
 pub async fn remove(links: &links::Links) -> io::Result<()> {
+    let routing = links.set_rules(None).await;
     let interfaces = links.remove_all().await;
-    firewall::remove().await.and(interfaces)
+    firewall::remove().await.and(interfaces).and(routing)
 }
 
 /// Removes what a daemon that no longer runs has left. Returns whether there was anything.

@@ -1,6 +1,7 @@
 //! Starting and stopping a node's network.
 
 mod reconcile;
+mod recorded;
 
 use crate::host::{self, firewall, links};
 use crate::pods::Pods;

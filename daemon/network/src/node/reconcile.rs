@@ -1,18 +1,20 @@
 //! The loop that keeps routes, rules, ports and names in line with the local replica and gossip.
 
 use super::Config;
+use super::recorded::{claim, recorded_addresses, recorded_subnets};
 use crate::dns::{self, zone::Zone};
 use crate::host::links::{Links, Routes};
+use crate::host::routing::Table;
 use crate::host::{conntrack, firewall};
 use crate::pods::{LocalPod, Pods, Reload};
 use crate::rules::{self, Ruleset};
 use crate::services::{self, Entry, Frontend, Locality, Protocol};
-use crate::subnet::{self, Claim, SUBNET_LABEL};
-use crate::{ingress, policy, ports, tunnel};
+use crate::subnet::{self, Claim};
+use crate::{Fault, ingress, policy, ports, tunnel};
 use gaggle_base::network::{API_SERVICE, DNS_ADDRESS};
 use gaggle_sched::allocator::API_ADDRESS;
 use gaggle_sched::controller::Note;
-use gaggle_sched::state::{Change, Key, Resource, Seen, Store, resource_of};
+use gaggle_sched::state::{Change, Key, Seen, resource_of};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
@@ -28,10 +30,6 @@ use tokio::sync::{mpsc, watch};
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// Changes within this time are applied together.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
-const NODES: Resource = Resource::fixed("nodes");
-
-/// An object, and the reason and message of its Event.
-type Fault = (Key, &'static str, String);
 
 pub struct Node {
     config: Config,
@@ -50,38 +48,12 @@ pub struct Node {
     with_host_ports: BTreeSet<Key>,
     reported: BTreeSet<Fault>,
     check_failure: Option<String>,
+    /// How the desktop's own routing gets in the way.
+    routing_problem: Option<String>,
 }
 
 fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     sender.send_if_modified(|last| std::mem::replace(last, value) != *last);
-}
-
-/// The subnets of all Nodes, including those that are off.
-fn recorded_subnets(store: &Store) -> Vec<Ipv4Net> {
-    store.list(&NODES, None).filter_map(|(_, node)| subnet::parse(node.label(SUBNET_LABEL)?)).collect()
-}
-
-/// Keeps or replaces the node's subnet, and saves a new one.
-async fn claim(config: &Config, current: Option<Claim>, routes: &Routes) -> io::Result<Claim> {
-    let (reserved, now) = (config.view.read(recorded_subnets), gaggle_base::now().0.as_second());
-    let chosen =
-        subnet::choose(&config.peer, current, &routes.foreign, &config.peers.borrow(), &reserved, now);
-    let chosen = chosen.ok_or_else(|| {
-        io::Error::other("the nodes' own networks leave no free subnet in 10.112.0.0/12 or 198.18.0.0/15")
-    })?;
-    if Some(chosen) != current {
-        if let Some(old) = current {
-            tracing::warn!(old = %old.subnet, new = %chosen.subnet, "the pod subnet is in use elsewhere; moving");
-        }
-        let (file, text) = (config.file.clone(), serde_json::to_vec(&chosen)?);
-        tokio::task::spawn_blocking(move || {
-            let mut options = std::fs::OpenOptions::new();
-            std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-            io::Write::write_all(&mut options.write(true).create(true).truncate(true).open(file)?, &text)
-        })
-        .await??;
-    }
-    Ok(chosen)
 }
 
 impl Node {
@@ -116,6 +88,7 @@ impl Node {
             with_host_ports: BTreeSet::new(),
             reported: BTreeSet::new(),
             check_failure: None,
+            routing_problem: None,
         };
         node.announce();
         Ok(node)
@@ -160,9 +133,8 @@ impl Node {
             let has_policies = store.count(&resource_of::<NetworkPolicy>()) > 0;
             let has_ingresses = store.count(&resource_of::<Ingress>()) > 0;
             let matters = |change: &Arc<Change>| match change.key.resource.as_str() {
-                "services" | "nodes" | "endpointslices.discovery.k8s.io" => true,
+                "services" | "nodes" | "namespaces" | "endpointslices.discovery.k8s.io" => true,
                 "pods" => has_policies || self.with_host_ports.contains(&change.key),
-                "namespaces" => has_policies,
                 "secrets" => has_ingresses,
                 other => other.ends_with(".networking.k8s.io"),
             };
@@ -196,7 +168,8 @@ impl Node {
         let mut owners: BTreeMap<_, _> =
             claims.iter().map(|(it, peer)| (it.subnet, peer.id.clone())).collect();
         owners.remove(&subnet);
-        let mut tunnelled: BTreeSet<Ipv4Net> = owners.keys().copied().chain([subnet]).collect();
+        let of_peers: Vec<Ipv4Net> = owners.keys().copied().collect();
+        let mut tunnelled: BTreeSet<Ipv4Net> = of_peers.iter().copied().chain([subnet]).collect();
         publish(&self.owners, owners);
 
         let alive = peers.iter().filter(|peer| peer.alive).map(|peer| peer.name.as_str());
@@ -205,11 +178,16 @@ impl Node {
             // Until the replica is loaded, the rules of the previous run are the better ones.
             store.lineage()?;
             tunnelled.extend(recorded_subnets(store));
-            let (services, local) = (services::list(store), self.pods.local(store, &name, subnet));
+            let mut services = services::list(store);
+            let faults = services::admit(&mut services);
+            let local = self.pods.local(store, &name, subnet);
             let routes = Arc::new(ingress::routes::Routes::of(store, &services, &nodes));
-            Some((policy::isolation(store, &local), services, local, routes))
+            Some((policy::isolation(store, &local), services, faults, local, routes))
         });
-        let Some((isolation, services, local, routes)) = state else { return Ok(()) };
+        let Some((isolation, services, mut faults, local, routes)) = state else { return Ok(()) };
+        let addresses = self.config.view.read(recorded_addresses);
+        let announced = peers.iter().flat_map(subnet::Peer::ipv4_addresses);
+        let of_nodes = addresses.values().flatten().copied().chain(announced).collect();
 
         let mut frontends = self.own_frontends();
         frontends.extend(local.iter().flat_map(LocalPod::host_ports));
@@ -217,19 +195,44 @@ impl Node {
         self.with_host_ports = with_host_ports.map(|pod| pod.key.clone()).collect();
         let others = services.iter().filter(|one| one.cluster_ip() != Some(Ipv4Addr::from_bits(API_ADDRESS)));
         frontends.extend(others.flat_map(|service| service.frontends(&nodes)));
-        let mut taken = self.ports.hold(&mut frontends).await;
+        let mut taken = self.ports.hold(&mut frontends, &of_nodes).await;
         taken.extend(self.proxy.serve(routes.clone()).await);
-        self.emit(taken, &routes.faults);
+        faults.extend(taken.into_iter().map(|(about, why)| Fault {
+            about,
+            reason: "PortInUse",
+            message: format!("node {name} cannot publish {why}; free the port or choose another"),
+        }));
+        let invalid = routes.faults.iter().cloned();
+        faults.extend(invalid.map(|(about, message)| Fault { about, reason: "InvalidIngress", message }));
+        self.emit(faults.into_iter().chain(isolation.faults.iter().cloned()).collect());
 
         let cluster_ips = services.iter().filter_map(services::Backed::cluster_ip).chain([DNS_ADDRESS]);
         let is_free = |network: Ipv4Net| !subnet::overlaps(&self.routes.foreign, network);
         let cluster_ips: BTreeSet<_> = cluster_ips.filter(|address| is_free((*address).into())).collect();
-        tunnelled.retain(|network| is_free(*network));
         tunnelled.extend(cluster_ips.iter().map(|address| Ipv4Net::from(*address)));
+        let table = |network| if is_free(network) { Table::Main } else { Table::Pods };
+        let tunnelled = tunnelled.into_iter().map(|network| (table(network), network)).collect();
         let loaded = self.load(rules::render(subnet, &frontends, &cluster_ips, &isolation)).await;
         self.zone.send_replace(Arc::new(Zone::of(&services)));
         self.links.set_tunnelled(&mut self.routes, gateway, &tunnelled).await.and(loaded)?;
+        self.links.set_rules(Some(subnet)).await?;
+        self.routing_problem = self.find_routing_problem(&of_peers).await?;
         self.delete_stale_flows(&frontends).await
+    }
+
+    async fn find_routing_problem(&self, of_peers: &[Ipv4Net]) -> io::Result<Option<String>> {
+        if !self.links.is_routed(self.claim.subnet).await? {
+            let problem = "this node's pods are cut off by a routing rule ahead of gaggle's, probably a VPN's; see \
+                           `ip rule`, and exempt 10.96.0.0/11 and 198.18.0.0/15 from the VPN";
+            return Ok(Some(problem.into()));
+        }
+        let overlapping = self.routes.foreign.iter().find(|network| subnet::overlaps(of_peers, **network));
+        Ok(overlapping.map(|network| {
+            format!(
+                "this desktop's route to {network} overlaps other nodes' pod subnets, so only its pods reach their pods, \
+                 and its Ingress and published ports do not; use another node for those"
+            )
+        }))
     }
 
     /// DNS and the API, which every node serves to its own pods.
@@ -282,16 +285,10 @@ impl Node {
     }
 
     /// Emits an Event for each fault when it appears.
-    fn emit(&mut self, taken: Vec<(Key, String)>, invalid: &[(Key, String)]) {
-        let node = &self.config.node;
-        let taken = taken.into_iter().map(|(key, why)| {
-            (key, "PortInUse", format!("node {node} cannot publish {why}; free the port or choose another"))
-        });
-        let invalid = invalid.iter().map(|(key, why)| (key.clone(), "InvalidIngress", why.clone()));
-        let mut faults: BTreeSet<Fault> = taken.chain(invalid).collect();
-        faults.retain(|fault @ (key, reason, message)| {
+    fn emit(&mut self, mut faults: BTreeSet<Fault>) {
+        faults.retain(|fault @ Fault { about, reason, message }| {
             self.reported.contains(fault)
-                || self.config.notes.try_send(Note::warning(key, "network", reason, message)).is_ok()
+                || self.config.notes.try_send(Note::warning(about, "network", reason, message)).is_ok()
         });
         self.reported = faults;
     }
@@ -300,6 +297,7 @@ impl Node {
         let failures = failure.into_iter().chain(&self.check_failure);
         let mut problems: Vec<_> =
             failures.map(|why| format!("this node's pod network is impaired: {why}")).collect();
+        problems.extend(self.routing_problem.clone());
         problems.extend(self.pods.disabled.get().map(|why| format!("new pods have no pod network: {why}")));
         for problem in problems.iter().filter(|problem| !self.config.problems.borrow().contains(problem)) {
             tracing::warn!("{problem}");

@@ -1,15 +1,23 @@
 //! NetworkPolicies resolved to addresses and port numbers, for the pods of one node.
+//!
+//! The result grows with the sum of a rule's peers and ports, and pods share the rules of a policy.
 
-use crate::pods::{LocalPod, has_finished, pod_address};
+use crate::Fault;
+use crate::budget::{Budget, EXCEEDED_REASON, Exceeded, MATCHES_PER_ELEMENT, RULE, RULE_WITH_SETS};
+use crate::pods::{LocalPod, container_ports, has_finished, pod_address};
 use crate::services::{Protocol, port_number};
 use gaggle_sched::controller::selector::{self, Labels};
-use gaggle_sched::state::{Store, resource_of};
+use gaggle_sched::state::{Key, Store, resource_of};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
-use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort};
+use k8s_openapi::api::networking::v1::{
+    IPBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use std::collections::BTreeMap;
+use rangemap::RangeInclusiveSet;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -19,172 +27,250 @@ pub enum Direction {
     Egress,
 }
 
-/// Traffic that an isolated pod may exchange. `None` matches everything.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Allow {
-    pub peers: Option<Vec<Ipv4Net>>,
-    pub except: Vec<Ipv4Net>,
-    /// The protocol and the first and last destination port.
-    pub ports: Option<(Protocol, u16, u16)>,
+/// IPv4 addresses as numbers.
+pub type Addresses = RangeInclusiveSet<u32>;
+
+/// Destination ports. No set is empty.
+#[derive(Clone, Debug)]
+pub enum Ports {
+    Any,
+    Numbered(Protocol, RangeInclusiveSet<u16>),
+    /// A name means another number on each destination.
+    Named(Protocol, BTreeSet<(Ipv4Addr, u16)>),
 }
 
-/// A pod without an entry for a direction is not isolated in it.
-pub type Isolation = BTreeMap<(Direction, Ipv4Addr), Vec<Allow>>;
+/// Traffic that an isolated pod may exchange.
+#[derive(Clone, Debug)]
+pub struct Allow {
+    /// Never empty.
+    pub peers: Addresses,
+    pub ports: Ports,
+}
 
-/// One element of `from` or `to`, or all traffic.
-struct Peers {
-    block: Option<Vec<Ipv4Net>>,
-    except: Vec<Ipv4Net>,
-    pods: Vec<(Ipv4Addr, Arc<Pod>)>,
+#[derive(Default)]
+pub struct Isolation {
+    /// What each policy allows in one direction.
+    pub policies: Vec<(Direction, Vec<Allow>)>,
+    /// Indexes into `policies`. A pod without an entry for a direction is not isolated in it.
+    pub pods: BTreeMap<(Direction, Ipv4Addr), Vec<usize>>,
+    pub faults: Vec<Fault>,
+}
+
+/// An element of `ingress` or `egress`. An empty list matches everything.
+struct Rule<'a> {
+    peers: &'a [NetworkPolicyPeer],
+    ports: &'a [NetworkPolicyPort],
+}
+
+/// The namespaces, each with its pods that have an address.
+type Directory = Vec<(Arc<Namespace>, Vec<(Ipv4Addr, Arc<Pod>)>)>;
+
+/// One direction of one policy.
+struct Resolver<'a> {
+    directory: &'a Directory,
+    budget: &'a mut Budget,
+    namespace: &'a str,
+    direction: Direction,
+    selected: &'a [&'a LocalPod],
 }
 
 pub fn isolation(store: &Store, local: &[LocalPod]) -> Isolation {
-    let mut isolation = Isolation::new();
-    for policy in store.list_as::<NetworkPolicy>(None) {
+    let mut isolation = Isolation::default();
+    let mut budget = Budget::default();
+    let directory = LazyCell::new(|| directory(store, local));
+    let mut policies = store.list_as::<NetworkPolicy>(None);
+    policies.sort_by_key(|policy| policy.metadata.creation_timestamp.clone());
+    for policy in policies {
         let Some(spec) = &policy.spec else { continue };
-        let selects = |local: &&LocalPod| {
-            local.pod.metadata.namespace == policy.metadata.namespace
-                && spec.pod_selector.as_ref().is_none_or(|it| matches(it, &local.pod.metadata))
-        };
-        let selected: Vec<_> = local.iter().filter(selects).collect();
-        if selected.is_empty() {
-            continue;
-        }
         let namespace = policy.metadata.namespace.as_deref().unwrap_or_default();
-        let ingress: Vec<_> = spec.ingress.iter().flatten().map(|rule| (&rule.from, &rule.ports)).collect();
-        let egress: Vec<_> = spec.egress.iter().flatten().map(|rule| (&rule.to, &rule.ports)).collect();
-        for (direction, name, rules) in
-            [(Direction::Ingress, "Ingress", ingress), (Direction::Egress, "Egress", egress)]
-        {
-            let applies = match spec.policy_types.as_deref() {
-                None | Some([]) => direction == Direction::Ingress || !rules.is_empty(),
-                Some(types) => types.iter().any(|one| one == name),
-            };
-            if !applies {
-                continue;
-            }
-            let rules: Vec<_> = rules
-                .into_iter()
-                .map(|(peers, ports)| {
-                    let peers = resolve(store, namespace, peers.as_deref().unwrap_or_default(), local);
-                    (peers, ports.as_deref().unwrap_or_default())
-                })
-                .collect();
-            for pod in &selected {
-                let allowed = isolation.entry((direction, pod.address)).or_default();
-                for (peers, ports) in &rules {
-                    allowed
-                        .extend(peers.iter().flat_map(|peers| allows(store, direction, pod, peers, ports)));
+        let selects = |pod: &&LocalPod| {
+            pod.key.namespace == namespace && matches(spec.pod_selector.as_ref(), &pod.pod.metadata)
+        };
+        let selected = &Vec::from_iter(local.iter().filter(selects));
+        for direction in [Direction::Ingress, Direction::Egress] {
+            let Some(rules) = rules(spec, direction).filter(|_| !selected.is_empty()) else { continue };
+            let resolver =
+                Resolver { directory: &directory, budget: &mut budget, namespace, direction, selected };
+            let index = match resolver.allows(&rules) {
+                Ok(allows) => {
+                    isolation.policies.push((direction, allows));
+                    Some(isolation.policies.len() - 1)
                 }
+                Err(Exceeded) => {
+                    isolation.faults.push(Fault {
+                        about: Key::of::<NetworkPolicy>(namespace, policy.metadata.name.clone().unwrap_or_default()),
+                        reason: EXCEEDED_REASON,
+                        message: "the namespace's policies are too large for a node, so this one isolates its pods \
+                                  and allows nothing; merge rules, or use fewer peers"
+                            .into(),
+                    });
+                    None
+                }
+            };
+            for pod in selected {
+                isolation.pods.entry((direction, pod.address)).or_default().extend(index);
             }
         }
     }
     isolation
 }
 
-fn matches(selector: &LabelSelector, metadata: &ObjectMeta) -> bool {
-    selector::matches(selector, metadata.labels.as_ref().unwrap_or(&Labels::new()))
+/// `None` if the policy does not isolate in this direction.
+fn rules(spec: &NetworkPolicySpec, direction: Direction) -> Option<Vec<Rule<'_>>> {
+    let lists: Vec<_> = match direction {
+        Direction::Ingress => spec.ingress.iter().flatten().map(|rule| (&rule.from, &rule.ports)).collect(),
+        Direction::Egress => spec.egress.iter().flatten().map(|rule| (&rule.to, &rule.ports)).collect(),
+    };
+    let name = if direction == Direction::Ingress { "Ingress" } else { "Egress" };
+    let applies = match spec.policy_types.as_deref() {
+        None | Some([]) => direction == Direction::Ingress || !lists.is_empty(),
+        Some(types) => types.iter().any(|one| one == name),
+    };
+    let rules = lists.into_iter().map(|(peers, ports)| Rule {
+        peers: peers.as_deref().unwrap_or_default(),
+        ports: ports.as_deref().unwrap_or_default(),
+    });
+    applies.then(|| rules.collect())
 }
 
-fn addressed(store: &Store, namespace: Option<&str>) -> impl Iterator<Item = (Ipv4Addr, Arc<Pod>)> + use<> {
+fn matches(selector: Option<&LabelSelector>, metadata: &ObjectMeta) -> bool {
+    selector.is_none_or(|selector| {
+        selector::matches(selector, metadata.labels.as_ref().unwrap_or(&Labels::new()))
+    })
+}
+
+fn directory(store: &Store, local: &[LocalPod]) -> Directory {
     let resource = resource_of::<Pod>();
-    let unfinished = store.list(&resource, namespace).filter(|(_, pod)| !has_finished(pod));
-    let pods: Vec<_> = unfinished.filter_map(|(_, pod)| pod.typed::<Pod>()).collect();
-    pods.into_iter().filter_map(|pod| Some((pod_address(&pod)?, pod)))
+    let entry = |namespace: Arc<Namespace>| {
+        let name = namespace.metadata.name.as_deref().unwrap_or_default();
+        let placed =
+            store.list(&resource, Some(name)).filter(|(_, pod)| pod.node().is_some() && !has_finished(pod));
+        let typed = placed.filter_map(|(_, pod)| pod.typed::<Pod>());
+        let reported = typed.filter_map(|pod| Some((pod_address(&pod)?, pod)));
+        // Local pods count before their addresses are committed.
+        let here =
+            local.iter().filter(|pod| pod.key.namespace == name).map(|pod| (pod.address, pod.pod.clone()));
+        let pods = reported.chain(here).collect();
+        (namespace, pods)
+    };
+    store.list_as::<Namespace>(None).into_iter().map(entry).collect()
 }
 
-fn resolve(store: &Store, namespace: &str, peers: &[NetworkPolicyPeer], local: &[LocalPod]) -> Vec<Peers> {
-    if peers.is_empty() {
-        let everything = vec![Ipv4Net::default()];
-        return vec![Peers { block: Some(everything), except: Vec::new(), pods: Vec::new() }];
+fn addresses_in(block: &IPBlock) -> Addresses {
+    let range = |text: &String| {
+        text.parse::<Ipv4Net>()
+            .ok()
+            .map(|network| network.network().to_bits()..=network.broadcast().to_bits())
+    };
+    let mut addresses = Addresses::from_iter(range(&block.cidr));
+    block.except.iter().flatten().filter_map(range).for_each(|except| addresses.remove(except));
+    addresses
+}
+
+impl Resolver<'_> {
+    fn spend(&mut self, cost: usize) -> Result<(), Exceeded> {
+        self.budget.spend(self.namespace, cost)
     }
-    let one = |peer: &NetworkPolicyPeer| {
-        if let Some(block) = &peer.ip_block {
-            let except = block.except.iter().flatten().filter_map(|text| text.parse().ok()).collect();
-            return Peers { block: Some(block.cidr.parse().into_iter().collect()), except, pods: Vec::new() };
+
+    fn allows(mut self, rules: &[Rule]) -> Result<Vec<Allow>, Exceeded> {
+        self.spend(RULE * self.selected.len())?;
+        let mut allows = Vec::new();
+        for rule in rules {
+            let peers = self.peers(rule.peers)?;
+            if peers.is_empty() {
+                continue;
+            }
+            for ports in self.ports(rule.ports, &peers)? {
+                let elements = match &ports {
+                    Ports::Any => 0,
+                    Ports::Numbered(_, ranges) => ranges.len(),
+                    Ports::Named(_, pairs) => pairs.len(),
+                };
+                self.spend(RULE_WITH_SETS + peers.len() + elements)?;
+                allows.push(Allow { peers: peers.clone(), ports });
+            }
         }
-        let namespaces = match &peer.namespace_selector {
-            None => vec![namespace.to_owned()],
-            Some(selector) => {
-                let all = store.list_as::<Namespace>(None).into_iter();
-                all.filter(|one| matches(selector, &one.metadata))
-                    .filter_map(|one| one.metadata.name.clone())
-                    .collect()
+        Ok(allows)
+    }
+
+    fn peers(&mut self, peers: &[NetworkPolicyPeer]) -> Result<Addresses, Exceeded> {
+        let mut addresses = Addresses::from_iter(peers.is_empty().then_some(0..=u32::MAX));
+        for peer in peers {
+            if let Some(block) = &peer.ip_block {
+                addresses.extend(addresses_in(block));
+                continue;
+            }
+            let mut matched = self.directory.len();
+            for (namespace, pods) in self.directory {
+                let is_wanted = match &peer.namespace_selector {
+                    None => namespace.metadata.name.as_deref() == Some(self.namespace),
+                    selector => matches(selector.as_ref(), &namespace.metadata),
+                };
+                if is_wanted {
+                    matched += pods.len();
+                    let selected =
+                        pods.iter().filter(|(_, pod)| matches(peer.pod_selector.as_ref(), &pod.metadata));
+                    addresses.extend(selected.map(|(address, _)| address.to_bits()..=address.to_bits()));
+                }
+            }
+            self.spend(matched.div_ceil(MATCHES_PER_ELEMENT))?;
+        }
+        Ok(addresses)
+    }
+
+    fn ports(&mut self, ports: &[NetworkPolicyPort], peers: &Addresses) -> Result<Vec<Ports>, Exceeded> {
+        let mut all = Vec::from_iter(ports.is_empty().then_some(Ports::Any));
+        for protocol in [Protocol::Tcp, Protocol::Udp] {
+            let mut numbers = RangeInclusiveSet::new();
+            let mut names = BTreeSet::new();
+            for port in
+                ports.iter().filter(|port| Protocol::parse(port.protocol.as_deref()) == Some(protocol))
+            {
+                let last = port.end_port.and_then(port_number).unwrap_or_default();
+                match &port.port {
+                    None => numbers.insert(0..=u16::MAX),
+                    Some(IntOrString::Int(first)) => {
+                        numbers.extend(port_number(*first).map(|first| first..=last.max(first)))
+                    }
+                    Some(IntOrString::String(name)) => _ = names.insert(name.as_str()),
+                }
+            }
+            all.extend((!numbers.is_empty()).then_some(Ports::Numbered(protocol, numbers)));
+            if !names.is_empty() {
+                let pairs = self.named_ports(protocol, &names, peers)?;
+                all.extend((!pairs.is_empty()).then_some(Ports::Named(protocol, pairs)));
+            }
+        }
+        Ok(all)
+    }
+
+    fn named_ports(
+        &mut self,
+        protocol: Protocol,
+        names: &BTreeSet<&str>,
+        peers: &Addresses,
+    ) -> Result<BTreeSet<(Ipv4Addr, u16)>, Exceeded> {
+        let destinations: Vec<(Ipv4Addr, &Pod)> = match self.direction {
+            Direction::Ingress => self.selected.iter().map(|pod| (pod.address, &*pod.pod)).collect(),
+            Direction::Egress => {
+                let pods = self.directory.iter().flat_map(|(_, pods)| pods);
+                pods.map(|(address, pod)| (*address, &**pod)).collect()
             }
         };
-        // Local pods count before their addresses are committed.
-        let here = local.iter().filter(|one| namespaces.contains(&one.key.namespace));
-        let pods = namespaces
-            .iter()
-            .flat_map(|name| addressed(store, Some(name)))
-            .chain(here.map(|one| (one.address, one.pod.clone())))
-            .filter(|(_, pod)| peer.pod_selector.as_ref().is_none_or(|it| matches(it, &pod.metadata)));
-        Peers { block: None, except: Vec::new(), pods: pods.collect() }
-    };
-    peers.iter().map(one).collect()
-}
-
-fn allows(
-    store: &Store,
-    direction: Direction,
-    local: &LocalPod,
-    peers: &Peers,
-    ports: &[NetworkPolicyPort],
-) -> Vec<Allow> {
-    let networks =
-        peers.block.clone().unwrap_or_else(|| peers.pods.iter().map(|(ip, _)| (*ip).into()).collect());
-    let allow = |networks: &Vec<Ipv4Net>, ports| Allow {
-        peers: Some(Ipv4Net::aggregate(networks)).filter(|all| *all != [Ipv4Net::default()]),
-        except: Ipv4Net::aggregate(&peers.except),
-        ports,
-    };
-    let mut allowed = Vec::new();
-    if networks.is_empty() {
-        return allowed;
-    }
-    if ports.is_empty() {
-        allowed.push(allow(&networks, None));
-    }
-    for port in ports {
-        let Some(protocol) = Protocol::parse(port.protocol.as_deref()) else { continue };
-        let range = |first: u16, last: u16| Some((protocol, first, last.max(first)));
-        match &port.port {
-            None => allowed.push(allow(&networks, range(0, u16::MAX))),
-            Some(IntOrString::Int(first)) => {
-                let last = port.end_port.and_then(port_number).unwrap_or_default();
-                allowed.extend(port_number(*first).map(|first| allow(&networks, range(first, last))));
-            }
-            Some(IntOrString::String(name)) if direction == Direction::Ingress => {
-                let number = named_port(&local.pod, name, port.protocol.as_deref()).and_then(port_number);
-                allowed.extend(number.map(|number| allow(&networks, range(number, number))));
-            }
-            // The name is the destination's, so each may mean another number.
-            Some(IntOrString::String(name)) => {
-                let targets = match &peers.block {
-                    None => peers.pods.clone(),
-                    Some(block) => addressed(store, None)
-                        .filter(|(ip, _)| block.iter().any(|network| network.contains(ip)))
-                        .collect(),
-                };
-                let mut by_number: BTreeMap<u16, Vec<Ipv4Net>> = BTreeMap::new();
-                for (ip, pod) in targets {
-                    if let Some(number) =
-                        named_port(&pod, name, port.protocol.as_deref()).and_then(port_number)
-                    {
-                        by_number.entry(number).or_default().push(ip.into());
-                    }
-                }
-                allowed.extend(by_number.iter().map(|(number, ips)| allow(ips, range(*number, *number))));
+        let mut matched = destinations.len();
+        let mut pairs = BTreeSet::new();
+        for (address, pod) in destinations {
+            if self.direction == Direction::Ingress || peers.contains(&address.to_bits()) {
+                let named = container_ports(pod).inspect(|_| matched += 1).filter(|port| {
+                    port.name.as_deref().is_some_and(|name| names.contains(name))
+                        && Protocol::parse(port.protocol.as_deref()) == Some(protocol)
+                });
+                pairs.extend(named.filter_map(|port| Some((address, port_number(port.container_port)?))));
             }
         }
+        self.spend(matched.div_ceil(MATCHES_PER_ELEMENT)).map(|()| pairs)
     }
-    allowed
 }
 
-pub fn named_port(pod: &Pod, name: &str, protocol: Option<&str>) -> Option<i32> {
-    let same = crate::pods::container_ports(pod).find(|port| {
-        port.name.as_deref() == Some(name)
-            && port.protocol.as_deref().unwrap_or("TCP") == protocol.unwrap_or("TCP")
-    });
-    same.map(|port| port.container_port)
-}
+#[cfg(test)]
+mod tests;

@@ -8,8 +8,7 @@ use gaggle_tests::network::{client, server, service};
 use serde_json::json;
 
 /// The owner's interfaces, routes and rules. Docker's veths come and go with containers.
-const SNAPSHOT: &str =
-    "ip -br link | cut -d' ' -f1 | grep -v ^veth; ip -4 route show table all; nft list tables; iptables -S";
+const SNAPSHOT: &str = "ip -br link | cut -d' ' -f1 | grep -v ^veth; ip -4 route show table all; ip rule; nft list tables; iptables -S";
 
 #[test]
 fn a_node_gains_moves_and_removes_its_pod_network() {

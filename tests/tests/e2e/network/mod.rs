@@ -7,6 +7,7 @@ mod ingress;
 mod names;
 mod policy;
 mod services;
+mod vpn;
 
 use crate::scenario::{Scenario, scenarios};
 use anyhow::{Context, Result, ensure};
@@ -15,7 +16,7 @@ use gaggle_tests::kube::SOON;
 use gaggle_tests::network::{client, server, service};
 use serde_json::json;
 use std::time::{Duration, Instant};
-use {ingress::*, names::*, policy::*, services::*};
+use {ingress::*, names::*, policy::*, services::*, vpn::*};
 
 /// For a change to reach every node's rules, on a busy machine.
 const APPLIES: Duration = Duration::from_secs(20);
@@ -63,6 +64,10 @@ fn services_names_policies_and_ingress_work_across_nodes() {
         cluster_names_resolve,
         ingress_routes_by_host_and_path,
         policies_isolate_pods,
+        a_policy_with_many_blocks_and_ports_is_small,
+        services_take_nothing_from_the_desktops,
+        a_vpn_with_its_own_table_cuts_off_no_pod,
+        a_vpn_route_moves_only_its_own_node,
     ]);
 }
 

@@ -42,3 +42,22 @@ pub fn policies_isolate_pods(bench: &Bench) -> Result<()> {
     one.kubectl("delete networkpolicy out")?.ok()?;
     pod_shows(bench, "client", &to_b, &["web-b"])
 }
+
+pub fn a_policy_with_many_blocks_and_ports_is_small(bench: &Bench) -> Result<()> {
+    let one = bench.desktop(1);
+    let client = one.field("pod", "client", "/status/podIP")?;
+    let blocks = (0..300).map(|index| format!("192.168.{}.{}/32", index / 100, 2 * (index % 100)));
+    let from: Vec<_> =
+        blocks.chain([format!("{client}/32")]).map(|cidr| json!({"ipBlock": {"cidr": cidr}})).collect();
+    let ports: Vec<_> = (0..300).map(|index| json!({"port": 8000 + 2 * index})).collect();
+    let spec =
+        json!({"podSelector": {"matchLabels": {"app": "web"}}, "ingress": [{"from": from, "ports": ports}]});
+    one.deploy(&[policy("many", spec)])?;
+    let fetch = format!("{CURL} -m 1 web-a.peers:8080 || echo exit $?");
+    pod_shows(bench, "web-b", &fetch, &["exit 28"])?;
+    pod_shows(bench, "client", &fetch, &["web-a"])?;
+    let table = bench.desktop(2).exec("nft list table ip gaggle")?.ok()?;
+    ensure!(table.contains("192.168.2.198") && table.len() < 30_000, "{} bytes", table.len());
+    one.kubectl("delete networkpolicy many")?.ok()?;
+    pod_shows(bench, "web-b", &fetch, &["web-a"])
+}

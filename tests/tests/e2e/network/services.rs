@@ -142,6 +142,43 @@ pub fn a_taken_port_stays_its_owners(bench: &Bench) -> Result<()> {
     lan_shows(bench, &fetch(1), &["owner"])
 }
 
+pub fn services_take_nothing_from_the_desktops(bench: &Bench) -> Result<()> {
+    let [one, two] = [1, 2].map(|index| bench.desktop(index));
+    let _owner =
+        two.start(&format!("cd {}; echo owner > mine; exec busybox httpd -f -p 8022", two.dir().display()))?;
+    let fetch = |place: String| one.exec(&format!("{CURL} -k {place} || echo exit $?"))?.ok();
+    let other = two.address();
+    shows(&["owner"], || fetch(format!("{other}:8022/mine")))?;
+    let ports = |numbers: &[u16]| -> Vec<_> {
+        numbers
+            .iter()
+            .map(|port| json!({"name": format!("p{port}"), "port": port, "targetPort": 8080}))
+            .collect()
+    };
+    let (lan, _server) = lan_server(bench)?;
+    one.deploy(&[
+        service("node", "web", json!({"externalIPs": [other], "ports": ports(&[2746, 6443, 8022, 8023])})),
+        service("lab", "web", json!({"externalIPs": [lan], "ports": ports(&[8088])})),
+        service("low", "web", json!({"type": "LoadBalancer", "ports": ports(&[22, 8024])})),
+    ])?;
+    for place in [format!("{other}:8023"), format!("{lan}:8088"), format!("{other}:22")] {
+        shows(&["web-"], || fetch(place.clone()))?;
+    }
+    ensure!(fetch(format!("{other}:8022/mine"))? == "owner\n");
+    ensure!(fetch(format!("https://{other}:6443/livez"))? == "ok");
+    shows(&["node d2 cannot publish tcp port 2746"], || events(bench, "node"))?;
+
+    one.kubectl("label namespace default pod-security.kubernetes.io/enforce=baseline")?.ok()?;
+    let checked = (|| {
+        shows(&["from the LAN"], || fetch(format!("{lan}:8088")))?;
+        shows(&["exit 7"], || fetch(format!("{other}:22")))?;
+        shows(&["web-"], || fetch(format!("{other}:8024")))?;
+        shows(&["NotPublished", "port 22"], || events(bench, "low"))
+    })();
+    one.kubectl("label namespace default pod-security.kubernetes.io/enforce-")?.ok()?;
+    checked.and(one.kubectl("delete service node lab low")?.ok().map(drop))
+}
+
 pub fn a_udp_socket_follows_its_endpoints(bench: &Bench) -> Result<()> {
     const CLIENT: &str = "
 import socket, time

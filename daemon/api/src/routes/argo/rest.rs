@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// Its paths overlap with those of Kubernetes, so it has Argo's own port.
-pub const REST_PORT: u16 = 2746;
+pub const REST_PORT: u16 = gaggle_base::network::ARGO_PORT;
 
 pub fn rest_router(api: Router, tokens: Arc<dyn Authenticate>) -> Router {
     Router::new().fallback(answer).with_state(api).layer(from_fn_with_state(tokens, require_token))
