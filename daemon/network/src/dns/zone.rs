@@ -1,18 +1,22 @@
-//! The records of the cluster domain, as the Kubernetes DNS specification 1.1.0 defines them.
+//! The records of the cluster domain, as the Kubernetes DNS specification 1.1.0 defines them, and the nodes' names.
 
 use crate::services::{self, Backed, port_number};
 use gaggle_base::network::CLUSTER_DOMAIN;
 use hickory_proto::rr::rdata::{A, CNAME, PTR, SRV, TXT};
-use hickory_proto::rr::{Name, RData};
+use hickory_proto::rr::{Name, RData, RecordType};
 use k8s_openapi::api::discovery::v1::Endpoint;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::Ipv4Addr;
 
 const SCHEMA_VERSION: &str = "1.1.0";
 
-/// Records by name, in lower case and without the final dot.
+/// Names are in lower case and without the final dot.
 #[derive(Default)]
-pub struct Zone(HashMap<String, Vec<RData>>);
+pub struct Zone {
+    records: HashMap<String, HashSet<RData>>,
+    nodes: HashMap<String, Ipv4Addr>,
+    pub own_address: Option<Ipv4Addr>,
+}
 
 pub enum Lookup {
     /// Empty if the name exists without records.
@@ -34,18 +38,32 @@ fn dashed(address: Ipv4Addr) -> String {
 }
 
 impl Zone {
-    pub fn of(services: &[Backed]) -> Self {
-        let mut zone = Self::default();
+    /// `nodes` has each node's addresses, the best first.
+    pub fn of(services: &[Backed], nodes: &BTreeMap<String, Vec<Ipv4Addr>>, own_node: &str) -> Self {
+        // A node may have kept the default host name.
+        let named = nodes.iter().filter(|(name, _)| name.split('.').next() != Some("localhost"));
+        let mut zone = Self {
+            records: HashMap::new(),
+            nodes: named.filter_map(|(name, addresses)| Some((name.clone(), *addresses.first()?))).collect(),
+            own_address: nodes.get(own_node).and_then(|addresses| addresses.first().copied()),
+        };
         zone.add(&format!("dns-version.{CLUSTER_DOMAIN}"), RData::TXT(TXT::new(vec![SCHEMA_VERSION.into()])));
         services.iter().for_each(|service| zone.add_service(service));
         zone
     }
 
-    pub fn lookup(&self, name: &Name) -> Lookup {
+    pub fn lookup(&self, name: &Name, wanted: RecordType) -> Lookup {
         let name = name.to_ascii().to_ascii_lowercase();
         let name = name.trim_end_matches('.');
-        if let Some(records) = self.0.get(name) {
-            return Lookup::Found(records.clone());
+        if let Some(records) = self.records.get(name) {
+            return Lookup::Found(records.iter().cloned().collect());
+        }
+        if let Some(address) = self.nodes.get(name).filter(|_| wanted.is_ip_addr()) {
+            return Lookup::Found(vec![RData::A(A(*address))]);
+        }
+        // A pod tries a Service's full name with the desktop's search domains first, which must not need an upstream.
+        if ["svc", "pod"].iter().any(|kind| name.contains(&format!(".{kind}.{CLUSTER_DOMAIN}."))) {
+            return Lookup::NoSuchName;
         }
         if !is_inside(name) {
             return Lookup::Outside;
@@ -60,16 +78,13 @@ impl Zone {
     }
 
     fn add(&mut self, name: &str, record: RData) {
-        let records = self.0.entry(name.to_owned()).or_default();
-        if !records.contains(&record) {
-            records.push(record);
-        }
+        self.records.entry(name.to_owned()).or_default().insert(record);
         let mut name = name;
         while let Some((_, parent)) = name.split_once('.')
             && is_inside(parent)
-            && !self.0.contains_key(parent)
+            && !self.records.contains_key(parent)
         {
-            self.0.insert(parent.to_owned(), Vec::new());
+            self.records.insert(parent.to_owned(), HashSet::new());
             name = parent;
         }
     }

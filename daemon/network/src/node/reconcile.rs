@@ -213,7 +213,7 @@ impl Node {
         let table = |network| if is_free(network) { Table::Main } else { Table::Pods };
         let tunnelled = tunnelled.into_iter().map(|network| (table(network), network)).collect();
         let loaded = self.load(rules::render(subnet, &frontends, &cluster_ips, &isolation)).await;
-        self.zone.send_replace(Arc::new(Zone::of(&services)));
+        self.zone.send_replace(Arc::new(Zone::of(&services, &addresses, &name)));
         self.links.set_tunnelled(&mut self.routes, gateway, &tunnelled).await.and(loaded)?;
         self.links.set_rules(Some(subnet)).await?;
         self.routing_problem = self.find_routing_problem(&of_peers).await?;

@@ -66,6 +66,7 @@ fn services_names_policies_and_ingress_work_across_nodes() {
         policies_isolate_pods,
         a_policy_with_many_blocks_and_ports_is_small,
         services_take_nothing_from_the_desktops,
+        outside_names_resolve_as_on_the_desktop,
         a_vpn_with_its_own_table_cuts_off_no_pod,
         a_vpn_route_moves_only_its_own_node,
     ]);
