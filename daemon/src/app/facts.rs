@@ -1,9 +1,11 @@
 //! What this desktop says of itself.
 
+use super::addresses;
 use super::leave::Departure;
 use crate::agent::EngineState;
 use crate::options::UpOptions;
 use crate::owner::OwnerState;
+use gaggle_base::network::API_SERVICE;
 use gaggle_gossip::membership::NodeFacts;
 use gaggle_sched::controller::node;
 use gaggle_sched::state::{Key, Resource, Store};
@@ -66,6 +68,32 @@ impl Offer {
             on_battery: owner.on_battery,
             owner_active: owner.active,
         }
+    }
+}
+
+impl super::Daemon {
+    pub(super) fn publish_facts(&self) {
+        let addresses: Vec<_> =
+            self.transport.listening().borrow().iter().map(|address| address.ip()).collect();
+        // Pods look for the API where Docker's network has this desktop, also if other desktops are heard elsewhere.
+        let gateway = self.agent.engine().borrow().gateway;
+        let named: Vec<_> = addresses.iter().copied().chain(gateway).chain([API_SERVICE.ip()]).collect();
+        if let Err(error) = self.certificate.set_addresses(&named) {
+            tracing::error!(%error, "failed to renew the API certificate");
+        }
+        let connected = self.transport.connected().borrow().clone();
+        let peers: Vec<_> = connected.values().flat_map(|peer| &peer.addresses).map(|at| at.ip()).collect();
+        let reachable = addresses::best_first(&addresses, &peers);
+        let mut facts =
+            self.offer.borrow().facts(&reachable, &self.agent.engine().borrow(), &self.owner.borrow());
+        facts.labels.retain(|name, _| !gaggle_network::is_subnet_label(name));
+        facts.labels.extend(self.network.labels.borrow().clone());
+        facts.labels.extend(self.availability.borrow().labels());
+        facts
+            .labels
+            .extend(self.sleep_request.borrow().map(|wake| (node::SLEEP_LABEL.to_owned(), wake.to_string())));
+        facts.labels.extend(self.agent.labels());
+        self.membership.publish_node(facts);
     }
 }
 

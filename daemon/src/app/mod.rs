@@ -36,13 +36,11 @@ use crate::owner::{self, OwnerState};
 use crate::pki::ServerCertificate;
 use anyhow::Context;
 use facts::Offer;
-use gaggle_base::network::API_SERVICE;
 pub use gaggle_base::now;
 use gaggle_common::tasks::{self, Supervisor};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::Membership;
 use gaggle_gossip::transport::Transport;
-use gaggle_sched::controller::node::SLEEP_LABEL;
 use gaggle_sched::scheduler::sleep::WakeAddress;
 use gaggle_sched::state::View;
 use std::path::PathBuf;
@@ -313,30 +311,6 @@ impl Daemon {
                 let (name, peer) = (self.options.name.as_str(), self.transport.local().to_string());
                 facts::holds_name(store, name, &peer) && facts::node_is_ready(store, name)
             })
-    }
-
-    fn publish_facts(&self) {
-        let addresses: Vec<_> =
-            self.transport.listening().borrow().iter().map(|address| address.ip()).collect();
-        // Pods look for the API where Docker's network has this desktop, also if other desktops are heard elsewhere.
-        let gateway = self.agent.engine().borrow().gateway;
-        let named: Vec<_> = addresses.iter().copied().chain(gateway).chain([API_SERVICE.ip()]).collect();
-        if let Err(error) = self.certificate.set_addresses(&named) {
-            tracing::error!(%error, "failed to renew the API certificate");
-        }
-        let connected = self.transport.connected().borrow().clone();
-        let peers: Vec<_> = connected.values().flat_map(|peer| &peer.addresses).map(|at| at.ip()).collect();
-        let reachable = addresses::best_first(&addresses, &peers);
-        let mut facts =
-            self.offer.borrow().facts(&reachable, &self.agent.engine().borrow(), &self.owner.borrow());
-        facts.labels.retain(|name, _| !gaggle_network::is_subnet_label(name));
-        facts.labels.extend(self.network.labels.borrow().clone());
-        facts.labels.extend(self.availability.borrow().labels());
-        facts
-            .labels
-            .extend(self.sleep_request.borrow().map(|wake| (SLEEP_LABEL.to_owned(), wake.to_string())));
-        facts.labels.extend(self.agent.labels());
-        self.membership.publish_node(facts);
     }
 
     fn remember(&self) {
