@@ -5,6 +5,7 @@
 
 mod budget;
 mod controller;
+pub mod desktop_firewall;
 mod dns;
 mod host;
 mod ingress;

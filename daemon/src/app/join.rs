@@ -170,9 +170,9 @@ pub(crate) fn found_nobody(options: &UpOptions) -> String {
     format!(
         "no other node found. That is fine if this is the first or only one that is on. Otherwise:\n  \
          - The passphrase may differ. Run `gaggle up` again with the right one.\n  \
-         - A firewall may be in the way. On every node, run one of:\n{}\n  \
+         - A firewall may be in the way. Open it on every node.\n{}\n  \
          - The network may not pass multicast (Wi-Fi, another subnet). Name any node with --peer HOST.\n  \
          `gaggle doctor` checks these.",
-        firewall::commands(&[options.listen.port(), DEFAULT_DATA_PORT, options.api_listen.port()])
+        firewall::instructions(&firewall::tcp_ports(options.listen, DEFAULT_DATA_PORT, options.api_listen))
     )
 }

@@ -67,9 +67,12 @@ pub fn routes(state: ControlState) -> Router {
         .with_state(state)
 }
 
-/// What is wrong with this node's pod network.
+/// This node's ports, and what is wrong with its network.
 #[derive(Clone)]
-pub(crate) struct Problems(pub watch::Receiver<Vec<String>>);
+pub(crate) struct NetworkStatus {
+    pub tcp_ports: Vec<u16>,
+    pub problems: Vec<watch::Receiver<Vec<String>>>,
+}
 
 #[derive(serde::Serialize)]
 struct StatusAnswer {
@@ -80,22 +83,25 @@ struct StatusAnswer {
     capacity: std::collections::BTreeMap<String, status::Capacity>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     problems: Vec<String>,
+    /// The ports that this node's firewall must open.
+    tcp_ports: Vec<u16>,
 }
 
 async fn status(
     State(state): State<ControlState>,
-    problems: Option<axum::Extension<Problems>>,
+    network: Option<axum::Extension<NetworkStatus>>,
 ) -> Json<StatusAnswer> {
     let flock = state.flock.borrow().clone();
     let members = state.members.borrow().clone();
     let report = state.view.read(|store| status::report(&state.cluster, &flock, &members, store));
     let capacity = state.view.read(status::capacities);
-    let problems = problems.map(|axum::Extension(Problems(problems))| problems.borrow().clone());
+    let sources = network.iter().flat_map(|network| &network.problems);
     Json(StatusAnswer {
         may_fail: status::may_fail(&flock),
         report,
         capacity,
-        problems: problems.unwrap_or_default(),
+        problems: sources.flat_map(|source| source.borrow().clone()).collect(),
+        tcp_ports: network.map(|network| network.0.tcp_ports).unwrap_or_default(),
     })
 }
 

@@ -44,7 +44,11 @@ fn doctor_checks_a_machine_and_its_peers_with_and_without_a_daemon() {
         bench.assembled(&[1, 2])?;
         finds(
             &two.gaggle("doctor")?,
-            &[("ok", "daemon", "quorum"), ("ok", "d1", "7474 (cluster), 7475 (data)")],
+            &[
+                ("ok", "daemon", "quorum"),
+                ("ok", "firewall", ""),
+                ("ok", "d1", "7474 (cluster), 7475 (data)"),
+            ],
         )?;
         ensure!(!one.daemon_log().contains("another passphrase"), "a check was taken for a join");
 
@@ -53,6 +57,9 @@ fn doctor_checks_a_machine_and_its_peers_with_and_without_a_daemon() {
         let outcome = one.gaggle("doctor")?;
         finds(&outcome, &[("FAIL", "d2", "data port 7500"), ("FAIL", "d2", "ahead of this one")])?;
         ensure!(outcome.stdout.contains("ufw allow 7500/tcp"), "{outcome}");
+        ensure!(
+            two.gaggle("status -o json")?.json()?["tcp_ports"] == serde_json::json!([7474, 7500, 6443, 2746])
+        );
         Ok(())
     });
 }

@@ -1,16 +1,8 @@
 //! Loading our nftables table, and the exceptions that it needs in the desktop's iptables chains.
 
+use super::command::run;
 use crate::rules::{PUBLISHED, TABLE};
 use std::io;
-use std::path::Path;
-use std::process::Stdio;
-use std::time::Duration;
-use tokio::io::AsyncWriteExt;
-use tokio::process::Command;
-
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-/// A service's PATH often lacks these.
-const SYSTEM_DIRS: [&str; 2] = ["/usr/sbin", "/sbin"];
 
 /// An accept in our table does not undo a drop in Docker's or ufw's chains. Our table still filters this traffic.
 /// The rules are spelled as `iptables -S` prints them.
@@ -21,36 +13,6 @@ fn exceptions() -> [String; 4] {
         format!("FORWARD -m connmark --mark {PUBLISHED}/{PUBLISHED} -j ACCEPT"),
         "INPUT -i gg-+ -m conntrack --ctstate DNAT -j ACCEPT".to_owned(),
     ]
-}
-
-async fn run(program: &str, arguments: &str, input: &str) -> io::Result<String> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut dirs = std::env::split_paths(&path).chain(SYSTEM_DIRS.map(Into::into));
-    let found = dirs.find_map(|dir| Some(dir.join(program)).filter(|file| Path::is_file(file)));
-    let found =
-        found.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("`{program}` is missing")))?;
-    let mut child = Command::new(found)
-        .args(arguments.split(' '))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()?;
-    let stdin = child.stdin.take();
-    let feed = async move {
-        if let Some(mut stdin) = stdin {
-            // A program that stops reading says why itself.
-            let _ = stdin.write_all(input.as_bytes()).await;
-        }
-    };
-    let both = async { tokio::join!(feed, child.wait_with_output()).1 };
-    let output = tokio::time::timeout(COMMAND_TIMEOUT, both).await??;
-    if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        let first: Vec<_> = said.lines().take(2).collect();
-        return Err(io::Error::other(format!("`{program} {arguments}` failed: {}", first.join(": "))));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 pub async fn load(script: &str) -> io::Result<()> {

@@ -1,5 +1,6 @@
 //! Changes to the desktop's kernel: interfaces, routes, packet filter and connection tracking.
 
+pub mod command;
 pub mod conntrack;
 pub mod firewall;
 pub mod links;

@@ -10,6 +10,7 @@ use crate::app::workflows;
 use crate::control::{self, ControlState, LeaveRequest};
 use crate::datadir::write_atomically;
 use crate::kubeconfig;
+use crate::node::firewall;
 use crate::options::admin_kubeconfig;
 use crate::pki::{Authority, ServerCertificate};
 use crate::remote::checkup::Checkup;
@@ -75,7 +76,7 @@ impl Endpoint {
             quorum: lasting_quorum(flock.status.clone()),
         };
         let (leave_sender, leave) = mpsc::channel(1);
-        let own = own_routes(setup, cluster, workloads, leave_sender);
+        let own = own_routes(setup, cluster, workloads, address, leave_sender);
         let status = flock.status.clone();
         let router =
             api::router_with(state.clone(), own, move |page| control::measure(&status.borrow(), page));
@@ -109,6 +110,7 @@ fn own_routes(
     setup: &Setup<'_>,
     cluster: &Cluster,
     workloads: &Workloads,
+    api: SocketAddr,
     leave: mpsc::Sender<LeaveRequest>,
 ) -> Router {
     let Cluster { transport, data_port, membership, view, flock, .. } = cluster;
@@ -123,6 +125,8 @@ fn own_routes(
         leave,
         recover: flock.clone(),
     };
+    let tcp_ports = firewall::tcp_ports(setup.options.listen, data_port.port(), api);
+    let problems = vec![workloads.network.problems.clone(), firewall::watch(tcp_ports.clone())];
     control::routes(state)
         .merge(workloads.routes.clone())
         .merge(control::peer_routes(Checkup::start(
@@ -131,5 +135,5 @@ fn own_routes(
             data_port.port(),
         )))
         .layer(Extension(workloads.images.clone()))
-        .layer(Extension(control::Problems(workloads.network.problems.clone())))
+        .layer(Extension(control::NetworkStatus { tcp_ports, problems }))
 }

@@ -1,11 +1,13 @@
 //! `gaggle doctor`: checks of this machine and of its way to the other nodes, each failure with its remedy.
 
 mod engine;
+mod firewall;
 mod machine;
 mod peers;
 
 use super::{Place, saved_options, say};
 use crate::datadir::peek_remembered;
+use crate::node::firewall::PROBLEM_PREFIX;
 use crate::options::{ROOT_DATA_DIR, UpOptions};
 use crate::remote::checkup::Peer;
 use gaggle_client::connection::{Connection, JSON};
@@ -15,10 +17,10 @@ use std::path::Path;
 
 /// Check that this machine can run pods and reach the other nodes
 ///
-/// It runs a container with a mount, and checks FUSE, nftables, the disk, the clock, and each port of each other
-/// node. Run it as the user who runs `gaggle up`. It works with or without a running daemon.
+/// It runs a container with a mount, and checks FUSE, nftables, the disk, the clock, ufw or firewalld, and each port
+/// of each other node. Run it as the user who runs `gaggle up`. It works with or without a running daemon.
 ///
-/// Only connections from this machine are tested, so run it on another node to test this one's firewall.
+/// Only connections from this machine are tested, so run it on another node to test any other firewall here.
 /// The exit code is 1 if a check fails; warnings do not count.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
@@ -87,6 +89,8 @@ pub async fn run(place: &Place, args: DoctorArgs) -> anyhow::Result<()> {
     );
     show(vec![engine::check(&options).await]);
     show(vec![machine::fuse(), machine::network().await, machine::disk(&options.data_dir), machine::clock()]);
+    let ports = status.as_ref().and_then(|status| serde_json::from_value(status["tcp_ports"].clone()).ok());
+    show(firewall::check(&options, ports).await);
     show(peers::check(&options, members).await);
     if failures == 0 {
         return Ok(());
@@ -124,6 +128,8 @@ fn with_daemon(status: &Value, options: &UpOptions) -> Vec<Finding> {
         _ => Ok(format!("{name} runs, in a cluster with quorum")),
     };
     let problems = status["problems"].as_array().into_iter().flatten();
-    let problems = problems.map(|problem| Verdict::Fail.on("daemon", text(problem)));
+    // The firewall has a check of its own, which is more recent.
+    let problems = problems.map(text).filter(|problem| !problem.starts_with(PROBLEM_PREFIX));
+    let problems = problems.map(|problem| Verdict::Fail.on("daemon", problem));
     std::iter::once(Finding::of("daemon", outcome)).chain(problems).collect()
 }

@@ -59,11 +59,8 @@ pub async fn check(options: &UpOptions, members: Option<Vec<Peer>>) -> Vec<Findi
     }
     nodes.sort_by(|one, other| one.name.cmp(&other.name));
     if nodes.is_empty() {
-        let commands = firewall::commands(&[DEFAULT_PEER_PORT, DEFAULT_DATA_PORT, DEFAULT_API_PORT]);
-        let text = format!(
-            "no other node found. If one is on and the network passes no multicast, name it with --peer HOST. If there \
-             is a firewall, run one of these on every node:\n{commands}"
-        );
+        let text = "no other node found. If one is on, run `gaggle doctor` there to check its firewall. If the network \
+                    passes no multicast, name it with --peer HOST";
         findings.push(Verdict::Warn.on("peers", text));
     }
     let key = peek_key(&options.data_dir);
@@ -145,7 +142,7 @@ async fn check_node(node: &Peer, key: Option<&ClusterKey>, has_members: bool) ->
         let text = format!(
             "{ip} does not answer on its {}. If gaggle runs there and listens on that address, run one of these on it:\n{}",
             reasons.join(", "),
-            firewall::commands(&closed)
+            firewall::remote_instructions(&closed)
         );
         findings.push(verdict.on(name, text));
     }

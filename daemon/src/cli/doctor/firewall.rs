@@ -1,0 +1,40 @@
+//! The check of this machine's ufw or firewalld.
+
+use super::{Finding, Verdict};
+use crate::cli::{Cli, Command, saved_options};
+use crate::node::firewall;
+use crate::options::UpOptions;
+use crate::remote::data_port::DEFAULT_DATA_PORT;
+use clap::Parser;
+use gaggle_network::desktop_firewall;
+
+const SUBJECT: &str = "firewall";
+
+/// `in_use`: the running daemon's ports. Without them, those of the next `gaggle up` are checked.
+pub async fn check(options: &UpOptions, in_use: Option<Vec<u16>>) -> Vec<Finding> {
+    let ports = in_use.unwrap_or_else(|| {
+        firewall::tcp_ports(
+            options.listen,
+            saved_data_port(options).unwrap_or(DEFAULT_DATA_PORT),
+            options.api_listen,
+        )
+    });
+    let active = desktop_firewall::inspect(&ports).await;
+    if active.is_empty() {
+        return vec![Verdict::Ok.on(SUBJECT, "neither ufw nor firewalld is active")];
+    }
+    let findings = active.into_iter().map(|(name, blocked)| match blocked {
+        Ok(blocked) if blocked.is_empty() => {
+            Verdict::Ok.on(SUBJECT, format!("{name} lets this node's traffic pass"))
+        }
+        Ok(blocked) => Verdict::Fail.on(SUBJECT, firewall::problem(name, &blocked)),
+        Err(error) => Verdict::Warn
+            .on(SUBJECT, format!("cannot read the rules of {name} ({error}): run this again as root")),
+    });
+    findings.collect()
+}
+
+fn saved_data_port(options: &UpOptions) -> Option<u16> {
+    let Command::Up(defaults) = Cli::try_parse_from(["gaggle", "up"]).ok()?.command else { return None };
+    saved_options::restore(defaults, &options.data_dir).ok()?.0.data_port
+}
