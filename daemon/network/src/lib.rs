@@ -1,7 +1,8 @@
 //! The pod network, Services, DNS, NetworkPolicy and Ingress of one node, and their controllers.
 //!
 //! `subnet`, `services`, `policy`, `budget`, `rules`, `dns::zone`, `ingress::{path, routes}` and `controller` are pure.
-//! `node` is the loop that applies their results through `host`. This crate knows neither Docker nor libp2p.
+//! `node` is the loop that applies their results through `host`, and `probe` tests the outcome with packets.
+//! This crate knows neither Docker nor libp2p.
 
 mod budget;
 mod controller;
@@ -13,6 +14,7 @@ mod node;
 mod pods;
 mod policy;
 mod ports;
+mod probe;
 mod rules;
 mod services;
 mod subnet;
@@ -23,6 +25,7 @@ mod tunnel;
 pub use controller::controllers;
 pub use host::remove_leftovers;
 pub use node::{Config, Network};
+pub use probe::{PathCheck, Probe, Target};
 pub use subnet::{Peer, is_subnet_label};
 pub use tunnel::{Carrier, PROTOCOL};
 

@@ -1,6 +1,7 @@
-//! The addresses of this node's pods. The kernel is the record: an address is taken while its veth exists.
+//! The addresses of this node's pods. The kernel is the record: an address is taken while its veth or namespace exists.
 
-use crate::host::links::{self, Links};
+use crate::host::links::{self, Links, Routes};
+use crate::host::namespace::Anchor;
 use crate::services::{Entry, Frontend, Protocol, port_number};
 use crate::{lock, subnet};
 use gaggle_base::network::PodNetwork;
@@ -81,12 +82,16 @@ struct Leases {
     reserved: BTreeSet<Ipv4Addr>,
     /// The last pod of each address.
     holders: BTreeMap<Ipv4Addr, Key>,
+    /// The namespaces to connect again if their veth or route goes.
+    anchors: BTreeMap<Ipv4Addr, Anchor>,
 }
 
 pub struct Pods {
     pub subnet: watch::Sender<Option<Ipv4Addr>>,
     /// Why new pods do not use the pod network.
     pub disabled: OnceLock<String>,
+    /// Why no pod can be connected now.
+    pub outage: Mutex<Option<String>>,
     /// Whether the rules were loaded at the last attempt.
     pub loaded: std::sync::atomic::AtomicBool,
     view: View,
@@ -101,6 +106,7 @@ impl Pods {
         Self {
             subnet: watch::Sender::new(None),
             disabled: OnceLock::new(),
+            outage: Mutex::default(),
             loaded: false.into(),
             view,
             links,
@@ -136,7 +142,36 @@ impl Pods {
         own_rules || !self.loaded.load(std::sync::atomic::Ordering::Relaxed)
     }
 
+    fn check_outage(&self) -> io::Result<()> {
+        lock(&self.outage)
+            .as_ref()
+            .map_or(Ok(()), |why| Err(io::Error::other(format!("the pod network is down: {why}"))))
+    }
+
+    /// Connects the running pods of this subnet that `routes` lacks. The rules must be loaded.
+    pub async fn reconnect(&self, subnet: Ipv4Net, routes: &Routes) -> io::Result<()> {
+        let anchors = lock(&self.leases).anchors.clone();
+        let mut result = Ok(());
+        for (address, anchor) in anchors.into_iter().filter(|(address, _)| !routes.pods.contains(address)) {
+            if let Some(namespace) = anchor.open().filter(|_| subnet.contains(&address)) {
+                let connected = self.connect(address, namespace).await;
+                result = result.and(connected.map_err(|error| {
+                    io::Error::other(format!("cannot connect the pod at {address}: {error}"))
+                }));
+            } else {
+                lock(&self.leases).anchors.retain(|_, other| *other != anchor);
+            }
+        }
+        result
+    }
+
+    pub async fn connect(&self, address: Ipv4Addr, namespace: File) -> io::Result<()> {
+        let _one_at_a_time = self.attaching.lock().await;
+        self.links.attach(address, namespace).await
+    }
+
     async fn load_rules(&self) -> io::Result<()> {
+        self.check_outage()?;
         let (done, result) = oneshot::channel();
         self.sync.send(done).await.map_err(|_| io::Error::other("the daemon is stopping"))?;
         tokio::time::timeout(RULES_TIMEOUT, result)
@@ -153,13 +188,16 @@ impl PodNetwork for Pods {
     }
 
     fn reserve(&self) -> io::Result<Ipv4Addr> {
+        self.check_outage()?;
         let subnet =
             (*self.subnet.borrow()).ok_or_else(|| io::Error::other("this node has no pod subnet"))?;
         let mut leases = lock(&self.leases);
         for _ in 0..ADDRESSES {
             let address = Ipv4Addr::from_bits(subnet.to_bits() + 2 + leases.next);
             leases.next = (leases.next + 1) % ADDRESSES;
-            if !links::is_attached(address) && leases.reserved.insert(address) {
+            let is_in_use = links::is_attached(address)
+                || leases.anchors.get(&address).is_some_and(|anchor| anchor.open().is_some());
+            if !is_in_use && leases.reserved.insert(address) {
                 return Ok(address);
             }
         }
@@ -174,16 +212,25 @@ impl PodNetwork for Pods {
 
     async fn attach(&self, pod: (&str, &str), address: Ipv4Addr, namespace: File) -> io::Result<()> {
         let key = Key::of::<Pod>(pod.0, pod.1);
-        {
+        let is_new = {
             let mut leases = lock(&self.leases);
             leases.holders.retain(|_, holder| *holder != key);
             leases.holders.insert(address, key.clone());
+            leases.reserved.contains(&address)
+        };
+        let (anchor, namespace) = tokio::task::spawn_blocking(|| (Anchor::of(&namespace), namespace)).await?;
+        let rules = match !links::is_attached(address) && self.needs_rules(&key) {
+            true => self.load_rules().await,
+            false => Ok(()),
+        };
+        match rules {
+            Ok(()) => self.connect(address, namespace).await?,
+            Err(error) if is_new => return Err(error),
+            // An error would stop a pod that runs. It is connected once the rules are loaded.
+            Err(error) => tracing::warn!(%error, %address, "a running pod has to wait for its network"),
         }
-        if !links::is_attached(address) && self.needs_rules(&key) {
-            self.load_rules().await?;
-        }
-        let _one_at_a_time = self.attaching.lock().await;
-        self.links.attach(address, namespace).await
+        lock(&self.leases).anchors.extend(anchor.map(|anchor| (address, anchor)));
+        Ok(())
     }
 
     fn disable(&self, reason: String) {

@@ -67,6 +67,18 @@ impl Ruleset {
         lines.join("\n") + "\n}\n"
     }
 
+    /// Lets these interfaces, by index, forward only for pods and published ports.
+    pub fn forbid_transit(&mut self, interfaces: impl Iterator<Item = u32>) {
+        // Frames between the ports of a bridge pass this hook too, with the bridge as both interfaces.
+        let rule =
+            |index| format!("iif {index} oif != {index} oifname != {OURS} ct mark & {PUBLISHED} == 0 drop");
+        let rules: Vec<_> = interfaces.map(rule).collect();
+        if !rules.is_empty() {
+            let hook = "type filter hook forward priority -1;".to_owned();
+            self.chain("filter-transit", [hook].into_iter().chain(rules).map(Some));
+        }
+    }
+
     fn chain(&mut self, name: &str, rules: impl IntoIterator<Item = Option<String>>) {
         self.chains.insert(name.to_owned(), rules.into_iter().flatten().collect());
     }
@@ -163,6 +175,7 @@ impl Ruleset {
 
         let hook = |hook: &str| Some(format!("type filter hook {hook} priority -1;"));
         let established = || Some("ct state established,related accept".to_owned());
+        let unpublished = format!("iifname != {OURS} oifname {OURS} ct mark & {PUBLISHED} == 0");
         let forged = format!("iifname {OURS} fib saddr . iif oif missing drop");
         self.chain(
             "filter-prerouting",
@@ -176,8 +189,10 @@ impl Ruleset {
                 Some(format!(
                     "tcp flags & syn == syn iifname {OURS} oifname != {OURS} tcp option maxseg size set rt mtu"
                 )),
+                // Also ends the connections that were opened while the table was missing.
+                Some(format!("{unpublished} ct state established ct direction original drop")),
                 established(),
-                Some(format!("iifname != {OURS} oifname {OURS} ct mark & {PUBLISHED} == 0 drop")),
+                Some(format!("{unpublished} drop")),
                 Some(format!("iifname {OURS} ct state invalid drop")),
                 Some(format!("iifname {OURS} jump unserved")),
                 egress.clone(),

@@ -1,8 +1,11 @@
 //! Packets between nodes. Each frame of the TUN device, with its virtio header, is sent behind its length and
 //! written unchanged to the peer's device. Each direction has its own connection, opened on demand.
 
+use crate::host::links;
+use crate::rules::TUNNEL;
 use crate::subnet;
 use gaggle_base::pods::Connection;
+use gaggle_common::tasks::supervised;
 use ipnet::Ipv4Net;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -42,12 +45,45 @@ pub type Owners = BTreeMap<Ipv4Net, String>;
 
 type Frame = (Instant, Vec<u8>);
 
-pub async fn receive_forever(device: Arc<AsyncDevice>, carrier: Arc<dyn Carrier>) {
+/// The device and the tasks that serve it. The device outlives it.
+pub struct Tunnel {
+    pub index: u32,
+    tasks: JoinSet<()>,
+}
+
+impl Tunnel {
+    pub fn start(
+        device: AsyncDevice,
+        carrier: Arc<dyn Carrier>,
+        owners: watch::Receiver<Owners>,
+    ) -> io::Result<Self> {
+        device.persist()?;
+        let index = links::index_of(TUNNEL)?;
+        let device = Arc::new(device);
+        let mut tasks = JoinSet::new();
+        tasks.spawn(supervised("tunnel receiver", receive_forever(device.clone(), carrier.clone())));
+        tasks.spawn(supervised("tunnel sender", send_until_failure(device, carrier, owners)));
+        Ok(Self { index, tasks })
+    }
+
+    pub fn works(&self) -> bool {
+        self.tasks.len() == 2 && links::index_of(TUNNEL).is_ok_and(|index| index == self.index)
+    }
+
+    /// Returns when the device fails, as it does when it is deleted.
+    pub async fn failed(&mut self) {
+        self.tasks.join_next().await;
+    }
+}
+
+async fn receive_forever(device: Arc<AsyncDevice>, carrier: Arc<dyn Carrier>) {
     let mut connections = JoinSet::new();
     while let Some(connection) = carrier.accept().await {
         while connections.try_join_next().is_some() {}
         connections.spawn(receive(device.clone(), connection));
     }
+    // The daemon is stopping, which is no failure of the device.
+    std::future::pending().await
 }
 
 async fn receive(device: Arc<AsyncDevice>, connection: Box<dyn Connection>) -> io::Result<()> {
@@ -62,7 +98,7 @@ async fn receive(device: Arc<AsyncDevice>, connection: Box<dyn Connection>) -> i
     }
 }
 
-pub async fn send_forever(
+async fn send_until_failure(
     device: Arc<AsyncDevice>,
     carrier: Arc<dyn Carrier>,
     owners: watch::Receiver<Owners>,
@@ -72,7 +108,7 @@ pub async fn send_forever(
     loop {
         let frame = match device.recv(&mut buffer).await {
             Ok(length) => &buffer[..length],
-            Err(error) => return tracing::error!(%error, "the tunnel device failed; restart the daemon"),
+            Err(error) => return tracing::warn!(%error, "the tunnel device failed; will create it again"),
         };
         let owners = owners.borrow();
         let Some(peer) = destination(frame).and_then(|address| owners.get(&subnet::of(address))) else {

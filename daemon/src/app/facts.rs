@@ -86,6 +86,12 @@ impl super::Daemon {
         let reachable = addresses::best_first(&addresses, &peers);
         let mut facts =
             self.offer.borrow().facts(&reachable, &self.agent.engine().borrow(), &self.owner.borrow());
+        if let Some(why) = self.network.network.as_ref().and_then(gaggle_network::Network::outage) {
+            facts.ready = false;
+            if facts.problem.is_empty() {
+                facts.problem = format!("the pod network is down: {why}");
+            }
+        }
         facts.labels.retain(|name, _| !gaggle_network::is_subnet_label(name));
         facts.labels.extend(self.network.labels.borrow().clone());
         facts.labels.extend(self.availability.borrow().labels());

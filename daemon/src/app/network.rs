@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 const WAITING_CONNECTIONS: usize = 64;
 
 pub struct Service {
-    /// `None` if this node cannot have one: its pods are on Docker's bridge.
+    /// `None` if this node can never have one: its pods are on Docker's bridge.
     pub network: Option<Network>,
     pub labels: watch::Receiver<BTreeMap<String, String>>,
     pub problems: watch::Receiver<Vec<String>>,

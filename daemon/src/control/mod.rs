@@ -4,6 +4,7 @@ mod capacity;
 mod evict;
 mod images;
 mod metrics;
+pub(crate) mod path_check;
 pub(crate) mod pause;
 mod peers;
 mod status;

@@ -47,6 +47,7 @@ fn doctor_checks_a_machine_and_its_peers_with_and_without_a_daemon() {
             &[
                 ("ok", "daemon", "quorum"),
                 ("ok", "firewall", ""),
+                ("ok", "pods", "cluster DNS, the API's Service, the LAN, node d1"),
                 ("ok", "d1", "7474 (cluster), 7475 (data)"),
             ],
         )?;

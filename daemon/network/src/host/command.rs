@@ -44,7 +44,8 @@ pub async fn run(program: &str, arguments: &str, input: &str) -> io::Result<Stri
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
         let first: Vec<_> = said.lines().take(2).collect();
-        return Err(io::Error::other(format!("`{program} {arguments}` failed: {}", first.join(": "))));
+        let why = if first.is_empty() { output.status.to_string() } else { first.join(": ") };
+        return Err(io::Error::other(format!("`{program} {arguments}` failed: {why}")));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

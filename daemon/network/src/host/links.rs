@@ -1,12 +1,12 @@
 //! The tunnel device, the pods' veth pairs, and routes.
 
 use super::routing::Table;
+use super::{forwarding, namespace};
 use crate::rules::TUNNEL;
 use crate::subnet;
 use futures::TryStreamExt;
 use ipnet::Ipv4Net;
 use nix::libc;
-use nix::sched::{CloneFlags, setns};
 use rtnetlink::packet_route::link::{InfoData, InfoVeth, LinkFlags, LinkMessage};
 use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType,
@@ -33,6 +33,11 @@ fn veth_name(address: Ipv4Addr) -> String {
     format!("gg-{:08x}", address.to_bits())
 }
 
+pub fn is_ours(interface: &str) -> bool {
+    let is_veth = |hex: &str| hex.len() == 8 && u32::from_str_radix(hex, 16).is_ok();
+    interface == TUNNEL || interface.strip_prefix("gg-").is_some_and(is_veth)
+}
+
 pub fn index_of(name: &str) -> io::Result<u32> {
     Ok(nix::net::if_::if_nametoindex(name)?)
 }
@@ -52,11 +57,10 @@ pub fn open_tunnel() -> io::Result<AsyncDevice> {
     Ok(device)
 }
 
-/// Forwarding is set per interface: the desktop-wide switch is Docker's, which sets its filter policy with it.
 fn configure(name: &str) -> io::Result<()> {
     // Absent on kernels without IPv6.
     let _ = std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1");
-    std::fs::write(format!("/proc/sys/net/ipv4/conf/{name}/forwarding"), "1")
+    forwarding::enable(name)
 }
 
 pub(super) fn failed(error: rtnetlink::Error) -> io::Error {
@@ -85,6 +89,8 @@ fn gateway_route(gateway: Ipv4Addr, index: u32) -> RouteMessage {
 pub struct Routes {
     /// The desktop's own networks.
     pub foreign: Vec<Ipv4Net>,
+    /// The pods whose veth is up and routed.
+    pub pods: BTreeSet<Ipv4Addr>,
     tunnelled: BTreeSet<(Table, Ipv4Net)>,
     gateways: BTreeSet<Ipv4Addr>,
 }
@@ -118,6 +124,7 @@ impl Links {
                     let is_for_pods = message.attributes.contains(&RouteAttribute::Table(Table::Pods as u32));
                     routes.tunnelled.insert((if is_for_pods { Table::Pods } else { Table::Main }, to));
                 }
+                (true, _) => _ = routes.pods.insert(to.addr()),
                 _ => {}
             }
         }
@@ -165,7 +172,7 @@ impl Links {
         found.try_next().await.map_err(failed)?.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    async fn set_up(&self, index: u32) -> io::Result<()> {
+    pub async fn set_up(&self, index: u32) -> io::Result<()> {
         self.0.link().set(LinkUnspec::new_with_index(index).up().build()).execute().await.map_err(failed)
     }
 
@@ -191,10 +198,6 @@ impl Links {
     }
 
     pub async fn remove_all(&self) -> io::Result<()> {
-        let is_ours = |name: &str| {
-            let is_veth = |hex: &str| hex.len() == 8 && u32::from_str_radix(hex, 16).is_ok();
-            name == TUNNEL || name.strip_prefix("gg-").is_some_and(is_veth)
-        };
         let ours: Vec<u32> = nix::net::if_::if_nameindex()?
             .iter()
             .filter(|interface| is_ours(&interface.name().to_string_lossy()))
@@ -212,15 +215,8 @@ impl Links {
 }
 
 async fn configure_pod(address: Ipv4Addr, namespace: File) -> io::Result<()> {
-    let (runtime, (opened, socket)) = (tokio::runtime::Handle::current(), tokio::sync::oneshot::channel());
-    // `setns` holds for a thread, so it gets one of its own. The socket stays in the pod's namespace.
-    std::thread::Builder::new().name("pod-network".to_owned()).spawn(move || {
-        let _entered = runtime.enter();
-        let joined = setns(&namespace, CloneFlags::CLONE_NEWNET).map_err(io::Error::from);
-        let _ =
-            opened.send(joined.and_then(|()| Ok((index_of(POD_INTERFACE)?, rtnetlink::new_connection()?))));
-    })?;
-    let (index, (connection, handle, _)) = socket.await.map_err(io::Error::other)??;
+    let open = || Ok((index_of(POD_INTERFACE)?, rtnetlink::new_connection()?));
+    let (index, (connection, handle, _)) = namespace::enter(namespace, open).await?;
     let (_connection, pod) = (AbortOnDropHandle::new(tokio::spawn(connection)), Links(handle));
     let gateway = subnet::gateway(subnet::of(address));
     pod.0.address().add(index, address.into(), 32).execute().await.map_err(failed)?;

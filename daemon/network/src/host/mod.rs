@@ -3,7 +3,10 @@
 pub mod command;
 pub mod conntrack;
 pub mod firewall;
+pub mod forwarding;
 pub mod links;
+pub mod monitor;
+pub mod namespace;
 pub mod routing;
 
 use crate::rules::TUNNEL;
@@ -11,14 +14,16 @@ use std::io;
 
 /// Removes the interfaces, with their routes, and the rules. Tries every step and returns the first failure.
 pub async fn remove(links: &links::Links) -> io::Result<()> {
+    // First, because the table keeps these interfaces from routing for others.
+    let forwarding = forwarding::restore();
     let routing = links.set_rules(None).await;
     let interfaces = links.remove_all().await;
-    firewall::remove().await.and(interfaces).and(routing)
+    firewall::remove().await.and(interfaces).and(routing).and(forwarding)
 }
 
 /// Removes what a daemon that no longer runs has left. Returns whether there was anything.
 pub async fn remove_leftovers() -> io::Result<bool> {
-    if links::index_of(TUNNEL).is_err() {
+    if links::index_of(TUNNEL).is_err() && !firewall::is_loaded().await {
         return Ok(false);
     }
     match links::open_tunnel() {

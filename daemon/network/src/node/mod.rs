@@ -1,23 +1,28 @@
 //! Starting and stopping a node's network.
 
+mod event_loop;
 mod reconcile;
 mod recorded;
+mod repair;
+mod support;
 
-use crate::host::{self, firewall, links};
+use crate::host::{self, links};
+use crate::lock;
 use crate::pods::Pods;
-use crate::rules;
+use crate::probe::{self, PathCheck};
 use crate::subnet::Peer;
-use crate::tunnel::{self, Carrier};
+use crate::tunnel::Carrier;
+use event_loop::Node;
 use gaggle_base::network::PodNetwork;
 use gaggle_common::tasks::supervised;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::View;
-use reconcile::Node;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
+use support::Lack;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -36,7 +41,7 @@ pub struct Config {
     pub peers: watch::Receiver<Vec<Peer>>,
     pub carrier: Arc<dyn Carrier>,
     pub notes: mpsc::Sender<Note>,
-    /// Receives the labels that the node must announce.
+    /// Receives the labels that the node must announce. It is also notified when [`Network::outage`] changes.
     pub labels: watch::Sender<BTreeMap<String, String>>,
     /// Receives what `gaggle status` shows.
     pub problems: watch::Sender<Vec<String>>,
@@ -46,46 +51,66 @@ pub struct Config {
 pub struct Network {
     pods: Arc<Pods>,
     links: links::Links,
+    path_check: PathCheck,
     tasks: JoinSet<()>,
+}
+
+/// Where pods reach an API that listens on this address. `None` if they cannot.
+pub(crate) fn api_for_pods(api: SocketAddr, gateway: Ipv4Addr) -> Option<Ipv4Addr> {
+    match api.ip() {
+        ip if ip.is_unspecified() => Some(gateway),
+        IpAddr::V4(ip) if !ip.is_loopback() => Some(ip),
+        _ => None,
+    }
 }
 
 impl Network {
     /// Checks privileges and nftables without changing anything. The error names the remedy.
     pub async fn check_support() -> Result<(), String> {
-        if !nix::unistd::geteuid().is_root() {
-            return Err("the daemon is not root; start it with sudo".into());
-        }
-        let sample = rules::render(Default::default(), &[], &Default::default(), &Default::default());
-        firewall::check(&sample.script(None)).await.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                "`nft` is missing; install the package nftables and restart".to_owned()
-            }
-            _ => format!("nftables does not work: {error}"),
-        })
+        support::check().await.map_err(|(Lack::Permanent(why) | Lack::Transient(why))| why)
     }
 
-    /// The error says what is missing, and how to provide it.
+    /// Fails only if this daemon can never have a pod network; the error says what is missing, and how to provide it.
+    /// Any other failure is an [outage](Self::outage), and is retried.
     pub async fn start(config: Config) -> Result<Self, String> {
-        Self::check_support().await?;
-        let device = links::open_tunnel().map_err(|error| match error.kind() {
-            io::ErrorKind::ResourceBusy => "another daemon on this machine has the pod network".to_owned(),
-            _ => format!("cannot create a TUN device ({error}); load the kernel module tun and restart"),
-        })?;
-        Self::start_on(Arc::new(device), config).await.map_err(|error| error.to_string())
-    }
-
-    async fn start_on(device: Arc<tun_rs::AsyncDevice>, config: Config) -> io::Result<Self> {
-        let (links, carrier) = (links::Links::connect()?, config.carrier.clone());
+        let unsupported = match support::check().await {
+            Ok(()) => None,
+            Err(Lack::Transient(why)) => Some(why),
+            Err(Lack::Permanent(why)) => return Err(why),
+        };
+        let device = links::open_tunnel();
+        if let Some(why) = device.as_ref().err().and_then(support::permanent_tunnel_failure) {
+            return Err(why);
+        }
+        let links =
+            links::Links::connect().map_err(|error| format!("cannot open a netlink socket: {error}"))?;
         let (reload, reloads) = mpsc::channel(RELOADS_WAITING);
         let pods = Arc::new(Pods::new(config.view.clone(), links.clone(), reload));
-        let (owners, routed) = watch::channel(tunnel::Owners::new());
-        let node = Node::new(config, links.clone(), pods.clone(), owners).await?;
-        device.persist()?;
+        let path_check = PathCheck::new(pods.clone(), config.peers.clone(), config.api);
+        let (unreachable, probed) = watch::channel(BTreeSet::new());
+        let probes = probe::watch_peers(pods.subnet.subscribe(), config.peers.clone(), unreachable);
+
+        let mut node = Node::new(config, links.clone(), pods.clone());
+        let prepared = match node.start_tunnel(device) {
+            Ok(()) => node.prepare().await.map(drop),
+            failed => failed,
+        };
+        node.announce();
+        node.set_outage(prepared.err().map(|error| error.to_string()).or(unsupported));
+        node.report(None, &BTreeSet::new());
         let mut tasks = JoinSet::new();
-        tasks.spawn(supervised("pod network", node.run(reloads)));
-        tasks.spawn(supervised("tunnel receiver", tunnel::receive_forever(device.clone(), carrier.clone())));
-        tasks.spawn(supervised("tunnel sender", tunnel::send_forever(device, carrier, routed)));
-        Ok(Self { pods, links, tasks })
+        tasks.spawn(supervised("pod network", node.run(reloads, probed)));
+        tasks.spawn(supervised("tunnel probes", probes));
+        Ok(Self { pods, links, path_check, tasks })
+    }
+
+    /// Why the node can start no pods now.
+    pub fn outage(&self) -> Option<String> {
+        lock(&self.pods.outage).clone().filter(|_| self.pods.disabled.get().is_none())
+    }
+
+    pub fn path_check(&self) -> PathCheck {
+        self.path_check.clone()
     }
 
     pub fn pods(&self) -> Arc<dyn PodNetwork> {

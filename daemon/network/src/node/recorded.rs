@@ -33,6 +33,12 @@ pub fn recorded_addresses(store: &Store) -> BTreeMap<String, Vec<Ipv4Addr>> {
     store.list_as(None).into_iter().map(entry).collect()
 }
 
+/// A lost file costs nothing but the claim's age: the choice starts from the node's key.
+pub fn saved_claim(config: &Config) -> Option<Claim> {
+    let saved: Claim = serde_json::from_slice(&std::fs::read(&config.file).ok()?).ok()?;
+    (subnet::parse(&saved.subnet.addr().to_string()) == Some(saved.subnet)).then_some(saved)
+}
+
 /// Keeps or replaces the node's subnet, and saves a new one.
 pub async fn claim(config: &Config, current: Option<Claim>, routes: &Routes) -> io::Result<Claim> {
     let peers = config.peers.borrow().clone();

@@ -129,6 +129,7 @@ fn own_routes(
     let problems = vec![workloads.network.problems.clone(), firewall::watch(tcp_ports.clone())];
     control::routes(state)
         .merge(workloads.routes.clone())
+        .merge(control::path_check::routes(workloads.network.network.as_ref()))
         .merge(control::peer_routes(Checkup::start(
             transport.clone(),
             membership.members(),

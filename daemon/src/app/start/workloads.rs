@@ -41,12 +41,9 @@ impl Workloads {
         let own = (transport.local(), api.address);
         let network =
             network::Service::start(options, own, view, membership, data_port, events.clone()).await?;
-        if network.network.is_none() {
-            network
-                .problems
-                .borrow()
-                .iter()
-                .for_each(|problem| (setup.report)(Milestone::Problem(problem.clone())));
+        if network.network.as_ref().is_none_or(|network| network.outage().is_some()) {
+            let problems = network.problems.borrow().clone();
+            problems.into_iter().for_each(|problem| (setup.report)(Milestone::Problem(problem)));
         }
         let nodes = storage::Nodes::new(view, membership, flock, data_port);
         let (store, mounts) = storage::start(nodes, flock, (&node, &peer), dir, events.clone())?;

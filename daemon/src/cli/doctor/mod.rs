@@ -4,6 +4,7 @@ mod engine;
 mod firewall;
 mod machine;
 mod peers;
+mod pods;
 
 use super::{Place, saved_options, say};
 use crate::datadir::peek_remembered;
@@ -19,6 +20,7 @@ use std::path::Path;
 ///
 /// It runs a container with a mount, and checks FUSE, nftables, the disk, the clock, ufw or firewalld, and each port
 /// of each other node. Run it as the user who runs `gaggle up`. It works with or without a running daemon.
+/// With one, it also sends packets as a pod would.
 ///
 /// Only connections from this machine are tested, so run it on another node to test any other firewall here.
 /// The exit code is 1 if a check fails; warnings do not count.
@@ -91,6 +93,9 @@ pub async fn run(place: &Place, args: DoctorArgs) -> anyhow::Result<()> {
     show(vec![machine::fuse(), machine::network().await, machine::disk(&options.data_dir), machine::clock()]);
     let ports = status.as_ref().and_then(|status| serde_json::from_value(status["tcp_ports"].clone()).ok());
     show(firewall::check(&options, ports).await);
+    if status.is_some() {
+        show(Vec::from_iter(pods::check(place).await));
+    }
     show(peers::check(&options, members).await);
     if failures == 0 {
         return Ok(());

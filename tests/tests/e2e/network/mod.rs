@@ -6,6 +6,7 @@ mod faults;
 mod ingress;
 mod names;
 mod policy;
+mod repair;
 mod services;
 mod vpn;
 

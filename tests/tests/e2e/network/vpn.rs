@@ -72,6 +72,9 @@ pub fn a_vpn_route_moves_only_its_own_node(bench: &Bench) -> Result<()> {
     );
     status_says(bench, "route to 10.0.0.0/8 overlaps", true)?;
     status_says(bench, "cut off by a routing rule", false)?;
+    // The overlap is a problem of its own, but d3's pods and tunnel work.
+    let doctor = three.gaggle("doctor")?.stdout;
+    ensure!(doctor.contains("a test pod reaches") && !doctor.contains("gets no answer"), "{doctor}");
     ensure!(places()? == before, "another node has moved");
     Ok(())
 }

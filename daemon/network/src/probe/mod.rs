@@ -1,0 +1,65 @@
+//! Tests of the pod network with real packets. Another node's kernel answers them, so its release does not matter.
+
+mod packets;
+mod path;
+
+pub use path::{PathCheck, Probe, Target};
+
+use crate::subnet::{self, Peer};
+use futures::StreamExt;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+use tokio::sync::watch;
+
+const PROBE_EVERY: Duration = Duration::from_secs(10);
+/// A daemon's restart must not outlast these.
+const ATTEMPTS: usize = 3;
+const PROBES_AT_ONCE: usize = 64;
+
+/// The names and gateways of the live nodes that have a pod network.
+fn gateways(peers: &[Peer]) -> Vec<(String, Ipv4Addr)> {
+    let alive = peers.iter().filter(|peer| peer.alive);
+    alive.filter_map(|peer| Some((peer.name.clone(), subnet::gateway(peer.claim()?.subnet)))).collect()
+}
+
+/// Publishes the nodes whose gateway does not answer through the tunnel.
+///
+/// Each round probes those and one other node, since a probe keeps a connection open for a minute.
+pub async fn watch_peers(
+    own_subnet: watch::Receiver<Option<Ipv4Addr>>,
+    peers: watch::Receiver<Vec<Peer>>,
+    unreachable: watch::Sender<BTreeSet<String>>,
+) {
+    let mut turn = usize::from(rand::random::<u16>());
+    loop {
+        tokio::time::sleep(PROBE_EVERY).await;
+        turn += 1;
+        let all = gateways(&peers.borrow());
+        let next = turn.checked_rem(all.len());
+        let chosen = all
+            .into_iter()
+            .enumerate()
+            .filter(|(index, (name, _))| Some(*index) == next || unreachable.borrow().contains(name));
+        let chosen: Vec<_> = chosen.map(|(_, (name, _))| name).collect();
+        let probes = futures::stream::iter(chosen).map(|name| name_if_silent(name, &own_subnet, &peers));
+        let silent = probes.buffer_unordered(PROBES_AT_ONCE).filter_map(std::future::ready).collect().await;
+        unreachable.send_if_modified(|last| std::mem::replace(last, silent) != *last);
+    }
+}
+
+/// The name, if the node fails every attempt. Either node may move its subnet or leave meanwhile.
+async fn name_if_silent(
+    name: String,
+    own_subnet: &watch::Receiver<Option<Ipv4Addr>>,
+    peers: &watch::Receiver<Vec<Peer>>,
+) -> Option<String> {
+    for _ in 0..ATTEMPTS {
+        let from = subnet::gateway(subnet::of((*own_subnet.borrow())?));
+        let (_, to) = gateways(&peers.borrow()).into_iter().find(|(other, _)| *other == name)?;
+        if packets::host_answers(from, to).await {
+            return None;
+        }
+    }
+    Some(name)
+}
