@@ -6,7 +6,7 @@ use nix::libc;
 use std::io;
 
 const HEADER_BYTES: usize = 16;
-const TABLE_DELETED: u16 = (libc::NFNL_SUBSYS_NFTABLES << 8 | libc::NFT_MSG_DELTABLE) as u16;
+const TABLE_DELETED: u16 = ((libc::NFNL_SUBSYS_NFTABLES << 8) | libc::NFT_MSG_DELTABLE) as u16;
 /// Where a netconf message has its interface index, which is -1 for the desktop-wide settings.
 const NETCONF_INDEX: std::ops::Range<usize> = 24..28;
 
