@@ -2,10 +2,9 @@
 
 use crate::Storage;
 use crate::files::reader;
-use crate::storage::{new_ino, now_ns};
 use gaggle_base::pods::ByteStream;
 use gaggle_base::storage::ArtifactError;
-use gaggle_sched::storage::{ARTIFACTS, Error, Inode, Kind, Name, ROOT};
+use gaggle_sched::storage::{ARTIFACTS, Error, Name, ROOT};
 use std::sync::Arc;
 
 impl Storage {
@@ -19,10 +18,9 @@ impl Storage {
         name: &str,
         content: ByteStream,
     ) -> Result<(), ArtifactError> {
-        let inode = Inode::new(new_ino(), Kind::File, 0o600, now_ns());
-        self.write_file(ARTIFACTS, vec![Name::from(name.to_owned())], inode, reader(content))
-            .await
-            .map_err(classify)
+        let (namespace, _) = name.split_once('_').unwrap_or_default();
+        let name = Name::from(name.to_owned());
+        self.write_for_namespace(namespace, ARTIFACTS, name, reader(content)).await.map_err(classify)
     }
 }
 

@@ -19,6 +19,7 @@ mod packs;
 mod partial;
 mod peers;
 mod placement;
+mod quota;
 mod routes;
 mod snapshots;
 mod status;

@@ -44,6 +44,7 @@ pub struct Storage {
     pub(crate) transfers: Transfers,
     pub(crate) statuses: Statuses,
     pub(crate) unapplied: Unapplied,
+    pub(crate) quotas: crate::quota::Usages,
     /// Held while deleted volumes are purged to free the disk.
     pub(crate) making_room: tokio::sync::Mutex<()>,
     pub(crate) queue: mpsc::Sender<Queued>,
@@ -60,6 +61,7 @@ impl Storage {
             unapplied: Unapplied::new(config.view.clone()),
             config,
             disk,
+            quotas: Default::default(),
             pool: Pool::default(),
             transfers: Transfers::default(),
             making_room: tokio::sync::Mutex::default(),

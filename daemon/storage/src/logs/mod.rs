@@ -5,7 +5,6 @@ mod filter;
 
 use crate::Storage;
 use crate::files::reader;
-use crate::storage::{new_ino, now_ns};
 use filter::{Filter, Joiner};
 use futures::{StreamExt, TryStreamExt, future};
 use gaggle_base::pods::{
@@ -13,7 +12,7 @@ use gaggle_base::pods::{
 };
 use gaggle_common::tasks;
 use gaggle_sched::state::{Key, Object, Seen};
-use gaggle_sched::storage::{Error, Inode, Kind, LOGS, ROOT, log_name};
+use gaggle_sched::storage::{Error, Inode, LOGS, ROOT, log_name};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,8 +133,9 @@ impl PodLogs {
             };
             let mut joiner = Joiner::default();
             let log = reader(log.map_ok(move |message| joiner.feed(message)).boxed());
-            let inode = Inode::new(new_ino(), Kind::File, 0o600, now_ns());
-            self.storage.write_file(LOGS, vec![log_name(&pod.uid, container)], inode, log).await?;
+            self.storage
+                .write_for_namespace(&pod.namespace, LOGS, log_name(&pod.uid, container), log)
+                .await?;
         }
         Ok(())
     }

@@ -73,6 +73,28 @@ const ARTIFACTS: &[Line] = &[
     without("kubectl get pods,pvc,configmaps -o name", &[], &["pod/", "persistentvolumeclaim/", "answer-"]),
 ];
 
+const QUOTA: &[Line] = &[
+    line(
+        "kubectl create namespace lab && kubectl annotate namespace lab gaggle.dev/max-stored-bytes=150k",
+        &[],
+    ),
+    line("./argo submit -n lab quota.yaml --watch", &["Succeeded"]),
+    refused(
+        "./argo submit -n lab quota.yaml --watch",
+        &["may store 150000 bytes", "gaggle.dev/max-stored-bytes"],
+    ),
+    // The first artifact, and the logs of both steps. After 10 s every node counts them.
+    line("kubectl annotate namespace lab gaggle.dev/max-stored-files=3", &[]),
+    line(
+        "kubectl run -n lab talker --image=busybox:1.36 --restart=Never -- sh -c 'sleep 10; echo said'",
+        &[],
+    ),
+    line("kubectl get events -n lab | grep talker", &["LogNotStored", "may store 3 artifacts and logs"]),
+    line("kubectl logs -n lab talker", &["said"]),
+    line("kubectl annotate namespace lab --overwrite gaggle.dev/max-stored-files=many", &[]),
+    refused("./argo submit -n lab quota.yaml --watch", &["set it to a quantity"]),
+];
+
 /// A directory with the manifests and the `argo` link.
 fn files(bench: &Bench) -> Result<PathBuf> {
     let (dir, own) = (bench.layout().dir.join("workflows"), Path::new(env!("CARGO_MANIFEST_DIR")));
@@ -107,7 +129,7 @@ fn workflows_run_and_survive_the_loss_of_the_leader() {
         bench.up()?;
         let dir = files(bench)?;
         let _servers = prepare(bench, &dir)?;
-        play(bench.desktop(3), &dir, &[BASICS, CONTROL, ARTIFACTS].concat())?;
+        play(bench.desktop(3), &dir, &[BASICS, CONTROL, ARTIFACTS, QUOTA].concat())?;
         only_the_lost_step_runs_again(bench, &dir)
     });
 }
