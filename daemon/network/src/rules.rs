@@ -16,6 +16,7 @@ pub const PUBLISHED: &str = "0x4000000";
 /// All pods' interfaces and the tunnel.
 const OURS: &str = "\"gg-*\"";
 pub const TUNNEL: &str = "gg-tun";
+const JUMP_SERVICES: &str = "jump services";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ruleset {
@@ -79,6 +80,14 @@ impl Ruleset {
         }
     }
 
+    /// Leaves the desktop's own connections to these cluster IPs alone. Pods still reach their Services.
+    pub fn keep_for_desktop(&mut self, addresses: impl Iterator<Item = Ipv4Addr>) {
+        if let (Some(addresses), Some(output)) = (set(addresses), self.chains.get_mut("nat-output")) {
+            let exempt = format!("ip daddr != {addresses} {JUMP_SERVICES}");
+            output.iter_mut().filter(|rule| *rule == JUMP_SERVICES).for_each(|rule| rule.clone_from(&exempt));
+        }
+    }
+
     fn chain(&mut self, name: &str, rules: impl IntoIterator<Item = Option<String>>) {
         self.chains.insert(name.to_owned(), rules.into_iter().flatten().collect());
     }
@@ -114,7 +123,7 @@ impl Ruleset {
         self.chain("nat-prerouting", [hook("prerouting", -101), pods, "jump published".into()].map(Some));
         self.chain(
             "nat-output",
-            [hook("output", -101), "jump services".into(), "jump published".into()].map(Some),
+            [hook("output", -101), JUMP_SERVICES.into(), "jump published".into()].map(Some),
         );
 
         let gateway = subnet::gateway(subnet);

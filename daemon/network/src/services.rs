@@ -2,7 +2,7 @@
 
 use crate::Fault;
 use crate::budget::{Budget, EXCEEDED_REASON, PUBLISHED_PORT, RULE, RULE_WITH_SETS};
-use gaggle_sched::admission::security::{MIN_UNPRIVILEGED_PORT, check_service};
+use gaggle_sched::admission::security::{MIN_UNPRIVILEGED_PORT, Policy, check_service};
 use gaggle_sched::state::{Key, Store};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
@@ -84,6 +84,8 @@ pub struct Backed {
     pub slices: Vec<Arc<EndpointSlice>>,
     /// How it violates Pod Security. It may be older than the namespace's label.
     violation: Option<String>,
+    /// Its namespace enforces Pod Security.
+    pub is_restricted: bool,
 }
 
 /// All Services, oldest first: the oldest gets a port that several ask for.
@@ -103,7 +105,8 @@ pub fn list(store: &Store) -> Vec<Backed> {
         let key = Key::of::<Service>(namespace.unwrap_or_default(), name.unwrap_or_default());
         let violation =
             service.spec.as_ref().and_then(|spec| check_service(store, &key.namespace, spec).err());
-        Backed { slices: slices.remove(&key).unwrap_or_default(), key, service, violation }
+        let is_restricted = Policy::enforced(store, &key.namespace).is_some();
+        Backed { slices: slices.remove(&key).unwrap_or_default(), key, service, violation, is_restricted }
     });
     backed.collect()
 }

@@ -76,6 +76,12 @@ impl Node {
         let tunnelled = tunnelled.into_iter().map(|network| (table(network), network)).collect();
         let mut rules = rules::render(subnet, &frontends, &cluster_ips, &isolation);
         rules.forbid_transit(self.borrowed.keys().copied());
+        // A Service's author chooses its address, which may be a host's on the desktop's LAN or VPN.
+        let restricted =
+            services.iter().filter(|one| one.is_restricted).filter_map(services::Backed::cluster_ip);
+        rules.keep_for_desktop(
+            restricted.filter(|ip| !cluster_ips.contains(ip) && ip.to_bits() != API_ADDRESS),
+        );
         let loaded = self.load(rules).await;
         self.zone.send_replace(Arc::new(Zone::of(&services, &addresses, &name)));
         self.links.set_tunnelled(&mut self.routes, gateway, &tunnelled).await.and(loaded)?;

@@ -76,5 +76,20 @@ pub fn a_vpn_route_moves_only_its_own_node(bench: &Bench) -> Result<()> {
     let doctor = three.gaggle("doctor")?.stdout;
     ensure!(doctor.contains("a test pod reaches") && !doctor.contains("gets no answer"), "{doctor}");
     ensure!(places()? == before, "another node has moved");
-    Ok(())
+    a_restricted_service_takes_no_address_of_the_vpn(bench)
+}
+
+fn a_restricted_service_takes_no_address_of_the_vpn(bench: &Bench) -> Result<()> {
+    let three = bench.desktop(3);
+    let address = three.field("service", "web", "/spec/clusterIP")?;
+    let ask = format!("{CURL} -m 1 -Z -H 'Connection: close' '{address}/[1-30]'");
+    let is_redirected = |wanted: bool| {
+        poll(SOON, "the desktop's connections", || {
+            Ok((three.exec(&ask)?.stdout.contains("web-") == wanted).then_some(()))
+        })
+    };
+    is_redirected(true)?;
+    three.kubectl("label namespace default pod-security.kubernetes.io/enforce=baseline")?.ok()?;
+    let checked = is_redirected(false).and_then(|()| pods_talk(bench));
+    checked.and(three.kubectl("label namespace default pod-security.kubernetes.io/enforce-")?.ok().map(drop))
 }
