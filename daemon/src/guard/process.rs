@@ -56,6 +56,8 @@ fn detach() -> anyhow::Result<()> {
         Err(error) => return Err(error).context("leaving the daemon's session"),
     }
     NOT_FOR_US.into_iter().collect::<SigSet>().thread_block().context("leaving signals to the daemon")?;
+    // `top` would show "exe".
+    _ = nix::sys::prctl::set_name(c"gaggle-guard");
     // No file system is kept busy by it.
     std::env::set_current_dir("/").context("leaving the working directory")
 }

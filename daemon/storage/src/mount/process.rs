@@ -9,7 +9,6 @@ use super::{fuse, system};
 use crate::disk::empty_directory;
 use crate::peers::FRAME_BYTES;
 use crate::storage::{blocking, locked};
-use fuser::BackgroundSession;
 use gaggle_base::pods::PodRef;
 use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_sched::storage::{Error, Operation};
@@ -31,7 +30,7 @@ const EXIT_AFTER_SIGTERM: Duration = Duration::from_secs(75);
 const INTERRUPTED: &str = "the node's mount process ended while the pod was using a shared volume";
 
 enum Mount {
-    Live(Arc<Volume>, Abandoned, BackgroundSession),
+    Live(Arc<Volume>, Abandoned, fuse::Session),
     /// Left by a process that died. The pod's containers still have the dead mount.
     Dead,
     /// Left from before a reboot. The pod may start again, but what it had not committed is lost.
@@ -50,6 +49,8 @@ struct Process {
 pub fn run(dir: &Path) -> io::Result<()> {
     // Out of reach of the daemon's terminal. It fails only for a process that is a group leader already.
     let _ = nix::unistd::setsid();
+    // `top` would show "exe".
+    let _ = nix::sys::prctl::set_name(c"gaggle-mounts");
     let lock = File::options().create(true).append(true).mode(0o600).open(dir.join("mounts.lock"))?;
     match lock.try_lock() {
         Err(TryLockError::WouldBlock) => return Ok(()),
@@ -82,7 +83,13 @@ impl Process {
             let mounts = self.mounts.lock().await;
             let unused = !mounts.values().any(|mount| matches!(mount, Mount::Live(..)));
             let idle = locked(&self.last_command).elapsed() > EXIT_WHEN_IDLE_FOR;
-            if (unused && idle) || terminated.is_some_and(|at| unused || at.elapsed() > EXIT_AFTER_SIGTERM) {
+            // At a shutdown, systemd unmounts the volumes before it waits for this process.
+            let is_serving = mounts
+                .values()
+                .any(|mount| matches!(mount, Mount::Live(.., session) if !session.has_ended()));
+            if (unused && idle)
+                || terminated.is_some_and(|at| !is_serving || at.elapsed() > EXIT_AFTER_SIGTERM)
+            {
                 // With the lock held, so that nothing is mounted meanwhile, and without unmounting, so that the next
                 // process sees which pods have lost their mounts.
                 std::process::exit(0);
@@ -171,7 +178,7 @@ impl Process {
             if let Mount::Live(volume, _, session) = mount {
                 volume.client.fail(Error::Disrupted("the pod has ended".into()));
                 // The session ends when the last container lets go of the detached mount.
-                tokio::task::spawn_blocking(move || session.join());
+                tokio::task::spawn_blocking(move || session.thread.join());
             }
         }
         Ok(())

@@ -23,7 +23,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 /// Files whose pages the kernel may keep from one open to the next.
 const MAX_CACHED_FILES: usize = 16_384;
@@ -38,10 +38,25 @@ struct FileSystem {
     cached: Mutex<HashMap<Ino, Version>>,
     /// The entries of open directories, by handle.
     listings: Mutex<HashMap<u64, Listing>>,
+    /// See [`Session::has_ended`].
+    _served: Arc<()>,
+}
+
+/// The kernel's connection to a mounted volume.
+pub struct Session {
+    pub thread: BackgroundSession,
+    served: Weak<()>,
+}
+
+impl Session {
+    /// Whether the volume is unmounted everywhere, also in containers.
+    pub fn has_ended(&self) -> bool {
+        self.served.strong_count() == 0
+    }
 }
 
 /// Blocks. To be called within a tokio runtime.
-pub fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Result<BackgroundSession> {
+pub fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Result<Session> {
     let mut config = fuser::Config::default();
     config.acl = SessionACL::All;
     let source = MountOption::FSName(volume.client.source());
@@ -53,12 +68,14 @@ pub fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Res
         MountOption::NoAtime,
     ];
     let locks = Arc::new(Locks::new(volume.clone()));
+    let served = Arc::new(());
     let files = FileSystem {
         volume,
         locks: locks.clone(),
         abandoned,
         cached: Mutex::default(),
         listings: Mutex::default(),
+        _served: served.clone(),
     };
     let session = fuser::spawn_mount(
         AsyncAdapter::with_runtime(files, tokio::runtime::Handle::current()),
@@ -66,7 +83,7 @@ pub fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Res
         &config,
     )?;
     locks.kernel.get_or_init(|| session.notifier());
-    Ok(session)
+    Ok(Session { thread: session, served: Arc::downgrade(&served) })
 }
 
 impl FileSystem {
