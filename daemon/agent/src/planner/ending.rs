@@ -37,6 +37,7 @@ pub enum Ending {
 pub fn ending(input: &Input, standing: &PodStanding, draft: &mut Draft) -> Option<Ending> {
     let pod = input.context.pod;
     if pod.metadata.deletion_timestamp.is_some() {
+        draft.verdict = interruption::deleted_with_node(pod);
         return Some(Ending::Deleted);
     }
     let is_over = |status: &&PodStatus| matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));

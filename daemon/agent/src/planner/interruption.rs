@@ -1,8 +1,7 @@
-//! What befell a Job's pod and was none of its own doing: its engine or the whole desktop went, or no leader was heard for too
-//! long and at most one of it may run.
+//! Work that was cut off from outside: its engine or its node stopped, its network moved, or it was fenced.
 //!
-//! Other pods go on in place. Of a Job's, each end counts: as a failure where it was killed, and as work that is done where the
-//! program ends well when it is asked to end. So such a pod fails as disrupted, and the Job makes another one.
+//! A service just starts again. But many programs exit with 0 when they are asked to stop, and work that did so would count as
+//! done. So such a pod fails as disrupted, and its Job or Workflow makes another.
 
 use super::backoff::after;
 use super::standing::{Current, PodStanding, Standing};
@@ -11,22 +10,56 @@ use crate::engine::RunState;
 use crate::hold::May;
 use crate::spec::is_sidecar;
 use gaggle_sched::controller::{DISRUPTION_TARGET, is_batch};
-use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
+use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus};
 use std::time::Duration;
 
 /// The condition's reason, as the kubelet of a machine that is shut down gives it.
 pub const REASON: &str = "TerminationByKubelet";
+/// Its reason when the leader deletes the pod because of its node.
+const BY_LEADER: &str = "DeletionByTaintManager";
+/// The pod's `status.reason`.
+const TERMINATED: &str = "Terminated";
+const UNKNOWN_CAUSE: &str = "The pod was interrupted: Docker or the node was stopped, the node's pod subnet moved, or \
+                             the node lost contact with the leader for too long";
 
 /// An engine ends all containers at once, and notes it of one after the other. What ended longer before its sandbox ended by
 /// itself, while nobody looked.
 const AT_ONCE: Duration = Duration::from_secs(10);
 
+/// Whether the pod runs to completion, so that its exit code is a result.
+pub(crate) fn is_work(pod: &Pod) -> bool {
+    matches!(restart_policy(pod), "Never" | "OnFailure")
+}
+
+fn restart_policy(pod: &Pod) -> &str {
+    pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).unwrap_or("Always")
+}
+
+/// Why a deleted pod has failed, whatever its exit code, if its node is the cause.
+pub fn deleted_with_node(pod: &Pod) -> Option<Verdict> {
+    let mut conditions = pod.status.as_ref().filter(|_| is_work(pod))?.conditions.iter().flatten();
+    let cause =
+        conditions.find(|it| it.type_ == DISRUPTION_TARGET && it.reason.as_deref() == Some(BY_LEADER))?;
+    let message = format!("The pod was interrupted: {}", cause.message.as_deref().unwrap_or_default());
+    // The leader's condition stays.
+    Some(Verdict { reason: TERMINATED.to_owned(), message, disrupted: false })
+}
+
 /// Why the pod has to fail, if it was interrupted or has to be.
 pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
-    if !is_batch(input.context.pod) {
+    let succeeded = |it: &Standing| matches!(&it.current, Current::Ended(ended) if ended.succeeded());
+    let would_count = match restart_policy(input.context.pod) {
+        "Never" => true,
+        // Without a controller to replace the pod, containers that failed start again in place.
+        "OnFailure" => pod.running().next().is_none() && pod.main.iter().any(succeeded),
+        _ => false,
+    };
+    if !would_count && !is_batch(input.context.pod) {
         return None;
     }
-    let told = input.memory.status.as_ref().or(input.context.pod.status.as_ref()).is_some_and(is_told);
+    let status = input.memory.status.as_ref().or(input.context.pod.status.as_ref());
+    let condition = status.and_then(|status| status.conditions.iter().flatten().find(|it| tells(it)));
+    let told = condition.is_some();
     let interrupted = match pod.running().next() {
         Some((_, observed)) => {
             input.may == May::Stop || (told && input.memory.is_stopping(&observed.id, true))
@@ -34,10 +67,8 @@ pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
         None => told || ended_with_sandbox(pod),
     };
     interrupted.then(|| Verdict {
-        reason: "Terminated".to_owned(),
-        message:
-            "The pod was interrupted: Docker or the node was stopped, or the node lost contact with the leader for too long"
-                .to_owned(),
+        reason: TERMINATED.to_owned(),
+        message: condition.and_then(|it| it.message.clone()).unwrap_or_else(|| UNKNOWN_CAUSE.to_owned()),
         disrupted: true,
     })
 }

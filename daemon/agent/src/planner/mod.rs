@@ -19,8 +19,10 @@ mod waiting;
 mod writes;
 
 pub(crate) use eviction::{EVICTED, Eviction};
+pub(crate) use halt::halt;
 pub use images::ImageIndex;
 pub(crate) use images::pull_policy;
+pub(crate) use interruption::is_work;
 use memory::PullState;
 pub use memory::{Health, Hook, Memory, PostStart};
 pub use notes::{PodNote, notes_between};

@@ -11,7 +11,6 @@ use crate::engine::{EngineError, EngineEvent, Exit, Found, Image, RunState, WAS_
 use crate::identity::{Observed, Role};
 use crate::planner::{Hook, ImageIndex, PodNote, note_for};
 use crate::spec::ImageWish;
-use gaggle_sched::controller::is_batch;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -208,7 +207,7 @@ impl Shell {
         let exit = Exit { code, oom_killed, started_at, finished_at: at, error: String::new() };
         let observed = observed.clone();
         let is_ours = entry.memory.is_stopping(&id, false) || !matches!(observed.role, Role::Container(_));
-        let is_work = entry.pod().is_some_and(is_batch);
+        let is_work = entry.pod().is_some_and(crate::planner::is_work);
         entry.concluding.insert(id.clone());
         let memory_ran_out = (code == KILLED && !oom_killed && !is_ours).then(|| {
             let (told, tells) = oneshot::channel();

@@ -227,7 +227,7 @@ impl Hands {
         self.report(Report::StopEnded { id, ok: result.is_ok() }).await;
     }
 
-    /// Learns how a container of a Job ended, as [`Hands::conclude`]. An engine that is stopped answers nobody any more before
+    /// Learns how a container that runs to completion ended, as [`Hands::conclude`]. An engine that is stopped answers nobody any more before
     /// it ends what it runs, and may still tell of those ends: whose doing they are is seen when it is back.
     pub async fn conclude_work(
         self,

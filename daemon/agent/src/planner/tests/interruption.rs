@@ -1,4 +1,4 @@
-//! Pods of Jobs that their desktops ended.
+//! Work that was cut off from outside.
 
 use super::*;
 
@@ -107,4 +107,45 @@ fn a_pod_whose_engine_went_before_it_had_begun_begins_anew_in_place() {
     end_sandbox(&mut world);
     let status = world.rest();
     assert_eq!((status.phase.as_deref(), is_disrupted(&status)), (Some("Pending"), false));
+}
+
+#[test]
+fn a_bare_pod_that_was_cut_off_never_succeeds() {
+    for (policy, code, phase) in [
+        ("Never", 0, "Failed"),
+        ("Never", 137, "Failed"),
+        ("OnFailure", 0, "Failed"),
+        ("OnFailure", 137, "Running"),
+        ("Always", 0, "Running"),
+    ] {
+        let mut world = World::new(containers(&["a"], policy));
+        world.rest();
+        world.wait(60);
+        end_sandbox(&mut world);
+        world.exit("a", code);
+        world.rest();
+        world.wait(60);
+        let status = world.rest();
+        let has_failed = phase == "Failed";
+        assert_eq!(
+            (status.phase.as_deref(), status.reason.is_some(), is_disrupted(&status)),
+            (Some(phase), has_failed, has_failed),
+            "{policy} {code}"
+        );
+    }
+}
+
+#[test]
+fn work_that_is_deleted_with_its_node_fails_although_it_exits_with_0() {
+    for (cause, phase) in [("DeletionByTaintManager", "Failed"), ("EvictionByEvictionAPI", "Succeeded")] {
+        let mut world = work("Never");
+        let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": cause, "message": "it is leaving"});
+        let conditions = world.pod.status.get_or_insert_default().conditions.get_or_insert_default();
+        conditions.push(serde_json::from_value(condition).unwrap());
+        world.delete();
+        world.exit("a", 0);
+        let status = world.plan().status;
+        assert_eq!(status.phase.as_deref(), Some(phase));
+        assert_eq!(status.message.is_some_and(|text| text.ends_with("it is leaving")), phase == "Failed");
+    }
 }

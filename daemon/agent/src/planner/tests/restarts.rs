@@ -93,6 +93,8 @@ fn a_pod_that_ended_together_with_its_sandbox_leaves_no_files() {
     let mut world = World::new(containers(&["main"], "Never"));
     world.rest();
     world.end(|_| true, 0);
+    // The sandbox is the evidence of the interruption, so it stays until that is reported.
+    assert_eq!(world.step().status.phase.as_deref(), Some("Failed"));
     let actions = world.step().actions;
     assert!(matches!(actions[..], [Action::Remove { is_over: true, .. }]), "{actions:?}");
 }
