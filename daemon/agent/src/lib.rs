@@ -16,6 +16,7 @@ mod monitor;
 mod mounts;
 pub mod offer;
 pub mod planner;
+mod power;
 mod required_paths;
 mod shell;
 pub mod spec;
@@ -24,7 +25,7 @@ mod usage;
 pub mod workflow;
 
 pub use engine::EngineError;
-use engine::{Caps, Docker, Engine, Facts};
+use engine::{Caps, Docker, Engine, Facts, PodCgroup};
 pub use gaggle_base::accounts::PodTokens;
 use gaggle_common::tasks;
 pub use hold::noted;
@@ -188,6 +189,10 @@ impl Agent {
         tokens: Arc<dyn PodTokens>,
         facilities: Facilities,
     ) -> Self {
+        // The previous daemon may have ended during a suspend.
+        if let Some(Err(error)) = caps.as_ref().map(|caps| PodCgroup::of(&caps.cluster).thaw()) {
+            tracing::warn!(%error, "cannot thaw the cgroup of pods");
+        }
         let host = config.docker_host.clone();
         let connector: Connector = Arc::new(move || {
             let (host, caps) = (host.clone(), caps.clone());

@@ -100,6 +100,14 @@ pub async fn finish_merge(flock: &Flock, tell: &impl Fn(String)) {
     }
 }
 
+/// Stops the pods where they are, within a time.
+pub async fn halt(agent: &Agent, tell: &impl Fn(String)) {
+    tell("the machine is shutting down: stopping this node's pods".into());
+    if tokio::time::timeout(PODS_WITHIN, agent.halt()).await.is_err() {
+        tell("timed out stopping pods; Docker stops the rest".into());
+    }
+}
+
 /// Removes all containers of pods, within a time.
 pub async fn clear(agent: &Agent, tell: &impl Fn(String)) {
     agent.clear();

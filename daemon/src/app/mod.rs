@@ -9,6 +9,7 @@ mod leave;
 mod name;
 mod network;
 mod notes;
+mod power;
 mod progress;
 mod revocations;
 mod sharing;
@@ -91,7 +92,7 @@ pub struct MoreOptions {
 /// SIGUSR1 ends it for a restart, with its pods running.
 ///
 /// # Errors
-/// [`Renamed`] asks the caller to start the process again.
+/// [`Renamed`] and [`Resumed`] ask the caller to start the process again.
 pub async fn run(
     options: UpOptions,
     report: impl Fn(Milestone) + Send + Sync + 'static,
@@ -99,7 +100,7 @@ pub async fn run(
     run_with(options, MoreOptions::default(), report).await
 }
 
-/// As [`run`]. With `sleep_after`, [`Resumed`] also asks the caller to start the process again.
+/// As [`run`], with the options of later releases.
 pub async fn run_with(
     options: UpOptions,
     more: MoreOptions,
@@ -147,6 +148,7 @@ struct Daemon {
     storage: storage::Service,
     network: network::Service,
     owner: watch::Receiver<OwnerState>,
+    power: power::Power,
     sleep_after: Option<Duration>,
     availability: watch::Receiver<sharing::Availability>,
     sleep_request: watch::Sender<Option<WakeAddress>>,
@@ -237,6 +239,11 @@ impl Daemon {
                 () = &mut sleepy => {
                     suspends = true;
                     break None;
+                }
+                Some(suspend) = self.power.suspends.recv() => {
+                    if self.suspend(suspend, &*report).await == power::AfterSuspend::Rejoin {
+                        return self.stop_after_resume().await;
+                    }
                 }
                 why = &mut evicted => return self.stop_evicted(why, &*report).await,
                 () = &mut name_taken => {

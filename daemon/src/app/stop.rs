@@ -1,9 +1,10 @@
 //! The ways in which the daemon stops: switched off, leaving, restarting, evicted, or as a duplicate of another node.
 
 use super::leave::{self, Departure};
-use super::{Daemon, Milestone};
+use super::{Daemon, Milestone, Resumed};
 use crate::control;
 use crate::flock::LeaveProgress;
+use crate::node::logind;
 use gaggle_sched::controller::node::active_peers;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,7 @@ impl Daemon {
         report(Milestone::Leaving(format!("{why}: removing its containers")));
         leave::clear(&self.agent, &|line| report(Milestone::Leaving(line))).await;
         self.network.remove(&|line| report(Milestone::Leaving(line))).await;
+        self.remove_cgroup(&|line| report(Milestone::Leaving(line))).await;
         self.flock.stop(true).await;
         self.end().await;
         anyhow::bail!(Excluded(format!(
@@ -40,12 +42,22 @@ impl Daemon {
         self.offer.send_modify(|offer| offer.restarting = true);
         self.publish_facts();
         self.membership.flush().await;
+        self.stop_in_place().await;
+        report(Milestone::Leaving("stopped for a restart; pods keep running".into()));
+        Ok(())
+    }
+
+    /// The node switched off for a suspend. Only a new daemon can rejoin.
+    pub(super) async fn stop_after_resume(mut self) -> anyhow::Result<()> {
+        self.stop_in_place().await;
+        Err(Resumed.into())
+    }
+
+    async fn stop_in_place(&mut self) {
         self.remember();
         self.flock.stop(false).await;
         self.end_local().await;
         self.transport.shutdown().await;
-        report(Milestone::Leaving("stopped for a restart; pods keep running".into()));
-        Ok(())
     }
 
     /// Stops a node whose name or key another node uses. It disconnects without announcing a departure,
@@ -76,6 +88,7 @@ impl Daemon {
             }
         };
         let departure = if request.is_some() { Departure::Down } else { Departure::SwitchOff };
+        self.power.stop().await;
         let leaving = async {
             leave::finish_merge(&self.flock, &tell).await;
             self.storage.store_logs().await;
@@ -87,6 +100,10 @@ impl Daemon {
                 self.announce(departure);
                 leave::leave(&self.flock, &self.agent, &self.view, name, departure, &tell).await
             };
+            // No leader has stopped the pods, and Docker would skip their hooks and grace periods.
+            if !matches!(left, leave::Left::Gone(_)) && logind::is_shutting_down().await {
+                leave::halt(&self.agent, &tell).await;
+            }
             // Nodes that gossip takes for dead may only be behind a saturated link.
             let me = self.transport.local().to_string();
             let is_alone =
@@ -110,6 +127,9 @@ impl Daemon {
         if departure == Departure::Down || matches!(left, leave::Left::Gone(_)) {
             self.network.remove(&tell).await;
         }
+        if departure == Departure::Down {
+            self.remove_cgroup(&tell).await;
+        }
         match &request {
             // Whoever asked is to know that it did not go as they wanted.
             Some(request) if left == leave::Left::TimedOut => {
@@ -123,8 +143,14 @@ impl Daemon {
         left
     }
 
+    async fn remove_cgroup(&self, tell: &(impl Fn(String) + ?Sized)) {
+        if let Err(error) = self.agent.cgroup().remove().await {
+            tell(format!("failed to remove the cgroup of pods: {error}; a reboot removes it"));
+        }
+    }
+
     /// Tells the other nodes why this one stops. The first reason counts.
-    fn announce(&self, departure: Departure) {
+    pub(super) fn announce(&self, departure: Departure) {
         self.offer.send_modify(|offer| offer.leaving = offer.leaving.or(Some(departure)));
         self.publish_facts();
     }
@@ -137,6 +163,7 @@ impl Daemon {
     }
 
     async fn end_local(&mut self) {
+        self.power.stop().await;
         self.stop_api.cancel();
         if tokio::time::timeout(DRAIN, &mut self.api).await.is_err() {
             self.api.abort();

@@ -1,7 +1,9 @@
 //! `gaggle down`: this desktop leaves properly, so that the others need not wonder.
 
 use super::Place;
+use crate::agent::engine::PodCgroup;
 use crate::control::LEAVE_FAILED;
+use crate::datadir::peek_key;
 use anyhow::Context;
 use axum::http::Method;
 use futures::StreamExt;
@@ -36,6 +38,10 @@ pub async fn run(place: &Place, _args: DownArgs) -> anyhow::Result<()> {
             let removed = gaggle_network::remove_leftovers().await;
             if removed.context("failed to remove the pod network; run this as root")? {
                 writeln!(std::io::stdout(), "removed the pod network that the daemon left")?;
+            }
+            if let Some(key) = peek_key(&place.data_dir()?) {
+                let removed = PodCgroup::of(&key.cluster_id()).remove().await;
+                removed.context("failed to remove the cgroup of pods; run this as root")?;
             }
             writeln!(std::io::stdout(), "{NOT_RUNNING}")?;
             return Ok(());

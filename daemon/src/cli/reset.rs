@@ -1,7 +1,7 @@
 //! `gaggle reset`: erase this node's state, so that it can join any cluster as a new node.
 
 use super::{Place, down, saved_options, say, service};
-use crate::agent::engine::{Docker, Engine};
+use crate::agent::engine::{Docker, Engine, PodCgroup};
 use crate::agent::identity::{CLUSTER, NODE, VOLUMES};
 use crate::datadir::{DataDir, peek_key};
 use crate::node::erase::erase;
@@ -65,6 +65,11 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
     }
     if let Err(error) = gaggle_network::remove_leftovers().await {
         eprintln!("Warning: failed to remove the pod network ({error}); a reboot removes it");
+    }
+    if let Some(key) = peek_key(&path)
+        && let Err(error) = PodCgroup::of(&key.cluster_id()).remove().await
+    {
+        eprintln!("Warning: failed to remove the cgroup of pods ({error}); a reboot removes it");
     }
     erase(&dir)?;
     saved_options::discard(&path)?;

@@ -265,6 +265,13 @@ impl Flock {
         if listed { LeaveProgress::InRoster } else { LeaveProgress::Left }
     }
 
+    /// Whether this node votes or is on the member list, as far as it knows.
+    pub(crate) fn counts_toward_quorum(&self) -> bool {
+        let me = self.propose.me().to_string();
+        self.status.borrow().part != Part::Follower
+            || self.view.read(|store| Roster::of(store).is_some_and(|(roster, _)| roster.names(&me)))
+    }
+
     fn is_me(&self, member: &Member) -> bool {
         self.propose.me() == member.peer
     }

@@ -4,6 +4,7 @@ pub mod datadir;
 pub(crate) mod erase;
 pub(crate) mod firewall;
 pub mod kubeconfig;
+pub(crate) mod logind;
 pub mod options;
 pub mod owner;
 pub mod pki;

@@ -35,6 +35,7 @@ mod nodeloss;
 mod panics;
 mod partitions;
 mod pods;
+mod power;
 mod python;
 mod released;
 mod rust;

@@ -9,7 +9,7 @@ pub mod fake;
 mod options;
 mod pause;
 
-pub use docker::Docker;
+pub use docker::{Docker, PodCgroup};
 pub(crate) use options::Options;
 pub use pause::{PAUSE_IMAGE, pause_image};
 

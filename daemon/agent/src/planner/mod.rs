@@ -8,6 +8,7 @@ mod backoff;
 mod conditions;
 mod ending;
 mod eviction;
+mod halt;
 mod images;
 mod interruption;
 mod memory;

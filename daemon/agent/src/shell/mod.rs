@@ -8,6 +8,7 @@ mod confirm;
 mod control;
 mod entry;
 mod grpc;
+mod halt;
 mod hooks;
 mod http;
 mod inputs;
@@ -157,6 +158,7 @@ pub struct Shell {
     over: bool,
     had_singles: bool,
     frozen_since: Option<Timestamp>,
+    is_halting: bool,
 }
 
 impl Shell {
@@ -274,6 +276,7 @@ impl Shell {
             over: true,
             had_singles: false,
             frozen_since: None,
+            is_halting: false,
         }
     }
 

@@ -30,6 +30,10 @@ pub enum Question {
     Sampled(Vec<(String, crate::monitor::Total)>),
     /// From the monitor: this pod must go.
     Evict { uid: String, eviction: crate::planner::Eviction },
+    /// The machine shuts down. Have all pods stopped?
+    Halt { answer: Answer<bool> },
+    /// This container is about to be killed.
+    Interrupt { container: String, why: &'static str, answer: Answer<()> },
 }
 
 impl Shell {
@@ -39,6 +43,11 @@ impl Shell {
             Question::Pods { with_finished, answer } => _ = answer.send(self.tracked(with_finished)),
             Question::Sampled(samples) => self.sampled(samples),
             Question::Evict { uid, eviction } => self.evict(uid, eviction),
+            Question::Halt { answer } => _ = answer.send(Ok(self.halt())),
+            Question::Interrupt { container, why, answer } => {
+                self.interrupt(&container, why);
+                _ = answer.send(Ok(()));
+            }
             Question::Log { pod, options, answer } => {
                 let found = self.entry_for(&pod).and_then(|entry| {
                     let status = entry.memory.status.as_ref();

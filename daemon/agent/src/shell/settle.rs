@@ -40,6 +40,7 @@ impl Shell {
         for uid in std::mem::take(&mut self.dirty) {
             let Some(entry) = self.entries.get(&uid) else { continue };
             match entry.wanted.clone() {
+                Some(wanted) if self.is_halting => self.settle_halting(&uid, &wanted.pod, now),
                 Some(wanted) => {
                     let key = Key::of::<Pod>(entry.id.namespace.clone(), entry.id.name.clone());
                     if let Err(panic) = contain(&key.name, || self.settle_pod(&uid, &wanted, now)) {
@@ -265,7 +266,7 @@ impl Shell {
         });
     }
 
-    fn act(&mut self, uid: &str, actions: Vec<Action>, now: Timestamp) {
+    pub(super) fn act(&mut self, uid: &str, actions: Vec<Action>, now: Timestamp) {
         let mut in_order = Vec::new();
         for action in actions {
             match action {

@@ -26,6 +26,10 @@ pub fn is_solo(labels: &BTreeMap<String, String>) -> bool {
     labels.contains_key(INCARNATION)
 }
 
+pub fn is_placeholder(id: &str) -> bool {
+    id.starts_with(PLACEHOLDER)
+}
+
 /// What the engine calls the container that has a sandbox's namespaces.
 pub fn holder(sandbox: &str) -> &str {
     sandbox.strip_prefix(PLACEHOLDER).unwrap_or(sandbox)
@@ -93,7 +97,7 @@ impl Placeholders {
     /// Removes a placeholder. `false` if the id is a real container's.
     pub fn remove(&self, id: &str) -> bool {
         self.lock().all.remove(id);
-        id.starts_with(PLACEHOLDER)
+        is_placeholder(id)
     }
 }
 

@@ -5,6 +5,7 @@ mod cluster;
 mod workloads;
 
 use super::facts::Offer;
+use super::power::Power;
 use super::{Daemon, Milestone, MoreOptions, storage};
 use crate::datadir::DataDir;
 use crate::guard::Guard;
@@ -54,6 +55,9 @@ impl Daemon {
 
         let mut offer = Offer::new(&options, started_ms, api.port);
         offer.labels.extend(storage::labels(|problem| report(Milestone::Problem(problem))));
+        let owner = owner::watch(owner::Sources::default());
+        let power =
+            Power::watch(setup.node(), cluster.view.clone(), owner.clone(), workloads.availability.clone());
         Ok(Self {
             options,
             dir,
@@ -67,7 +71,8 @@ impl Daemon {
             agent: workloads.agent,
             storage: workloads.storage,
             network: workloads.network,
-            owner: owner::watch(owner::Sources::default()),
+            owner,
+            power,
             sleep_after: more.sleep_after,
             availability: workloads.availability,
             sleep_request: watch::Sender::default(),

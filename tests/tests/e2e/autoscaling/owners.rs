@@ -51,6 +51,13 @@ fn an_owner_freezes_batch_pods_and_moves_served_ones() {
         )?;
         shows(other, "get pods -l app=task -o jsonpath='{.items[*].status.conditions}'", &["Frozen"])?;
         frozen(owned, 1)?;
+        owned.set_logind_slow(true)?;
+        let thawed = poll(SOON, "a slow answer of loginctl", || {
+            let is_thawed = owned.docker("ps --quiet --filter status=paused")?.ok()?.is_empty();
+            Ok((is_thawed || owned.slow_logind_answers()? > 0).then_some(is_thawed))
+        })?;
+        ensure!(!thawed, "the owner counted as away while loginctl was slow");
+        owned.set_logind_slow(false)?;
         owned.set_owner_present(false)?;
         frozen(owned, 0)?;
 

@@ -1,10 +1,11 @@
-//! The cgroup that holds all pods, and containers' counters read straight from theirs.
+//! The weights and caps of the cgroup that holds all pods, and containers' counters read straight from theirs.
 
+use super::PodCgroup;
 use crate::engine::{Caps, Counters};
 use std::io;
 use std::path::{Path, PathBuf};
 
-const ROOT: &str = "/sys/fs/cgroup";
+pub(super) const ROOT: &str = "/sys/fs/cgroup";
 /// The CPU and I/O weight of all pods together, where the owner's session has 100.
 const WEIGHT: u64 = 5;
 /// The same on cgroup v1, which counts CPU in 1024ths, and I/O from 10 to 1000.
@@ -23,12 +24,11 @@ pub(super) struct Parent {
 impl Parent {
     /// Creates the cgroup, or brings it up to date.
     pub async fn create(caps: &Caps, is_systemd: bool) -> io::Result<Self> {
-        // A hyphen would nest a slice.
-        let name = format!("gaggle_{}", caps.cluster.replace(|c: char| !c.is_ascii_alphanumeric(), ""));
-        let name = if is_systemd { format!("{name}.slice") } else { format!("/{name}") };
-        let parent = Self { name, caps: caps.clone() };
+        let cgroup = PodCgroup::of(&caps.cluster);
+        let parent =
+            Self { name: if is_systemd { cgroup.slice() } else { cgroup.path() }, caps: caps.clone() };
         match is_systemd {
-            true => parent.set_properties().await?,
+            true => cgroup.configure_slice(&parent.properties()).await?,
             false => parent.write_files(Path::new(ROOT))?,
         }
         Ok(parent)
@@ -53,22 +53,20 @@ impl Parent {
         self.caps.cpu_millis.map(|millis| (millis.saturating_mul(PERIOD_US) / 1000).max(1000))
     }
 
-    fn properties(&self) -> [String; 4] {
+    fn properties(&self) -> [String; 5] {
         let percent = self.quota_us().map(|quota| format!("{}%", quota.div_ceil(PERIOD_US / 100)));
         [
             format!("CPUWeight={WEIGHT}"),
             format!("IOWeight={WEIGHT}"),
             format!("CPUQuota={}", percent.unwrap_or_default()),
             format!("MemoryMax={}", or(self.caps.memory_bytes, "infinity")),
+            format!("MemorySwapMax={}", or(self.swap_bytes(), "infinity")),
         ]
     }
 
-    async fn set_properties(&self) -> io::Result<()> {
-        let mut command = tokio::process::Command::new("systemctl");
-        command.args(["--no-ask-password", "set-property", "--runtime", &self.name]).args(self.properties());
-        let output = command.output().await?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        output.status.success().then_some(()).ok_or_else(|| io::Error::other(said.trim().to_owned()))
+    /// cgroup v2 counts swap apart from memory, so the cap holds for both only if pods get none.
+    fn swap_bytes(&self) -> Option<u64> {
+        self.caps.memory_bytes.map(|_| 0)
     }
 
     fn write_files(&self, root: &Path) -> io::Result<()> {
@@ -78,7 +76,7 @@ impl Parent {
             written
                 .map_err(|error| io::Error::new(error.kind(), format!("{}/{file}: {error}", dir.display())))
         };
-        // Only some I/O schedulers have weights, so those files may be absent.
+        // Only some I/O schedulers have weights, and only some kernels count swap, so those files may be absent.
         if is_unified(root) {
             for controller in ["+cpu", "+memory", "+io"] {
                 _ = std::fs::write(root.join("cgroup.subtree_control"), controller);
@@ -86,11 +84,15 @@ impl Parent {
             write("", "cpu.weight", WEIGHT.to_string())?;
             write("", "cpu.max", format!("{} {PERIOD_US}", or(self.quota_us(), "max")))?;
             write("", "memory.max", or(self.caps.memory_bytes, "max"))?;
+            _ = write("", "memory.swap.max", or(self.swap_bytes(), "max"));
             _ = ["io.weight", "io.bfq.weight"].map(|file| write("", file, WEIGHT.to_string()));
         } else {
             write("cpu", "cpu.shares", V1_SHARES.to_string())?;
             write("cpu", "cpu.cfs_quota_us", or(self.quota_us(), "-1"))?;
+            // The limit of memory and swap together may never be the lower one.
+            _ = write("memory", "memory.memsw.limit_in_bytes", "-1".to_owned());
             write("memory", "memory.limit_in_bytes", or(self.caps.memory_bytes, "-1"))?;
+            _ = write("memory", "memory.memsw.limit_in_bytes", or(self.caps.memory_bytes, "-1"));
             _ = ["blkio.weight", "blkio.bfq.weight"]
                 .map(|file| write("blkio", file, V1_IO_WEIGHT.to_string()));
         }
@@ -102,7 +104,7 @@ fn or(value: Option<u64>, unlimited: &str) -> String {
     value.map_or_else(|| unlimited.to_owned(), |value| value.to_string())
 }
 
-fn is_unified(root: &Path) -> bool {
+pub(super) fn is_unified(root: &Path) -> bool {
     root.join("cgroup.controllers").exists()
 }
 
@@ -150,7 +152,10 @@ mod tests {
     fn caps_and_counters_on_cgroup_v2_and_under_systemd() {
         let caps = Caps { cluster: "lab".into(), cpu_millis: Some(1500), memory_bytes: None };
         let parent = Parent { name: "/gaggle_lab".into(), caps };
-        assert_eq!(parent.properties(), ["CPUWeight=5", "IOWeight=5", "CPUQuota=150%", "MemoryMax=infinity"]);
+        assert_eq!(
+            parent.properties(),
+            ["CPUWeight=5", "IOWeight=5", "CPUQuota=150%", "MemoryMax=infinity", "MemorySwapMax=infinity"]
+        );
         assert_eq!([50_000, 400_000].map(|quota| parent.clamp_quota(quota)), [50_000, 150_000]);
         let root = tempfile::tempdir().unwrap();
         let (root, dir) = (root.path(), root.path().join("gaggle_lab"));

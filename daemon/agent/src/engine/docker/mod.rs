@@ -11,9 +11,12 @@ mod hijack;
 mod inside;
 mod logs;
 mod multiplex;
+mod pod_cgroup;
 mod process;
 mod translate;
 mod trial;
+
+pub use pod_cgroup::PodCgroup;
 
 use super::{
     Attachment, ContainerSpec, Counters, Credentials, Engine, EngineError, EngineEvent, ExecResult, Facts,

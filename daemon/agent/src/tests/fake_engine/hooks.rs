@@ -21,6 +21,28 @@ impl Bench {
 }
 
 #[tokio::test]
+async fn a_halt_stops_pods_gracefully_and_the_next_agent_restarts_only_services() {
+    let mut bench = bench();
+    for (name, policy) in [("service", "Always"), ("work", "Never")] {
+        let mut spec = with(json!({"preStop": exec("save")}));
+        spec["restartPolicy"] = json!(policy);
+        bench.group.pod(name, spec);
+        bench.group.until_phase(name, "Running").await;
+    }
+    within("the halt", bench.agent.halt()).await;
+    bench.agent.stop().await;
+    for name in ["service", "work"] {
+        let saved = format!("exec {} save", bench.engine.ids(name, "main")[0]);
+        assert!(bench.engine.state().calls.contains(&saved), "{name}");
+        assert_eq!((bench.runs(name), bench.starts(name)), (false, 1), "{name}");
+    }
+    bench.restart();
+    assert_eq!(bench.group.until_phase("work", "Failed").await["reason"], "Terminated");
+    bench.until_engine("the service to start again", |_| bench.runs("service")).await;
+    bench.agent.stop().await;
+}
+
+#[tokio::test]
 async fn a_container_runs_when_its_post_start_hook_is_over_and_the_next_one_waits_for_it() {
     let bench = bench();
     bench.engine.state().lasting.push("warm-up".into());

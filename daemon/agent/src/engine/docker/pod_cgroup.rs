@@ -1,0 +1,158 @@
+//! The life of the cgroup that holds all pods: its systemd slice, freezing it, and removing it.
+
+use super::cgroup::{ROOT, is_unified};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+const RUNTIME_UNITS: &str = "/run/systemd/system";
+const DROP_IN: &str = "\
+# Written by gaggle. Without it, a shutdown signals every process of every pod before gaggle can stop them.
+[Unit]
+DefaultDependencies=no
+";
+
+/// The cgroup of a cluster's pods. Where it does not exist, every method does nothing.
+#[derive(Debug)]
+pub struct PodCgroup {
+    root: PathBuf,
+    name: String,
+}
+
+impl PodCgroup {
+    pub fn of(cluster: &str) -> Self {
+        // A hyphen would nest a slice.
+        let name = format!("gaggle_{}", cluster.replace(|c: char| !c.is_ascii_alphanumeric(), ""));
+        Self { root: ROOT.into(), name }
+    }
+
+    /// Its name for Docker's `systemd` driver.
+    pub(super) fn slice(&self) -> String {
+        format!("{}.slice", self.name)
+    }
+
+    /// Its name for Docker's `cgroupfs` driver.
+    pub(super) fn path(&self) -> String {
+        format!("/{}", self.name)
+    }
+
+    fn drop_in(&self) -> PathBuf {
+        Path::new(RUNTIME_UNITS).join(format!("{}.d/gaggle.conf", self.slice()))
+    }
+
+    pub(super) async fn configure_slice(&self, properties: &[String]) -> io::Result<()> {
+        let slice = self.slice();
+        let command = ["set-property", "--runtime", &slice];
+        systemctl(command.into_iter().chain(properties.iter().map(String::as_str))).await?;
+        // `set-property` refuses this setting.
+        let file = self.drop_in();
+        if fs::read_to_string(&file).is_ok_and(|text| text == DROP_IN) {
+            return Ok(());
+        }
+        file.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::write(&file, DROP_IN)?;
+        systemctl(["daemon-reload"]).await.inspect_err(|_| _ = fs::remove_file(&file))
+    }
+
+    /// Its directory in a hierarchy.
+    fn dir_in(&self, hierarchy: &Path) -> Option<PathBuf> {
+        [self.slice(), self.name.clone()]
+            .into_iter()
+            .map(|name| hierarchy.join(name))
+            .find(|dir| dir.is_dir())
+    }
+
+    fn freezer(&self) -> Option<PathBuf> {
+        self.dir_in(&if is_unified(&self.root) { self.root.clone() } else { self.root.join("freezer") })
+    }
+
+    fn set_state(&self, v2: &str, v1: &str) -> io::Result<()> {
+        let (file, state) =
+            if is_unified(&self.root) { ("cgroup.freeze", v2) } else { ("freezer.state", v1) };
+        self.freezer().map_or(Ok(()), |dir| fs::write(dir.join(file), state))
+    }
+
+    /// Only starts the freeze; see [`Self::unfrozen`].
+    pub(crate) fn freeze(&self) -> io::Result<()> {
+        self.set_state("1", "FROZEN")
+    }
+
+    /// Containers that Docker has paused stay paused.
+    pub fn thaw(&self) -> io::Result<()> {
+        self.set_state("0", "THAWED")
+    }
+
+    /// The id and directory of each container.
+    fn containers(&self) -> Vec<(String, PathBuf)> {
+        let with_id = |dir: PathBuf| {
+            let name = dir.file_name()?.to_str()?;
+            Some((name.trim_start_matches("docker-").trim_end_matches(".scope").to_owned(), dir))
+        };
+        self.freezer().iter().flat_map(|dir| subdirectories(dir)).filter_map(with_id).collect()
+    }
+
+    /// The ids of the containers with a process that is not frozen yet.
+    pub(crate) fn unfrozen(&self) -> Vec<String> {
+        let is_unfrozen = |dir: &Path| {
+            read(&dir.join("cgroup.events")).contains("frozen 0")
+                || read(&dir.join("freezer.state")).trim() == "FREEZING"
+        };
+        self.containers().into_iter().filter(|(_, dir)| is_unfrozen(dir)).map(|(id, _)| id).collect()
+    }
+
+    /// Sends SIGKILL to every process of a container. Unlike Docker, it does not wait.
+    pub(crate) fn kill(&self, container: &str) {
+        for (_, dir) in self.containers().iter().filter(|(id, _)| id == container) {
+            for pid in processes(dir).into_iter().filter(|pid| *pid > 0) {
+                // It may have ended.
+                _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+            }
+        }
+    }
+
+    /// Removes the cgroup, or the slice with its settings, unless a container still runs in it.
+    pub async fn remove(&self) -> io::Result<()> {
+        let hierarchies =
+            if is_unified(&self.root) { vec![self.root.clone()] } else { subdirectories(&self.root) };
+        let dirs: Vec<_> = hierarchies.iter().filter_map(|hierarchy| self.dir_in(hierarchy)).collect();
+        if dirs.iter().any(|dir| !processes(dir).is_empty()) {
+            return Ok(());
+        }
+        if self.drop_in().exists() || dirs.iter().any(|dir| dir.ends_with(self.slice())) {
+            systemctl(["stop", &self.slice()]).await?;
+            systemctl(["revert", &self.slice()]).await?;
+        }
+        // Links make some hierarchies appear twice.
+        dirs.iter().filter(|dir| dir.exists()).try_for_each(|dir| remove_tree(dir))
+    }
+}
+
+fn read(file: &Path) -> String {
+    fs::read_to_string(file).unwrap_or_default()
+}
+
+fn subdirectories(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| path.is_dir()).collect()
+}
+
+/// The processes in a cgroup and below it. Those of another PID namespace are listed as 0.
+fn processes(dir: &Path) -> Vec<i32> {
+    let own = read(&dir.join("cgroup.procs"));
+    let below = subdirectories(dir).into_iter().flat_map(|child| processes(&child));
+    own.lines().filter_map(|pid| pid.parse().ok()).chain(below).collect()
+}
+
+fn remove_tree(dir: &Path) -> io::Result<()> {
+    subdirectories(dir).iter().try_for_each(|child| remove_tree(child))?;
+    fs::remove_dir(dir)
+}
+
+async fn systemctl(arguments: impl IntoIterator<Item = &str>) -> io::Result<()> {
+    let output =
+        tokio::process::Command::new("systemctl").arg("--no-ask-password").args(arguments).output().await?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    output.status.success().then_some(()).ok_or_else(|| io::Error::other(said.trim().to_owned()))
+}
