@@ -122,12 +122,14 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
         Command::Guard(args) => {
             let lines = Lines::to(std::io::stderr())?;
             log_to(said_by(&lines), "info");
+            service::leave_unit("guard");
             let ended = guard::run(place, args);
             lines.finish();
             ended
         }
         Command::Mounts { dir } => {
             log_to(std::io::stderr, "warn,fuser=error");
+            service::leave_unit("mounts");
             Ok(gaggle_storage::mount::run(&dir)?)
         }
         Command::Node(NodeCommand::Down(args)) => {

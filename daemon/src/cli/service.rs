@@ -14,7 +14,7 @@ use gaggle_client::failure::AlreadyReported;
 use serde_json::Value;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 const UNIT: &str = "gaggle.service";
@@ -29,6 +29,28 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 /// The exit code for an error that needs a special one under systemd.
 pub fn exit_code(error: &anyhow::Error) -> Option<u8> {
     (error.is::<Excluded>() && std::env::var_os(SERVICE_VARIABLE).is_some()).then_some(EXCLUDED)
+}
+
+/// Moves this process, a helper that outlives the daemon, from the service to a scope of its own. Otherwise systemd
+/// reports an unclean termination at each restart. At a shutdown the scope stays, because the daemon still needs it.
+pub fn leave_unit(helper: &str) {
+    let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    if !cgroups.lines().any(|line| line.ends_with(&format!("/{UNIT}"))) {
+        return;
+    }
+    let pid = std::process::id();
+    let call = format!(
+        "call org.freedesktop.systemd1 /org/freedesktop/systemd1 org.freedesktop.systemd1.Manager StartTransientUnit \
+         ssa(sv)a(sa(sv)) gaggle-{helper}-{pid}.scope fail 2 PIDs au 1 {pid} DefaultDependencies b false 0"
+    );
+    // The helper works either way, so it neither waits nor minds a failure.
+    _ = Command::new("setsid")
+        .args(["--fork", "busctl"])
+        .args(call.split(' '))
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .status();
 }
 
 /// Joins the cluster, starts or restarts the service, and waits until the node is ready.
