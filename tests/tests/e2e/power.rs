@@ -110,6 +110,9 @@ fn the_last_node_keeps_its_pods_over_a_suspend(laptop: &Desktop) -> Result<()> {
 }
 
 fn the_last_node_stops_its_pods_at_a_shutdown(laptop: &Desktop, up: &Up) -> Result<()> {
+    // Its owner has taken it back first.
+    laptop.gaggle("pause")?.ok()?;
+    poll(SOON, "the freeze", || Ok(laptop.docker("ps")?.ok()?.contains("Paused").then_some(())))?;
     laptop.set_shutting_down(true)?;
     laptop.stop_daemon()?;
     ensure!(laptop.docker("ps -q")?.ok()?.is_empty(), "containers are left");
@@ -119,6 +122,7 @@ fn the_last_node_stops_its_pods_at_a_shutdown(laptop: &Desktop, up: &Up) -> Resu
         poll(SOON, "the writer to end", || laptop.pod_in("writer", &["Failed", "Succeeded"]).map(Some))?;
     is_interrupted(&writer)?;
     ensure!(writer["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 0, "{writer}");
+    laptop.gaggle("resume")?.ok()?;
     laptop.start_on_volume("reader", "data", "ls hook")?;
     laptop.log_of_succeeded("reader").map(drop)
 }

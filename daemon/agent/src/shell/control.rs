@@ -2,7 +2,7 @@
 
 use super::resize::Sizes;
 use super::{Report, Shell};
-use crate::engine::RunState;
+use crate::engine::{Engine, RunState};
 use crate::identity::{Observed, Role};
 use crate::monitor::{Tracked, TrackedContainer};
 use crate::planner::{Action, EVICTED, Eviction, FROZEN, Plan};
@@ -11,6 +11,8 @@ use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus, ResourceRequireme
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::sync::mpsc;
 
 /// After a failed freeze or resize.
 pub(super) const RETRY: SignedDuration = SignedDuration::from_secs(5);
@@ -101,12 +103,13 @@ impl Shell {
             }
             if wanted != control.frozen.contains(&id) && control.may_change(&id, now) {
                 control.changing.insert(id.clone());
-                let (engine, reports, uid) = (linked.engine.clone(), self.reports.clone(), uid.to_owned());
-                self.tasks.spawn(async move {
-                    let outcome = engine.freeze(&id, wanted).await.map(|()| Change::Frozen(wanted));
-                    let outcome = outcome.map_err(|error| error.to_string());
-                    _ = reports.send(Report::Changed { uid, id, outcome }).await;
-                });
+                self.tasks.spawn(set_frozen(
+                    linked.engine.clone(),
+                    self.reports.clone(),
+                    uid.to_owned(),
+                    id,
+                    wanted,
+                ));
             }
         }
         let why =
@@ -177,6 +180,18 @@ impl Shell {
         });
         pods.collect()
     }
+}
+
+pub(super) async fn set_frozen(
+    engine: Arc<dyn Engine>,
+    reports: mpsc::Sender<Report>,
+    uid: String,
+    id: String,
+    frozen: bool,
+) {
+    let outcome = engine.freeze(&id, frozen).await.map(|()| Change::Frozen(frozen));
+    let outcome = outcome.map_err(|error| error.to_string());
+    _ = reports.send(Report::Changed { uid, id, outcome }).await;
 }
 
 pub(super) fn is_finished(pod: &Pod) -> bool {

@@ -1,6 +1,7 @@
 //! Stopping pods because the machine shuts down or suspends.
 
 use super::Shell;
+use super::control::set_frozen;
 use super::solo::{Mark, is_placeholder};
 use crate::identity::Observed;
 use crate::planner::{self, Action, Eviction, Input};
@@ -20,7 +21,23 @@ impl Shell {
 
     pub(super) fn settle_halting(&mut self, uid: &str, pod: &Pod, now: Timestamp) {
         let dir = self.pod_dir(uid);
-        let Some(entry) = self.entries.get_mut(uid) else { return };
+        let (Some(linked), Some(entry)) = (&self.linked, self.entries.get_mut(uid)) else { return };
+        // No hook runs in a container that is frozen for the owner.
+        let control = &mut entry.control;
+        for id in control.frozen.iter().filter(|_| control.failure.is_none()) {
+            if control.changing.insert(id.clone()) {
+                self.tasks.spawn(set_frozen(
+                    linked.engine.clone(),
+                    self.reports.clone(),
+                    uid.to_owned(),
+                    id.clone(),
+                    false,
+                ));
+            }
+        }
+        if !control.changing.is_empty() {
+            return;
+        }
         let observed: Vec<_> = entry.containers.values().cloned().collect();
         let (mut actions, ending_since) = self.inputs.view.read(|store| {
             planner::halt(&Input {

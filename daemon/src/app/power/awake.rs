@@ -60,8 +60,7 @@ impl KeepAwake {
                     Err(error) => {
                         if !std::mem::replace(&mut has_warned, true) {
                             tracing::warn!(
-                                "this machine may suspend while pods run ({error:#}); run gaggle as root, or turn \
-                                 automatic suspend off"
+                                "this machine may suspend while pods run ({error:#}); turn automatic suspend off"
                             );
                         }
                         held = None;

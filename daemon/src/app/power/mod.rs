@@ -42,9 +42,14 @@ impl Power {
         let (announce, suspends) = mpsc::channel(1);
         let sessions_changed = Arc::new(Notify::new());
         let mut tasks = JoinSet::new();
-        tasks.spawn(supervised("suspend listener", listen_forever(announce, sessions_changed.clone())));
-        let awake = awake::KeepAwake { node, view, owner, availability, sessions_changed };
-        tasks.spawn(supervised("suspend inhibitor", awake.run()));
+        // polkit would ask another user for a password.
+        if nix::unistd::geteuid().is_root() {
+            tasks.spawn(supervised("suspend listener", listen_forever(announce, sessions_changed.clone())));
+            let awake = awake::KeepAwake { node, view, owner, availability, sessions_changed };
+            tasks.spawn(supervised("suspend inhibitor", awake.run()));
+        } else if logind::is_running() {
+            tracing::warn!("this node neither holds off a suspend nor prepares for one; run gaggle as root");
+        }
         Self { suspends, tasks }
     }
 
@@ -60,8 +65,8 @@ async fn listen_forever(announce: mpsc::Sender<Suspend>, sessions_changed: Arc<N
         if logind::is_running() {
             let Err(error) = listen(&announce, &sessions_changed).await;
             let problem = format!(
-                "this node gets no notice of a suspend, which the cluster then takes for a crash ({error:#}); run \
-                 gaggle as root"
+                "this node gets no notice of a suspend, which the cluster then takes for a crash ({error:#}); check \
+                 `systemctl status systemd-logind`"
             );
             if std::mem::replace(&mut reported, problem.clone()) != problem {
                 tracing::warn!("{problem}");

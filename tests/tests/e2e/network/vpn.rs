@@ -1,9 +1,10 @@
 //! A VPN on d3. Its device leads nowhere.
 
 use super::{CURL, events, lan_shows, pod_shows, shows};
+use crate::power::is_interrupted;
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_tests::kube::{SOON, pod_on};
 
 const DEVICE: &str = "ip tuntap add vpn0 mode tun && ip link set vpn0 up";
 
@@ -59,11 +60,18 @@ pub fn a_vpn_route_moves_only_its_own_node(bench: &Bench) -> Result<()> {
         ])
     };
     let before = places()?;
+    one.deploy(&[serde_json::from_str(&pod_on(
+        "work",
+        Some("d3"),
+        "busybox",
+        "trap 'exit 0' TERM; sleep 999 & wait",
+    ))?])?;
     three.exec(&format!("{DEVICE} && ip route add 10.0.0.0/8 dev vpn0"))?.ok()?;
     poll(SOON, "web-b to move", || {
         Ok(one.field("pod", "web-b", "/status/podIP")?.starts_with("198.1").then_some(()))
     })?;
     shows(&["PodSubnetMoved", "the desktop has a route to 10.0.0.0/8"], || events(bench, "web-b"))?;
+    is_interrupted(&one.pod_in("work", &["Failed", "Succeeded"])?)?;
     pods_talk(bench)?;
     let other = one.field("pod", "web-a", "/status/podIP")?;
     ensure!(
