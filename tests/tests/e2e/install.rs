@@ -30,7 +30,7 @@ fn shell(dir: &Path, script: &str, argument: &Path) -> Result<String> {
 }
 
 /// Packages the binary under test into `dir`.
-fn package(dir: &Path) -> Result<()> {
+pub fn package(dir: &Path) -> Result<()> {
     let built = std::env::current_exe()?.with_file_name("../gaggle");
     let binary = std::env::var_os("GAGGLE_BINARY").map_or(built, PathBuf::from);
     shell(dir, r#""$1/scripts/package" --binary "$2" --out ."#, &binary).map(drop)

@@ -1,4 +1,7 @@
-//! The test cluster on a stock Debian 13, with systemd and cgroup v2, in the virtual machine of `scripts/vm`.
+//! gaggle on a stock Debian 13, with systemd and cgroup v2, in the virtual machine of `scripts/vm`.
+
+mod desktop;
+mod guest;
 
 use crate::skim::{finish, prepare, real_data, root, same_as_direct, scratch};
 use anyhow::{Result, ensure};
