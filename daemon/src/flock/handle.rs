@@ -272,6 +272,14 @@ impl Flock {
             || self.view.read(|store| Roster::of(store).is_some_and(|(roster, _)| roster.names(&me)))
     }
 
+    /// Whether the cluster could go on without this node. One that has just left is still alive to gossip.
+    pub(crate) fn can_hand_over(&self, node: &str) -> bool {
+        let me = self.propose.me().to_string();
+        let has_others = |roster: Roster| roster.members.iter().any(|peer| *peer != me);
+        self.view.read(Roster::of).is_some_and(|(roster, _)| has_others(roster))
+            && self.leave_progress(node) != LeaveProgress::Last
+    }
+
     fn is_me(&self, member: &Member) -> bool {
         self.propose.me() == member.peer
     }

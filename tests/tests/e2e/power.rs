@@ -66,8 +66,12 @@ fn a_suspending_node_leaves_the_quorum_and_its_work_moves(bench: &Bench) -> Resu
     holds(laptop, &["sleep delay"])?;
     begin_suspend(laptop)?;
     laptop.suspend()?;
-    let alone = bench.assembled(&[1])?;
-    ensure!(alone.roster == 1, "{alone:?}");
+    // Of two nodes, one has no quorum unless the other has left.
+    poll(SOON, "d1 to go on alone", || {
+        let seen = other.status()?;
+        ensure!(seen.quorum && seen.roster == 1 && seen.leader.as_deref() == Some("d1"), "{seen:?}");
+        Ok(Some(()))
+    })?;
     poll(SOON, "the task to start again on d1", || {
         let running = other.list("pods", "-l app=task --field-selector status.phase=Running")?;
         Ok(running.iter().any(|pod| node_of(pod) == "d1").then_some(()))

@@ -3,7 +3,6 @@
 use super::Suspend;
 use crate::app::leave::Departure;
 use crate::app::{Daemon, Milestone};
-use crate::flock::LeaveProgress;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -28,14 +27,15 @@ impl Daemon {
         suspend: Suspend,
         report: &impl Fn(Milestone),
     ) -> AfterSuspend {
-        let is_last = || self.flock.leave_progress(self.options.name.as_str()) == LeaveProgress::Last;
-        let leaves = self.flock.status.borrow().quorum && !is_last();
+        let can_hand_over = || self.flock.can_hand_over(self.options.name.as_str());
+        let has_quorum = self.flock.status.borrow().quorum;
+        let leaves = has_quorum && can_hand_over();
         report(Milestone::Step("the machine is suspending: freezing pods".into()));
         let leaving = async {
             if leaves {
                 self.announce(Departure::SwitchOff);
             }
-            while leaves && self.flock.counts_toward_quorum() && !is_last() {
+            while leaves && self.flock.counts_toward_quorum() && can_hand_over() {
                 sleep(POLL_EVERY).await;
             }
         };

@@ -11,7 +11,8 @@ pub use signals::{Signal, Signals};
 use std::path::Path;
 use std::time::Duration;
 
-const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+/// systemd is at its busiest during a shutdown.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
 
 pub fn is_running() -> bool {
     Path::new("/run/systemd/seats").exists()
@@ -22,5 +23,8 @@ pub async fn is_shutting_down() -> bool {
     let state =
         tokio::process::Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
     let state = tokio::time::timeout(ANSWERS_WITHIN, state).await;
+    if state.is_err() {
+        tracing::warn!("systemd does not say whether the machine is shutting down; pods are left to Docker");
+    }
     matches!(state, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
 }
