@@ -3,6 +3,7 @@
 //! The percentiles, margin, confidence and OOM rules are those of Kubernetes' recommender.
 
 mod histogram;
+mod peaks;
 mod policy;
 
 pub(crate) use policy::complete;
@@ -15,8 +16,9 @@ use crate::state::{Key, Store, Txn};
 use histogram::Histogram;
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use peaks::Peaks;
 use policy::{RESOURCES, Recommendation, amount, stated, written};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const MARGIN: f64 = 1.15;
@@ -37,12 +39,10 @@ pub struct History(BTreeMap<String, Seen>);
 
 #[derive(Clone, Debug, Default)]
 struct Seen {
-    histograms: [Histogram; 2],
+    cpu: Histogram,
+    memory: Peaks,
     /// How long there have been samples.
     observed: Duration,
-    /// This hour's highest memory use of each pod, by uid. Memory is sized for peaks.
-    peaks: BTreeMap<String, u64>,
-    hour: u64,
     /// The memory that the last OOM kill calls for, and when that was learnt.
     after_oom: Option<(i64, Duration)>,
     /// When that kill happened.
@@ -50,18 +50,20 @@ struct Seen {
 }
 
 impl History {
-    /// Starts from the previous leader's recommendation, weighted as an hour of samples.
+    /// Starts from the previous leader's recommendation, weighted as an hour of CPU samples and one memory peak.
     pub fn resume(autoscaler: &Autoscaler, now: &Time) -> Self {
         let recommendations = autoscaler.status.recommendation.container_recommendations.iter();
         let seen = recommendations.map(|recommendation| {
             let mut seen = Seen { observed: HOUR, last_oom: Some(now.clone()), ..Seen::default() };
-            for (index, resource) in RESOURCES.into_iter().enumerate() {
-                if let Some(target) = amount(&recommendation.uncapped_target, resource) {
-                    // Undoes the rounding too, or each new leader would raise it by a bucket.
-                    let value = (target - STEP[index]) as f64 / MARGIN;
-                    seen.histograms[index].add(value, HOUR, Duration::ZERO);
-                }
+            // Undoes the rounding too, or each new leader would raise it by a bucket.
+            let [cpu, memory] = std::array::from_fn(|index| {
+                let target = amount(&recommendation.uncapped_target, RESOURCES[index])?;
+                Some((target - STEP[index]) as f64 / MARGIN)
+            });
+            if let Some(cpu) = cpu {
+                seen.cpu.add(cpu, HOUR, Duration::ZERO);
             }
+            seen.memory = memory.map(Peaks::starting_at).unwrap_or_default();
             (recommendation.container_name.clone(), seen)
         });
         Self(seen.collect())
@@ -69,6 +71,8 @@ impl History {
 
     /// Takes in samples that each stand for `period`. `clock` is monotonic.
     pub fn observe(&mut self, pods: &[TargetPod], period: Duration, clock: Duration) {
+        let unfinished = pods.iter().filter(|it| !pods::is_finished(&it.pod));
+        let running: BTreeSet<_> = unfinished.map(|it| uid(&it.pod)).collect();
         let mut sampled = Vec::new();
         for TargetPod { pod, sample } in pods {
             for container in containers(pod) {
@@ -76,18 +80,16 @@ impl History {
                 seen.note_oom(pod, container, clock);
                 let usage = sample.as_ref().and_then(|sample| sample.containers.get(&container.name));
                 let Some(&(nanocores, bytes)) = usage else { continue };
-                if std::mem::replace(&mut seen.hour, clock.as_secs() / HOUR.as_secs()) != seen.hour {
-                    seen.peaks.clear();
-                }
-                let peak = seen.peaks.entry(pod.metadata.uid.clone().unwrap_or_default()).or_default();
-                *peak = bytes.max(*peak);
-                seen.histograms[0].add(nanocores as f64 / 1e6, period, clock);
-                seen.histograms[1].add(*peak as f64, period, clock);
+                seen.cpu.add(nanocores as f64 / 1e6, period, clock);
+                seen.memory.raise(uid(pod), bytes, clock);
                 if !sampled.contains(&&container.name) {
                     sampled.push(&container.name);
                     seen.observed += period;
                 }
             }
+        }
+        for seen in self.0.values_mut() {
+            seen.memory.settle(|uid| running.contains(uid), clock);
         }
     }
 
@@ -106,10 +108,10 @@ impl Seen {
         let ran_with = status_of(pod, container).and_then(|status| status.resources.clone());
         let ran = Container { resources: ran_with.or(container.resources.clone()), ..Container::default() };
         let (request, limit) = stated(&ran, "memory");
-        let peak = self.peaks.get(pod.metadata.uid.as_deref().unwrap_or_default()).copied().unwrap_or(0);
+        let peak = self.memory.of(uid(pod));
         let used = limit.unwrap_or(request.max(peak.try_into().unwrap_or(0)));
         let wanted = used.saturating_add((used / 5).max(100 * MIB));
-        self.histograms[1].add(wanted as f64 / MARGIN, Duration::from_secs(60), clock);
+        self.memory.raise(uid(pod), used.try_into().unwrap_or(0), clock);
         self.after_oom = Some((wanted.max(self.oom_floor(clock)), clock));
         self.last_oom = Some(at.clone());
     }
@@ -127,7 +129,11 @@ impl Seen {
         for (index, resource) in RESOURCES.into_iter().enumerate().filter(|(_, it)| policy.controls(it)) {
             let floor = if resource == "memory" { self.oom_floor(clock) } else { 0 }.max(FLOOR[index]);
             let estimate = |share: f64, factor: f64| {
-                let value = self.histograms[index].percentile(share)? * MARGIN * factor;
+                let used = match resource {
+                    "memory" => self.memory.percentile(share, clock),
+                    _ => self.cpu.percentile(share),
+                };
+                let value = used? * MARGIN * factor;
                 let steps = (value / STEP[index] as f64).ceil() as i64;
                 Some(steps.saturating_mul(STEP[index]).max(floor))
             };
@@ -165,7 +171,10 @@ pub fn update(store: &Store, autoscaler: &Autoscaler, pod: &Pod, now: &Time) -> 
     if let Some(waiting) = pods::condition(pod, "PodResizePending") {
         return (age(waiting.last_transition_time.as_ref()) >= RESIZE_PATIENCE).then_some(Update::Recreate);
     }
-    let resized = autoscaler.resized(pod);
+    let mut resized = autoscaler.resized(pod);
+    if pods::is_batch(pod) {
+        keep_memory(pod, &mut resized);
+    }
     let is_old = age(pod.metadata.creation_timestamp.as_ref()) >= OLD_POD;
     let (mut is_due, mut restarts) = (false, false);
     for (container, wanted) in containers(pod).zip(containers(&resized)) {
@@ -213,6 +222,26 @@ pub fn recreate(
     let budget = disruption::evict(store, &pod).map_err(|blocked| blocked.to_string())?;
     let stop = node::disrupted(&pod, "EvictedByVPA", "its replacement gets the recommended resources", now);
     Ok(budget.into_iter().chain(stop).collect::<Vec<_>>().into())
+}
+
+/// Takes back each reduction of memory. A task's peak may lie ahead, and an OOM kill would lose its work.
+fn keep_memory(pod: &Pod, resized: &mut Pod) {
+    let wanted = resized.spec.iter_mut().flat_map(|spec| &mut spec.containers);
+    for (container, wanted) in containers(pod).zip(wanted) {
+        if stated(wanted, "memory").0 >= stated(container, "memory").0 {
+            continue;
+        }
+        let (Some(old), Some(new)) = (&container.resources, &mut wanted.resources) else { continue };
+        for (old, new) in [(&old.requests, &mut new.requests), (&old.limits, &mut new.limits)] {
+            if let Some(memory) = old.as_ref().and_then(|old| old.get("memory")) {
+                new.get_or_insert_default().insert("memory".into(), memory.clone());
+            }
+        }
+    }
+}
+
+fn uid(pod: &Pod) -> &str {
+    pod.metadata.uid.as_deref().unwrap_or_default()
 }
 
 fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {

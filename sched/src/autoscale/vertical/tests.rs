@@ -58,6 +58,57 @@ fn the_target_follows_use_with_a_margin_and_forgets_old_peaks() {
 }
 
 #[test]
+fn a_task_s_late_peak_is_covered_while_the_next_tasks_have_not_reached_theirs() {
+    let mut world = World::new(1);
+    let first = pod(&mut world, "first", json!({}));
+    let (mut history, mut scaler) = (History::default(), autoscaler(json!({})));
+    run(&mut history, &mut scaler, using(&first, 1, 10), 0..59);
+    let [_, memory] = run(&mut history, &mut scaler, using(&first, 1, 300), 59..60);
+    assert!((345..=363).contains(&memory), "{memory}");
+    history.observe(&[], PERIOD, PERIOD * 60);
+
+    let next: Vec<_> = (0..30).map(|n| using(&pod(&mut world, &format!("p{n}"), json!({})), 1, 10)).collect();
+    let resumed = History::resume(&scaler, &world.now);
+    for mut history in [history, resumed] {
+        let a_week_later = DAY * 7;
+        history.observe(&next, PERIOD, a_week_later);
+        let made = history.recommend(&scaler, a_week_later).container_recommendations;
+        assert_eq!(amount(&made[0].target, "memory"), Some(memory * MIB));
+    }
+}
+
+#[test]
+fn a_server_s_nightly_peak_is_covered_all_day() {
+    let mut world = World::new(1);
+    let pod = pod(&mut world, "a", json!({}));
+    let (mut history, mut scaler) = (History::default(), autoscaler(json!({})));
+    for night in (0..7).map(|day| 600 + day * 1440) {
+        let [_, peak] = run(&mut history, &mut scaler, using(&pod, 1, 1000), night..night + 2);
+        let [_, later] = run(&mut history, &mut scaler, using(&pod, 1, 100), night + 2..night + 1440);
+        assert!(peak >= 1150 && later == peak, "minute {night}: {peak}, then {later}");
+    }
+}
+
+#[test]
+fn a_running_task_keeps_its_memory_and_can_get_more() {
+    let mut world = World::new(1);
+    let resources = json!({"requests": {"cpu": "1", "memory": "400Mi"}, "limits": {"memory": "400Mi"}});
+    let mut task = pod(&mut world, "a", resources);
+    task.metadata.owner_references.as_mut().unwrap()[0].kind = "Workflow".into();
+    for (used, least, most) in [(10, 400, 400), (1000, 1150, 1210)] {
+        let mut scaler = autoscaler(json!({}));
+        run(&mut History::default(), &mut scaler, using(&task, 1, used), 0..600);
+        let Some(Update::InPlace(resized)) = update(&world.store, &scaler, &task, &world.now) else {
+            panic!()
+        };
+        let container = containers(&resized).next().unwrap();
+        let (request, limit) = stated(container, "memory");
+        assert!((least..=most).contains(&(request / MIB)) && limit == Some(request), "{container:?}");
+        assert_eq!(stated(container, "cpu").0, 25);
+    }
+}
+
+#[test]
 fn policies_bound_the_target_and_limits_keep_their_ratio() {
     let mut world = World::new(1);
     let resources =
