@@ -13,6 +13,7 @@ mod indexes;
 mod ledger;
 mod memory;
 mod merge;
+mod single;
 mod sync;
 mod tally;
 

@@ -10,7 +10,7 @@ use super::finish::End;
 use super::indexes::Indexes;
 use super::ledger::Ledger;
 use super::tally::{Groups, Streaks, Tally, is_indexed};
-use super::{NAME, condition};
+use super::{NAME, condition, single};
 use crate::state::{Store, Write};
 use k8s_openapi::api::batch::v1::{Job, JobCondition, JobSpec, JobStatus};
 use k8s_openapi::api::core::v1::Pod;
@@ -93,6 +93,10 @@ impl<'a> Sync<'a> {
         let mut tally = Tally::new(&self.spec, &self.status, &self.groups, failing);
         let end = decided.or_else(|| self.decide(&tally));
         self.record(&tally);
+        if end.is_none() && single::shows_one_pod(&self.spec) {
+            let notes = single::remove_disrupted(&self.job.key, &self.groups, &mut tally.releases, self.now);
+            self.plan.events.extend(notes);
+        }
         let mut births = Vec::new();
         if let Some(end) = end {
             self.end(&end, tally.unfinished);
@@ -225,6 +229,7 @@ impl<'a> Sync<'a> {
     /// `podReplacementPolicy: Failed`, which is the default of Jobs with a `podFailurePolicy`.
     fn waits_for_the_terminating(&self) -> bool {
         match self.spec.pod_replacement_policy.as_deref() {
+            _ if single::shows_one_pod(&self.spec) => true,
             Some(policy) => policy == "Failed",
             None => self.spec.pod_failure_policy.is_some(),
         }

@@ -322,6 +322,49 @@ fn a_pod_that_its_desktop_ended_costs_no_attempt_and_is_made_again_at_once() {
     assert_eq!(ended(&world, &key), Some(("Complete", "CompletionsReached")));
 }
 
+/// Snakemake stops its whole run if it lists two pods of one Job.
+#[test]
+fn a_job_of_one_attempt_shows_one_pod_through_every_disruption() {
+    let cut_off = |world: &mut World, pod: &Key| {
+        let condition =
+            json!({"type": pods::DISRUPTION_TARGET, "status": "True", "message": "Docker restarted"});
+        world.edit(pod, |pod| pod["status"] = json!({"phase": "Failed", "conditions": [condition]}));
+    };
+    let node_of = |world: &World, pod: &Key| world.store.get(pod).unwrap().node().unwrap().to_owned();
+    let leave = |world: &mut World, pod: &Key| {
+        let node = node_of(world, pod);
+        world.reports.get_mut(&node).unwrap().leaving = true;
+        world.reconcile_nodes();
+    };
+    let leave_in_order = |world: &mut World, pod: &Key| {
+        leave(world, pod);
+        assert_eq!(end_in_order(world), 1);
+    };
+    let lose = |world: &mut World, pod: &Key| world.kill_node(&node_of(world, pod));
+    let delete = |world: &mut World, pod: &Key| world.delete(pod);
+    let disruptions: [&dyn Fn(&mut World, &Key); 5] = [&cut_off, &leave, &leave_in_order, &lose, &delete];
+
+    let mut world = World::with_nodes(33, 5);
+    let spec = json!({"backoffLimit": 0, "podReplacementPolicy": "TerminatingOrFailed"});
+    let key = world.create::<Job>("default", "rule", manifest(spec));
+    run(&mut world, |_| Act::Serve);
+    for (number, disrupt) in disruptions.into_iter().enumerate() {
+        let (old, _) = world.pods().remove(0);
+        disrupt(&mut world, &old);
+        while world.reconcile_one() {
+            assert!(world.pods().len() <= 1, "disruption {number}");
+        }
+        world.settle(&mut |_| Act::Serve, &mut |world| assert!(world.pods().len() <= 1));
+        let (new, pod) = world.pods().remove(0);
+        assert!(new != old && pods::is_active(&pod), "disruption {number}");
+        assert!(world.value(&key)["status"].get("failed").is_none());
+    }
+    assert!(world.said("DisruptedPodDeleted").iter().any(|said| said.ends_with("Docker restarted")));
+    run(&mut world, |_| Act::Fail(1));
+    assert_eq!(ended(&world, &key), Some(("Failed", "BackoffLimitExceeded")));
+    assert_eq!(world.pods().len(), 1, "a pod that failed by itself stays");
+}
+
 #[test]
 fn pods_of_a_deleted_job_are_not_held() {
     let mut world = World::with_nodes(9, 3);
