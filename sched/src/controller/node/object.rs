@@ -192,8 +192,11 @@ fn apply_labels(value: &mut Value, node: &Node, report: &NodeReport) {
     let mut labels: BTreeMap<String, String> =
         given.map(|(name, text)| (name.clone(), text.clone())).collect();
     labels.insert("kubernetes.io/hostname".into(), report.name.clone());
-    labels.insert("kubernetes.io/os".into(), "linux".into());
-    labels.insert("kubernetes.io/arch".into(), clip(&report.arch).into());
+    // Older manifests select the beta labels, which kubelets still set.
+    for prefix in ["kubernetes.io", "beta.kubernetes.io"] {
+        labels.insert(format!("{prefix}/os"), "linux".into());
+        labels.insert(format!("{prefix}/arch"), clip(&report.arch).into());
+    }
     let before = reported_labels(node);
     // Only what the desktop says anew is applied: a user's change of the same label outlives the next report.
     for name in before.keys().filter(|name| !labels.contains_key(*name)) {

@@ -103,6 +103,22 @@ fn a_node_has_a_lease_that_is_renewed_while_its_desktop_is_heard_and_goes_with_i
 }
 
 #[test]
+fn a_node_of_an_earlier_release_gets_the_beta_labels() {
+    let mut world = World::with_nodes(2, 1);
+    let arch = world.reports["desk-0"].arch.clone();
+    world.edit(&Key::new(NODES, "", "desk-0"), |value| {
+        let labels =
+            json!({"kubernetes.io/hostname": "desk-0", "kubernetes.io/os": "linux", "kubernetes.io/arch": arch});
+        value["metadata"]["annotations"]["gaggle.dev/reported-labels"] = labels.to_string().into();
+        value["metadata"]["labels"] = labels;
+    });
+    world.reconcile_nodes();
+    let labels = &node(&world, "desk-0")["metadata"]["labels"];
+    assert_eq!(labels["beta.kubernetes.io/os"], "linux");
+    assert_eq!(labels["beta.kubernetes.io/arch"], arch);
+}
+
+#[test]
 fn what_users_set_on_a_node_stays() {
     let mut world = World::with_nodes(2, 1);
     let key = Key::new(NODES, "", "desk-0");
