@@ -342,7 +342,8 @@ fn a_job_of_one_attempt_shows_one_pod_through_every_disruption() {
     };
     let lose = |world: &mut World, pod: &Key| world.kill_node(&node_of(world, pod));
     let delete = |world: &mut World, pod: &Key| world.delete(pod);
-    let disruptions: [&dyn Fn(&mut World, &Key); 5] = [&cut_off, &leave, &leave_in_order, &lose, &delete];
+    type Disruption<'a> = &'a dyn Fn(&mut World, &Key);
+    let disruptions: [Disruption; 5] = [&cut_off, &leave, &leave_in_order, &lose, &delete];
 
     let mut world = World::with_nodes(33, 5);
     let spec = json!({"backoffLimit": 0, "podReplacementPolicy": "TerminatingOrFailed"});
