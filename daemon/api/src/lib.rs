@@ -24,6 +24,7 @@ pub use http::serve::{self, serve};
 pub use http::version;
 pub use leader::autoscale;
 pub use model::{apply, definition, kinds, patch, schema, status};
+pub use routes::lag::MajorityConnected;
 pub use routes::{router, router_with};
 pub use state::ApiState;
 

@@ -167,6 +167,12 @@ impl Connection {
         self.exchange(Method::GET, path, &[(header::ACCEPT.as_str(), accept)], Vec::new()).await
     }
 
+    /// The object that an apply compares with. Without quorum, one that is not committed yet counts as absent.
+    pub(crate) async fn get_for_apply(&self, path: &str) -> Result<Value, RequestError> {
+        let headers = [(header::ACCEPT.as_str(), JSON), ("kubectl-command", "kubectl apply")];
+        self.exchange(Method::GET, path, &headers, Vec::new()).await
+    }
+
     /// Sends `body` and reads the JSON that comes back.
     pub async fn write(
         &self,

@@ -102,6 +102,11 @@ fn kinds_that_people_define_are_kinds_like_any_other_on_every_desktop() {
         bench.wait_until(SOON, "the minority to notice", || Ok((!three.status()?.quorum).then_some(())))?;
         let kept = three.kubectl_with("create -f -", &crontab("lone", "cronSpec: '* * * * *'"))?;
         ensure!(kept.success() && kept.stderr.contains("Warning:"), "{kept}");
+        let unseen = three.gaggle("get ct lone")?.refused()?;
+        ensure!(unseen.contains("ServiceUnavailable"), "{unseen}");
+        let again = crontab("lone", "cronSpec: '1 * * * *'");
+        three.kubectl_with("apply -f -", &again)?.ok()?;
+        three.gaggle_with("apply -f -", &again)?.ok()?;
         bench.heal()?;
         bench.wait_until(SOON, "what was kept to be adopted", || {
             let found = one.kubectl("get ct lone --ignore-not-found -o name")?.ok()?;

@@ -8,6 +8,7 @@ pub mod credentials;
 pub mod discovery;
 pub mod dispatch;
 pub mod health;
+pub mod lag;
 pub mod log;
 pub mod metrics;
 pub mod monitoring;
@@ -43,10 +44,11 @@ pub fn router(state: ApiState) -> Router {
 
 /// The API and `more` routes, such as the daemon's own, all behind the same tokens and the same rules. `measured` adds
 /// what the daemon has measured to `/metrics`.
-pub fn router_with<M>(state: ApiState, more: Router, measured: M) -> Router
+pub fn router_with<M>(mut state: ApiState, more: Router, measured: M) -> Router
 where
     M: Fn(&mut Page) + Clone + Send + Sync + 'static,
 {
+    let unseen = lag::Unseen::install(&mut state);
     let (auth, gate): (Arc<dyn Authenticate>, _) = (state.tokens.clone(), state.clone());
     let requests = Arc::new(Requests::new(state.kinds.clone()));
     let counted = requests.clone();
@@ -94,6 +96,7 @@ where
         .method_not_allowed_fallback(async || status::ApiError::method_not_allowed().into_response())
         .with_state(state)
         .merge(more)
+        .layer(from_fn_with_state(unseen, lag::hold))
         .layer(from_fn_with_state(counted, monitoring::count))
         .layer(from_fn_with_state(gate, access::guard))
         .layer(from_fn_with_state(auth, require_token))

@@ -16,6 +16,7 @@ mod fuzz;
 mod health;
 mod http;
 mod kubectl;
+mod lag;
 mod metrics;
 mod monitoring;
 mod openapi;

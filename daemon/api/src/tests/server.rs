@@ -163,6 +163,7 @@ pub struct Server {
     pub revoked: Revocations,
     /// What is served, to be asked without a connection.
     pub router: axum::Router,
+    pub state: ApiState,
     stop: CancellationToken,
 }
 
@@ -215,9 +216,9 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let stop = CancellationToken::new();
-        let router = router(state);
+        let router = router(state.clone());
         tokio::spawn(serve::serve(listener, Arc::new(tls), router.clone(), stop.clone()));
-        Self { address, ca_pem, view, documents, quorum, revoked, router, stop }
+        Self { address, ca_pem, view, documents, quorum, revoked, router, state, stop }
     }
 
     pub fn stop(&self) {

@@ -118,7 +118,7 @@ async fn apply_one(
         .with_some("dryRun", (args.dry_run == "server").then_some("All"));
     let mut attempt = 1;
     loop {
-        let outcome = match connection.get(&path, JSON).await {
+        let outcome = match connection.get_for_apply(&path).await {
             Ok(live) => {
                 let Some((kind, patch)) = difference(&modified, &live, resource) else {
                     return Ok((Outcome::Unchanged, live));

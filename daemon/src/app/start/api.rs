@@ -5,7 +5,7 @@ use super::cluster::Cluster;
 use super::workloads::Workloads;
 use crate::api::{self, ApiState};
 use crate::app::unused::MarkUsed;
-use crate::app::watches::lasting_quorum;
+use crate::app::watches::{derived, lasting_quorum};
 use crate::app::workflows;
 use crate::control::{self, ControlState, LeaveRequest};
 use crate::datadir::write_atomically;
@@ -78,8 +78,10 @@ impl Endpoint {
         let (leave_sender, leave) = mpsc::channel(1);
         let own = own_routes(setup, cluster, workloads, address, leave_sender);
         let status = flock.status.clone();
+        let majority = api::MajorityConnected(derived(flock.status.clone(), |status| status.gathered));
         let router =
-            api::router_with(state.clone(), own, move |page| control::measure(&status.borrow(), page));
+            api::router_with(state.clone(), own, move |page| control::measure(&status.borrow(), page))
+                .layer(Extension(majority));
         tokio::task::spawn_blocking(api::schema::warm);
 
         let autoscalers =

@@ -57,8 +57,8 @@ pub struct Requests {
 }
 
 /// For `axum::middleware::from_fn_with_state`, behind the gate, which knows what a request is about.
-pub async fn count(State(requests): State<Arc<Requests>>, mut request: Request, next: Next) -> Response {
-    let Some(attributes) = request.extensions_mut().remove::<Attributes>() else {
+pub async fn count(State(requests): State<Arc<Requests>>, request: Request, next: Next) -> Response {
+    let Some(attributes) = request.extensions().get::<Attributes>().cloned() else {
         return next.run(request).await;
     };
     let about = About::of(attributes, request.headers());
