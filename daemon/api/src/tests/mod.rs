@@ -5,6 +5,8 @@ mod admission;
 mod always;
 mod answers;
 mod apply;
+mod argo_downloads;
+mod argo_rest;
 mod charts;
 mod client;
 mod components;

@@ -3,11 +3,20 @@
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, header};
+use axum::response::Response;
+use futures::TryStreamExt;
 use serde_json::Value;
+use std::io;
+use tokio::io::AsyncBufRead;
+use tokio_util::io::StreamReader;
 use tower::ServiceExt;
 
 pub const MERGE_PATCH: &str = "application/merge-patch+json";
+/// `Accept` values that leave out everything but the metadata.
+pub const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
+pub const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
+#[derive(Clone)]
 pub struct Client {
     pub api: Router,
     /// The value of the Authorization header.
@@ -23,6 +32,12 @@ impl From<String> for Refusal {
     }
 }
 
+impl From<io::Error> for Refusal {
+    fn from(error: io::Error) -> Self {
+        Self(500, error.to_string())
+    }
+}
+
 impl Client {
     pub async fn get(&self, path: &str) -> Result<Value, Refusal> {
         self.call("GET", path, &Value::Null).await
@@ -33,24 +48,46 @@ impl Client {
     }
 
     pub async fn send(&self, method: &str, path: &str, media: &str, body: &Value) -> Result<Value, Refusal> {
+        json(self.exchange(method, path, (header::CONTENT_TYPE, media), body).await?).await
+    }
+
+    pub async fn get_as(&self, path: &str, accept: &str) -> Result<Value, Refusal> {
+        json(self.exchange("GET", path, (header::ACCEPT, accept), &Value::Null).await?).await
+    }
+
+    /// A successful answer whose body has not been read.
+    pub async fn open(&self, path: &str) -> Result<Response, Refusal> {
+        self.exchange("GET", path, (header::ACCEPT, "*/*"), &Value::Null).await
+    }
+
+    async fn exchange(
+        &self,
+        method: &str,
+        path: &str,
+        (name, value): (header::HeaderName, &str),
+        body: &Value,
+    ) -> Result<Response, Refusal> {
         let request = Request::builder().method(method).uri(path).header(header::USER_AGENT, "argo");
-        let request =
-            request.header(header::AUTHORIZATION, &self.authorization).header(header::CONTENT_TYPE, media);
+        let request = request.header(header::AUTHORIZATION, &self.authorization).header(name, value);
         let request = request.body(if body.is_null() { Body::empty() } else { body.to_string().into() });
         let Ok(response) = self.api.clone().oneshot(request.map_err(|error| error.to_string())?).await;
         let status = response.status();
-        let bytes = axum::body::to_bytes(response.into_body(), usize::MAX)
-            .await
-            .map_err(|error| Refusal(500, error.to_string()))?;
-        let answer: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
-        Err(Refusal(
-            status.as_u16(),
-            answer["message"].as_str().map_or_else(|| status.to_string(), Into::into),
-        ))
+        let message =
+            json(response).await?["message"].as_str().map_or_else(|| status.to_string(), Into::into);
+        Err(Refusal(status.as_u16(), message))
     }
+}
+
+async fn json(response: Response) -> Result<Value, Refusal> {
+    let bytes = axum::body::to_bytes(response.into_body(), usize::MAX).await.map_err(io::Error::other)?;
+    Ok(serde_json::from_slice(&bytes).unwrap_or_default())
+}
+
+pub fn reader(response: Response) -> impl AsyncBufRead + Send + Unpin + 'static {
+    StreamReader::new(response.into_body().into_data_stream().map_err(io::Error::other))
 }
 
 /// Escapes a query value.

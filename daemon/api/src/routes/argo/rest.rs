@@ -1,9 +1,13 @@
-//! Argo Server's REST API, as far as Hera needs it. Each request becomes one with the caller's own token.
+//! Argo Server's REST API. Each request becomes requests to the Kubernetes API with the caller's own token.
 
-use super::client::{Client, MERGE_PATCH, Refusal, escape, segment};
+use super::client::{Client, MERGE_PATCH, Refusal, segment};
+use super::downloads::Download;
+use super::params::Params;
+use super::{events, list, logs, wire};
 use crate::http::auth::{Authenticate, require_token};
+use crate::http::target::segments;
 use crate::model::status::json_response;
-use crate::model::value::{as_map, remove, text};
+use crate::model::value::{as_map, items, remove, text};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
@@ -14,6 +18,9 @@ use gaggle_workflow::submit::{self, Change, Overrides, collection, workflow_from
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::sync::Arc;
+
+/// The Argo version whose API is served, with ours behind it.
+const VERSION: &str = concat!("v3.7.0+gaggle-", env!("CARGO_PKG_VERSION"));
 
 /// Its paths overlap with those of Kubernetes, so it has Argo's own port.
 pub const REST_PORT: u16 = gaggle_base::network::ARGO_PORT;
@@ -31,38 +38,79 @@ async fn answer(
 ) -> Response {
     let authorization =
         headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default().into();
-    match route(&Client { api, authorization }, method.as_str(), &uri, &body).await {
-        Ok(answer) => json_response(200, &answer),
-        Err(Refusal(status, message)) => {
-            // Argo answers with gRPC's codes.
-            let (status, code) = match status {
-                400 | 422 => (400, 3),
-                401 => (status, 16),
-                403 => (status, 7),
-                404 => (status, 5),
-                409 => (status, 6),
-                501 => (status, 12),
-                _ => (status, 13),
-            };
-            json_response(status, &json!({"code": code, "message": message}))
-        }
-    }
+    let client = Client { api, authorization };
+    route(&client, method.as_str(), &uri, &headers, &body).await.unwrap_or_else(wire::error)
 }
 
-async fn route(client: &Client, method: &str, uri: &Uri, body: &[u8]) -> Result<Value, Refusal> {
-    let unsupported = || Refusal(501, format!("{method} {} is not supported by gaggle", uri.path()));
-    let parts = uri.path().strip_prefix("/api/v1/").ok_or_else(unsupported)?.split_terminator('/');
-    let parts = parts.map(segment).collect::<Result<Vec<_>, _>>()?;
-    let (plural, field, namespace, rest) = match parts[..] {
-        ["info"] => return Ok(json!({})),
-        ["workflows", namespace, ref rest @ ..] => ("workflows", "workflow", namespace, rest),
-        ["workflow-templates", namespace, ref rest @ ..] => {
-            ("workflowtemplates", "template", namespace, rest)
+async fn route(
+    client: &Client,
+    method: &str,
+    uri: &Uri,
+    headers: &HeaderMap,
+    body: &[u8],
+) -> Result<Response, Refusal> {
+    let path = segments(uri.path()).ok_or_else(|| format!("{} is not a valid path", uri.path()))?;
+    let path: Vec<&str> = path.iter().map(String::as_str).collect();
+    if let Some(download) = Download::of(&path).filter(|_| method == "GET") {
+        return download.answer(client).await;
+    }
+    let params = Params::of(uri);
+    let messages = match (method, &path[..]) {
+        ("GET", ["api", "v1", "workflow-events", scope @ ..]) if scope.len() <= 1 => {
+            events::workflows(client, namespace(scope)?, params).await?
         }
-        ["cron-workflows", namespace, ref rest @ ..] => ("cronworkflows", "cronWorkflow", namespace, rest),
-        ["cluster-workflow-templates", ref rest @ ..] => ("clusterworkflowtemplates", "template", "", rest),
-        _ => return Err(unsupported()),
+        ("GET", ["api", "v1", "stream", "events", scope @ ..]) if scope.len() <= 1 => {
+            events::events(client, namespace(scope)?, params).await?
+        }
+        ("GET", ["api", "v1", "workflows", namespace, name, pod @ .., "log"]) if pod.len() <= 1 => {
+            let name = list::resolve(client, segment(namespace)?, name).await?;
+            logs::logs(client, (namespace, &name), pod.first().copied(), params).await?
+        }
+        (_, ["api", "v1", path @ ..]) => {
+            return Ok(json_response(200, &call(client, method, uri, path, body).await?));
+        }
+        _ => return Err(unsupported(method, uri)),
     };
+    Ok(wire::stream(headers, messages))
+}
+
+fn unsupported(method: &str, uri: &Uri) -> Refusal {
+    Refusal(501, format!("{method} {} is not supported by gaggle", uri.path()))
+}
+
+/// The namespace that a path begins with. An empty path means all namespaces.
+fn namespace<'a>(path: &[&'a str]) -> Result<&'a str, String> {
+    path.first().map_or(Ok(""), |namespace| segment(namespace))
+}
+
+/// The calls that have one JSON answer.
+async fn call(
+    client: &Client,
+    method: &str,
+    uri: &Uri,
+    path: &[&str],
+    body: &[u8],
+) -> Result<Value, Refusal> {
+    let (plural, field, namespace, rest) = match path {
+        ["info"] => return Ok(json!({})),
+        ["version"] => return version(client).await,
+        ["userinfo"] => return user_info(client).await,
+        ["workflows", rest @ ..] => ("workflows", "workflow", namespace(rest)?, rest.get(1..)),
+        ["workflow-templates", rest @ ..] => {
+            ("workflowtemplates", "template", namespace(rest)?, rest.get(1..))
+        }
+        ["cron-workflows", rest @ ..] => ("cronworkflows", "cronWorkflow", namespace(rest)?, rest.get(1..)),
+        ["cluster-workflow-templates", rest @ ..] => ("clusterworkflowtemplates", "template", "", Some(rest)),
+        _ => return Err(unsupported(method, uri)),
+    };
+    let mut rest = rest.unwrap_or_default().to_vec();
+    let name = match rest.first() {
+        Some(name) if plural == "workflows" => list::resolve(client, namespace, name).await?,
+        Some(name) => segment(name)?.to_owned(),
+        None => String::new(),
+    };
+    rest.iter_mut().take(1).for_each(|first| *first = &name);
+    let rest = &rest[..];
     let mut body: Value = if body.is_empty() {
         json!({})
     } else {
@@ -75,18 +123,7 @@ async fn route(client: &Client, method: &str, uri: &Uri, body: &[u8]) -> Result<
     let is_dry =
         rest == ["lint"] || body["serverDryRun"] == true || body["createOptions"]["dryRun"][0].is_string();
     match (method, plural, rest) {
-        ("GET", _, []) => {
-            client
-                .get(
-                    &(path
-                        + &options(
-                            uri,
-                            "listOptions.",
-                            &["labelSelector", "fieldSelector", "limit", "continue"],
-                        )?),
-                )
-                .await
-        }
+        ("GET", _, []) => list::list(client, plural, namespace, Params::of(uri)).await,
         ("GET", _, [name]) => client.get(&named(name)).await,
         ("POST", _, [] | ["lint"]) => {
             match client.call("POST", &(path + if is_dry { "?dryRun=All" } else { "" }), &body[field]).await {
@@ -95,11 +132,7 @@ async fn route(client: &Client, method: &str, uri: &Uri, body: &[u8]) -> Result<
             }
         }
         ("PUT", _, [name]) => client.call("PUT", &named(name), &body[field]).await,
-        ("DELETE", _, [name]) => {
-            let query =
-                options(uri, "deleteOptions.", &["dryRun", "propagationPolicy", "gracePeriodSeconds"])?;
-            client.call("DELETE", &(named(name) + &query), &Value::Null).await.map(|_| json!({}))
-        }
+        ("DELETE", _, [name]) => delete(client, &named(name), Params::of(uri)).await,
         ("POST", "workflows", ["submit"]) => {
             let from = submit::plural(text(&body, "/resourceKind"))
                 .ok_or("resourceKind is not one of Argo's kinds".to_owned())?;
@@ -125,7 +158,7 @@ async fn route(client: &Client, method: &str, uri: &Uri, body: &[u8]) -> Result<
                 .send("PATCH", &named(name), MERGE_PATCH, &json!({"spec": {"suspend": *verb == "suspend"}}))
                 .await
         }
-        _ => Err(unsupported()),
+        _ => Err(unsupported(method, uri)),
     }
 }
 
@@ -133,14 +166,42 @@ fn decode<T: DeserializeOwned>(options: Value) -> Result<T, String> {
     serde_json::from_value(options).map_err(|error| format!("unsupported options: {error}"))
 }
 
-/// The query for the Kubernetes API. `fields` only trims an answer, so it may be left out.
-fn options(uri: &Uri, prefix: &str, known: &[&str]) -> Result<String, String> {
-    let given = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
-        .filter(|(name, _)| name != "fields");
-    let passed =
-        given.map(|(name, value)| match name.strip_prefix(prefix).filter(|name| known.contains(name)) {
-            Some(name) => Ok(format!("{name}={}", escape(&value))),
-            None => Err(format!("the parameter {name} is not supported")),
-        });
-    Ok(format!("?{}", passed.collect::<Result<Vec<_>, _>>()?.join("&")))
+/// `force` removes the object's finalizers first.
+async fn delete(client: &Client, path: &str, mut params: Params) -> Result<Value, Refusal> {
+    let dry_run = params.pass("deleteOptions.", &["dryRun"]);
+    let query = params.pass("deleteOptions.", &["propagationPolicy", "gracePeriodSeconds"]);
+    let is_forced = params.flag("force")?;
+    params.finish()?;
+    if is_forced {
+        let patch = json!({"metadata": {"finalizers": null}});
+        client.send("PATCH", &format!("{path}?{dry_run}"), MERGE_PATCH, &patch).await?;
+    }
+    match client.call("DELETE", &format!("{path}?{dry_run}{query}"), &Value::Null).await {
+        // It was being deleted, and went with its finalizers.
+        Err(Refusal(404, _)) if is_forced => Ok(json!({})),
+        deleted => deleted.map(|_| json!({})),
+    }
+}
+
+async fn version(client: &Client) -> Result<Value, Refusal> {
+    let mut version = client.get("/version").await?;
+    let fields = as_map(&mut version);
+    fields.retain(|field, _| !matches!(field.as_str(), "major" | "minor" | "gitVersion"));
+    fields.extend(["version", "gitTag"].map(|field| (field.to_owned(), VERSION.into())));
+    Ok(version)
+}
+
+async fn user_info(client: &Client) -> Result<Value, Refusal> {
+    let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
+    let review = client.call("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", &review).await?;
+    let name = text(&review, "/status/userInfo/username");
+    let groups = items(&review, "/status/userInfo/groups");
+    let mut info = json!({"subject": name, "name": name, "groups": groups});
+    if let Some((namespace, account)) =
+        name.strip_prefix("system:serviceaccount:").and_then(|it| it.split_once(':'))
+    {
+        info["serviceAccountNamespace"] = namespace.into();
+        info["serviceAccountName"] = account.into();
+    }
+    Ok(info)
 }
