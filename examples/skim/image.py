@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Makes an image from this machine's Python and a virtual environment's packages: image.py VENV NAME FILE
+"""Makes an image from this machine's Python and a virtual environment's packages: image.py VENV NAME FILE [ROOT]
 
+The files below ROOT are added at the same paths below /, with the libraries that they load.
 No registry and no Docker are needed: the file is what `docker save` would write, for `gaggle image load`.
 """
 
@@ -41,7 +42,7 @@ def libraries(binaries):
 
 
 def main():
-    venv, name, target = sys.argv[1:]
+    venv, name, target, *roots = sys.argv[1:]
     if sys.prefix != sys.base_prefix:
         sys.exit("run this with the machine's own Python, not one of a virtual environment")
     standard = sysconfig.get_path("stdlib")
@@ -55,6 +56,9 @@ def main():
     contents |= {packages + path[len(site) :]: path for path in tree(site)}
     contents[python] = python
     binaries = [path for path in contents.values() if path == python or ".so" in os.path.basename(path)]
+    added = {"/" + os.path.relpath(path, root): path for root in roots for path in tree(root)}
+    contents |= added
+    binaries += added.values()
     # What a package brings along (numpy.libs) is in its place already.
     contents |= {path: path for path in libraries(binaries) if not path.startswith(os.path.realpath(venv))}
     for busybox in ["/bin/busybox", "/usr/bin/busybox"]:

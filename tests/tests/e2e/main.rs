@@ -8,6 +8,7 @@ mod autoscaling;
 mod badinput;
 mod bench;
 mod claims;
+mod clients;
 mod commands;
 mod corpus;
 mod dashboard;
