@@ -41,6 +41,13 @@ impl<'a> Env<'a> {
         self.run(source, lexer::tokens(source))
     }
 
+    /// The text that replaces the tag `{{=source}}`, or `None` if the value is nil.
+    fn printed(&self, source: &str) -> Result<Option<String>, String> {
+        let value = self.evaluate(source)?;
+        let text = value[functions::TIME].as_i64().map_or_else(|| print(&value), crate::time::format);
+        Ok((!value.is_null()).then_some(text))
+    }
+
     /// Evaluates a boolean expression, after substituting its tags.
     pub fn test(&self, source: &str) -> Result<bool, String> {
         eval::boolean(&self.evaluate(&self.render(source)?)?)

@@ -1,6 +1,5 @@
 //! Substitution of `{{…}}` tags. A substituted value is never searched for further tags.
 
-use super::functions::TIME;
 use super::{Env, STEP_COST, clip, print};
 use crate::time;
 use serde_json::Value;
@@ -27,7 +26,6 @@ impl Env<'_> {
             rendered += part;
             let Some(start) = open.pop().filter(|_| part.ends_with("}}")) else { continue };
             if let Some(value) = self.resolve(&rendered[start + 2..rendered.len() - 2])? {
-                let value = value[TIME].as_i64().map_or_else(|| print(&value), time::format);
                 self.charge(value.len())?;
                 rendered.replace_range(start.., &value);
             }
@@ -69,12 +67,12 @@ impl Env<'_> {
             .transpose()
     }
 
-    fn resolve(&self, tag: &str) -> Result<Option<Value>, String> {
+    fn resolve(&self, tag: &str) -> Result<Option<String>, String> {
         self.charge(STEP_COST + tag.len())?;
         let tag = tag.trim();
         let value = match tag.strip_prefix('=') {
-            Some(source) => Some(self.evaluate(source)?).filter(|value| !value.is_null()),
-            None => (self.lookup)(tag),
+            Some(source) => self.printed(source)?,
+            None => (self.lookup)(tag).as_ref().map(print),
         };
         if value.is_none() && (tag.starts_with('=') || REQUIRED.iter().any(|prefix| tag.starts_with(prefix)))
         {
