@@ -1,4 +1,4 @@
-"""A mock of Google Cloud Storage's XML API on 127.0.0.1:443: put, get and list, with signed tokens.
+"""A mock of Google Cloud Storage's XML API on port 443 of the given address: put, get and list, with signed tokens.
 
 It runs in a directory with gcs.crt, gcs.key and account.pub, and keeps objects under gcs/BUCKET.
 Anybody may read the bucket `public`.
@@ -7,6 +7,7 @@ Anybody may read the bucket `public`.
 import base64
 import ssl
 import subprocess
+import sys
 import tempfile
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -61,6 +62,6 @@ class Handler(BaseHTTPRequestHandler):
 
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 tls.load_cert_chain("gcs.crt", "gcs.key")
-server = ThreadingHTTPServer(("127.0.0.1", 443), Handler)
+server = ThreadingHTTPServer((sys.argv[1], 443), Handler)
 server.socket = tls.wrap_socket(server.socket, server_side=True)
 server.serve_forever()

@@ -48,7 +48,7 @@ spec:
           - {name: tree, path: /in/tree}
           - {name: note, path: /in/note}
           - {name: raw, path: /in/raw, mode: 493, raw: {data: "#!/bin/sh\necho raw"}}
-          - {name: web, path: /in/web, http: {url: "http://127.0.0.1:8099/artifacts.yaml"}}
+          - {name: web, path: /in/web, http: {url: "http://d1:8099/artifacts.yaml"}}
       script:
         image: busybox
         volumeMounts: [{name: work, mountPath: /work}]

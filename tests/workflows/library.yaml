@@ -18,7 +18,7 @@ spec:
         parameters: [{name: answer, valueFrom: {supplied: {}}}]
     - name: fetch
       http:
-        url: http://127.0.0.1:8099/library.yaml
+        url: http://d1:8099/library.yaml
         successCondition: response.statusCode == 200 && response.body contains "library"
     - name: create
       inputs:
@@ -38,5 +38,5 @@ spec:
       container: {image: busybox, command: [sh, -c, "trap 'exit 143' TERM; echo asleep; sleep 600 & wait"]}
     - name: missing-input
       inputs:
-        artifacts: [{name: web, path: /web, http: {url: "http://127.0.0.1:8099/missing"}}]
+        artifacts: [{name: web, path: /web, http: {url: "http://d1:8099/missing"}}]
       container: {image: busybox, command: ["true"]}

@@ -30,7 +30,7 @@ pub use state::ApiState;
 
 /// What the daemon needs to run Argo Workflows.
 pub mod argo {
-    pub use crate::leader::argo::execute_forever;
+    pub use crate::leader::argo::{Executor, execute_forever};
     pub use crate::routes::argo::artifacts::artifact_routes;
     pub use crate::routes::argo::rest::{REST_PORT, rest_router};
     pub use crate::routes::argo::stand_in::ArgoServer;

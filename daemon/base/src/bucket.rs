@@ -3,7 +3,10 @@
 //! A workflow's credentials come only from the Secrets in its location; without those, requests are unsigned. Every builder
 //! gets explicit credentials, because `object_store` would otherwise try files and the instance metadata service.
 
+mod transport;
+
 use crate::pods::ByteStream;
+use crate::web::{self, Client, Origin};
 use futures::{StreamExt, TryStreamExt};
 use gaggle_sched::state::View;
 use gaggle_workflow::spec::{Gcs, Location, S3, SecretKey};
@@ -12,14 +15,14 @@ use object_store::aws::{AmazonS3Builder, AwsCredential};
 use object_store::buffered::BufWriter;
 use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
 use object_store::path::Path;
-use object_store::{
-    Certificate, ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
-};
+use object_store::{ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider};
+use reqwest::Certificate;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use transport::Transport;
 
 /// A listing with more objects is an error.
 const MAX_KEYS: usize = 100_000;
@@ -29,25 +32,21 @@ const MAX_PARTS: u64 = 9_000;
 const PARTS_AT_ONCE: usize = 2;
 /// How long a transfer may stall, or one part may take.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+/// They take about two seconds. Workflows wait longer, with [`web::through_outages`].
 const RETRIES: usize = 8;
 
 pub struct Bucket(Arc<dyn ObjectStore>);
 
 impl Bucket {
     /// Reads the location's Secrets from the namespace. Sends no request.
-    pub async fn open(location: &Location, view: &View, namespace: &str) -> io::Result<Self> {
-        let (location, secrets) =
-            (location.clone(), Secrets { view: view.clone(), namespace: namespace.into() });
-        // Building a client reads the system's certificates from disk.
-        let store = tokio::task::spawn_blocking(move || {
-            _ = rustls::crypto::ring::default_provider().install_default();
-            let name = word("bucket", location.bucket().unwrap_or_default(), "-._")?;
-            match &location {
-                Location::S3(location) => s3(name, location, &secrets),
-                Location::Gcs(location) => gcs(name, location, &secrets),
-            }
-        });
-        Ok(Self(store.await??))
+    pub fn open(location: &Location, view: &View, namespace: &str, client: Client) -> io::Result<Self> {
+        let secrets = Secrets { view, namespace };
+        let name = word("bucket", location.bucket().unwrap_or_default(), "-._")?;
+        let store = match location {
+            Location::S3(location) => s3(name, location, &secrets, client),
+            Location::Gcs(location) => gcs(name, location, &secrets, client),
+        };
+        store.map(Self)
     }
 
     /// An S3 bucket for a command, as `AWS_ENDPOINT_URL`, `AWS_REGION` and the `AWS_` variables of keys describe it.
@@ -73,7 +72,8 @@ impl Bucket {
         let endpoint = url::Url::parse(&endpoint).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let endpoint =
             endpoint.ok_or_else(|| io::Error::other("AWS_ENDPOINT_URL must be like https://HOST:PORT"))?;
-        s3_store(word("bucket", name, "-._")?, region, endpoint, credential, options().0).map(Self)
+        s3_store(word("bucket", name, "-._")?, region, endpoint, credential, Client::new(Origin::User))
+            .map(Self)
     }
 
     /// An object's size and content, or `None` if there is no such object.
@@ -87,27 +87,27 @@ impl Bucket {
         }
     }
 
-    /// The sorted keys of the files under a directory. No key has an empty, `.` or `..` segment.
+    /// The sorted keys of the files under a directory. No key has a `.` or `..` segment.
     pub async fn list(&self, directory: &str) -> io::Result<Vec<String>> {
-        let directory = path(directory)?;
-        let objects = self.0.list(Some(&directory)).take(MAX_KEYS + 1);
+        let directory = directory.trim_matches('/');
+        let objects = self.0.list(Some(&path(directory)?)).take(MAX_KEYS + 1);
         let sizes: BTreeMap<String, u64> = objects
-            .map_ok(|object| (object.location.into(), object.size))
+            .map_ok(|object| (transport::unescape(object.location.as_ref()), object.size))
             .try_collect()
             .await
             .map_err(failed)?;
         if sizes.len() > MAX_KEYS {
             return Err(io::Error::other(format!("it has more than {MAX_KEYS} objects: use a longer key")));
         }
-        // Some tools mark a directory with an empty object.
+        // Web consoles mark a directory with a key that ends in a slash, and some tools with an empty object of its name.
         let is_marker = |key: &str| {
             let inside = format!("{key}/");
-            key == directory.as_ref()
+            key == directory
                 || sizes.range(inside.clone()..).next().is_some_and(|(next, _)| next.starts_with(&inside))
         };
         Ok(sizes
             .iter()
-            .filter(|(key, size)| **size > 0 || !is_marker(key))
+            .filter(|(key, size)| !key.ends_with('/') && (**size > 0 || !is_marker(key)))
             .map(|(key, _)| key.clone())
             .collect())
     }
@@ -126,14 +126,14 @@ impl Bucket {
     }
 }
 
-struct Secrets {
-    view: View,
-    namespace: String,
+struct Secrets<'a> {
+    view: &'a View,
+    namespace: &'a str,
 }
 
-impl Secrets {
+impl Secrets<'_> {
     fn text(&self, SecretKey { name, key }: &SecretKey) -> io::Result<String> {
-        let secret = self.view.read(|store| store.get_as::<Secret>(&self.namespace, name));
+        let secret = self.view.read(|store| store.get_as::<Secret>(self.namespace, name));
         let bytes = secret.as_ref().and_then(|secret| secret.data.as_ref()?.get(key));
         let missing =
             || io::Error::other(format!("there is no Secret '{name}' with the key '{key}': create it"));
@@ -156,12 +156,16 @@ fn unusable(SecretKey { name, key }: &SecretKey, wanted: &str) -> io::Error {
     io::Error::other(format!("the key '{key}' of the Secret '{name}' must be {wanted}"))
 }
 
-fn options() -> (ClientOptions, RetryConfig) {
-    let client = ClientOptions::new().with_timeout_disabled().with_read_timeout(IDLE_TIMEOUT);
-    (client, RetryConfig { max_retries: RETRIES, ..RetryConfig::default() })
+fn retry() -> RetryConfig {
+    RetryConfig { max_retries: RETRIES, ..RetryConfig::default() }
 }
 
-fn s3(bucket: &str, location: &S3, secrets: &Secrets) -> io::Result<Arc<dyn ObjectStore>> {
+fn s3(
+    bucket: &str,
+    location: &S3,
+    secrets: &Secrets,
+    mut client: Client,
+) -> io::Result<Arc<dyn ObjectStore>> {
     let region = word("region", location.region.as_deref().unwrap_or("us-east-1"), "-._")?;
     let host = match word("endpoint", location.endpoint.as_deref().unwrap_or_default(), "-._:[]")? {
         "s3.amazonaws.com" => format!("s3.{region}.amazonaws.com"),
@@ -171,12 +175,11 @@ fn s3(bucket: &str, location: &S3, secrets: &Secrets) -> io::Result<Arc<dyn Obje
         .map_err(|error| {
             io::Error::other(format!("the endpoint {host:?} is not HOST or HOST:PORT: {error}"))
         })?;
-    let (mut client, _) = options();
     if let Some(reference) = &location.ca_secret {
         let roots = Certificate::from_pem_bundle(secrets.text(reference)?.as_bytes()).ok();
         let roots =
             roots.filter(|roots| !roots.is_empty()).ok_or_else(|| unusable(reference, "PEM certificates"))?;
-        client = roots.into_iter().fold(client, ClientOptions::with_root_certificate);
+        client = client.with_roots(roots);
     }
     let credential = AwsCredential {
         key_id: secrets.token(&location.access_key_secret)?.unwrap_or_default(),
@@ -191,11 +194,14 @@ fn s3_store(
     region: &str,
     endpoint: url::Url,
     credential: AwsCredential,
-    client: ClientOptions,
+    client: Client,
 ) -> io::Result<Arc<dyn ObjectStore>> {
+    let AwsCredential { key_id, secret_key, token } = &credential;
+    let copy = AwsCredential { key_id: key_id.clone(), secret_key: secret_key.clone(), token: token.clone() };
+    let signer = (!key_id.is_empty()).then(|| (copy.into(), region.into()));
     let builder = AmazonS3Builder::new()
-        .with_client_options(client.with_allow_http(endpoint.scheme() == "http"))
-        .with_retry(options().1)
+        .with_http_connector(Transport { client: client.with_idle_timeout(IDLE_TIMEOUT), signer })
+        .with_retry(retry())
         .with_endpoint(endpoint)
         .with_region(region)
         .with_bucket_name(bucket)
@@ -204,11 +210,10 @@ fn s3_store(
     Ok(Arc::new(builder.build().map_err(failed)?))
 }
 
-fn gcs(bucket: &str, location: &Gcs, secrets: &Secrets) -> io::Result<Arc<dyn ObjectStore>> {
-    let (client, retry) = options();
+fn gcs(bucket: &str, location: &Gcs, secrets: &Secrets, client: Client) -> io::Result<Arc<dyn ObjectStore>> {
     let builder = GoogleCloudStorageBuilder::new()
-        .with_client_options(client)
-        .with_retry(retry)
+        .with_http_connector(Transport { client: client.with_idle_timeout(IDLE_TIMEOUT), signer: None })
+        .with_retry(retry())
         .with_bucket_name(bucket);
     let store = match &location.service_account_key_secret {
         // The library's message could quote the key.
@@ -239,21 +244,23 @@ fn word<'a>(field: &str, value: &'a str, marks: &str) -> io::Result<&'a str> {
 }
 
 fn path(key: &str) -> io::Result<Path> {
+    let key = key.trim_matches('/');
+    let key = if key.is_empty() { String::new() } else { transport::escape(key) };
     Path::parse(key).map_err(|error| io::Error::other(format!("the key is not valid: {error}")))
 }
 
 /// An error with its causes. What follows an S3 error's message may repeat the request's session token.
 fn failed(error: impl std::error::Error + 'static) -> io::Error {
-    let mut text = String::new();
-    for cause in std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source()) {
-        let cause = cause.to_string();
-        if !text.contains(&cause) {
-            text = if text.is_empty() { cause } else { format!("{text}: {cause}") };
-        }
+    if let Some(outage) = web::Error::outage(&error) {
+        return outage.clone().into();
     }
+    let text = web::describe(&error);
     let text = text.split("</Message>").next().unwrap_or_default();
     let (request, answer) = text.split_once("<?xml").unwrap_or((text, ""));
     let answer =
         answer.split_once("<Code>").map_or(answer, |(_, answer)| answer).replace("</Code><Message>", ": ");
     io::Error::other(format!("{request}{answer}"))
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,8 +1,11 @@
 //! The pod network as the node agent uses it, and the desktop's resolver settings.
 
+use crate::web::Reach;
+use k8s_openapi::api::core::v1::Pod;
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 pub const CLUSTER_DOMAIN: &str = "cluster.local";
@@ -34,6 +37,11 @@ pub trait PodNetwork: Send + Sync + 'static {
 
     /// Gives the pod network up for new pods. `gaggle status` shows the reason.
     fn disable(&self, reason: String);
+
+    /// What a pod on this node would reach. It need not exist. `None` while new pods use Docker's bridge.
+    fn reach(self: Arc<Self>, _pod: Arc<Pod>) -> Option<Arc<dyn Reach>> {
+        None
+    }
 }
 
 /// The contents of a `resolv.conf`.

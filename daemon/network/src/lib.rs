@@ -2,6 +2,7 @@
 //!
 //! `subnet`, `services`, `policy`, `budget`, `rules`, `dns::zone`, `ingress::{path, routes}` and `controller` are pure.
 //! `node` is the loop that applies their results through `host`, and `probe` tests the outcome with packets.
+//! `reach` applies the names and policies to the connections that the daemon makes for workflows.
 //! This crate knows neither Docker nor libp2p.
 
 mod budget;
@@ -15,6 +16,7 @@ mod pods;
 mod policy;
 mod ports;
 mod probe;
+mod reach;
 mod rules;
 mod services;
 mod subnet;

@@ -2,9 +2,11 @@
 
 use crate::host::links::{self, Links, Routes};
 use crate::host::namespace::Anchor;
+use crate::reach::Caller;
 use crate::services::{Entry, Frontend, Protocol, port_number};
 use crate::{lock, subnet};
 use gaggle_base::network::PodNetwork;
+use gaggle_base::web::Reach;
 use gaggle_sched::state::{Key, Object, Store, View, resource_of};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{ContainerPort, Pod};
@@ -231,6 +233,11 @@ impl PodNetwork for Pods {
         }
         lock(&self.leases).anchors.extend(anchor.map(|anchor| (address, anchor)));
         Ok(())
+    }
+
+    fn reach(self: Arc<Self>, pod: Arc<Pod>) -> Option<Arc<dyn Reach>> {
+        let subnet = subnet::of((*self.subnet.borrow())?);
+        Some(Arc::new(Caller { view: self.view.clone(), pods: self, subnet, pod }))
     }
 
     fn disable(&self, reason: String) {

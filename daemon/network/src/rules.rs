@@ -80,6 +80,12 @@ impl Ruleset {
         }
     }
 
+    /// Keeps the desktop's other users from the [checked source](subnet::checked_source), which passes all policies.
+    pub fn reserve_checked_source(&mut self, subnet: Ipv4Net, user: u32) {
+        let rule = format!("ip saddr {} meta skuid != {user} drop", subnet::checked_source(subnet));
+        self.chains.entry("filter-output".into()).or_default().push(rule);
+    }
+
     /// Leaves the desktop's own connections to these cluster IPs alone. Pods still reach their Services.
     pub fn keep_for_desktop(&mut self, addresses: impl Iterator<Item = Ipv4Addr>) {
         if let (Some(addresses), Some(output)) = (set(addresses), self.chains.get_mut("nat-output")) {
@@ -208,17 +214,20 @@ impl Ruleset {
             ],
         );
         // A base chain of its own, since a packet that the sender's policy accepts needs the receiver's too.
-        self.chain("filter-ingress", [hook("forward"), established(), ingress]);
+        // The sender's daemon has applied the policies to what comes from the checked source of any subnet.
+        let checked = format!("iifname \"{TUNNEL}\" ip saddr & 0.0.0.255 == 0.0.0.255 accept");
+        self.chain("filter-ingress", [hook("forward"), established(), Some(checked), ingress]);
         let idle =
             frontends.iter().filter(|one| matches!(one.entry, Entry::Node(_)) && one.endpoints.is_empty());
         let idle = set(idle.map(|one| format!("{} . {}", one.protocol, one.port)));
         let gateway = subnet::gateway(subnet);
+        let source = subnet::checked_source(subnet);
         self.chain(
             "filter-input",
             [
                 hook("input"),
                 established(),
-                Some(format!("ip daddr {gateway} iifname != {OURS} iifname != \"lo\" drop")),
+                Some(format!("ip daddr {{ {gateway}, {source} }} iifname != {OURS} iifname != \"lo\" drop")),
                 idle.map(|ports| format!("meta l4proto . th dport {ports} goto refuse")),
                 Some(format!("ct original ip daddr {DNS_ADDRESS} accept")),
                 egress.map(|rule| format!("iifname {OURS} {rule}")),

@@ -70,6 +70,11 @@ pub fn of(address: Ipv4Addr) -> Ipv4Net {
     Ipv4Net::new_assert(address, PREFIX).trunc()
 }
 
+/// The source of the daemon's connections that it has [checked](crate::reach) against the NetworkPolicies itself.
+pub fn checked_source(subnet: Ipv4Net) -> Ipv4Addr {
+    subnet.broadcast()
+}
+
 /// The node's own address in its subnet.
 pub fn gateway(subnet: Ipv4Net) -> Ipv4Addr {
     Ipv4Addr::from_bits(subnet.network().to_bits() + 1)

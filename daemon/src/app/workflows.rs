@@ -3,7 +3,8 @@
 
 use axum::Router;
 use gaggle_api::ApiState;
-use gaggle_api::argo::{ArgoServer, REST_PORT, WorkflowRules, execute_forever, rest_router};
+use gaggle_api::argo::{ArgoServer, Executor, REST_PORT, WorkflowRules, rest_router};
+use gaggle_base::network::PodNetwork;
 use gaggle_common::tasks;
 use gaggle_sched::controller::Controller;
 use gaggle_sched::runner::Lead;
@@ -22,13 +23,14 @@ pub fn start(
     state: ApiState,
     api: Router,
     lead: watch::Receiver<Option<Lead>>,
+    network: Option<Arc<dyn PodNetwork>>,
     address: IpAddr,
     tls: Arc<rustls::ServerConfig>,
     stop: CancellationToken,
 ) -> Router {
     let router = gaggle_dashboard::on_node(api.clone(), rest_router(api.clone(), state.tokens.clone()));
     let server = ArgoServer { router, tls, stop };
-    tasks::spawn_forever("workflow executor", execute_forever(state, api.clone(), lead));
+    tasks::spawn_forever("workflow executor", Executor::new(state, api.clone(), network).run(lead));
     tasks::spawn("Argo server", serve(address, server.clone()));
     api.layer(axum::Extension(server))
 }

@@ -3,10 +3,14 @@
 //! A pod carries a [`PodTask`] in an annotation. Its agent answers with a [`Report`] in a pod condition, so the
 //! outputs and the final phase are committed together. The leader carries out each [`Request`].
 
-use crate::record::{Artifact, Values};
+use crate::names::{self, owning_workflow};
+use crate::record::{Artifact, Kind, Node, Records, Values};
 use crate::spec::Location;
+use gaggle_sched::state::{Key, Store, Write};
 use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub use gaggle_sched::storage::{TASK_ANNOTATION as ANNOTATION, artifact_file};
 
@@ -60,6 +64,41 @@ pub struct Request {
     pub service_account: String,
     /// Output parameters of a `resource` template, each with its JSONPath.
     pub queries: Vec<OutputFile>,
+}
+
+/// The records and the node of a request that has no answer yet.
+fn with_open_request<T>(
+    store: &Store,
+    node_key: &Key,
+    read: impl FnOnce(Records, Arc<Node>) -> Option<T>,
+) -> Option<T> {
+    let record = store.get(node_key)?;
+    let (key, uid) = owning_workflow(node_key, record)?;
+    let records = Records::of(store, &key).filter(|records| records.workflow.uid() == uid)?;
+    read(records, record.typed::<Node>().filter(|node| node.request.is_some() && node.report.is_none())?)
+}
+
+/// The labels of the pod in which Argo would carry out a node's request. NetworkPolicies select by them.
+pub fn request_labels(store: &Store, node_key: &Key) -> Option<BTreeMap<String, String>> {
+    with_open_request(store, node_key, |records, node| {
+        let program = records.program()?;
+        let mut labels = program.spec.pod_metadata.labels.clone();
+        if node.kind == Kind::Http {
+            labels.insert("workflows.argoproj.io/component".into(), "agent".into());
+        } else {
+            labels.extend(program.templates.get(&node.template)?.metadata.labels.clone());
+        }
+        labels.insert("workflows.argoproj.io/workflow".into(), records.key.name.clone());
+        labels.insert(names::COMPLETED.into(), "false".into());
+        Some(labels)
+    })
+}
+
+/// Sets the message of a node whose request waits. `None` if there is nothing to change.
+pub fn explain_wait(store: &Store, node_key: &Key, message: Option<String>) -> Option<Write> {
+    with_open_request(store, node_key, |records, node| {
+        (node.message != message).then(|| records.put_node(&Node { message, ..Node::clone(&node) }))
+    })
 }
 
 /// A `data` template with its tags substituted.

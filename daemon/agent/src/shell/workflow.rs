@@ -1,5 +1,6 @@
 //! Holds a workflow's pod back: its containers until its inputs are staged, its end until its outputs are read.
 
+use super::entry::Entry;
 use super::{Report, Shell};
 use crate::identity::Role;
 use crate::monitor::Total;
@@ -7,13 +8,17 @@ use crate::planner::{Action, Plan, PodNote};
 use crate::workflow::outputs::Container;
 use crate::workflow::{Stores, inputs};
 use gaggle_base::storage::ArtifactError;
+use gaggle_base::web::{Client, Origin, Waiting};
 use gaggle_workflow::record::compact;
 use gaggle_workflow::task::{self, CONDITION, MAIN, PodTask};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::sync::Arc;
 use std::time::Duration;
 
 const RETRY_AFTER: Duration = Duration::from_secs(3);
+/// The reason of the Event, and of the containers, of a pod that waits for an artifact's server.
+const UNAVAILABLE: &str = "ArtifactUnavailable";
 /// Keeps the report over a restart of the daemon, after which the pod's volumes may be gone.
 const REPORT_FILE: &str = "outputs.json";
 /// The condition in which a finished pod states the most that one of its containers used.
@@ -26,6 +31,8 @@ pub struct TaskState {
     task: Option<Arc<PodTask>>,
     is_busy: bool,
     is_staged: bool,
+    /// Why a transfer waits.
+    waiting: Waiting,
     /// The [`task::Report`], as JSON.
     report: Option<String>,
 }
@@ -35,6 +42,8 @@ pub enum TaskProgress {
     Staged,
     Reported(String),
     TryAgain,
+    /// [`TaskState::waiting`] has changed.
+    Waits,
 }
 
 impl Shell {
@@ -90,19 +99,31 @@ impl Shell {
         let Some(task) = state.task.clone().filter(|task| !task.inputs.is_empty() && !state.is_staged) else {
             return;
         };
+        if let Some(why) = &*state.waiting.borrow() {
+            let statuses = plan.status.container_statuses.iter_mut().flatten();
+            for waiting in statuses.filter_map(|status| status.state.as_mut()?.waiting.as_mut()) {
+                waiting.reason = Some(UNAVAILABLE.into());
+                waiting.message = Some(why.clone());
+            }
+        }
         let starts =
             plan.actions.extract_if(.., |action| matches!(action, Action::StartContainer { .. })).count();
         if starts > 0 && state.report.is_none() {
-            let (dir, stores) = (self.pod_dir(uid), self.stores(&entry.id.namespace));
+            let (dir, stores) = (self.pod_dir(uid), self.stores(entry));
             self.work_on_task(uid, async move {
                 inputs::stage(&task.inputs, &stores, &dir).await.map(|()| TaskProgress::Staged)
             });
         }
     }
 
-    fn stores(&self, namespace: &str) -> Stores {
+    fn stores(&self, entry: &Entry) -> Stores {
+        let metadata = ObjectMeta { namespace: Some(entry.id.namespace.clone()), ..ObjectMeta::default() };
+        let pod = entry.pod().cloned().unwrap_or(Pod { metadata, ..Pod::default() });
+        let reach = self.inputs.network.clone().and_then(|network| network.reach(pod.into()));
         Stores {
-            namespace: namespace.into(),
+            namespace: entry.id.namespace.clone(),
+            web: Client::new(Origin::Workflow(reach)),
+            waiting: entry.workflow.waiting.clone(),
             blobs: self.inputs.mounter.shared.clone(),
             view: self.inputs.view.clone(),
         }
@@ -115,8 +136,7 @@ impl Shell {
         };
         let main = entry.containers.values().filter(|observed| observed.role == Role::Container(MAIN.into()));
         let main = main.max_by_key(|observed| observed.restart_count).map(|observed| observed.id.clone());
-        let (task, stores) =
-            (entry.workflow.task.clone().unwrap_or_default(), self.stores(&entry.id.namespace));
+        let (task, stores) = (entry.workflow.task.clone().unwrap_or_default(), self.stores(entry));
         let (engine, mounter, dir) = (linked.engine.clone(), self.inputs.mounter.clone(), self.pod_dir(uid));
         self.work_on_task(uid, async move {
             let file = dir.join(REPORT_FILE);
@@ -145,14 +165,28 @@ impl Shell {
             return;
         }
         let (pod, cancel) = (entry.id.clone(), entry.volumes.cancel.clone());
+        let mut waiting = entry.workflow.waiting.subscribe();
         self.tasks.spawn(async move {
-            let progress = match cancel.run_until_cancelled(work).await {
+            let explain_waits = async {
+                while waiting.changed().await.is_ok() {
+                    let why = waiting.borrow_and_update().clone();
+                    if let Some(why) = why {
+                        hands.note(&pod, PodNote::warning(UNAVAILABLE, why)).await;
+                    }
+                    hands
+                        .report(Report::Workflow { uid: pod.uid.clone(), progress: TaskProgress::Waits })
+                        .await;
+                }
+            };
+            let ended = tokio::select! {
+                ended = cancel.run_until_cancelled(work) => ended,
+                () = explain_waits => None,
+            };
+            let progress = match ended {
                 Some(Ok(progress)) => progress,
                 None => TaskProgress::TryAgain,
                 Some(Err(ArtifactError::Unavailable(why))) => {
-                    hands
-                        .note(&pod, PodNote::warning("ArtifactUnavailable", format!("{why}; will retry")))
-                        .await;
+                    hands.note(&pod, PodNote::warning(UNAVAILABLE, format!("{why}; will retry"))).await;
                     tokio::time::sleep(RETRY_AFTER).await;
                     TaskProgress::TryAgain
                 }
@@ -167,11 +201,11 @@ impl Shell {
 
     pub(super) fn task_progressed(&mut self, uid: String, progress: TaskProgress) {
         let Some(state) = self.entries.get_mut(&uid).map(|entry| &mut entry.workflow) else { return };
-        state.is_busy = false;
+        state.is_busy &= matches!(progress, TaskProgress::Waits);
         match progress {
             TaskProgress::Staged => state.is_staged = true,
             TaskProgress::Reported(report) => state.report = Some(report),
-            TaskProgress::TryAgain => {}
+            TaskProgress::TryAgain | TaskProgress::Waits => {}
         }
         self.dirty.insert(uid);
     }

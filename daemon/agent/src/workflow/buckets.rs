@@ -3,9 +3,9 @@
 use super::{Stores, save};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use gaggle_base::bucket::Bucket;
 use gaggle_base::pods::ByteStream;
 use gaggle_base::unpack::room;
+use gaggle_base::web::{self, through_outages};
 use gaggle_workflow::record::Artifact;
 use gaggle_workflow::spec::Location;
 use std::collections::BTreeMap;
@@ -21,27 +21,37 @@ const MAX_FILES: usize = 100_000;
 /// Saves the object at the location's key as the file `to`, or the objects under that key as the directory `to`.
 pub async fn download(location: &Location, stores: &Stores, to: &Path) -> io::Result<()> {
     let work = async {
-        let bucket = Bucket::open(location, &stores.view, &stores.namespace).await?;
-        let (key, mut left) = (location.key().trim_matches('/'), room(to.parent().unwrap_or(to))?);
-        let object = bucket.get(key).await?;
-        let files = match object {
-            Some((1.., _)) => Vec::new(),
-            // Some servers answer for a directory with an empty object. Reading a file needs no right to list.
-            Some(_) => bucket.list(key).await.unwrap_or_default(),
-            None => bucket.list(key).await?,
+        let bucket = stores.bucket(location)?;
+        let key = location.key().trim_matches('/');
+        let mut left = room(to.parent().unwrap_or(to))?;
+        let object_or_listing = || async {
+            let object = bucket.get(key).await?;
+            let files = match object {
+                Some((1.., _)) => Vec::new(),
+                // Some servers answer for a directory with an empty object. Reading a file needs no right to list.
+                Some(_) => match bucket.list(key).await {
+                    Err(error) if web::Error::is_outage(&error) => return Err(error),
+                    listed => listed.unwrap_or_default(),
+                },
+                None => bucket.list(key).await?,
+            };
+            if files.is_empty() {
+                save(object.ok_or(io::ErrorKind::NotFound)?.1, to, left).await?;
+            }
+            Ok(files)
         };
-        if files.is_empty() {
-            return save(object.ok_or(io::ErrorKind::NotFound)?.1, to, &mut left).await;
-        }
-        for file in files {
-            let below = Path::new(&file).strip_prefix(key).map_err(io::Error::other)?;
+        for file in through_outages(&stores.waiting, object_or_listing).await? {
+            let below =
+                Path::new(file.trim_start_matches('/')).strip_prefix(key).map_err(io::Error::other)?;
             let target = to.join(below);
             tokio::fs::create_dir_all(target.parent().unwrap_or(to)).await?;
-            let object =
-                bucket.get(&file).await?.ok_or_else(|| io::Error::other(format!("{file} has vanished")))?;
-            save(object.1, &target, &mut left).await?;
+            let fetch = || async {
+                let vanished = || io::Error::other(format!("{file} has vanished"));
+                save(bucket.get(&file).await?.ok_or_else(vanished)?.1, &target, left).await
+            };
+            left = through_outages(&stores.waiting, fetch).await?;
         }
-        Ok(())
+        io::Result::Ok(())
     };
     work.await.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => error,
@@ -59,8 +69,8 @@ pub async fn upload(
 ) -> io::Result<()> {
     let (tar, gzip) = (pod_dir.join("output.tar"), pod_dir.join("output.tgz"));
     let work = async {
-        let bucket = Bucket::open(location, &stores.view, &stores.namespace).await?;
-        save(archive, &tar, &mut room(pod_dir)?).await?;
+        let bucket = stores.bucket(location)?;
+        save(archive, &tar, room(pod_dir)?).await?;
         let (from, to, key) = (tar.clone(), gzip.clone(), location.key().to_owned());
         let (is_plain, level) = (output.plain, output.compression);
         let objects = tokio::task::spawn_blocking(move || match is_plain {
@@ -68,10 +78,13 @@ pub async fn upload(
             false => Ok(BTreeMap::from([(key, (0, compress(&from, &to, level)?))])),
         });
         let objects = objects.await??;
-        let mut file = tokio::fs::File::open(if is_plain { &tar } else { &gzip }).await?;
         for (key, (start, size)) in objects {
-            file.seek(SeekFrom::Start(start)).await?;
-            bucket.put(&key, size, &mut file).await?;
+            let put = || async {
+                let mut file = tokio::fs::File::open(if is_plain { &tar } else { &gzip }).await?;
+                file.seek(SeekFrom::Start(start)).await?;
+                bucket.put(&key, size, file).await
+            };
+            through_outages(&stores.waiting, put).await?;
         }
         io::Result::Ok(())
     };

@@ -6,7 +6,7 @@ use flate2::read::MultiGzDecoder;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::storage::ArtifactError;
 use gaggle_base::unpack::{room, unpack};
-use gaggle_base::web;
+use gaggle_base::web::through_outages;
 use gaggle_workflow::record::Artifact;
 use gaggle_workflow::task::{INPUTS_VOLUME, artifact_file};
 use std::fs::{self, File, Permissions};
@@ -44,6 +44,7 @@ pub async fn stage(inputs: &[Artifact], stores: &Stores, pod_dir: &Path) -> Resu
 }
 
 async fn fetch(input: &Artifact, stores: &Stores, to: &Path) -> Result<(), ArtifactError> {
+    let left = room(to.parent().unwrap_or(to))?;
     let content = match input {
         Artifact { blob: Some(blob), .. } => {
             let content = stores.blobs()?.read_artifact(&artifact_file(&stores.namespace, blob))?;
@@ -52,10 +53,13 @@ async fn fetch(input: &Artifact, stores: &Stores, to: &Path) -> Result<(), Artif
         }
         Artifact { bucket: Some(location), .. } => return Ok(buckets::download(location, stores, to).await?),
         Artifact { data: Some(data), .. } => stream::iter([Ok(data.clone().into_bytes())]).boxed(),
-        Artifact { url: Some(url), .. } => web::download(url, &input.headers).await?,
+        Artifact { url: Some(url), .. } => {
+            let download = || async { save(stores.web.download(url, &input.headers).await?, to, left).await };
+            return Ok(through_outages(&stores.waiting, download).await.map(drop)?);
+        }
         _ => return Err(ArtifactError::NotFound),
     };
-    let saved = save(content, to, &mut room(to.parent().unwrap_or(to))?).await;
+    let saved = save(content, to, left).await.map(drop);
     saved.map_err(|error| error.downcast().unwrap_or_else(ArtifactError::from))
 }
 
@@ -114,14 +118,20 @@ fn set_modes(input: &Artifact, root: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use gaggle_base::web::{Client, Origin};
 
     #[tokio::test]
     async fn raw_inputs_are_staged_under_their_names_and_nowhere_else() {
         let dir = tempfile::tempdir().unwrap();
         let raw =
             |name: &str| [Artifact { name: name.into(), data: Some("text".into()), ..Artifact::default() }];
-        let stores =
-            Stores { namespace: "a".into(), blobs: None, view: gaggle_sched::state::View::default() };
+        let stores = Stores {
+            namespace: "a".into(),
+            blobs: None,
+            view: gaggle_sched::state::View::default(),
+            web: Client::new(Origin::Workflow(None)),
+            waiting: Default::default(),
+        };
         let error = stage(&raw("../../out"), &stores, dir.path()).await.unwrap_err();
         assert!(error.to_string().contains("not a file name"), "{error}");
         stage(&raw("in"), &stores, dir.path()).await.unwrap();

@@ -111,8 +111,8 @@ impl Client {
         for source in sources {
             if source.starts_with("http://") || source.starts_with("https://") {
                 let fetched = async {
-                    web::read_beyond(&mut web::download(source, &[]).await?, MAX_MANIFEST_BYTES as usize)
-                        .await
+                    let mut body = web::Client::new(web::Origin::User).download(source, &[]).await?;
+                    web::read_beyond(&mut body, MAX_MANIFEST_BYTES as usize).await
                 };
                 let bytes = fetched.await.with_context(|| format!("cannot download {source}"))?;
                 manifests::check_size(&bytes).with_context(|| source.clone())?;

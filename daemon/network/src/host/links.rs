@@ -131,19 +131,22 @@ impl Links {
         Ok(routes)
     }
 
-    /// Makes `gateway` this node's only address in the pod network.
+    /// Makes `gateway` and its subnet's checked source this node's only addresses in the pod network.
     pub async fn set_gateway(&self, routes: &mut Routes, gateway: Ipv4Addr) -> io::Result<()> {
-        if routes.gateways == BTreeSet::from([gateway]) {
-            return Ok(());
-        }
+        let wanted = BTreeSet::from([gateway, subnet::checked_source(subnet::of(gateway))]);
         let tunnel = index_of(TUNNEL)?;
-        // They name the old gateway as their source.
-        self.set_tunnelled(routes, gateway, &BTreeSet::new()).await?;
-        while let Some(old) = routes.gateways.pop_first() {
+        if !routes.gateways.contains(&gateway) {
+            // They name the old gateway as their source.
+            self.set_tunnelled(routes, gateway, &BTreeSet::new()).await?;
+        }
+        for old in &routes.gateways - &wanted {
+            routes.gateways.remove(&old);
             self.0.route().del(gateway_route(old, tunnel)).execute().await.map_err(failed)?;
         }
-        self.0.route().add(gateway_route(gateway, tunnel)).execute().await.map_err(failed)?;
-        routes.gateways.insert(gateway);
+        for new in &wanted - &routes.gateways {
+            self.0.route().add(gateway_route(new, tunnel)).execute().await.map_err(failed)?;
+            routes.gateways.insert(new);
+        }
         Ok(())
     }
 

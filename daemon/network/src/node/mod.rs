@@ -6,6 +6,8 @@ mod recorded;
 mod repair;
 mod support;
 
+pub(crate) use recorded::recorded_addresses;
+
 use crate::host::{self, links};
 use crate::lock;
 use crate::pods::Pods;

@@ -75,6 +75,7 @@ impl Node {
         let table = |network| if is_free(network) { Table::Main } else { Table::Pods };
         let tunnelled = tunnelled.into_iter().map(|network| (table(network), network)).collect();
         let mut rules = rules::render(subnet, &frontends, &cluster_ips, &isolation);
+        rules.reserve_checked_source(subnet, nix::unistd::geteuid().as_raw());
         rules.forbid_transit(self.borrowed.keys().copied());
         // A Service's author chooses its address, which may be a host's on the desktop's LAN or VPN.
         let restricted =

@@ -18,7 +18,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use rangemap::RangeInclusiveSet;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +54,27 @@ pub struct Isolation {
     /// Indexes into `policies`. A pod without an entry for a direction is not isolated in it.
     pub pods: BTreeMap<(Direction, Ipv4Addr), Vec<usize>>,
     pub faults: Vec<Fault>,
+}
+
+impl Isolation {
+    pub fn isolates(&self, direction: Direction, pod: Ipv4Addr) -> bool {
+        self.pods.contains_key(&(direction, pod))
+    }
+
+    /// What the rules decide for a new connection: the sender's for `Egress`, the receiver's for `Ingress`.
+    pub fn allows(&self, direction: Direction, protocol: Protocol, from: Ipv4Addr, to: SocketAddrV4) -> bool {
+        let (own, peer) = if direction == Direction::Egress { (from, *to.ip()) } else { (*to.ip(), from) };
+        let allows = |allow: &Allow| {
+            allow.peers.contains(&peer.to_bits())
+                && match &allow.ports {
+                    Ports::Any => true,
+                    Ports::Numbered(of, numbers) => *of == protocol && numbers.contains(&to.port()),
+                    Ports::Named(of, pairs) => *of == protocol && pairs.contains(&(*to.ip(), to.port())),
+                }
+        };
+        let policies = self.pods.get(&(direction, own));
+        policies.is_none_or(|indexes| indexes.iter().flat_map(|index| &self.policies[*index].1).any(allows))
+    }
 }
 
 /// An element of `ingress` or `egress`. An empty list matches everything.

@@ -94,21 +94,13 @@ impl Packet<'_> {
     }
 
     fn passes(&self, isolation: &Isolation) -> bool {
-        let allows = |allow: &Allow| {
-            allow.peers.contains(&self.peer.to_bits())
-                && match &allow.ports {
-                    Ports::Any => true,
-                    Ports::Numbered(protocol, numbers) => {
-                        *protocol == self.protocol && numbers.contains(&self.port)
-                    }
-                    Ports::Named(protocol, pairs) => {
-                        *protocol == self.protocol && pairs.contains(&(self.destination(), self.port))
-                    }
-                }
-        };
-        let policies = isolation.pods.get(&(self.direction, self.own.address));
-        policies
-            .is_none_or(|indexes| indexes.iter().flat_map(|index| &isolation.policies[*index].1).any(allows))
+        let from = if self.direction == Direction::Ingress { self.peer } else { self.own.address };
+        isolation.allows(
+            self.direction,
+            self.protocol,
+            from,
+            SocketAddrV4::new(self.destination(), self.port),
+        )
     }
 
     /// The specification, applied to the manifests.

@@ -92,6 +92,7 @@ impl Endpoint {
             state,
             router,
             flock.lead.clone(),
+            workloads.network.network.as_ref().map(gaggle_network::Network::pods),
             address.ip(),
             certificate.tls_config(),
             stop.clone(),

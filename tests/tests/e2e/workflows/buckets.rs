@@ -13,6 +13,10 @@ const STEPS: &[Line] = &[
         &["created"],
     ),
     line("mkdir -p gcs/public && echo open > gcs/public/open && ./s3 public/open -T gcs/public/open", &[]),
+    line(
+        "./s3 lab/plain/marker.txt/ -X PUT -H Content-Length:0 && ./s3 'lab?list-type=2'",
+        &["plain/marker.txt/"],
+    ),
     line("kubectl create -f buckets.yaml && ./argo watch buckets", &["Succeeded"]),
     line(
         "./argo logs buckets",
@@ -29,6 +33,15 @@ const STEPS: &[Line] = &[
             "argo_workflows_writes{status=\"Succeeded\",workflow_namespace=\"default\"} 1\n",
             "argo_workflows_seconds_bucket{workflow_namespace=\"default\",le=\"1000\"} 1\n",
         ],
+    ),
+    line(
+        "sed s/S3_ADDRESS/$(awk '/s3.test/ {print $1}' /etc/hosts)/ bucket-outage.yaml | kubectl create -f -",
+        &["created"],
+    ),
+    line("kubectl get events", &["ArtifactUnavailable", "minio:9000", "Connection refused"]),
+    line(
+        r#"kubectl patch endpointslice minio -p '{"ports": [{"port": 9000}]}' && ./argo wait outage && ./s3 lab/after//outage"#,
+        &["kept"],
     ),
     refused(
         "./argo submit bucket-errors.yaml --watch",

@@ -49,6 +49,8 @@ impl Cloud {
         keys.args(["-ec", KEYS, "keys", LESSON_HOST]).current_dir(dir);
         Running::start(keys)?.wait(ANSWERS_WITHIN)?.context("openssl takes too long")?.ok()?;
         let (gateway, read) = (bench.layout().gateway(), |file| std::fs::read_to_string(dir.join(file)));
+        // The S3 server has port 443 of the gateway.
+        let google = bench.desktop(1).address();
         let users = json!({"identities": [
             {"name": "ann", "credentials": [{"accessKey": "ann", "secretKey": "let-me-in"}], "actions": ["Admin"]},
             {"name": "anonymous", "actions": ["Read:public"]},
@@ -61,7 +63,9 @@ impl Cloud {
             ("all.crt", read("s3.crt")? + &read("gcs.crt")?),
             (
                 "hosts",
-                format!("127.0.0.1 localhost storage.googleapis.com\n{gateway} s3.test {LESSON_HOST}\n"),
+                format!(
+                    "127.0.0.1 localhost\n{google} storage.googleapis.com\n{gateway} s3.test {LESSON_HOST}\n"
+                ),
             ),
             ("s3", CLIENT.into()),
         ] {
@@ -79,8 +83,12 @@ impl Cloud {
         let (enter, mock) = (format!("cd '{}'", dir.display()), crate::python::clients().join("gcs_mock.py"));
         for node in bench.desktops() {
             node.exec(&format!("{enter} && chmod +x s3 && mount --bind hosts /etc/hosts"))?.ok()?;
-            servers.push(node.start(&format!("{enter} && exec /usr/bin/python3 '{}'", mock.display()))?);
         }
+        servers.push(
+            bench
+                .desktop(1)
+                .start(&format!("{enter} && exec /usr/bin/python3 '{}' {google}", mock.display()))?,
+        );
         for bucket in buckets {
             let create = format!("{enter} && ./s3 {bucket} -X PUT");
             poll(ANSWERS_WITHIN, "the S3 server", || bench.desktop(1).exec(&create)?.ok().map(Some))
@@ -95,8 +103,8 @@ impl Cloud {
         Up { environment, ..Up::default() }
     }
 
-    /// What the GCS mocks have logged.
+    /// What the GCS mock has logged.
     pub fn gcs_log(&self) -> String {
-        self.servers[1..].iter().map(Running::stderr).collect()
+        self.servers[1].stderr()
     }
 }

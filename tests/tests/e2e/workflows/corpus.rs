@@ -82,9 +82,9 @@ fn cases(dir: &Path, sub: &str) -> Result<Vec<Case>> {
         let manifest = std::fs::read_to_string(dir.join(sub).join(file))?
             .replace(
                 "https://raw.githubusercontent.com/argoproj/argo-workflows/thisisnotahash",
-                "http://127.0.0.1:8099/missing",
+                "http://d1:8099/missing",
             )
-            .replace("https://", "http://127.0.0.1:8099/workflow.yaml?")
+            .replace("https://", "http://d1:8099/workflow.yaml?")
             .replace("name: %s", "name: wait")
             .replace("\n  namespace: argo", "");
         // These retry a step that fails at random, and may run out of attempts.

@@ -73,6 +73,41 @@ const ARTIFACTS: &[Line] = &[
     without("kubectl get pods,pvc,configmaps -o name", &[], &["pod/", "persistentvolumeclaim/", "answer-"]),
 ];
 
+const REACH: &[Line] = &[
+    line("kubectl create namespace reach && ./argo submit -n reach reach.yaml", &[]),
+    line(
+        "kubectl get wf -n reach reach -o yaml",
+        &["ArtifactUnavailable: cannot resolve web.reach.svc", "retrying"],
+    ),
+    line(
+        "kubectl apply -n reach -f reach-server.yaml && ./argo watch -n reach reach",
+        &["request Succeeded"],
+    ),
+    refused(
+        "./argo submit reach.yaml --entrypoint forbidden --watch",
+        &[
+            "inputs.artifacts.page: the NetworkPolicies of the namespace reach do not let",
+            "reach.yaml: the NetworkPolicies of the namespace reach do not let",
+            "0.0.0.0 is a loopback",
+            "127.0.0.1 is a loopback",
+        ],
+    ),
+    // Only the daemon's user may send from the address that policies admit.
+    line(
+        "own=$(kubectl get node d3 -o jsonpath={.spec.podCIDR}); to=$(kubectl get -n reach pod web -o jsonpath={.status.podIP}); \
+         get=\"curl -sS --noproxy $to --interface ${own%.*}.255 $to:8080\"; \
+         $get && ! setpriv --reuid 1000 $get --max-time 1",
+        &["served", "(28)"],
+    ),
+    line("./argo submit -n reach reach.yaml --name many --entrypoint many", &[]),
+    line("kubectl get wf -n reach many -o yaml", &["waiting: the workflow reach/many runs 32"]),
+    line(
+        "./argo submit -n reach reach.yaml --name one --entrypoint request -p url=http://web --watch",
+        &["Succeeded"],
+    ),
+    line("./argo delete reach && kubectl delete namespace reach --wait=false", &[]),
+];
+
 const QUOTA: &[Line] = &[
     line(
         "kubectl create namespace lab && kubectl annotate namespace lab gaggle.dev/max-stored-bytes=150k",
@@ -108,10 +143,10 @@ fn files(bench: &Bench) -> Result<PathBuf> {
     Ok(dir)
 }
 
-/// Gives each node a kubeconfig, and a web server for `dir` on its loopback.
+/// Gives each node a kubeconfig, and a web server for `dir` on port 8099 of all its addresses.
 fn prepare(bench: &Bench, dir: &Path) -> Result<Vec<Running>> {
     bench.each(Desktop::make_kubeconfig)?;
-    let serve = format!("exec busybox httpd -f -p 127.0.0.1:8099 -h '{}'", dir.display());
+    let serve = format!("exec busybox httpd -f -p 8099 -h '{}'", dir.display());
     bench.desktops().iter().map(|node| node.start(&serve)).collect()
 }
 
@@ -129,7 +164,7 @@ fn workflows_run_and_survive_the_loss_of_the_leader() {
         bench.up()?;
         let dir = files(bench)?;
         let _servers = prepare(bench, &dir)?;
-        play(bench.desktop(3), &dir, &[BASICS, CONTROL, ARTIFACTS, QUOTA].concat())?;
+        play(bench.desktop(3), &dir, &[BASICS, CONTROL, ARTIFACTS, REACH, QUOTA].concat())?;
         only_the_lost_step_runs_again(bench, &dir)
     });
 }

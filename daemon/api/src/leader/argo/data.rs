@@ -1,6 +1,7 @@
 //! The `data` template: lists a bucket and transforms the list of keys.
 
 use gaggle_base::bucket::Bucket;
+use gaggle_base::web::{Client, Waiting, through_outages};
 use gaggle_sched::state::View;
 use gaggle_workflow::expr::Env;
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
@@ -9,10 +10,19 @@ use gaggle_workflow::task::{Listing, Report, Request};
 use serde_json::Value;
 use std::cell::Cell;
 
-pub async fn run(view: &View, namespace: &str, request: &Request) -> Result<Report, String> {
+pub async fn run(
+    view: &View,
+    namespace: &str,
+    client: Client,
+    request: &Request,
+    waiting: &Waiting,
+) -> Result<Report, String> {
     let Listing { location, expressions } =
         serde_json::from_str(&request.template).map_err(|error| error.to_string())?;
-    let keys = async { Bucket::open(&location, view, namespace).await?.list(location.key()).await };
+    let keys = async {
+        let bucket = Bucket::open(&location, view, namespace, client)?;
+        through_outages(waiting, || bucket.list(location.key())).await
+    };
     let mut data = Value::from(keys.await.map_err(|error| format!("{location}: {error}"))?);
     let (now, spent) = (crate::model::now().as_millisecond(), Cell::new(0));
     for expression in &expressions {
