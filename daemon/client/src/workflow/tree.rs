@@ -165,10 +165,14 @@ fn steps(workflow: &Value) -> Vec<(String, &Value)> {
             .or_default()
             .push(node);
     }
+    let depths = depths(workflow);
     let (mut found, mut stack) = (Vec::new(), vec![(String::new(), &Value::Null)]);
     while let Some((branch, node)) = stack.pop() {
         let mut children = members.remove(text(&node["id"])).unwrap_or_default();
-        children.sort_by_cached_key(|child| (text(&child["startedAt"]), natural(text(&child["name"]))));
+        // Start times are whole seconds, so they alone may put a task before one that it depends on.
+        children.sort_by_cached_key(|child| {
+            (text(&child["startedAt"]), depths.get(text(&child["id"])), natural(text(&child["name"])))
+        });
         let stem = branch.replace("├─", "│ ").replace("└─", "  ");
         for (index, child) in children.into_iter().rev().enumerate() {
             let fork = if index == 0 { "└─" } else { "├─" };
@@ -177,6 +181,26 @@ fn steps(workflow: &Value) -> Vec<(String, &Value)> {
         found.extend((!node.is_null()).then_some((branch, node)));
     }
     found
+}
+
+/// The length of the longest path of `children` that leads to each node, by its ID.
+fn depths(workflow: &Value) -> HashMap<&str, usize> {
+    let children = |id: &str| items(&workflow["status"]["nodes"][id]["children"]).iter().map(text);
+    let ids = || nodes(workflow).map(|node| text(&node["id"]));
+    let mut parents: HashMap<&str, usize> = HashMap::new();
+    ids().flat_map(children).for_each(|child| *parents.entry(child).or_default() += 1);
+    let mut ready: Vec<_> = ids().filter(|id| !parents.contains_key(id)).collect();
+    let mut depths = HashMap::new();
+    while let Some(id) = ready.pop() {
+        let below = *depths.entry(id).or_default() + 1;
+        for child in children(id) {
+            depths.entry(child).and_modify(|depth| *depth = below.max(*depth)).or_insert(below);
+            let left = parents.entry(child).or_default();
+            *left = left.saturating_sub(1);
+            ready.extend((*left == 0).then_some(child));
+        }
+    }
+    depths
 }
 
 /// A sort key that puts `a(2)` before `a(10)`.
@@ -207,6 +231,18 @@ fn row(branch: &str, node: &Value) -> Vec<String> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_task_follows_its_dependencies_within_one_second() {
+        let links = [("dag", json!(["z"])), ("z", json!(["m", "a"])), ("m", json!(["a"])), ("a", json!([]))];
+        let nodes = links.map(|(id, children)| {
+            let boundary = (id != "dag").then_some("dag");
+            (id, json!({"id": id, "name": id, "boundaryID": boundary, "children": children}))
+        });
+        let workflow = json!({"status": {"nodes": Value::from_iter(nodes)}});
+        let order: Vec<_> = steps(&workflow).iter().map(|(_, node)| text(&node["id"])).collect();
+        assert_eq!(order, ["dag", "z", "m", "a"]);
+    }
 
     #[test]
     fn steps_fit_a_terminal() {
