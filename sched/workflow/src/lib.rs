@@ -33,6 +33,6 @@ pub trait ApiRules: Send + Sync {
 
     fn parse_yaml(&self, text: &str) -> Result<Value, String>;
 
-    /// Defaults and validates a new object of the core group.
+    /// Defaults and validates a new object. The plural ends in `.GROUP`, except in the core group.
     fn prepare(&self, plural: &str, object: Value) -> Result<Value, String>;
 }

@@ -15,6 +15,7 @@ pub const CLUSTER_TEMPLATES: Resource = Resource::fixed("clusterworkflowtemplate
 pub const CRON_WORKFLOWS: Resource = Resource::fixed("cronworkflows.argoproj.io");
 pub(crate) const PODS: Resource = Resource::fixed("pods");
 pub(crate) const CLAIMS: Resource = Resource::fixed("persistentvolumeclaims");
+pub(crate) const BUDGETS: Resource = Resource::fixed("poddisruptionbudgets.policy");
 pub(crate) const CONFIG_MAPS: Resource = Resource::fixed("configmaps");
 
 pub const WORKFLOW: &str = "workflows.argoproj.io/workflow";
@@ -23,6 +24,9 @@ pub const COMPLETED: &str = "workflows.argoproj.io/completed";
 pub const CRON_WORKFLOW: &str = "workflows.argoproj.io/cron-workflow";
 pub(crate) const TEMPLATE: &str = "workflows.argoproj.io/workflow-template";
 pub(crate) const CLUSTER_TEMPLATE: &str = "workflows.argoproj.io/cluster-workflow-template";
+pub const RESUBMITTED_FROM: &str = "workflows.argoproj.io/resubmitted-from-workflow";
+/// Annotates a Workflow with the name of an earlier one, whose successful steps it does not run again.
+pub(crate) const MEMOIZED_FROM: &str = "gaggle.dev/memoized-from";
 pub const NODE_NAME: &str = "workflows.argoproj.io/node-name";
 /// Annotates a pod with the name of its template.
 pub const POD_TEMPLATE: &str = "gaggle.dev/workflow-template";

@@ -327,7 +327,7 @@ impl<'a> Records<'a> {
         self.store.get(&self.node_key(path))?.typed()
     }
 
-    pub(crate) fn program(&self) -> Option<Arc<Program>> {
+    pub fn program(&self) -> Option<Arc<Program>> {
         self.store.get(&self.constant_key("program"))?.typed()
     }
 

@@ -47,7 +47,7 @@ fn values(values: &Values) -> Value {
         let entry = json!({
             "name": artifact.name, "path": artifact.path, "subPath": artifact.sub_path,
             "s3": {"key": artifact.blob}, "raw": {"data": artifact.data}, "http": {"url": artifact.url},
-            "deleted": artifact.transient && artifact.blob.is_none(),
+            "deleted": artifact.transient && artifact.blob.is_none() && artifact.bucket.is_none(),
         });
         artifact.bucket.iter().fold(entry, |entry, bucket| overlay(entry, &json!(bucket)))
     };

@@ -1,7 +1,7 @@
 //! The objects and patches behind `argo`'s verbs, shared by the command line and the REST API.
 
 use crate::action::Action;
-use crate::names::{self, API_VERSION, COMPLETED, CRON_WORKFLOW, PHASE};
+use crate::names::{self, API_VERSION, COMPLETED, CRON_WORKFLOW, MEMOIZED_FROM, PHASE, RESUBMITTED_FROM};
 use crate::record::Phase;
 use crate::spec::{overlay, text, without_nulls};
 use serde::Deserialize;
@@ -37,7 +37,7 @@ pub fn workflow_from(object: &Value) -> Value {
         overlay(base.clone(), &without_nulls(&json!({"metadata": Value::from_iter(kept), "spec": spec})))
     };
     let (workflow, label) = match text(&object["kind"]) {
-        "Workflow" => (copy(metadata, spec), "workflows.argoproj.io/resubmitted-from-workflow"),
+        "Workflow" => (copy(metadata, spec), RESUBMITTED_FROM),
         "CronWorkflow" => (copy(&spec["workflowMetadata"], &spec["workflowSpec"]), CRON_WORKFLOW),
         "WorkflowTemplate" => {
             (copy(&Value::Null, &json!({"workflowTemplateRef": {"name": name}})), names::TEMPLATE)
@@ -48,7 +48,26 @@ pub fn workflow_from(object: &Value) -> Value {
         ),
     };
     let changes = json!({"spec": {"shutdown": null}, "metadata": {"labels": {PHASE: null, COMPLETED: null, label: name}}});
-    without_nulls(&overlay(workflow, &changes))
+    let mut workflow = without_nulls(&overlay(workflow, &changes));
+    if let Some(annotations) = workflow.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {
+        annotations.remove(MEMOIZED_FROM);
+    }
+    workflow
+}
+
+/// A new Workflow that runs `original` again. If it is memoized, it leaves out the steps that succeeded.
+pub fn resubmission(original: &Value, is_memoized: bool) -> Result<Value, String> {
+    let workflow = workflow_from(original);
+    match text(&original["status"]["phase"]) {
+        _ if !is_memoized => Ok(workflow),
+        "Failed" | "Error" => Ok(memoized(workflow, text(&original["metadata"]["name"]))),
+        _ => Err("only a failed workflow can be resubmitted with memoized steps".into()),
+    }
+}
+
+/// Makes a new Workflow reuse the successful steps of the one named `original`.
+pub fn memoized(workflow: Value, original: &str) -> Value {
+    overlay(workflow, &json!({"metadata": {"annotations": {MEMOIZED_FROM: original}}}))
 }
 
 /// Overrides for a Workflow that is submitted: Argo's `SubmitOpts`.

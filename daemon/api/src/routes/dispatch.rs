@@ -66,10 +66,14 @@ async fn answer(state: &ApiState, request: Request) -> Result<Response, ApiError
     let media = body::media_type(&headers).to_owned();
     // Negotiated first: a write whose answer nobody would understand must not take place.
     let form = Form::of(&headers, query.text("includeObject"))?;
+    let is_deletion = parts.method == Method::DELETE;
     let show = |done: Done, code: u16, warnings: Vec<String>| {
         let object = form.object(&target.kind, &done.object, crate::model::now());
         let mut told = target.kind.warnings(&done.object);
         told.extend(crate::verbs::pod_warnings::warnings(state, &target, &done.object));
+        if target.subresource.is_none() && !is_deletion {
+            told.extend(crate::verbs::workflow::warnings(state, &target.kind, &done.object));
+        }
         with_warnings(json_response(code, &object), warnings.into_iter().chain(told).chain(done.warning))
     };
     match (parts.method, target.name.is_empty(), target.subresource) {

@@ -13,12 +13,12 @@ use crate::model::value::{items, remove, text};
 use crate::model::{schema, strict};
 use crate::state::ApiState;
 use gaggle_sched::state::{Key, View, Write};
-use gaggle_workflow::names::GROUP;
+use gaggle_workflow::names::{GROUP, RESUBMITTED_FROM};
 use gaggle_workflow::record::Records;
 use gaggle_workflow::spec::{Invalid, POD_FIELDS, Program};
 use gaggle_workflow::status::Snapshot;
 use gaggle_workflow::validate::Validation;
-use gaggle_workflow::{ApiRules, action};
+use gaggle_workflow::{ApiRules, action, submit};
 use serde_json::{Value, json};
 
 /// The fields of a Workflow's spec that still have an effect once it has started.
@@ -32,7 +32,12 @@ pub fn admit(state: &ApiState, kind: &Kind, object: &mut Value) -> Result<(), Ap
     if matches!(text(object, "/status/phase"), "Succeeded" | "Failed" | "Error") && kind.kind == "Workflow" {
         return Ok(());
     }
-    if object["status"]["nodes"].as_object().is_some_and(|nodes| !nodes.is_empty()) {
+    let has_nodes = object["status"]["nodes"].as_object().is_some_and(|nodes| !nodes.is_empty());
+    let original = object["metadata"]["labels"][RESUBMITTED_FROM].as_str().map(str::to_owned);
+    if let Some(original) = original.filter(|_| has_nodes && text(object, "/status/phase").is_empty()) {
+        // Argo's own CLI sends a copy of the original's nodes for `resubmit --memoized`.
+        *object = submit::memoized(object.take(), &original);
+    } else if has_nodes {
         let message =
             "a workflow cannot start from given nodes: remove the status, or retry the original".into();
         return Err(refusal(kind, object, Invalid { field: "status.nodes".into(), message }));
@@ -65,6 +70,14 @@ pub fn admit_change(
     }
     let now = crate::model::now().as_millisecond();
     aside(|| state.view.read(|store| action::update(store, key, object, now))).map_err(ApiError::bad_request)
+}
+
+/// What a written object asks for in vain. A Workflow that has started no longer follows its spec.
+pub fn warnings(state: &ApiState, kind: &Kind, object: &Value) -> Vec<String> {
+    if !argo::is_built_in(kind) || (kind.kind == "Workflow" && !text(object, "/status/phase").is_empty()) {
+        return Vec::new();
+    }
+    aside(|| state.view.read(|store| Validation::new(store, object)).warnings())
 }
 
 /// Whether answers in this form get `status.nodes`.
@@ -143,7 +156,7 @@ fn check_pod_fields(program: &Program) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Gives the engine's pods and claims the defaults and checks that a client's get.
+/// Gives the engine's objects the defaults and checks that a client's get.
 pub struct WorkflowRules;
 
 impl ApiRules for WorkflowRules {
@@ -168,7 +181,8 @@ impl ApiRules for WorkflowRules {
     }
 
     fn prepare(&self, plural: &str, object: Value) -> Result<Value, String> {
-        let kind = kinds::find("", "v1", plural).ok_or("no such kind")?;
+        let (plural, group) = plural.split_once('.').unwrap_or((plural, ""));
+        let kind = kinds::find(group, "v1", plural).ok_or("no such kind")?;
         let decoded = Decoded { value: object, twice: Vec::new() };
         let (mut object, _) =
             body::check(kind, decoded, FieldValidation::Strict).map_err(|error| error.message)?;

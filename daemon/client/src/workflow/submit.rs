@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use gaggle_model::typing::Typing;
 use gaggle_workflow::expr::print;
-use gaggle_workflow::submit::{Overrides, plural, workflow_from};
+use gaggle_workflow::submit::{Overrides, plural, resubmission, workflow_from};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
@@ -35,6 +35,9 @@ pub struct SubmitArgs {
 pub struct ResubmitArgs {
     #[command(flatten)]
     names: Names,
+    /// Reuse the outputs of the steps that succeeded
+    #[arg(long)]
+    memoized: bool,
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
@@ -185,7 +188,9 @@ pub async fn submit(client: &Client, args: SubmitArgs) -> Result<()> {
 pub async fn resubmit(client: &Client, args: ResubmitArgs) -> Result<()> {
     let overrides = args.options.overrides()?;
     each(client, args.names, async |client, name| {
-        let workflow = overrides.apply(workflow_from(&client.summary(name).await?)).map_err(Usage)?;
+        let workflow =
+            resubmission(&client.summary(name).await?, args.memoized).map_err(anyhow::Error::msg)?;
+        let workflow = overrides.apply(workflow).map_err(Usage)?;
         args.then.follow(client, &[client.create(&workflow, Query::default()).await?]).await
     })
     .await

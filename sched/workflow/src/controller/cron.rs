@@ -10,7 +10,6 @@ use crate::time::{self, Millis};
 use gaggle_sched::admission::Ledger;
 use gaggle_sched::controller::deletion::{self, Grace};
 use gaggle_sched::controller::names::Origin;
-use gaggle_sched::controller::schedule::Schedule;
 use gaggle_sched::controller::{Controller, Plan};
 use gaggle_sched::state::{Change, Key, Object, Revision, Store, Write};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -22,6 +21,8 @@ use std::time::Duration;
 const GRACE: Millis = 30_000;
 /// The last scheduled time that was considered, whether or not it started a Workflow.
 const CONSIDERED: &str = "lastConsideredTime";
+/// The schedules and the time zone that the status's times belong to.
+const TIMETABLE: &str = "lastUsedSchedule";
 
 pub struct CronController;
 
@@ -100,6 +101,7 @@ impl<'a> Cron<'a> {
         let spec: CronSpec =
             decode("spec", &self.object.value()["spec"]).map_err(|invalid| invalid.to_string())?;
         let active = self.account(&spec);
+        self.notice_edit(&spec);
         let stops = spec
             .stop_strategy
             .as_ref()
@@ -122,6 +124,16 @@ impl<'a> Cron<'a> {
             self.writes.push(replace(self.store, key.clone(), stopped));
         }
         Ok(())
+    }
+
+    /// The times of a new schedule that lie before the edit were never missed.
+    fn notice_edit(&mut self, spec: &CronSpec) {
+        let parts: Vec<_> = spec.schedules().chain(spec.zone()).collect();
+        let timetable = Value::from(parts.join(";"));
+        if self.status.get(TIMETABLE).is_some_and(|earlier| *earlier != timetable) {
+            self.status[CONSIDERED] = time::format(self.now.0.as_millisecond()).into();
+        }
+        self.status[TIMETABLE] = timetable;
     }
 
     /// Counts the Workflows that have finished, deletes the oldest, and returns those that still run.
@@ -163,7 +175,7 @@ impl<'a> Cron<'a> {
         let after = time::timestamp(marks.into_iter().filter_map(time::parse).max().unwrap_or(oldest));
         let mut due = None;
         for text in spec.schedules() {
-            let schedule = Schedule::parse(text, spec.zone())?;
+            let schedule = spec.parse(text)?;
             let last = schedule.last(after, self.now.0);
             due = due.max(last.map(|at| at.as_millisecond()));
             if let Some(wait) =

@@ -1,10 +1,10 @@
 //! Starts Workflows, runs the engine on them, writes their status, and cleans up after them.
 
 use crate::ApiRules;
-use crate::engine::{Pass, begin};
-use crate::names::{CLAIMS, CONTROLLER, WORKFLOWS, owning_workflow};
+use crate::engine::{Beginning, Pass, begin};
+use crate::names::{BUDGETS, CLAIMS, CONTROLLER, WORKFLOWS, owning_workflow};
 use crate::record::{CONSTANTS, LOCKS, NODES, Node, Phase, RUNS, Records, Run, replace};
-use crate::spec::{ClaimGcStrategy, TtlStrategy, items, overlay, text};
+use crate::spec::{ClaimGcStrategy, Invalid, TtlStrategy, items, overlay, text};
 use crate::status;
 use crate::time::{self, Millis};
 use gaggle_sched::admission::is_argo_controller;
@@ -99,7 +99,10 @@ impl WorkflowController {
         }
         run.started = now;
         match begin(records, &*self.rules, now) {
-            Ok((mut writes, patch)) => {
+            Ok(Beginning { mut writes, patch, warnings }) => {
+                let note =
+                    |why: &Invalid| Note::warning(records.key, CONTROLLER, "SpecWarning", why.to_string());
+                plan.events.extend(warnings.iter().map(note));
                 let workflow = status::apply(overlay(records.workflow.value().clone(), &patch), &run);
                 writes.extend([records.put_run(&run), replace(records.store, records.key.clone(), workflow)]);
                 plan.transaction(writes);
@@ -163,7 +166,7 @@ fn commit(records: Records, mut run: Run, mut writes: Vec<Write>, now: Millis, p
     }
 }
 
-/// Applies `ttlStrategy`, `volumeClaimGC` and `artifactGC`.
+/// Applies `ttlStrategy`, `volumeClaimGC` and `artifactGC`, and deletes the disruption budget.
 fn clean_up(records: Records, run: &Run, time: &Time, plan: &mut Plan) {
     let (program, succeeded) = (records.program(), run.phase == Phase::Succeeded);
     let ttl = records.workflow.value()["spec"]
@@ -188,6 +191,9 @@ fn clean_up(records: Records, run: &Run, time: &Time, plan: &mut Plan) {
         deletions
             .extend(claims.filter_map(|(key, claim)| deletion::delete(key, claim, Grace::AsSpecified, time)));
     }
+    let budgets = records.owned(BUDGETS).filter(|(_, budget)| budget.label(crate::names::WORKFLOW).is_some());
+    deletions
+        .extend(budgets.filter_map(|(key, budget)| deletion::delete(key, budget, Grace::AsSpecified, time)));
     if !deletions.is_empty() {
         // With the run, so that nothing is deleted under a concurrent retry.
         plan.transaction([records.put_run(run)].into_iter().chain(deletions).collect());

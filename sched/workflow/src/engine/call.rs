@@ -109,7 +109,7 @@ impl Pass<'_> {
             return Ok(());
         }
         if node.attempt.is_none() {
-            if self.recall(node, template)? {
+            if self.reuse(node, template) || self.recall(node, template)? {
                 return Ok(());
             }
             node.message = self.acquire(&template.synchronization, Scope::of(node))?;

@@ -23,6 +23,7 @@ impl Pass<'_> {
         } else if let Some(why) = self.halt(node) {
             self.end(node, Phase::Failed, Some(why));
         } else if node.kind != Kind::Suspend && node.request.is_none() {
+            self.substitute_late_tags(node);
             node.request = Some(self.request(node, template)?);
         }
         Ok(())

@@ -1,19 +1,17 @@
 //! `withItems`, `withParam` and `withSequence`, and the aggregation of their outputs.
 
+use super::items::{self, Item};
 use super::tasks::{Frame, State};
 use super::variables::Scope;
 use super::{Outcome, Pass};
-use crate::expr::{Env, clip, print};
+use crate::expr::{Env, clip};
 use crate::limits::{MAX_COST, MAX_ITEMS, MAX_OPEN_NODES, MAX_PODS, MAX_VALUE_BYTES};
 use crate::names::digest;
 use crate::record::{FanOut, Kind, Node, Phase};
-use crate::spec::{Sequence, Task, items};
+use crate::spec::{Sequence, Task};
 use gaggle_sched::state::Write;
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-/// How much of an item appears in its node's name.
-const LABEL_BYTES: usize = 256;
 
 impl Pass<'_> {
     pub(super) fn start_loop(&mut self, frame: &mut Frame, task: &Task, mut node: Box<Node>) {
@@ -41,12 +39,12 @@ impl Pass<'_> {
     }
 
     /// Items are stored under their digest, so a cursor always refers to the list that it was made for.
-    fn store_items(&mut self, list: Vec<Value>) -> Outcome<String> {
-        let (count, record) = (list.len(), json!({"items": list}));
-        let text = record.to_string();
-        if count > MAX_ITEMS || text.len() > MAX_VALUE_BYTES {
+    fn store_items(&mut self, list: Vec<Item>) -> Outcome<String> {
+        if list.len() > MAX_ITEMS || list.iter().map(Item::bytes).sum::<usize>() > MAX_VALUE_BYTES {
             return Err(too_many());
         }
+        let record = items::to_record(list);
+        let text = record.to_string();
         let name = digest(&text);
         let key = self.records.constant_key(&name);
         if self.records.store.get(&key).is_none() {
@@ -57,11 +55,12 @@ impl Pass<'_> {
         Ok(name)
     }
 
-    fn items(&self, fan_out: &FanOut) -> &[Value] {
+    /// The record of a loop's items.
+    fn items(&self, fan_out: &FanOut) -> &Value {
         let key = self.records.constant_key(&fan_out.items);
         match self.constants.get(&key) {
-            Some(Write::Put { value, .. }) => items(&value["items"]),
-            _ => self.object(&key).map_or(&[], |value| items(&value["items"])),
+            Some(Write::Put { value, .. }) => value,
+            _ => self.object(&key).unwrap_or(&Value::Null),
         }
     }
 
@@ -75,8 +74,8 @@ impl Pass<'_> {
             return State::Open(node);
         }
         for index in std::mem::take(&mut fan_out.open) {
-            let item = self.items(&fan_out).get(index).cloned().unwrap_or_default();
-            let child = self.node(&(node.path.clone() + &label(index, &item)));
+            let item = items::get(self.items(&fan_out), index).unwrap_or_default();
+            let child = self.node(&(node.path.clone() + &item.label(index)));
             let state = child.map(|child| self.poll_call(frame, task, child, Some(&item)));
             match state.map_or(Some(Phase::Error), |state| state.settled().map(|child| child.phase)) {
                 None => fan_out.open.push(index),
@@ -90,7 +89,7 @@ impl Pass<'_> {
         let failures = failures.into_iter().filter(|(_, count)| *count > 0).map(|(phase, _)| phase);
         let failure = failures.max_by_key(|phase| task.fails_with(*phase));
         frame.has_failure |= failure.is_some_and(|phase| task.fails_with(phase));
-        let (draft, total) = (Arc::make_mut(&mut node), self.items(&fan_out).len());
+        let (draft, total) = (Arc::make_mut(&mut node), items::count(self.items(&fan_out)));
         if fan_out.open.is_empty() && fan_out.next >= total {
             let why =
                 failure.map(|_| format!("{} of {total} items failed", fan_out.failed + fan_out.errored));
@@ -104,12 +103,12 @@ impl Pass<'_> {
     /// Starts as many further items as the limits allow. Does nothing for a task that is not a loop.
     pub(super) fn fill_loop(&mut self, frame: &mut Frame, task: &Task, mut node: Arc<Node>) {
         let Some(mut fan_out) = node.fan_out.clone().filter(|_| !self.is_full()) else { return };
-        while let Some(item) = self.items(&fan_out).get(fan_out.next).cloned() {
+        while let Some(item) = items::get(self.items(&fan_out), fan_out.next) {
             let has_room = (fan_out.open.len() as u64) < MAX_PODS && self.run.open < MAX_OPEN_NODES;
             if !self.may_start(frame) || !(has_room || fan_out.open.is_empty()) {
                 break;
             }
-            let label = label(fan_out.next, &item);
+            let label = item.label(fan_out.next);
             let mut child = self.child(&node, node.path.clone() + &label, Some(task.name.clone() + &label));
             (child.template, child.wants_result) = (node.template.clone(), node.wants_result);
             match self.node(&child.path) {
@@ -129,39 +128,36 @@ impl Pass<'_> {
 
     /// The JSON list of one output of a loop's successful items.
     pub(super) fn aggregate(&self, node: &Node, output: &str) -> Option<Value> {
-        let list = node.fan_out.as_ref().map_or(&[][..], |fan_out| self.items(fan_out));
-        self.spent.set(self.spent.get() + 64 * list.len());
-        let children = list
-            .iter()
-            .enumerate()
-            .filter_map(|(index, item)| self.node(&(node.path.clone() + &label(index, item))));
+        let list = node.fan_out.as_ref().map_or(&Value::Null, |fan_out| self.items(fan_out));
+        self.spent.set(self.spent.get() + 64 * items::count(list));
+        let children = (0..items::count(list))
+            .filter_map(|index| self.node(&(node.path.clone() + &items::get(list, index)?.label(index))));
         let children: Vec<_> = children.filter(|child| child.phase == Phase::Succeeded).collect();
         // Beyond the budget, the caller fails whatever the rest is.
         let outputs = children.iter().map(|child| &child.outputs);
         let limit = self.spent.get() + MAX_COST;
         let fits = |bytes: usize| self.spent.replace(self.spent.get() + bytes) <= limit;
-        let parse = |text: &String| serde_json::from_str::<Value>(text).ok();
-        let values: Value = match output {
+        let quoted = |text: &String| json!(text).to_string();
+        let values: Vec<String> = match output {
             "result" => {
                 let texts =
                     outputs.filter_map(|outputs| outputs.result.as_ref()).take_while(|text| fits(text.len()));
-                texts.map(|text| parse(text).unwrap_or_else(|| json!(text))).collect()
+                texts.map(|text| items::as_json(text).unwrap_or_else(|| quoted(text))).collect()
             }
             "parameters" => outputs
                 .take_while(|outputs| fits(outputs.bytes()))
-                .map(|outputs| json!(outputs.parameters))
+                .map(|outputs| json!(outputs.parameters).to_string())
                 .collect(),
             _ => {
                 let name = output.strip_prefix("parameters.")?;
                 let texts = outputs.filter_map(|outputs| outputs.parameters.get(name));
                 let texts: Vec<_> = texts.take_while(|text| fits(text.len())).collect();
-                let nested = texts
-                    .iter()
-                    .map(|text| parse(text).filter(|value| value.is_array() || value.is_object()));
-                nested.collect::<Option<Value>>().unwrap_or_else(|| json!(texts))
+                let nested =
+                    texts.iter().map(|text| items::as_json(text).filter(|json| json.starts_with(['[', '{'])));
+                nested.collect::<Option<_>>().unwrap_or_else(|| texts.into_iter().map(quoted).collect())
             }
         };
-        Some(values.to_string().into())
+        Some(format!("[{}]", values.join(",")).into())
     }
 }
 
@@ -172,32 +168,18 @@ fn too_many() -> String {
     )
 }
 
-/// What an item adds to its task's name: `(0:value)` or `(0:key:value,…)`.
-fn label(index: usize, item: &Value) -> String {
-    let text = match item {
-        Value::Object(map) => {
-            let mut fields: Vec<_> =
-                map.iter().map(|(key, value)| format!("{key}:{}", print(value))).collect();
-            fields.sort();
-            fields.join(",")
-        }
-        other => print(other),
-    };
-    format!("({index}:{})", clip(&text, LABEL_BYTES).replace(['(', ')'], ""))
-}
-
-fn expand(env: &Env, task: &Task) -> Outcome<Vec<Value>> {
+fn expand(env: &Env, task: &Task) -> Outcome<Vec<Item>> {
     if let Some(list) = env.render_optional(task.with_param.as_deref())? {
-        return serde_json::from_str(&list)
+        return Item::parse_list(&list)
             .map_err(|error| format!("withParam is not a JSON list ({error}): {}", clip(&list, 200)));
     }
     match &task.with_sequence {
         Some(numbers) => sequence(env, numbers),
-        None => task.with_items.iter().flatten().map(|item| env.render_json(item)).collect(),
+        None => task.with_items.iter().flatten().map(|item| env.render_json(item).map(Item::from)).collect(),
     }
 }
 
-fn sequence(env: &Env, sequence: &Sequence) -> Outcome<Vec<Value>> {
+fn sequence(env: &Env, sequence: &Sequence) -> Outcome<Vec<Item>> {
     let start: i64 = env.integer("withSequence.start", sequence.start.as_deref())?.unwrap_or(0);
     let (count, step) = match env.integer::<i64>("withSequence.end", sequence.end.as_deref())? {
         Some(end) => (end.abs_diff(start).saturating_add(1), if end < start { -1 } else { 1 }),
@@ -208,7 +190,9 @@ fn sequence(env: &Env, sequence: &Sequence) -> Outcome<Vec<Value>> {
         return Err(too_many());
     }
     (0..count as i64)
-        .map(|index| format_number(&format, start.saturating_add(index * step)).map(Value::from))
+        .map(|index| {
+            format_number(&format, start.saturating_add(index * step)).map(|text| json!(text).into())
+        })
         .collect()
 }
 

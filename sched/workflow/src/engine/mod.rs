@@ -5,8 +5,10 @@
 //! visited again.
 
 mod artifacts;
+mod budget;
 mod call;
 mod groups;
+mod items;
 mod leaves;
 mod locks;
 mod loops;
@@ -14,6 +16,9 @@ mod memoize;
 mod metrics;
 mod pod;
 mod pod_spec;
+mod references;
+mod restarts;
+mod resubmit;
 mod retry;
 mod root;
 mod tasks;
@@ -22,7 +27,7 @@ mod variables;
 
 pub(crate) use loops::format_number;
 pub(crate) use pod_spec::container_order;
-pub(crate) use root::begin;
+pub(crate) use root::{Beginning, begin};
 
 use crate::ApiRules;
 use crate::expr::clip;

@@ -1,5 +1,6 @@
 //! Nodes that run as pods: creating the pod, and reading its status.
 
+use super::restarts::{HOSTNAME, exhausted};
 use super::root::FORBIDDEN_WAIT;
 use super::{Outcome, Pass};
 use crate::names::{self, NODE_NAME, PODS};
@@ -64,14 +65,11 @@ impl Pass<'_> {
         });
         let name = candidates.find(|name| self.object(&self.pod_key(name)).is_none()).unwrap_or_default();
         let mut draft = Node { pod: Some(name.clone()), message: None, ..node.clone() };
-        // Only the callee knows these variables, so a caller's arguments still hold their tags.
-        for value in draft.inputs.parameters.values_mut() {
-            *value = value.replace("{{pod.name}}", &name);
-            if let Some(attempt) = node.attempt {
-                *value = value.replace("{{retries}}", &attempt.to_string());
-            }
+        self.substitute_late_tags(&mut draft);
+        let mut pod = self.build_pod(&draft, template, &name)?;
+        if self.restart_limit(&draft, template)? > 0 {
+            pod["spec"]["restartPolicy"] = "OnFailure".into();
         }
-        let pod = self.build_pod(&draft, template, &name)?;
         let pod =
             self.rules.prepare(PODS.as_str(), pod).map_err(|why| format!("the pod is invalid: {why}"))?;
         let mut pod: Pod = serde_json::from_value(pod).map_err(|why| format!("the pod is invalid: {why}"))?;
@@ -92,7 +90,12 @@ impl Pass<'_> {
         pod.status.get_or_insert_default().qos_class = pod.spec.as_ref().map(|spec| qos_class(spec).into());
         if let Some(task) = PodTask::of(&pod) {
             draft.uploads = task.artifacts.into_iter().filter_map(|artifact| artifact.blob).collect();
-            avoid_old_nodes(&mut pod);
+            // During a rolling upgrade, nodes without a blob store lack this label, and do not know the task.
+            require(&mut pod, SHARED_VOLUMES_LABEL, "Exists", None);
+        }
+        let avoided = self.hosts_to_avoid(node);
+        if !avoided.is_empty() {
+            require(&mut pod, HOSTNAME, "NotIn", Some(avoided));
         }
         self.write(self.pod_key(&name), json!(pod));
         *node = draft;
@@ -102,6 +105,8 @@ impl Pass<'_> {
     fn observe(&mut self, node: &mut Node, template: &Template, pod: &Object) -> Outcome {
         let status = &pod.value()["status"];
         node.host = pod.value()["spec"]["nodeName"].as_str().map(Into::into);
+        let limit = self.restart_limit(node, template)?;
+        let exhausted = (limit > 0).then(|| exhausted(pod.value(), limit)).flatten();
         match text(&status["phase"]) {
             _ if is_disrupted(pod) => {}
             phase if pod.is_terminating() && phase != "Succeeded" => return Err("pod deleted".into()),
@@ -113,6 +118,10 @@ impl Pass<'_> {
                 // A failed container's outputs are kept as far as they exist; its failure is what counts.
                 _ = self.collect(node, template, pod);
                 self.end(node, Phase::Failed, Some(failure(status)));
+            }
+            _ if let Some((name, end)) = exhausted => {
+                node.outputs.exit_code = Some(end["exitCode"].to_string());
+                self.end(node, Phase::Failed, Some(format!("{}; no more retries left", ending(name, end))));
             }
             "Running" => {
                 (node.phase, node.message) = (Phase::Running, None);
@@ -161,8 +170,8 @@ impl Pass<'_> {
     }
 }
 
-/// During a rolling upgrade, nodes without a blob store lack this label, and do not know the task annotation.
-fn avoid_old_nodes(pod: &mut Pod) {
+/// Adds a requirement on nodes' labels to the pod's affinity.
+fn require(pod: &mut Pod, key: &str, operator: &str, values: Option<Vec<String>>) {
     let affinity = pod
         .spec
         .get_or_insert_default()
@@ -175,13 +184,9 @@ fn avoid_old_nodes(pod: &mut Pod) {
         .get_or_insert_default()
         .node_selector_terms;
     terms.resize_with(terms.len().max(1), Default::default);
+    let requirement = NodeSelectorRequirement { key: key.into(), operator: operator.into(), values };
     for term in terms {
-        let labelled = NodeSelectorRequirement {
-            key: SHARED_VOLUMES_LABEL.into(),
-            operator: "Exists".into(),
-            values: None,
-        };
-        term.match_expressions.get_or_insert_default().push(labelled);
+        term.match_expressions.get_or_insert_default().push(requirement.clone());
     }
 }
 
@@ -223,14 +228,14 @@ fn waiting(status: &Value) -> Option<String> {
     Some(with_detail(text(&state["reason"]).into(), state))
 }
 
+fn ending(container: &str, end: &Value) -> String {
+    with_detail(format!("{container}: {} (exit code {})", text(&end["reason"]), end["exitCode"]), end)
+}
+
 fn failure(status: &Value) -> String {
     let failed = containers(status).find_map(|container| {
         let end = &container["state"]["terminated"];
-        let code = end["exitCode"].as_i64().filter(|code| *code != 0)?;
-        Some(with_detail(
-            format!("{}: {} (exit code {code})", text(&container["name"]), text(&end["reason"])),
-            end,
-        ))
+        (end["exitCode"].as_i64()? != 0).then(|| ending(text(&container["name"]), end))
     });
     status["message"].as_str().map(Into::into).or(failed).unwrap_or_else(|| "the pod failed".into())
 }

@@ -1,13 +1,14 @@
 //! The workflow as a whole: its start, claims, entrypoint, daemons, exit handler and final phase.
 
 use super::artifacts::repository;
+use super::resubmit::check_original;
 use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::ApiRules;
 use crate::expr::print;
 use crate::names::{self, CLAIMS};
 use crate::record::{Node, Phase, Records, Run, Values, compact};
-use crate::spec::{Program, Source, TemplateId, overlay, text};
+use crate::spec::{Invalid, Program, Source, TemplateId, overlay, text};
 use crate::time::{self, Millis};
 use crate::validate::{self, Usage};
 use gaggle_sched::controller::names::Origin;
@@ -18,24 +19,31 @@ use std::sync::Arc;
 /// When to retry what a quota or a missing ServiceAccount forbade.
 pub(super) const FORBIDDEN_WAIT: Millis = 5_000;
 
-/// Freezes a new workflow's program and arguments. Returns those writes, and what to merge into the Workflow.
-pub fn begin(records: Records, rules: &dyn ApiRules, now: Millis) -> Outcome<(Vec<Write>, Value)> {
+pub struct Beginning {
+    /// The frozen program and arguments.
+    pub writes: Vec<Write>,
+    /// What to merge into the Workflow.
+    pub patch: Value,
+    /// Those of the submission again, since not every client shows them.
+    pub warnings: Vec<Invalid>,
+}
+
+pub fn begin(records: Records, rules: &dyn ApiRules, now: Millis) -> Outcome<Beginning> {
     let source = Source::gather(records.store, &records.key.namespace, &records.workflow.value()["spec"]);
     let program = source.and_then(Program::try_from);
-    let program = program.and_then(|program| validate::program(&program, Usage::Run).map(|()| program));
-    let mut program = program.map_err(|invalid| format!("invalid spec: {invalid}"))?;
+    let program = program.and_then(|program| Ok((validate::program(&program, Usage::Run)?, program)));
+    let (warnings, mut program) = program.map_err(|invalid| format!("invalid spec: {invalid}"))?;
     if let Some(reference) = &program.spec.artifact_repository_ref {
         let found =
             repository(records, rules, reference).map_err(|why| format!("artifactRepositoryRef: {why}"))?;
         program.source.repository = Some(found);
     }
-    // An argument may refer to another one, which then counts as it is written.
-    let given = &program.spec.arguments;
-    let written =
-        given.parameters.iter().filter_map(|given| Some((given.name.clone(), given.value.clone()?.0)));
-    let written = Values { parameters: written.collect(), ..Values::default() };
+    check_original(records)?;
     let run = Run { started: now, ..Run::default() };
-    let arguments = Pass::new(records, &program, &written, run.clone(), rules, now).workflow_arguments()?;
+    let none = Values::default();
+    let parameters = Pass::new(records, &program, &none, run.clone(), rules, now).workflow_parameters()?;
+    let arguments =
+        Pass::new(records, &program, &parameters, run.clone(), rules, now).workflow_arguments()?;
     let mut patch =
         json!({"metadata": Pass::new(records, &program, &arguments, run, rules, now).metadata()?});
     if program.spec.suspend {
@@ -45,7 +53,7 @@ pub fn begin(records: Records, rules: &dyn ApiRules, now: Millis) -> Outcome<(Ve
         records.put(records.constant_key("program"), json!(program.source)),
         records.put(records.constant_key("arguments"), compact(&arguments)),
     ];
-    Ok((writes, patch))
+    Ok(Beginning { writes, patch, warnings })
 }
 
 impl Pass<'_> {
@@ -54,7 +62,10 @@ impl Pass<'_> {
         let mut metadata =
             env.render_json(&json!({"labels": wanted.labels, "annotations": wanted.annotations}))?;
         for (name, from) in &wanted.labels_from {
-            metadata["labels"][name] = print(&env.evaluate(&from.expression)?).into();
+            let value = Some(env.evaluate(&from.expression)?).filter(|value| !value.is_null());
+            let value = value
+                .ok_or_else(|| format!("workflowMetadata.labelsFrom.{name}: the expression gives nil"))?;
+            metadata["labels"][name] = print(&value).into();
         }
         // Invalid labels would make the API refuse every later update of the Workflow.
         let probe = self.owned_object("ConfigMap", "metadata", json!({"metadata": metadata}), Revision(0));
@@ -77,6 +88,7 @@ impl Pass<'_> {
             self.measure_workflow();
         }
         self.run.message = self.create_claims()?;
+        self.create_budget()?;
         self.advance_daemons();
         let root = match self.node("") {
             Some(root) => self.advance(root),

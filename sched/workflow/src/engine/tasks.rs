@@ -1,10 +1,10 @@
 //! What steps and DAG tasks have in common: `when`, arguments, hooks and the template's parallelism.
 
+use super::items::Item;
 use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::record::{Kind, Node, Phase};
 use crate::spec::{Hook, Task, Template, TemplateId};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ impl Pass<'_> {
         frame: &mut Frame,
         task: &Task,
         node: Arc<Node>,
-        item: Option<&Value>,
+        item: Option<&Item>,
     ) -> State {
         let node = self.advance(node);
         frame.has_failure |= task.fails_with(node.phase);
@@ -93,7 +93,7 @@ impl Pass<'_> {
     }
 
     /// Starts a task or a loop's item. The next pass sees whether it has ended at once.
-    pub(super) fn start(&mut self, frame: &mut Frame, task: &Task, node: Box<Node>, item: Option<&Value>) {
+    pub(super) fn start(&mut self, frame: &mut Frame, task: &Task, node: Box<Node>, item: Option<&Item>) {
         if task.is_loop() && item.is_none() {
             return self.start_loop(frame, task, node);
         }

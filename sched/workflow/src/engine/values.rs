@@ -1,5 +1,6 @@
 //! Data flow: arguments become inputs, and declared outputs get their values.
 
+use super::references::Parameters;
 use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::expr::{Env, print};
@@ -10,25 +11,43 @@ use crate::spec::{self, Arguments, KeyRef, Parameter, Template, ValueFrom};
 use gaggle_sched::state::Key;
 
 impl Pass<'_> {
+    pub(super) fn workflow_parameters(&self) -> Outcome<Values> {
+        let mut holder = Node::default();
+        self.resolve_parameters(Parameters::Global, &self.program.spec.arguments.parameters, &mut holder)?;
+        Ok(holder.inputs)
+    }
+
+    /// The parameters that this pass has, with the artifacts, which may refer to them.
     pub(super) fn workflow_arguments(&self) -> Outcome<Values> {
-        within_limit(self.resolve(&self.program.spec.arguments, Scope::GLOBAL, "arguments")?)
+        let env = self.env(Scope::GLOBAL);
+        within_limit(self.add_artifacts(
+            &env,
+            &self.program.spec.arguments,
+            "arguments",
+            self.arguments.clone(),
+        )?)
     }
 
     pub(super) fn group_outputs(&self, node: &Node, template: &Template) -> Outcome<Values> {
-        self.resolve(&template.outputs, Scope::of(node), "outputs")
+        let env = self.env(Scope::of(node));
+        let mut values = Values::default();
+        for parameter in &template.outputs.parameters {
+            let value = self.parameter(&env, parameter);
+            let value = value.map_err(|why| format!("outputs.parameters.{}: {why}", parameter.name))?;
+            values.parameters.insert(parameter.name.clone(), value);
+        }
+        self.add_artifacts(&env, &template.outputs, "outputs", values)
     }
 
-    fn resolve(&self, declared: &Arguments, scope: Scope, field: &str) -> Outcome<Values> {
-        let (env, mut values) = (self.env(scope), Values::default());
-        for parameter in &declared.parameters {
-            let value = self.parameter(&env, parameter);
-            values.parameters.insert(
-                parameter.name.clone(),
-                value.map_err(|why| format!("{field}.parameters.{}: {why}", parameter.name))?,
-            );
-        }
+    fn add_artifacts(
+        &self,
+        env: &Env,
+        declared: &Arguments,
+        field: &str,
+        mut values: Values,
+    ) -> Outcome<Values> {
         for declared in &declared.artifacts {
-            match self.artifact(&env, declared) {
+            match self.artifact(env, declared) {
                 Ok(found) => values.artifacts.push(found),
                 Err(_) if declared.optional => {}
                 Err(why) => return Err(format!("{field}.artifacts.{}: {why}", declared.name)),
@@ -66,13 +85,7 @@ impl Pass<'_> {
         given.parameters.retain(|name, _| declared.parameter(name).is_some());
         let mut node = callee.clone();
         node.inputs.parameters = std::mem::take(&mut given.parameters);
-        for input in &declared.parameters {
-            if !node.inputs.parameters.contains_key(&input.name) {
-                let value = self.parameter(&self.env(Scope::of(&node)), input);
-                let value = value.map_err(|why| format!("inputs.parameters.{}: {why}", input.name))?;
-                node.inputs.parameters.insert(input.name.clone(), value);
-            }
-        }
+        self.resolve_parameters(Parameters::Inputs, &declared.parameters, &mut node)?;
         for input in &declared.artifacts {
             let env = self.env(Scope::of(&node));
             let found =

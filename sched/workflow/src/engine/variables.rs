@@ -1,10 +1,11 @@
 //! Argo's variables, each looked up by name when it is used.
 
 use super::Pass;
+use super::items::Item;
 use super::tasks::task_path;
 use crate::expr::Env;
 use crate::names::{self, SCHEDULED_TIME};
-use crate::record::{Node, Phase, Values, compact};
+use crate::record::{Kind, Node, Phase, Values, compact};
 use crate::spec::Template;
 use crate::time;
 use serde_json::{Value, json};
@@ -12,11 +13,14 @@ use serde_json::{Value, json};
 /// How many failed nodes `workflow.failures` lists.
 const MAX_FAILURES: usize = 100;
 
+/// Expressions ask for `NAME.*` first. That is a map, where the tag `{{NAME}}` gives JSON text.
+const WHOLE: &str = "*";
+
 /// Where a tag stands: in the template of a node, perhaps in one item of a loop.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
     pub node: Option<&'a Node>,
-    pub item: Option<&'a Value>,
+    pub item: Option<&'a Item>,
 }
 
 impl<'a> Scope<'a> {
@@ -37,8 +41,9 @@ impl Pass<'_> {
     pub(super) fn variable(&self, scope: Scope, name: &str) -> Option<Value> {
         match split(name) {
             ("workflow", rest) => self.workflow_variable(rest),
-            ("item", "") => scope.item.cloned(),
-            ("item", key) => scope.item?.get(key).cloned(),
+            ("item", "") => Some(scope.item?.text().into()),
+            ("item", WHOLE) => None,
+            ("item", key) => Some(scope.item?.field(key)?.into()),
             _ => self.node_variable(scope.node?, name),
         }
     }
@@ -60,6 +65,10 @@ impl Pass<'_> {
             }
             ["inputs", ..] => value_of(&node.inputs, split(name).1),
             ["node", "name"] => Some(self.name_of(&node.path).into()),
+            // These have a pod in Argo, whose name manifests use to name other things.
+            ["pod", "name"] if matches!(node.kind, Kind::Resource | Kind::Data | Kind::Http) => Some(
+                names::pod_name(&self.records.key.name, node.template.given_name(), &node.path, 0).into(),
+            ),
             ["pod", "name"] => Some(json!(node.pod)),
             ["retries"] => Some(node.attempt.or(node.current)?.to_string().into()),
             ["lastRetry", field] => self.last_retry(node, field),
@@ -100,6 +109,7 @@ impl Pass<'_> {
             ("hostNodeName", "") => json!(node.host),
             ("startedAt", "") => time::format(node.started).into(),
             ("finishedAt", "") => time::format(node.finished?).into(),
+            ("outputs", output) if task.is_loop() && output.ends_with(WHOLE) => return None,
             ("outputs", output) if task.is_loop() => self.aggregate(&node, output)?,
             ("outputs", output) => value_of(&node.outputs, output).or_else(|| {
                 let declared = &self.program.templates.get(&node.template)?.outputs;
@@ -116,11 +126,9 @@ impl Pass<'_> {
             (field @ ("labels" | "annotations"), "" | "json") => {
                 metadata.get(field).unwrap_or(&json!({})).to_string().into()
             }
+            (field @ ("labels" | "annotations"), WHOLE) => metadata.get(field).cloned().unwrap_or(json!({})),
             (field @ ("labels" | "annotations"), key) => metadata[field][key].clone(),
-            ("parameters", "json") => {
-                value_of(self.arguments, name).or_else(|| value_of(self.arguments, "parameters"))?
-            }
-            ("parameters", _) => value_of(self.arguments, name)?,
+            ("parameters", _) => parameter_variable(self.arguments, name)?,
             ("outputs", output) => value_of(&self.run.outputs, output)?,
             ("mainEntrypoint", "") => json!(self.program.spec.entrypoint),
             ("serviceAccountName", "") => self.program.source.spec[name].as_str().unwrap_or("default").into(),
@@ -171,6 +179,12 @@ fn is_path_variable(name: &str) -> bool {
     name.starts_with("outputs.") || name.starts_with("inputs.artifacts.")
 }
 
+/// `parameters` or `parameters.NAME`. `parameters.json` means all of them, unless one has that name.
+pub(super) fn parameter_variable(values: &Values, name: &str) -> Option<Value> {
+    value_of(values, name)
+        .or_else(|| value_of(values, name.strip_suffix(".json").filter(|rest| *rest == "parameters")?))
+}
+
 fn value_of(values: &Values, name: &str) -> Option<Value> {
     Some(match split(name) {
         ("result", "") => json!(values.result.as_ref()?),
@@ -178,6 +192,7 @@ fn value_of(values: &Values, name: &str) -> Option<Value> {
             let list = values.parameters.iter().map(|(name, value)| json!({"name": name, "value": value}));
             list.collect::<Value>().to_string().into()
         }
+        ("parameters", WHOLE) => json!(values.parameters),
         ("parameters", name) => json!(values.parameters.get(name)?),
         ("artifacts", name) => compact(values.artifact(name)?),
         _ => return None,

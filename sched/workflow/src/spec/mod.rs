@@ -13,9 +13,11 @@ macro_rules! schema {
 }
 
 mod bucket;
+pub(crate) mod extras;
 mod graph;
 mod metric;
 mod program;
+pub(crate) mod retry;
 mod template;
 mod workflow;
 

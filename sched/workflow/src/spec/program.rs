@@ -1,8 +1,8 @@
 //! A workflow's spec together with the templates that it refers to, frozen when the workflow starts.
 
 use super::{
-    Graph, Hook, Invalid, LibraryRef, Location, Object, POD_FIELDS, Spec, TEMPLATE_TYPES, Template,
-    TemplateRef, decode, items, text, without_nulls,
+    Graph, Hook, Invalid, LibraryRef, Location, Object, Spec, TEMPLATE_TYPES, Template, TemplateRef, decode,
+    extras, items, text, without_nulls,
 };
 use crate::limits::{MAX_PROGRAM_BYTES, MAX_TASKS};
 use crate::names::{CLUSTER_TEMPLATES, TEMPLATES};
@@ -136,7 +136,7 @@ impl TryFrom<Source> for Program {
     type Error = Invalid;
 
     fn try_from(source: Source) -> Result<Self, Invalid> {
-        let mut spec: Spec = decode("spec", &without_pod_fields(&source.spec))?;
+        let mut spec: Spec = decode("spec", &extras::split(&source.spec).typed)?;
         add_exit_hook(&mut spec.hooks, &spec.on_exit, "spec")?;
         let mut pending = Vec::new();
         for (scope, list) in source.libraries.iter().chain([(&String::new(), &source.spec["templates"])]) {
@@ -165,14 +165,6 @@ impl TryFrom<Source> for Program {
     }
 }
 
-fn without_pod_fields(json: &Value) -> Value {
-    let mut json = json.clone();
-    if let Some(fields) = json.as_object_mut() {
-        fields.retain(|name, _| !POD_FIELDS.contains(&name.as_str()));
-    }
-    json
-}
-
 fn with_defaults(defaults: &Object, template: &Value) -> Value {
     let is_group = template.get("steps").or(template.get("dag")).is_some();
     let mut defaults = defaults.clone();
@@ -198,7 +190,7 @@ fn compile(
     json: Value,
     pending: &mut Vec<(TemplateId, String, Value)>,
 ) -> Result<Template, Invalid> {
-    let decoded = decode(&field, &without_pod_fields(&json))?;
+    let decoded = decode(&field, &extras::split(&json).typed)?;
     if TEMPLATE_TYPES.iter().filter(|name| json.get(name).is_some()).count() != 1 {
         return Err(Invalid::new(field, format!("needs exactly one of {}", TEMPLATE_TYPES.join(", "))));
     }

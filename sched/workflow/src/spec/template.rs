@@ -284,6 +284,7 @@ pub enum ArtifactGcStrategy {
 pub enum RetryPolicy {
     Always,
     OnFailure,
+    #[serde(alias = "OnTransientError")]
     OnError,
 }
 

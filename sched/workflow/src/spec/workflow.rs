@@ -3,6 +3,7 @@
 use super::{
     Arguments, ArtifactGc, Hook, Metadata, Metrics, Object, RepositoryRef, RetryStrategy, Synchronization,
 };
+use gaggle_sched::controller::schedule::Schedule;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde::Deserialize;
 use serde_json::Value;
@@ -136,6 +137,19 @@ pub enum Concurrency {
 impl CronSpec {
     pub(crate) fn schedules(&self) -> impl Iterator<Item = &str> {
         self.schedule.iter().chain(&self.schedules).map(String::as_str).filter(|text| !text.is_empty())
+    }
+
+    /// A schedule may name its own time zone, as `CRON_TZ=Europe/Zurich 0 6 * * *`.
+    pub(crate) fn parse(&self, schedule: &str) -> Result<Schedule, String> {
+        let zoned =
+            ["CRON_TZ=", "TZ="].iter().find_map(|prefix| schedule.strip_prefix(prefix)?.split_once(' '));
+        match (zoned, self.zone()) {
+            (Some((own, _)), Some(zone)) if own != zone => {
+                Err(format!("'{own}' differs from the timezone '{zone}': remove one of them"))
+            }
+            (Some((own, rule)), _) => Schedule::parse(rule.trim(), Some(own)),
+            (None, zone) => Schedule::parse(schedule, zone),
+        }
     }
 
     pub(crate) fn zone(&self) -> Option<&str> {

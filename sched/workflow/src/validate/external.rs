@@ -53,16 +53,23 @@ impl Checker<'_> {
 
     fn upload(&self, field: &str, output: &Artifact, is_in_bucket: bool) -> Checked {
         let strategy = output.artifact_gc.strategy.or(self.program.spec.artifact_gc.strategy);
-        ensure(
-            strategy.is_none_or(|strategy| (strategy == ArtifactGcStrategy::Never) == is_in_bucket),
-            format!("{field}.artifactGC.strategy"),
-            match is_in_bucket {
-                true => {
-                    "gaggle deletes nothing from buckets: set Never, and use the bucket's lifecycle rules"
-                }
-                false => "Never is not supported in the blob store: write to a bucket or a volume",
-            },
-        )?;
+        let gc = format!("{field}.artifactGC.strategy");
+        match strategy {
+            Some(ArtifactGcStrategy::Never) => {
+                ensure(
+                    is_in_bucket,
+                    gc,
+                    "Never is not supported in the blob store: write to a bucket or a volume",
+                )?;
+            }
+            Some(_) if is_in_bucket => {
+                self.warn(
+                    gc,
+                    "has no effect: gaggle deletes nothing from buckets, so use their lifecycle rules",
+                );
+            }
+            _ => {}
+        }
         let is_zipped = is_in_bucket && output.archive.zip.is_some();
         ensure(!is_zipped, format!("{field}.archive.zip"), "is not supported in a bucket: use tar or none")
     }

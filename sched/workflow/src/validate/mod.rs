@@ -1,6 +1,7 @@
 //! Validation at submission. Each check reports the first problem, with its field.
 
 mod external;
+mod options;
 mod template;
 mod variables;
 
@@ -9,12 +10,13 @@ use crate::spec::{
     Arguments, CronSpec, Hook, Invalid, Program, Source, Spec, Template, TemplateId, decode, text,
 };
 use crate::time::parse_duration;
-use gaggle_sched::controller::schedule::Schedule;
 use gaggle_sched::state::Store;
 use serde_json::Value;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use variables::Visible;
+
+const MAX_WARNINGS: usize = 20;
 
 type Checked = Result<(), Invalid>;
 
@@ -61,18 +63,30 @@ impl<'a> Validation<'a> {
         )?;
         let checked = source
             .and_then(Program::try_from)
-            .and_then(|found| program(&found, usage).and_then(|()| check_types(&found)));
+            .and_then(|found| program(&found, usage).and_then(|_| check_types(&found)));
         if usage != Usage::Schedule {
             return checked;
         }
         cron(&decode("spec", &object["spec"])?)?;
-        checked.map_err(|Invalid { field, message }| {
-            Invalid::new(
-                field.strip_prefix("spec").map_or(field.clone(), |rest| format!("spec.workflowSpec{rest}")),
-                message,
-            )
-        })
+        checked.map_err(in_cron_workflow)
     }
+
+    /// What a valid object asks for in vain: fields without effect, and tags that stay as text.
+    pub fn warnings(self) -> Vec<String> {
+        let found = self.source.and_then(Program::try_from).and_then(|found| program(&found, self.usage));
+        let locate =
+            |warning| if self.usage == Usage::Schedule { in_cron_workflow(warning) } else { warning };
+        let mut warnings: Vec<_> = found.into_iter().flatten().map(|one| locate(one).to_string()).collect();
+        if warnings.len() > MAX_WARNINGS {
+            warnings[MAX_WARNINGS] = "further warnings are left out".into();
+        }
+        warnings
+    }
+}
+
+fn in_cron_workflow(Invalid { field, message }: Invalid) -> Invalid {
+    let field = field.strip_prefix("spec").map_or(field.clone(), |rest| format!("spec.workflowSpec{rest}"));
+    Invalid::new(field, message)
 }
 
 /// Checks only that some fields of a workflow's spec have the right types.
@@ -98,7 +112,7 @@ fn cron(spec: &CronSpec) -> Checked {
     ensure(spec.schedules().next().is_some(), "spec.schedules", "at least one schedule is required")?;
     literal("spec.timezone", spec.zone(), gaggle_sched::controller::schedule::zone)?;
     for schedule in spec.schedules() {
-        Schedule::parse(schedule, spec.zone()).map_err(|why| Invalid::new("spec.schedules", why))?;
+        spec.parse(schedule).map_err(|why| Invalid::new("spec.schedules", why))?;
     }
     expr::tags(&spec.when).try_for_each(|tag| literal("spec.when", tag.strip_prefix('='), expr::check))?;
     literal(
@@ -108,22 +122,27 @@ fn cron(spec: &CronSpec) -> Checked {
     )
 }
 
-pub(crate) fn program(program: &Program, usage: Usage) -> Checked {
+/// Returns the warnings of a valid program.
+pub(crate) fn program(program: &Program, usage: Usage) -> Result<Vec<Invalid>, Invalid> {
     if program.source.lacks_base {
-        return ensure(
-            usage != Usage::Run,
-            "spec.workflowTemplateRef",
-            "the template does not exist: create it first",
-        );
+        let why = "the template does not exist: create it first";
+        return ensure(usage != Usage::Run, "spec.workflowTemplateRef", why).map(|()| Vec::new());
     }
     let own = program.templates.keys().filter(|id| id.scope.is_empty());
-    let mut checker =
-        Checker { program, usage, seen: own.clone().collect(), pending: own.collect(), spent: Cell::new(0) };
+    let mut checker = Checker {
+        program,
+        usage,
+        seen: own.clone().collect(),
+        pending: own.collect(),
+        checked_defaults: BTreeSet::new(),
+        warnings: RefCell::default(),
+        spent: Cell::new(0),
+    };
     checker.spec()?;
     while let Some(id) = checker.pending.pop() {
         checker.template(id, &program.templates[id])?;
     }
-    Ok(())
+    Ok(checker.warnings.into_inner())
 }
 
 /// Visits the workflow's own templates, and those of others that it can reach.
@@ -132,10 +151,21 @@ struct Checker<'a> {
     usage: Usage,
     seen: BTreeSet<&'a TemplateId>,
     pending: Vec<&'a TemplateId>,
+    /// The fields of the inputs whose defaults some caller relies on.
+    checked_defaults: BTreeSet<String>,
+    warnings: RefCell<Vec<Invalid>>,
     spent: Cell<usize>,
 }
 
 impl<'a> Checker<'a> {
+    fn warn(&self, field: impl Into<String>, message: impl Into<String>) {
+        let warning = Invalid::new(field, message);
+        let mut warnings = self.warnings.borrow_mut();
+        if warnings.len() <= MAX_WARNINGS && !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+
     fn spec(&mut self) -> Checked {
         let (spec, is_library) = (&self.program.spec, self.usage == Usage::Library);
         template::names("spec.arguments", &spec.arguments)?;
@@ -143,8 +173,9 @@ impl<'a> Checker<'a> {
         external::metrics("spec", &spec.metrics)?;
         ensure(is_library || !spec.entrypoint.is_empty(), "spec.entrypoint", "is required")?;
         if !spec.entrypoint.is_empty() {
-            let entrypoint =
-                self.callee("spec.entrypoint", &TemplateId::default().callee(&spec.entrypoint, None))?;
+            let id = TemplateId::default().callee(&spec.entrypoint, None);
+            let entrypoint = self.callee("spec.entrypoint", &id)?;
+            self.defaults(&id, &spec.arguments)?;
             if !is_library {
                 template::arguments("spec.arguments", &spec.arguments, entrypoint)?;
             }
@@ -161,6 +192,7 @@ impl<'a> Checker<'a> {
             parse_duration,
         )?;
         template::retry_strategy("spec", spec.retry_strategy.as_ref())?;
+        self.options("spec", &self.program.source.spec)?;
         for (name, from) in &spec.workflow_metadata.labels_from {
             literal(format!("spec.workflowMetadata.labelsFrom.{name}"), Some(&from.expression), expr::check)?;
         }
@@ -218,10 +250,12 @@ impl<'a> Checker<'a> {
                 "is required",
             )?;
             literal(format!("{field}.expression"), hook.expression.as_deref(), expr::check)?;
-            let callee = self.callee(&field, &caller.callee(&hook.template, hook.template_ref.as_ref()))?;
+            let id = caller.callee(&hook.template, hook.template_ref.as_ref());
+            let callee = self.callee(&field, &id)?;
             self.sources(&format!("{field}.arguments"), &hook.arguments)?;
             let inherited = inherited
                 .filter(|_| hook.arguments.parameters.is_empty() && hook.arguments.artifacts.is_empty());
+            self.defaults(&id, inherited.unwrap_or(&hook.arguments))?;
             if inherited.is_none() || self.usage != Usage::Library {
                 template::arguments(
                     &format!("{field}.arguments"),

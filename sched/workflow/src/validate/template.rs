@@ -1,7 +1,7 @@
 //! Checks of one template and its tasks.
 
 use super::variables::Visible;
-use super::{Checked, Checker, ensure, literal};
+use super::{Checked, Checker, Usage, ensure, literal};
 use crate::engine::{container_order, format_number};
 use crate::expr::{self, Env};
 use crate::spec::{
@@ -36,6 +36,8 @@ impl Checker<'_> {
             )?;
             literal(format!("{field}.{name}"), value.as_deref(), parse_duration)?;
         }
+        self.options(field, &template.json)?;
+        self.container_set_retries(template)?;
         self.leaf(template)?;
         self.external(template)?;
         for target in template
@@ -60,12 +62,26 @@ impl Checker<'_> {
             tasks().any(|task| !task.depends.is_empty()) && tasks().any(|task| !task.dependencies.is_empty());
         ensure(!mixes, format!("{field}.dag.tasks"), "cannot use both depends and dependencies")?;
         tasks().try_for_each(|task| self.task(id, template, task))?;
-        self.tags(
-            field,
-            &template.json,
-            &["steps", "dag"],
-            &Visible { template: Some((id, template)), ..Visible::default() },
-        )
+        if self.usage == Usage::Library && id.scope.is_empty() {
+            self.defaults(id, &Arguments::default())?;
+        }
+        let visible = Visible { template: Some((id, template)), ..Visible::default() };
+        self.tags(&format!("{field}.inputs"), &template.json["inputs"], &["parameters"], &visible)?;
+        self.tags(field, &template.json, &["steps", "dag", "inputs"], &visible)
+    }
+
+    /// Checks the tags in those of the callee's defaults that the caller does not replace.
+    pub(super) fn defaults(&mut self, id: &TemplateId, given: &Arguments) -> Checked {
+        let Some(callee) = self.program.templates.get(id) else { return Ok(()) };
+        let visible = Visible { template: Some((id, callee)), ..Visible::default() };
+        let inputs = callee.inputs.parameters.iter().enumerate();
+        for (index, _) in inputs.filter(|(_, input)| given.parameter(&input.name).is_none()) {
+            let field = format!("{}.inputs.parameters[{index}]", callee.field);
+            if self.checked_defaults.insert(field.clone()) {
+                self.tags(&field, &callee.json["inputs"]["parameters"][index], &[], &visible)?;
+            }
+        }
+        Ok(())
     }
 
     fn leaf(&self, template: &Template) -> Checked {
@@ -129,10 +145,9 @@ impl Checker<'_> {
             "'onExit' is reserved",
         )?;
         let reference = if task.template_ref.is_some() { "templateRef" } else { "template" };
-        let callee = self.callee(
-            &format!("{field}.{reference}"),
-            &id.callee(&task.template, task.template_ref.as_ref()),
-        )?;
+        let callee_id = id.callee(&task.template, task.template_ref.as_ref());
+        let callee = self.callee(&format!("{field}.{reference}"), &callee_id)?;
+        self.defaults(&callee_id, &task.arguments)?;
         arguments(&format!("{field}.arguments"), &task.arguments, callee)?;
         self.sources(&format!("{field}.arguments"), &task.arguments)?;
         self.hooks(&field, id, &task.hooks, None)?;

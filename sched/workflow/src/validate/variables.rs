@@ -36,7 +36,13 @@ impl Checker<'_> {
         match json {
             Value::String(text) => expr::tags(text).try_for_each(|tag| match tag.strip_prefix('=') {
                 Some(source) => literal(field, Some(source), expr::check),
-                None => ensure(self.exists(tag, visible), field, format!("failed to resolve {{{{{tag}}}}}")),
+                None => {
+                    if stays_as_text(field, tag) || self.lacks_retries(tag, visible) {
+                        let tag = expr::clip(tag, 200);
+                        self.warn(field, format!("{{{{{tag}}}}} is not a variable here, and stays as text"));
+                    }
+                    ensure(self.exists(tag, visible), field, format!("failed to resolve {{{{{tag}}}}}"))
+                }
             }),
             Value::Array(items) => items
                 .iter()
@@ -49,6 +55,14 @@ impl Checker<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Steps and DAGs are left out: they pass these tags on to templates that may have a strategy.
+    fn lacks_retries(&self, tag: &str, visible: &Visible) -> bool {
+        (tag == "retries" || tag.starts_with("lastRetry."))
+            && self.usage != Usage::Library
+            && self.program.spec.retry_strategy.is_none()
+            && visible.template.is_some_and(|(_, own)| !own.is_group() && own.retry_strategy.is_none())
     }
 
     fn exists(&self, tag: &str, visible: &Visible) -> bool {
@@ -64,7 +78,7 @@ impl Checker<'_> {
             ["inputs", "artifacts", name] | ["inputs", "artifacts", name, "path"] => {
                 template.inputs.artifact(name).is_some()
             }
-            ["pod", "name"] => template.is_pod() || template.is_group(),
+            ["pod", "name"] => template.suspend.is_none(),
             ["inputs" | "pod", _, ..] => false,
             ["steps" | "tasks", name, ref field @ ..] => {
                 tag.starts_with(template.prefix())
@@ -129,4 +143,21 @@ impl Checker<'_> {
                 _ => false,
             })
     }
+}
+
+/// Whether the tag looks like a variable and is none. It may be misspelt, or belong to another tool.
+fn stays_as_text(field: &str, tag: &str) -> bool {
+    let is_name = tag.starts_with(|c: char| c.is_ascii_alphabetic())
+        && tag.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    let is_in_metric = field.contains(".metrics.prometheus[");
+    let is_known = match tag.split('.').collect::<Vec<_>>()[..] {
+        ["workflow" | "inputs" | "steps" | "tasks" | "pod", _, ..] | ["item", ..] => true,
+        ["node", "name"] | ["retries"] | ["lastRetry", "exitCode" | "status" | "duration" | "message"] => {
+            true
+        }
+        ["outputs", "parameters" | "artifacts", _, "path"] => true,
+        ["status" | "duration" | "exitCode"] | ["outputs" | "resourcesDuration", _, ..] => is_in_metric,
+        _ => false,
+    };
+    is_name && !is_known
 }

@@ -1,6 +1,6 @@
 //! A leader's store and controllers, and an agent that runs pods by a function.
 
-use gaggle_sched::controller::{Controller, Settings};
+use gaggle_sched::controller::{Controller, NoteKind, Settings};
 use gaggle_sched::state::{Expect, Key, Resource, Seen, Store, Write};
 use gaggle_workflow::names::{GROUP, NODE_NAME, WORKFLOWS};
 use gaggle_workflow::record::{NODES, Node, Records};
@@ -69,6 +69,8 @@ pub struct Cluster {
     /// The node name and the argument of each pod that ran to its end.
     pub ran: Vec<(String, String)>,
     pub most_pods: usize,
+    /// The messages of the warning Events.
+    pub warnings: Vec<String>,
     /// Pods with `fail` succeed.
     pub is_repaired: bool,
     controllers: Vec<Box<dyn Controller>>,
@@ -86,6 +88,7 @@ impl Cluster {
             now: START,
             ran: Vec::new(),
             most_pods: 0,
+            warnings: Vec::new(),
             is_repaired: false,
             controllers,
             seen: None,
@@ -194,6 +197,12 @@ impl Cluster {
             .map(|(index, key)| self.controllers[*index].reconcile(&self.store, key, &self.time()))
             .collect();
         for (key, plan) in due.iter().zip(plans) {
+            self.warnings.extend(
+                plan.events
+                    .iter()
+                    .filter(|note| note.kind == NoteKind::Warning)
+                    .map(|note| note.message.clone()),
+            );
             let mut txns = plan.writes.iter().chain(plan.apart.iter().map(|(txn, _)| txn));
             let wait = if txns.all(|txn| self.store.apply(txn).is_ok()) {
                 plan.requeue_after.map(|wait| wait.as_secs_f64().ceil() as i64)

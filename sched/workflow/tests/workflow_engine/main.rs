@@ -7,4 +7,6 @@ mod data_flow;
 mod expressions;
 mod external;
 mod faults;
+mod options;
 mod validation;
+mod values;

@@ -1,7 +1,8 @@
-//! Workflows that are refused at submission.
+//! Refusals and warnings at submission.
 
 use crate::cluster::{Cluster, validate, workflow, yaml};
 use gaggle_sched::state::Store;
+use gaggle_workflow::validate::Validation;
 
 #[test]
 fn a_refusal_names_the_field() {
@@ -19,14 +20,17 @@ fn a_refusal_names_the_field() {
         container: {image: '{{=1 +}}'} => .container.image: invalid expression
         container: {image: '{{=sprig.env(1)}}'} => .container.image: invalid expression 'sprig.env(1)': the function sprig.env
         container: {image: i}, timeout: soon => .timeout:
-        container: {image: i}, progress: 0/1 => .progress: this field is unknown or not supported
+        container: {image: i}, pendingTimeout: 1m => .pendingTimeout: this field is unknown or not supported
+        container: {image: i}, podDisruptionBudget: {} => .podDisruptionBudget: is only valid in the workflow's spec
+        container: {image: i}, retryStrategy: {affinity: {nodeAffinity: {}}} => .retryStrategy.affinity.nodeAffinity: this field is unknown
+        containerSet: {containers: [{name: a, image: i}], retryStrategy: {retries: many}} => .containerSet.retryStrategy.retries: must be
+        container: {image: i}, inputs: {parameters: [{name: a, value: '{{workflow.parameters.nope}}'}]} => .inputs.parameters[0].value: failed to resolve
         container: {image: i}, metrics: {prometheus: [{name: a-b}]} => .metrics.prometheus[0].name: 'a-b' must be
         container: {image: i}, metrics: {prometheus: [{name: a, help: h}]} => .metrics.prometheus[0]: needs exactly one
         container: {image: i}, outputs: {artifacts: [{name: a, path: /a, gcs: {bucket: b, key: k}}]} => .outputs.artifacts[0].gcs.serviceAccountKeySecret: is required
         container: {image: i}, inputs: {artifacts: [{name: a, path: /a, s3: {bucket: b, key: k}}]} => .inputs.artifacts[0].s3.endpoint: is required
         container: {image: i}, inputs: {artifacts: [{name: a, path: /a, s3: {endpoint: e, bucket: b, key: k, useSDKCreds: true}}]} => .inputs.artifacts[0].s3.useSDKCreds: a node's own
         container: {image: i}, inputs: {artifacts: [{name: a, path: /a, s3: {key: k, roleARN: r}}]} => .inputs.artifacts[0].s3.roleARN: this field is unknown
-        container: {image: i}, outputs: {artifacts: [{name: a, path: /a, s3: {endpoint: e, bucket: b, key: k}, artifactGC: {strategy: OnWorkflowDeletion}}]} => .outputs.artifacts[0].artifactGC.strategy: gaggle deletes nothing
         container: {image: i}, outputs: {artifacts: [{name: a, path: /a, artifactGC: {strategy: Never}}]} => .outputs.artifacts[0].artifactGC.strategy: Never is not
         data: {source: {artifactPaths: {s3: {key: k}}}} => .data.source.artifactPaths: needs a bucket
         container: {image: i}, suspend: {} => : needs exactly one of
@@ -37,6 +41,45 @@ fn a_refusal_names_the_field() {
                 .unwrap_err();
         assert!(error.starts_with(&format!("spec.templates[0]{expected}")), "{error}");
     }
+}
+
+fn warnings(workflow: &serde_json::Value) -> Vec<String> {
+    validate(&Store::default(), workflow).unwrap();
+    Validation::new(&Store::default(), workflow).warnings()
+}
+
+#[test]
+fn what_changes_no_result_is_accepted_with_a_warning() {
+    let cases = "
+        container: {image: i}, progress: 0/1 => .progress: has no effect
+        container: {image: i}, executor: {serviceAccountName: s} => .executor: has no effect
+        container: {image: i}, retryStrategy: {retryPolicy: OnTransientError} => .retryStrategy.retryPolicy: OnTransientError acts as
+        containerSet: {containers: [{name: a, image: i}], retryStrategy: {retries: 1, duration: 1s}} => .containerSet.retryStrategy.duration: has no effect
+        container: {image: i}, outputs: {artifacts: [{name: a, path: /a, s3: {endpoint: e, bucket: b, key: k}, artifactGC: {strategy: OnWorkflowDeletion}}]} => .outputs.artifacts[0].artifactGC.strategy: has no effect
+        container: {image: i}, outputs: {artifacts: [{name: a, path: /a, artifactGC: {serviceAccountName: s}}]} => .outputs.artifacts[0].artifactGC.serviceAccountName: has no effect
+        container: {image: i}, outputs: {artifacts: [{name: a, path: /a, s3: {endpoint: e, bucket: b, key: k, createBucketIfNotPresent: {}}}]} => .outputs.artifacts[0].s3.createBucketIfNotPresent: has no effect
+        container: {image: i, args: ['{{input.parameters.x}}']} => .container.args[0]: {{input.parameters.x}} is not a variable
+        container: {image: i, args: ['{{outputs.parameters.x}}']} => .container.args[0]: {{outputs.parameters.x}} is not a variable
+        container: {image: i, args: ['{{ retries }}']} => .container.args[0]: {{retries}} is not a variable";
+    for (template, expected) in cases.trim().lines().map(|line| line.split_once(" => ").unwrap()) {
+        let found = warnings(&workflow(&format!("templates: [{{name: main, {template}}}]")));
+        assert!(
+            found.len() == 1 && found[0].starts_with(&format!("spec.templates[0]{expected}")),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn variables_and_other_tools_syntax_get_no_warning() {
+    let spec = "
+        templates:
+        - {name: main, steps: [[{name: a, RUN({{retries}} {{item}}), withItems: [{executor: x}]}]]}
+        - name: other
+          retryStrategy: {limit: 1}
+          container: {image: i, args: ['{{lastRetry.exitCode}} {{node.name}} {{ .Id }} {{json .}}']}
+          metrics: {prometheus: [{name: m, help: h, when: '{{status}} == Failed', gauge: {value: '{{duration}}'}}]}";
+    assert_eq!(warnings(&workflow(spec)), [""; 0]);
 }
 
 #[test]

@@ -9,8 +9,7 @@ use axum::routing::get;
 use gaggle_base::storage::PodStorage;
 use gaggle_sched::state::{Key, View};
 use gaggle_workflow::names::WORKFLOWS;
-use gaggle_workflow::record::{CONSTANTS, Records};
-use gaggle_workflow::spec::Program;
+use gaggle_workflow::record::Records;
 use gaggle_workflow::task::artifact_file;
 use std::sync::Arc;
 
@@ -43,8 +42,7 @@ fn archive_of(records: Records, blob: &str) -> Option<&'static str> {
         nodes.iter().flat_map(|node| node.outputs.artifacts.iter().map(move |output| (node, output)));
     let mut outputs = outputs.filter(|(_, output)| output.blob.as_deref() == Some(blob)).peekable();
     outputs.peek()?;
-    let program = records.owned(CONSTANTS).find(|(key, _)| key.name.ends_with(".program"));
-    let program = program.and_then(|(_, program)| program.typed::<Program>());
+    let program = records.program();
     let is_plain = outputs.any(|(node, output)| {
         let template = program.as_ref().and_then(|program| program.templates.get(&node.template));
         let mut declared = template.into_iter().flat_map(|template| &template.outputs.artifacts);

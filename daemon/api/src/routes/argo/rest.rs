@@ -143,7 +143,8 @@ async fn call(
             client.call("POST", &path, &overrides.apply(workflow_from(&from))?).await
         }
         ("PUT", "workflows", [name, "resubmit"]) => {
-            let workflow = workflow_from(&client.get(&named(name)).await?);
+            let is_memoized = remove(&mut body, "memoized").is_some_and(|memoized| memoized == true);
+            let workflow = submit::resubmission(&client.get(&named(name)).await?, is_memoized)?;
             client.call("POST", &path, &decode::<Overrides>(body)?.apply(workflow)?).await
         }
         ("PUT", "workflows", [name, verb]) => {

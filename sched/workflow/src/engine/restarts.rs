@@ -1,0 +1,90 @@
+//! What retries change in a pod: the nodes that it avoids, and the restarts of a container set.
+
+use super::variables::Scope;
+use super::{Outcome, Pass};
+use crate::record::Node;
+use crate::spec::retry::{avoids_failed_nodes, set_retries};
+use crate::spec::{Template, items, text};
+use gaggle_sched::state::Resource;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+pub const HOSTNAME: &str = "kubernetes.io/hostname";
+/// How many earlier attempts `retryStrategy.affinity` looks at.
+const REMEMBERED_ATTEMPTS: u32 = 100;
+
+impl Pass<'_> {
+    /// The hostname labels of the nodes on which this step has failed. Empty if no other node is ready, since
+    /// the pod would then wait for ever.
+    pub(super) fn hosts_to_avoid(&self, node: &Node) -> Vec<String> {
+        let failed = self.failed_hosts(node);
+        if failed.is_empty() {
+            return Vec::new();
+        }
+        let hosts = self.records.store.list(&Resource::fixed("nodes"), None);
+        let (tried, others): (Vec<_>, Vec<_>) = hosts.partition(|(key, _)| failed.contains(&key.name));
+        if !others.iter().any(|(_, host)| is_available(host.value())) {
+            return Vec::new();
+        }
+        tried.iter().filter_map(|(_, host)| host.label(HOSTNAME).map(Into::into)).collect()
+    }
+
+    /// The step may be an attempt itself, or part of an attempt of the steps or the DAG around it.
+    fn failed_hosts(&self, node: &Node) -> BTreeSet<String> {
+        let parent = |node: &Node| self.node(node.parent.as_deref()?);
+        let ancestors: Vec<_> = std::iter::successors(parent(node), |node| parent(node)).collect();
+        let mut hosts = BTreeSet::new();
+        for attempt in ancestors.iter().map(|ancestor| &**ancestor).chain([node]) {
+            let Some((number, retry)) = attempt.attempt.zip(attempt.parent.as_ref()) else { continue };
+            if number == 0 || !self.has_affinity(attempt) {
+                continue;
+            }
+            let below = node.path.strip_prefix(&attempt.path).unwrap_or_default();
+            let earlier = (number.saturating_sub(REMEMBERED_ATTEMPTS)..number)
+                .filter_map(|number| self.node(&format!("{retry}({number}){below}")));
+            hosts.extend(earlier.filter(|step| step.phase.is_failure()).filter_map(|step| step.host.clone()));
+        }
+        hosts
+    }
+
+    fn has_affinity(&self, attempt: &Node) -> bool {
+        let own = self.program.templates.get(&attempt.template).filter(|own| own.retry_strategy.is_some());
+        avoids_failed_nodes("", own.map_or(&self.program.source.spec, |own| &own.json)) == Ok(true)
+    }
+
+    /// How often each container of a set may be restarted.
+    pub(super) fn restart_limit(&self, node: &Node, template: &Template) -> Outcome<u64> {
+        let Some(retries) = set_retries(template).map_err(|invalid| invalid.to_string())?.retries else {
+            return Ok(0);
+        };
+        let limit =
+            self.env(Scope::of(node)).integer("containerSet.retryStrategy.retries", Some(&retries))?;
+        Ok(limit.unwrap_or(0))
+    }
+}
+
+fn is_available(host: &Value) -> bool {
+    let mut conditions = items(&host["status"]["conditions"]).iter();
+    host["spec"]["unschedulable"] != true
+        && conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+}
+
+/// The name and the last end of a container that has failed in the last attempt that `limit` allows.
+pub fn exhausted(pod: &Value, limit: u64) -> Option<(&str, &Value)> {
+    let is_sidecar = |name: &Value| {
+        let mut containers = items(&pod["spec"]["initContainers"]).iter();
+        containers.any(|container| container["name"] == *name && container["restartPolicy"] == "Always")
+    };
+    let lists = ["initContainerStatuses", "containerStatuses"].map(|list| items(&pod["status"][list]));
+    lists.into_iter().flatten().filter(|status| !is_sidecar(&status["name"])).find_map(|status| {
+        let restarts = status["restartCount"].as_u64()?;
+        let last = &status["lastState"]["terminated"];
+        let end = match &status["state"] {
+            _ if restarts > limit => last,
+            _ if restarts < limit => return None,
+            state if state["waiting"]["reason"] == "CrashLoopBackOff" => last,
+            state => &state["terminated"],
+        };
+        (end["exitCode"].as_i64()? != 0).then_some((text(&status["name"]), end))
+    })
+}
