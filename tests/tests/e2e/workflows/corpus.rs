@@ -16,8 +16,8 @@ const SECONDS_PER_CASE: u64 = 400;
 const DIFFERENT: &[(&str, &str)] = &[
     // Its name is indented into an annotation, so Kubernetes refuses the file too.
     ("k8s-jobs", "name or generateName is required"),
-    // A resource template has no pod.
-    ("k8s-patch-merge-pod", "failed to resolve {{pod.name}}"),
+    // It patches its own pod, and a resource template has none.
+    ("k8s-patch-merge-pod", "not found"),
     // Argo drops this misplaced field silently.
     ("TimeoutWithForbidden", "resources: this field is unknown"),
 ];

@@ -5,6 +5,7 @@ mod cloud;
 mod corpus;
 mod kills;
 mod lesson;
+mod options;
 mod stand_ins;
 
 use anyhow::{Context, Result, ensure};
@@ -164,7 +165,11 @@ fn workflows_run_and_survive_the_loss_of_the_leader() {
         bench.up()?;
         let dir = files(bench)?;
         let _servers = prepare(bench, &dir)?;
-        play(bench.desktop(3), &dir, &[BASICS, CONTROL, ARTIFACTS, REACH, QUOTA].concat())?;
+        play(
+            bench.desktop(3),
+            &dir,
+            &[BASICS, options::START, CONTROL, ARTIFACTS, REACH, options::END, QUOTA].concat(),
+        )?;
         only_the_lost_step_runs_again(bench, &dir)
     });
 }
