@@ -190,7 +190,7 @@ fn depths(workflow: &Value) -> HashMap<&str, usize> {
     let mut parents: HashMap<&str, usize> = HashMap::new();
     ids().flat_map(children).for_each(|child| *parents.entry(child).or_default() += 1);
     let mut ready: Vec<_> = ids().filter(|id| !parents.contains_key(id)).collect();
-    let mut depths = HashMap::new();
+    let mut depths: HashMap<&str, usize> = HashMap::new();
     while let Some(id) = ready.pop() {
         let below = *depths.entry(id).or_default() + 1;
         for child in children(id) {
