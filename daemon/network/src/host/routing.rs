@@ -91,10 +91,11 @@ impl Links {
         request.execute().await.map_err(failed)
     }
 
-    /// Whether the kernel would route a packet to this subnet as we have asked. No pod has its last address.
+    /// Whether the kernel would route a packet to this subnet as we have asked. Neither a pod nor the node has its
+    /// first address.
     pub async fn is_routed(&self, subnet: Ipv4Net) -> io::Result<bool> {
         let tunnel = RouteAttribute::Oif(index_of(TUNNEL)?);
-        let query = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(subnet.broadcast(), 32).build();
+        let query = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(subnet.network(), 32).build();
         let mut found = std::pin::pin!(self.0.route().get(query).execute());
         // A rule that prohibits the destination gives an error.
         Ok(matches!(found.try_next().await, Ok(Some(route)) if route.attributes.contains(&tunnel)))
