@@ -38,8 +38,18 @@ const RETRIES: usize = 8;
 pub struct Bucket(Arc<dyn ObjectStore>);
 
 impl Bucket {
+    /// As [`Self::with_client`], for a node without a pod network.
+    pub async fn open(location: &Location, view: &View, namespace: &str) -> io::Result<Self> {
+        Self::with_client(location, view, namespace, Client::new(Origin::Workflow(None)))
+    }
+
     /// Reads the location's Secrets from the namespace. Sends no request.
-    pub fn open(location: &Location, view: &View, namespace: &str, client: Client) -> io::Result<Self> {
+    pub fn with_client(
+        location: &Location,
+        view: &View,
+        namespace: &str,
+        client: Client,
+    ) -> io::Result<Self> {
         let secrets = Secrets { view, namespace };
         let name = word("bucket", location.bucket().unwrap_or_default(), "-._")?;
         let store = match location {

@@ -182,6 +182,25 @@ impl Client {
     }
 }
 
+/// [`Client::send`] for [`Origin::User`]. Not for a workflow's URL.
+pub async fn send(
+    method: &str,
+    url: &str,
+    headers: &[(String, String)],
+    content: String,
+) -> io::Result<axum::http::Response<ByteStream>> {
+    let response = Client::new(Origin::User).send(request(method, url, headers, content)?).await?;
+    let mut answer = axum::http::Response::new(());
+    *answer.status_mut() = response.status();
+    answer.headers_mut().clone_from(response.headers());
+    Ok(answer.map(|()| body(response)))
+}
+
+/// [`Client::download`] for [`Origin::User`]. Not for a workflow's URL.
+pub async fn download(url: &str, headers: &[(String, String)]) -> io::Result<ByteStream> {
+    Client::new(Origin::User).download(url, headers).await
+}
+
 /// A request from the fields of a manifest.
 pub fn request(
     method: &str,

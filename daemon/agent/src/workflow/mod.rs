@@ -37,7 +37,7 @@ impl Stores {
     }
 
     fn bucket(&self, location: &Location) -> io::Result<Bucket> {
-        Bucket::open(location, &self.view, &self.namespace, self.web.clone())
+        Bucket::with_client(location, &self.view, &self.namespace, self.web.clone())
     }
 }
 

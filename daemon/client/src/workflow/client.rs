@@ -111,7 +111,7 @@ impl Client {
         for source in sources {
             if source.starts_with("http://") || source.starts_with("https://") {
                 let fetched = async {
-                    let mut body = web::Client::new(web::Origin::User).download(source, &[]).await?;
+                    let mut body = web::download(source, &[]).await?;
                     web::read_beyond(&mut body, MAX_MANIFEST_BYTES as usize).await
                 };
                 let bytes = fetched.await.with_context(|| format!("cannot download {source}"))?;

@@ -75,6 +75,8 @@ const ARTIFACTS: &[Line] = &[
 ];
 
 const REACH: &[Line] = &[
+    // The address from which the daemon reaches isolated pods does not look like a VPN's route.
+    without("gaggle status", &["d3"], &["cut off by a routing rule"]),
     line("kubectl create namespace reach && ./argo submit -n reach reach.yaml", &[]),
     line(
         "kubectl get wf -n reach reach -o yaml",
