@@ -193,3 +193,23 @@ async fn a_log_has_each_pod_once_and_is_followed_until_the_workflow_ends() {
     assert_eq!(server.call("PATCH", &path, "application/merge-patch+json", patch).await.code, 200);
     assert_eq!([next().await, next().await], [Some(entry("last", "None")), None]);
 }
+
+#[tokio::test]
+async fn both_forms_of_a_memoized_resubmission_name_their_original() {
+    let server = Server::start().await;
+    server.workflow("default", json!({"name": "first"})).await;
+    server.set_status(&Key::new(WORKFLOWS, "default", "first"), json!({"phase": "Failed"}));
+    let request = Request::put("/api/v1/workflows/default/first/resubmit");
+    let request = request.header("authorization", format!("Bearer {TOKEN}"));
+    let response = server.argo().oneshot(request.body(Body::from(r#"{"memoized": true}"#)).unwrap()).await;
+    let by_rest: Value = serde_json::from_slice(&bytes(response.unwrap()).await).unwrap();
+
+    let as_argos_cli = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Workflow", "spec": by_rest["spec"],
+        "metadata": {"name": "second", "labels": by_rest["metadata"]["labels"]},
+        "status": {"nodes": {"second": {"phase": "Pending"}}}});
+    let by_cli = server.post(&collection("workflows", "default"), &as_argos_cli).await.json();
+    for created in [by_rest, by_cli] {
+        assert_eq!(created["metadata"]["annotations"]["gaggle.dev/memoized-from"], "first", "{created}");
+        assert_eq!(created["status"]["nodes"], Value::Null);
+    }
+}
