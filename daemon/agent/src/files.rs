@@ -6,6 +6,7 @@ pub mod nested;
 pub mod network;
 pub mod pins;
 mod sub_path;
+pub mod tree;
 
 pub use sub_path::find as find_sub_path;
 

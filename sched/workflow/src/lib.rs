@@ -8,6 +8,7 @@ pub mod action;
 mod controller;
 mod engine;
 pub mod expr;
+pub mod keys;
 pub mod limits;
 mod merge;
 pub mod metrics;

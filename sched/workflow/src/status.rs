@@ -44,9 +44,11 @@ pub(crate) fn is_applied(workflow: &Value, run: &Run) -> bool {
 
 fn values(values: &Values) -> Value {
     let artifact = |artifact: &Artifact| {
+        let git = artifact.url.as_deref().and_then(crate::spec::git::Git::in_url);
+        let url = artifact.url.as_ref().filter(|_| git.is_none());
         let entry = json!({
             "name": artifact.name, "path": artifact.path, "subPath": artifact.sub_path,
-            "s3": {"key": artifact.blob}, "raw": {"data": artifact.data}, "http": {"url": artifact.url},
+            "s3": {"key": artifact.blob}, "raw": {"data": artifact.data}, "http": {"url": url}, "git": git,
             "deleted": artifact.transient && artifact.blob.is_none() && artifact.bucket.is_none(),
         });
         artifact.bucket.iter().fold(entry, |entry, bucket| overlay(entry, &json!(bucket)))

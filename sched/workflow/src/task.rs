@@ -18,6 +18,10 @@ pub use gaggle_sched::storage::{TASK_ANNOTATION as ANNOTATION, artifact_file};
 pub const CONDITION: &str = "gaggle.dev/WorkflowOutputs";
 /// The emptyDir volume in which the agent places each input artifact under its name.
 pub const INPUTS_VOLUME: &str = "input-artifacts";
+/// The emptyDir volume in which an init container clones each Git input under its name.
+pub const GIT_VOLUME: &str = "git-artifacts";
+/// What follows a container's name in the name of the artifact that holds its log.
+pub(crate) const LOGS_SUFFIX: &str = "-logs";
 /// The container that outputs are read from.
 pub const MAIN: &str = "main";
 
@@ -26,7 +30,7 @@ pub const MAIN: &str = "main";
 pub struct PodTask {
     pub inputs: Vec<Artifact>,
     pub parameters: Vec<OutputFile>,
-    /// Each has a `path` to read and a `blob` or `bucket` to write.
+    /// Each has a `blob` or `bucket` to write, and a `path` to read unless it is one of the [logs](Self::logs).
     pub artifacts: Vec<Artifact>,
     /// Whether standard output is wanted.
     pub result: bool,
@@ -41,6 +45,12 @@ pub struct OutputFile {
 impl PodTask {
     pub fn of(pod: &Pod) -> Option<Self> {
         serde_json::from_str(pod.metadata.annotations.as_ref()?.get(ANNOTATION)?).ok()
+    }
+
+    /// The containers whose logs are to be stored, each with its artifact.
+    pub fn logs(&self) -> impl Iterator<Item = (&str, &Artifact)> {
+        let without_path = self.artifacts.iter().filter(|artifact| artifact.path.is_none());
+        without_path.filter_map(|artifact| Some((artifact.name.strip_suffix(LOGS_SUFFIX)?, artifact)))
     }
 
     pub fn has_outputs(&self) -> bool {

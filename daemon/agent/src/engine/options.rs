@@ -24,6 +24,8 @@ pub(crate) struct Options {
     pub recursive_read_only: Vec<(String, bool)>,
     /// Words before its command, also where that is the image's.
     pub command_prefix: Vec<String>,
+    /// The targets of bind mounts that are better copied into the container.
+    pub copies: Vec<String>,
 }
 
 impl Options {

@@ -13,6 +13,7 @@ use crate::files::pins;
 use crate::identity::PodId;
 use crate::spec::persistent::{Backing, Persistent};
 use crate::spec::{Source, SubPath, Volume};
+use crate::workflow::placement::Inputs;
 use fs_group::ChangePolicy;
 use gaggle_base::pods::PodRef;
 use gaggle_base::storage::PodStorage;
@@ -46,6 +47,8 @@ pub struct PodMounts {
     policy: ChangePolicy,
     /// The pod's namespace enforces Pod Security.
     is_confined: bool,
+    /// Its input artifacts, if it is a workflow's.
+    pub inputs: Inputs,
     /// Cancelled when the pod no longer needs its mounts.
     pub cancel: CancellationToken,
 }
@@ -59,7 +62,15 @@ impl PodMounts {
             _ => ChangePolicy::Always,
         };
         let is_confined = pod.is_some_and(|pod| Policy::enforced(store, &PodId::of(pod).namespace).is_some());
-        Self { mounter, volumes: volumes.map_err(|error| error.to_string()), policy, is_confined, cancel }
+        let inputs = pod.map(Inputs::of).unwrap_or_default();
+        Self {
+            mounter,
+            volumes: volumes.map_err(|error| error.to_string()),
+            policy,
+            is_confined,
+            inputs,
+            cancel,
+        }
     }
 
     /// Where the pod's sub-paths are [pinned](pins); `None` if it could mount any host path anyway.

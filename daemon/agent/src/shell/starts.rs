@@ -55,6 +55,7 @@ impl Hands {
             self.note(pod, PodNote::warning("FailedMount", why.clone())).await;
             return self.refused(pod, Some(name), CREATE_ERROR, why).await;
         }
+        let placement = mounts.inputs.place(&mut spec, &mut sub_paths);
         let mut pinned = Vec::new();
         for (index, sub_path) in sub_paths.into_iter().enumerate() {
             let volume = sub_path.volume.clone();
@@ -77,6 +78,14 @@ impl Hands {
                     format!("failed to prepare subPath for volumeMount \"{volume}\" of container \"{name}\"");
                 return self.refused(pod, Some(name), CONFIG_ERROR, why).await;
             }
+        }
+        match mounts.cancel.run_until_cancelled(placement.finish(&mut spec, &self.pod_dir(pod))).await {
+            Some(Ok(())) => {}
+            Some(Err(why)) => {
+                self.note(pod, PodNote::warning("FailedMount", why.clone())).await;
+                return self.refused(pod, Some(name), CREATE_ERROR, why).await;
+            }
+            None => return,
         }
         let all = spec.mounts.clone();
         let nested = tokio::task::spawn_blocking(move || files::nested::create(&all, &read_only)).await;

@@ -5,14 +5,14 @@ use super::{Report, Shell};
 use crate::identity::Role;
 use crate::monitor::Total;
 use crate::planner::{Action, Plan, PodNote};
-use crate::workflow::outputs::Container;
-use crate::workflow::{Stores, inputs};
+use crate::workflow::{Stores, inputs, outputs};
 use gaggle_base::storage::ArtifactError;
 use gaggle_base::web::{Client, Origin, Waiting};
 use gaggle_workflow::record::compact;
-use gaggle_workflow::task::{self, CONDITION, MAIN, PodTask};
+use gaggle_workflow::task::{self, CONDITION, PodTask};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -134,8 +134,14 @@ impl Shell {
         else {
             return;
         };
-        let main = entry.containers.values().filter(|observed| observed.role == Role::Container(MAIN.into()));
-        let main = main.max_by_key(|observed| observed.restart_count).map(|observed| observed.id.clone());
+        let mut containers: Vec<_> = entry.containers.values().collect();
+        containers.sort_by_key(|observed| observed.restart_count);
+        let named = containers.into_iter().filter_map(|observed| match &observed.role {
+            Role::Container(name) => Some((name.clone(), observed.id.clone())),
+            _ => None,
+        });
+        // A container's last run replaces the earlier ones.
+        let ids: BTreeMap<_, _> = named.collect();
         let (task, stores) = (entry.workflow.task.clone().unwrap_or_default(), self.stores(entry));
         let (engine, mounter, dir) = (linked.engine.clone(), self.inputs.mounter.clone(), self.pod_dir(uid));
         self.work_on_task(uid, async move {
@@ -144,11 +150,7 @@ impl Shell {
             if let Some(report) = kept.filter(|report| serde_json::from_str::<task::Report>(report).is_ok()) {
                 return Ok(TaskProgress::Reported(report));
             }
-            let id = main.ok_or_else(|| {
-                ArtifactError::Failed(format!("the pod has no container {MAIN} to read outputs from"))
-            })?;
-            let outputs =
-                Container::open(&*engine, &id, &mounter.dir).await?.collect(&task, &stores, &dir).await?;
+            let outputs = outputs::collect(&*engine, &ids, &task, &stores, &mounter.dir, &dir).await?;
             let report = compact(&task::Report { outputs, error: None }).to_string();
             tokio::fs::write(file, &report).await?;
             Ok(TaskProgress::Reported(report))

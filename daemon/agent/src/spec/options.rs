@@ -69,5 +69,6 @@ pub(super) fn options(
         memory_group: memory_group(context.pod),
         recursive_read_only: recursive_read_only.collect(),
         command_prefix: Vec::new(),
+        copies: Vec::new(),
     })
 }

@@ -1,14 +1,15 @@
 //! Fills the volume of a pod's input artifacts. The volume appears only when it is complete.
 
-use super::{Stores, about, buckets, save};
+use super::{Stores, about, buckets, keyed, resolve, save};
 use crate::spec::VOLUMES;
 use flate2::read::MultiGzDecoder;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use gaggle_base::storage::ArtifactError;
 use gaggle_base::unpack::{room, unpack};
 use gaggle_base::web::through_outages;
+use gaggle_workflow::keys::key_of;
 use gaggle_workflow::record::Artifact;
-use gaggle_workflow::task::{INPUTS_VOLUME, artifact_file};
+use gaggle_workflow::task::INPUTS_VOLUME;
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -45,22 +46,20 @@ pub async fn stage(inputs: &[Artifact], stores: &Stores, pod_dir: &Path) -> Resu
 
 async fn fetch(input: &Artifact, stores: &Stores, to: &Path) -> Result<(), ArtifactError> {
     let left = room(to.parent().unwrap_or(to))?;
-    let content = match input {
-        Artifact { blob: Some(blob), .. } => {
-            let content = stores.blobs()?.read_artifact(&artifact_file(&stores.namespace, blob))?;
-            // The nodes that hold a blob may be switched off for now.
-            content.map_err(|error| io::Error::other(ArtifactError::Unavailable(error.to_string()))).boxed()
-        }
+    let saved = match input {
+        _ if key_of(input).is_some() => return keyed::assemble(input, stores, to).await,
+        Artifact { blob: Some(blob), .. } => return stores.save_blob(blob, to).await,
         Artifact { bucket: Some(location), .. } => return Ok(buckets::download(location, stores, to).await?),
-        Artifact { data: Some(data), .. } => stream::iter([Ok(data.clone().into_bytes())]).boxed(),
+        Artifact { data: Some(data), .. } => {
+            save(stream::iter([Ok(data.clone().into_bytes())]).boxed(), to, left).await
+        }
         Artifact { url: Some(url), .. } => {
             let download = || async { save(stores.web.download(url, &input.headers).await?, to, left).await };
-            return Ok(through_outages(&stores.waiting, download).await.map(drop)?);
+            through_outages(&stores.waiting, download).await
         }
         _ => return Err(ArtifactError::NotFound),
     };
-    let saved = save(content, to, left).await.map(drop);
-    saved.map_err(|error| error.downcast().unwrap_or_else(ArtifactError::from))
+    Ok(saved.map(drop)?)
 }
 
 /// Unpacks what was fetched if it is an archive, and moves the wanted part into `ready`.
@@ -71,7 +70,9 @@ fn place(input: &Artifact, file: &Path, ready: &Path) -> io::Result<()> {
     }
     let file = file.canonicalize()?;
     let (dir, mut header) = (file.with_extension("d"), [0; 512]);
-    let root = if input.blob.is_some() {
+    let root = if key_of(input).is_some() {
+        file.clone()
+    } else if input.blob.is_some() {
         unpack(BufReader::new(File::open(&file)?), &dir)?
     } else if !input.plain
         && file.is_file()
@@ -82,15 +83,8 @@ fn place(input: &Artifact, file: &Path, ready: &Path) -> io::Result<()> {
     } else {
         file.clone()
     };
-    let wanted = input
-        .sub_path
-        .as_ref()
-        .map_or(root.clone(), |below| root.join(below.trim_matches('/')))
-        .canonicalize()?;
-    if !wanted.starts_with(&dir) && !wanted.starts_with(&file) {
-        // The same answer whether or not the path exists on this machine.
-        return Err(io::ErrorKind::NotFound.into());
-    }
+    let bound = if root == file { &file } else { &dir };
+    let wanted = resolve(&root, input.sub_path.as_deref().unwrap_or_default(), bound)?;
     let target = ready.join(&input.name);
     fs::rename(wanted, &target)?;
     set_modes(input, &target)

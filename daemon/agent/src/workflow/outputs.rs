@@ -1,6 +1,6 @@
 //! Reads outputs from a stopped container through the engine. No path is ever opened on the host.
 
-use super::{Stores, about, buckets};
+use super::{Stores, about, buckets, logs};
 use crate::engine::Engine;
 use crate::files::pins::{self, Pin};
 use crate::mounts::nfs;
@@ -9,8 +9,9 @@ use gaggle_base::pods::ByteStream;
 use gaggle_base::storage::ArtifactError;
 use gaggle_base::web::read_beyond;
 use gaggle_workflow::limits::{MAX_OUTPUT_BYTES, MAX_VALUE_BYTES};
-use gaggle_workflow::record::Values;
-use gaggle_workflow::task::{PodTask, artifact_file};
+use gaggle_workflow::record::{Artifact, Values};
+use gaggle_workflow::task::{MAIN, PodTask, artifact_file};
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -18,7 +19,54 @@ const MAX_LINKS: usize = 8;
 /// Enough for a tar entry's headers.
 const HEADER_BYTES: usize = 32 << 10;
 
-pub struct Container<'a> {
+/// Reads and stores what a task asks for. `ids` has the engine's id of each container, by name.
+pub async fn collect(
+    engine: &dyn Engine,
+    ids: &BTreeMap<String, String>,
+    task: &PodTask,
+    stores: &Stores,
+    agent_dir: &Path,
+    pod_dir: &Path,
+) -> Result<Values, ArtifactError> {
+    let mut outputs = Values::default();
+    if task.result || !task.parameters.is_empty() || task.artifacts.len() > task.logs().count() {
+        let missing =
+            || ArtifactError::Failed(format!("the pod has no container {MAIN} to read outputs from"));
+        let main = Container::open(engine, ids.get(MAIN).ok_or_else(missing)?, agent_dir).await?;
+        outputs = main.collect(task, stores, pod_dir).await?;
+    }
+    for (container, artifact) in Vec::from_iter(task.logs()) {
+        let Some(id) = ids.get(container) else { continue };
+        let archive = logs::archive(engine, id, container, pod_dir).await;
+        outputs.artifacts.extend(store(artifact, archive, stores, pod_dir).await?);
+    }
+    Ok(outputs)
+}
+
+/// Stores an output's tar archive. `None` if the output does not exist.
+async fn store(
+    artifact: &Artifact,
+    archive: Result<ByteStream, ArtifactError>,
+    stores: &Stores,
+    pod_dir: &Path,
+) -> Result<Option<Artifact>, ArtifactError> {
+    let stored = async {
+        match (&artifact.bucket, &artifact.blob) {
+            (Some(location), _) => Ok(buckets::upload(artifact, location, stores, archive?, pod_dir).await?),
+            (_, Some(blob)) => {
+                stores.blobs()?.write_artifact(&artifact_file(&stores.namespace, blob), archive?).await
+            }
+            _ => Err(ArtifactError::NotFound),
+        }
+    };
+    match stored.await {
+        Ok(()) => Ok(Some(artifact.clone())),
+        Err(ArtifactError::NotFound) => Ok(None),
+        Err(error) => Err(about("outputs.artifacts", &artifact.name, error)),
+    }
+}
+
+struct Container<'a> {
     engine: &'a dyn Engine,
     id: &'a str,
     working_dir: PathBuf,
@@ -41,7 +89,7 @@ impl Drop for Container<'_> {
 }
 
 impl<'a> Container<'a> {
-    pub async fn open(engine: &'a dyn Engine, id: &'a str, agent_dir: &Path) -> Result<Self, ArtifactError> {
+    async fn open(engine: &'a dyn Engine, id: &'a str, agent_dir: &Path) -> Result<Self, ArtifactError> {
         let ((working_dir, mut detached), nfs_dir) = (engine.layout(id).await?, agent_dir.join(nfs::DIR));
         let (mounts, dir) = (detached.clone(), agent_dir.to_owned());
         let pin =
@@ -54,7 +102,7 @@ impl<'a> Container<'a> {
         Ok(Self { engine, id, working_dir: Path::new("/").join(working_dir), detached, nfs_dir, _pins })
     }
 
-    pub async fn collect(
+    async fn collect(
         &self,
         task: &PodTask,
         stores: &Stores,
@@ -62,7 +110,9 @@ impl<'a> Container<'a> {
     ) -> Result<Values, ArtifactError> {
         let mut outputs = Values::default();
         if task.result {
-            outputs.result = Some(self.result().await.map_err(|error| about("outputs", "result", error))?);
+            let result = logs::result(self.engine, self.id).await;
+            outputs.result =
+                Some(without_newline(&result.map_err(|error| about("outputs", "result", error))?));
         }
         for parameter in &task.parameters {
             match self.text(&parameter.path).await {
@@ -78,34 +128,10 @@ impl<'a> Container<'a> {
             }
         }
         for artifact in &task.artifacts {
-            let stored = async {
-                let archive = self.archive(artifact.path.as_ref().ok_or(ArtifactError::NotFound)?).await?;
-                match (&artifact.bucket, &artifact.blob) {
-                    (Some(location), _) => {
-                        Ok(buckets::upload(artifact, location, stores, archive, pod_dir).await?)
-                    }
-                    (_, Some(blob)) => {
-                        stores.blobs()?.write_artifact(&artifact_file(&stores.namespace, blob), archive).await
-                    }
-                    _ => Err(ArtifactError::NotFound),
-                }
-            };
-            match stored.await {
-                Ok(()) => outputs.artifacts.push(artifact.clone()),
-                Err(ArtifactError::NotFound) => {}
-                Err(error) => return Err(about("outputs.artifacts", &artifact.name, error)),
-            }
+            let Some(path) = &artifact.path else { continue };
+            outputs.artifacts.extend(store(artifact, self.archive(path).await, stores, pod_dir).await?);
         }
         Ok(outputs)
-    }
-
-    async fn result(&self) -> Result<String, ArtifactError> {
-        let (mut log, mut tail) = (self.engine.stdout(self.id), std::collections::VecDeque::new());
-        while let Some(part) = log.try_next().await? {
-            tail.extend(part);
-            tail.drain(..tail.len().saturating_sub(MAX_OUTPUT_BYTES));
-        }
-        Ok(without_newline(tail.make_contiguous()))
     }
 
     async fn text(&self, path: &str) -> Result<String, ArtifactError> {

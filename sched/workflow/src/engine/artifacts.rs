@@ -1,19 +1,22 @@
 //! Where an artifact is: in a bucket that it names, in the workflow's repository, or in the blob store.
 
 use super::{Outcome, Pass};
-use crate::ApiRules;
 use crate::expr::{Env, print};
 use crate::names::{CONFIG_MAPS, digest};
 use crate::record::{Artifact, Records, compact};
-use crate::spec::{self, ArtifactGcStrategy, Location, RepositoryRef, decode};
+use crate::spec::git::Git;
+use crate::spec::{self, ArtifactGcStrategy, Location, Program, Template, decode, logs};
+use crate::task::LOGS_SUFFIX;
+use crate::{ApiRules, keys};
 use gaggle_sched::state::Key;
 use serde_json::Value;
 
 const DEFAULT_REPOSITORY: &str = "workflows.argoproj.io/default-artifact-repository";
 const DEFAULT_KEY_FORMAT: &str = "{{workflow.name}}/{{pod.name}}";
 
-/// The bucket that `artifactRepositoryRef` names. Its key is the repository's `keyFormat`.
-pub fn repository(records: Records, rules: &dyn ApiRules, reference: &RepositoryRef) -> Outcome<Location> {
+/// Gives a program the settings that its `artifactRepositoryRef` names. The bucket's key is the `keyFormat`.
+pub fn add_repository(records: Records, rules: &dyn ApiRules, program: &mut Program) -> Outcome {
+    let Some(reference) = &program.spec.artifact_repository_ref else { return Ok(()) };
     let name = reference.config_map.as_deref().unwrap_or("artifact-repositories");
     let map = records.store.get(&Key::new(CONFIG_MAPS, &records.key.namespace, name));
     let map = map.ok_or_else(|| format!("there is no ConfigMap '{name}' in the workflow's namespace"))?;
@@ -23,13 +26,18 @@ pub fn repository(records: Records, rules: &dyn ApiRules, reference: &Repository
     let mut entry =
         rules.parse_yaml(text.ok_or_else(|| format!("the ConfigMap '{name}' has no key '{key}'"))?)?;
     let fields = entry.as_object_mut().ok_or_else(|| format!("{key}: needs s3 or gcs"))?;
-    if fields.remove("archiveLogs") == Some(true.into()) {
-        return Err(format!("{key}.archiveLogs: is not supported: a pod's log is kept as long as the pod"));
+    let archives_logs = fields.remove("archiveLogs").unwrap_or_default();
+    let archives_logs = decode(&format!("{key}.archiveLogs"), &archives_logs);
+    if archives_logs.map_err(|invalid| invalid.to_string()).map(Option::unwrap_or_default)? {
+        program.spec.archive_logs = true;
+        program.source.spec["archiveLogs"] = true.into();
     }
     let format = fields.values_mut().find_map(|bucket| bucket.as_object_mut()?.remove("keyFormat"));
     let location: Location = decode(key, &entry).map_err(|invalid| invalid.to_string())?;
     location.check(key, true).map_err(|invalid| invalid.to_string())?;
-    Ok(location.with_key(format.as_ref().and_then(Value::as_str).unwrap_or(DEFAULT_KEY_FORMAT).into()))
+    let format = format.as_ref().and_then(Value::as_str).unwrap_or(DEFAULT_KEY_FORMAT);
+    program.source.repository = Some(location.with_key(format.into()));
+    Ok(())
 }
 
 impl Pass<'_> {
@@ -40,7 +48,7 @@ impl Pass<'_> {
             _ if !own.is_key_only() => own,
             Some(repository) => repository.clone().with_key(own.key().into()),
             None => {
-                return Ok(Artifact { blob: Some(digest(&env.render(own.key())?)), ..Artifact::default() });
+                return Ok(Artifact { plain: declared.is_plain(), ..keys::blob_at(env.render(own.key())?) });
             }
         };
         Ok(Artifact {
@@ -85,6 +93,30 @@ impl Pass<'_> {
         })
     }
 
+    /// The outputs that hold the logs of a template's main containers, if it archives them.
+    pub(super) fn log_artifacts(
+        &self,
+        env: &Env,
+        template: &Template,
+        pod_uid: &str,
+    ) -> Outcome<Vec<Artifact>> {
+        if !logs::are_archived(&self.program.spec, template).map_err(|invalid| invalid.to_string())? {
+            return Ok(Vec::new());
+        }
+        let artifact = |container: &str| {
+            let mut declared = spec::Artifact {
+                name: format!("{container}{LOGS_SUFFIX}"),
+                path: Some(format!("{container}.log")),
+                // A container may never have started.
+                optional: true,
+                ..spec::Artifact::default()
+            };
+            declared.archive.none = Some(spec::Object::new());
+            Ok(Artifact { path: None, plain: true, ..self.output_artifact(env, &declared, pod_uid)? })
+        };
+        logs::containers(template).into_iter().map(artifact).collect()
+    }
+
     /// The artifact that an argument, an input or a group's output refers to.
     pub(super) fn artifact(&self, env: &Env, declared: &spec::Artifact) -> Outcome<Artifact> {
         let reference = match &declared.from_expression {
@@ -97,15 +129,15 @@ impl Pass<'_> {
             }
             None if !declared.has_source() => return Err("no artifact was supplied".into()),
             None => {
-                let headers = declared.http.iter().flat_map(|http| &http.headers);
+                let mut located = self.locate(env, declared)?;
+                for header in declared.http.iter().flat_map(|http| &http.headers) {
+                    located.headers.push((header.name.clone(), env.render(&header.value)?));
+                }
                 Artifact {
                     data: env.render_optional(declared.raw.as_ref().map(|raw| &*raw.data))?,
-                    url: env.render_optional(declared.http.as_ref().map(|http| &*http.url))?,
-                    headers: headers
-                        .map(|header| Ok((header.name.clone(), env.render(&header.value)?)))
-                        .collect::<Outcome<_>>()?,
+                    url: declared.http.as_ref().map(|http| render_url(env, &http.url)).transpose()?,
                     plain: declared.is_plain(),
-                    ..self.locate(env, declared)?
+                    ..located
                 }
             }
         };
@@ -128,4 +160,15 @@ impl Pass<'_> {
 
 fn render(env: &Env, location: &Location) -> Outcome<Location> {
     serde_json::from_value(env.render_json(&compact(location))?).map_err(|error| error.to_string())
+}
+
+fn render_url(env: &Env, url: &str) -> Outcome<String> {
+    if let Some(git) = Git::in_url(url) {
+        return Ok(Git::url(&env.render_json(&git)?));
+    }
+    let url = env.render(url)?;
+    match Git::in_url(&url) {
+        Some(_) => Err("the URL must begin with http:// or https://".into()),
+        None => Ok(url),
+    }
 }

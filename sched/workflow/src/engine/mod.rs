@@ -7,7 +7,9 @@
 mod artifacts;
 mod budget;
 mod call;
+mod git;
 mod groups;
+mod input_mounts;
 mod items;
 mod leaves;
 mod locks;

@@ -1,5 +1,6 @@
 //! Nodes that run as pods: creating the pod, and reading its status.
 
+use super::input_mounts::needs_current_agent;
 use super::restarts::{HOSTNAME, exhausted};
 use super::root::FORBIDDEN_WAIT;
 use super::{Outcome, Pass};
@@ -13,6 +14,7 @@ use gaggle_sched::claims::SHARED_VOLUMES_LABEL;
 use gaggle_sched::controller::{DISRUPTION_TARGET, qos_class};
 use gaggle_sched::scheduler::quantity;
 use gaggle_sched::state::{Key, Object};
+use gaggle_sched::storage::FEATURES_LABEL;
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, Pod};
 use serde_json::{Value, json};
 
@@ -92,6 +94,9 @@ impl Pass<'_> {
             draft.uploads = task.artifacts.into_iter().filter_map(|artifact| artifact.blob).collect();
             // During a rolling upgrade, nodes without a blob store lack this label, and do not know the task.
             require(&mut pod, SHARED_VOLUMES_LABEL, "Exists", None);
+        }
+        if needs_current_agent(&pod) {
+            require(&mut pod, FEATURES_LABEL, "Exists", None);
         }
         let avoided = self.hosts_to_avoid(node);
         if !avoided.is_empty() {

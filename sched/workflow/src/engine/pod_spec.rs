@@ -1,15 +1,15 @@
-//! The pod of a `container`, `script` or `containerSet` template. It has no helper containers.
+//! The pod of a `container`, `script` or `containerSet` template. Only Git inputs add a helper container.
 
 use super::variables::Scope;
-use super::{Outcome, Pass};
+use super::{Outcome, Pass, git, input_mounts};
 use crate::expr::Env;
 use crate::limits::MAX_VALUE_BYTES;
 use crate::names::{self, COMPLETED, FINALIZER, NODE_NAME};
-use crate::record::{Artifact, Node, compact};
+use crate::record::{Node, compact};
 use crate::spec::{
     ContainerSet, POD_FIELDS, Template, items, overlay, text, topological_order, without_nulls,
 };
-use crate::task::{ANNOTATION, INPUTS_VOLUME, MAIN, OutputFile, PodTask};
+use crate::task::{ANNOTATION, GIT_VOLUME, INPUTS_VOLUME, MAIN, OutputFile, PodTask};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -57,7 +57,13 @@ impl Pass<'_> {
 
     fn pod_task(&self, env: &Env, node: &Node, template: &Template, pod_uid: &str) -> Outcome<PodTask> {
         let mut task = PodTask {
-            inputs: node.inputs.artifacts.clone(),
+            inputs: node
+                .inputs
+                .artifacts
+                .iter()
+                .filter(|input| git::source(input).is_none())
+                .cloned()
+                .collect(),
             result: node.wants_result,
             ..PodTask::default()
         };
@@ -69,6 +75,7 @@ impl Pass<'_> {
         for declared in &template.outputs.artifacts {
             task.artifacts.push(self.output_artifact(env, declared, pod_uid)?);
         }
+        task.artifacts.extend(self.log_artifacts(env, template, pod_uid)?);
         Ok(task)
     }
 
@@ -88,13 +95,19 @@ impl Pass<'_> {
         let mains = main_containers(env, node, template)?;
         let mounts = mains.first().map_or(&[][..], |main| items(&main["volumeMounts"]));
         extend(&mut spec["containers"], mains.iter().cloned());
+        let clone = git::container(&node.inputs.artifacts, mains.first().unwrap_or(&Value::Null), &spec)?;
+        extend(&mut spec["initContainers"], clone);
         for (field, helpers) in
             [("initContainers", &template.init_containers), ("containers", &template.sidecars)]
         {
             for mut helper in helpers.iter().cloned() {
                 let mirrors = helper.remove("mirrorVolumeMounts") == Some(true.into());
                 let mut helper = env.render_json(&helper.into())?;
-                extend(&mut helper["volumeMounts"], mounts.iter().filter(|_| mirrors).cloned());
+                let shared = match mirrors {
+                    true => mounts.to_vec(),
+                    false => input_mounts::for_helper(mounts, items(&helper["volumeMounts"])),
+                };
+                extend(&mut helper["volumeMounts"], shared);
                 extend(&mut spec[field], [helper]);
             }
         }
@@ -121,6 +134,7 @@ impl Pass<'_> {
         let mut ours = vec![
             json!({"name": SCRIPT_VOLUME, "downwardAPI": {"items": [script]}}),
             json!({"name": INPUTS_VOLUME, "emptyDir": {}}),
+            json!({"name": GIT_VOLUME, "emptyDir": {}}),
         ];
         ours.extend(self.program.spec.volume_claim_templates.iter().map(|claim| {
             json!({"name": claim["metadata"]["name"], "persistentVolumeClaim": {"claimName": self.claim_name(claim)}})
@@ -171,9 +185,7 @@ fn main_containers(env: &Env, node: &Node, template: &Template) -> Outcome<Vec<V
                 [json!({"name": SCRIPT_VOLUME, "mountPath": SCRIPT_DIRECTORY})],
             );
         }
-        let mount =
-            |input: &Artifact| json!({"name": INPUTS_VOLUME, "mountPath": input.path, "subPath": input.name});
-        extend(&mut container["volumeMounts"], node.inputs.artifacts.iter().map(mount));
+        extend(&mut container["volumeMounts"], node.inputs.artifacts.iter().map(input_mounts::mount));
         containers.push(container);
     }
     Ok(containers)

@@ -1,6 +1,6 @@
 //! The workflow as a whole: its start, claims, entrypoint, daemons, exit handler and final phase.
 
-use super::artifacts::repository;
+use super::artifacts::add_repository;
 use super::resubmit::check_original;
 use super::variables::Scope;
 use super::{Outcome, Pass};
@@ -33,11 +33,7 @@ pub fn begin(records: Records, rules: &dyn ApiRules, now: Millis) -> Outcome<Beg
     let program = source.and_then(Program::try_from);
     let program = program.and_then(|program| Ok((validate::program(&program, Usage::Run)?, program)));
     let (warnings, mut program) = program.map_err(|invalid| format!("invalid spec: {invalid}"))?;
-    if let Some(reference) = &program.spec.artifact_repository_ref {
-        let found =
-            repository(records, rules, reference).map_err(|why| format!("artifactRepositoryRef: {why}"))?;
-        program.source.repository = Some(found);
-    }
+    add_repository(records, rules, &mut program).map_err(|why| format!("artifactRepositoryRef: {why}"))?;
     check_original(records)?;
     let run = Run { started: now, ..Run::default() };
     let none = Values::default();

@@ -2,15 +2,19 @@
 //!
 //! The structs are public and released, so a new field in one would break programs that build it.
 
-use super::POD_FIELDS;
+use super::{POD_FIELDS, git};
 use serde_json::Value;
 
 /// The field that holds it (empty in a spec or a template), and its name.
 type Place = (&'static str, &'static str);
 
 /// Fields that the engine carries out.
-const SUPPORTED: [Place; 3] =
-    [("", "podDisruptionBudget"), ("retryStrategy", "affinity"), ("containerSet", "retryStrategy")];
+const SUPPORTED: [Place; 4] = [
+    ("", "archiveLocation"),
+    ("", "podDisruptionBudget"),
+    ("retryStrategy", "affinity"),
+    ("containerSet", "retryStrategy"),
+];
 
 const NO_COLLECTOR: &str = "no pod collects artifacts";
 
@@ -47,6 +51,9 @@ pub fn split(json: &Value) -> Split {
 }
 
 fn remove(json: &mut Value, holder: &str, path: &str, ignored: &mut Vec<(String, &'static str)>) {
+    if holder == "artifacts" {
+        git::disguise(json);
+    }
     match json {
         Value::Array(items) => {
             for (index, item) in items.iter_mut().enumerate() {

@@ -14,7 +14,9 @@ macro_rules! schema {
 
 mod bucket;
 pub(crate) mod extras;
+pub(crate) mod git;
 mod graph;
+pub(crate) mod logs;
 mod metric;
 mod program;
 pub(crate) mod retry;

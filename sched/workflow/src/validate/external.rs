@@ -1,9 +1,11 @@
-//! Checks of what leaves the cluster: artifacts in buckets, `data` templates and metrics.
+//! Checks of what leaves the cluster: artifacts in buckets and Git, logs, `data` templates and metrics.
 
 use super::{Checked, Checker, Usage, ensure, literal};
 use crate::expr;
 use crate::metrics::NAMESPACE_LABEL;
-use crate::spec::{Arguments, Artifact, ArtifactGcStrategy, Metrics, Template};
+use crate::spec::git::{self, Git};
+use crate::spec::{Arguments, Artifact, ArtifactGcStrategy, Metrics, Template, decode, logs};
+use crate::task::LOGS_SUFFIX;
 use std::collections::BTreeSet;
 
 const MAX_METRICS: usize = 20;
@@ -13,8 +15,38 @@ impl Checker<'_> {
     pub(super) fn sources(&self, owner: &str, values: &Arguments) -> Checked {
         let mut artifacts = values.artifacts.iter().enumerate();
         artifacts.try_for_each(|(index, artifact)| {
-            location(&format!("{owner}.artifacts[{index}]"), artifact, false)
+            let field = format!("{owner}.artifacts[{index}]");
+            self.git(&format!("{field}.git"), artifact)?;
+            location(&field, artifact, false)
         })
+    }
+
+    fn git(&self, field: &str, artifact: &Artifact) -> Checked {
+        let Some(json) = artifact.http.as_ref().and_then(|http| Git::in_url(&http.url)) else {
+            return Ok(());
+        };
+        let git: Git = decode(field, &json)?;
+        ensure(!git.repo.is_empty(), format!("{field}.repo"), "is required")?;
+        literal(format!("{field}.repo"), Some(&git.repo), git::server)?;
+        let has_branch = !git.branch.is_empty();
+        ensure(has_branch || !git.single_branch, format!("{field}.branch"), "is required with singleBranch")?;
+        if has_branch && !git.single_branch {
+            self.warn(
+                format!("{field}.branch"),
+                "has no effect without singleBranch: set that, or use revision",
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether a template may have a log of this name among its outputs. A repository or a caller may ask for logs.
+    pub(super) fn may_be_log(&self, template: &Template, name: &str) -> bool {
+        let spec = &self.program.spec;
+        let may_archive = logs::are_archived(spec, template).unwrap_or(true)
+            || spec.artifact_repository_ref.is_some()
+            || self.usage == Usage::Library;
+        may_archive
+            && name.strip_suffix(LOGS_SUFFIX).is_some_and(|name| logs::containers(template).contains(&name))
     }
 
     pub(super) fn external(&self, template: &Template) -> Checked {
@@ -26,6 +58,12 @@ impl Checker<'_> {
             if let Some(is_in_bucket) = self.is_in_bucket(output).filter(|_| template.is_pod()) {
                 self.upload(&field, output, is_in_bucket)?;
             }
+        }
+        let log = Artifact::default();
+        if logs::are_archived(&self.program.spec, template)?
+            && let Some(is_in_bucket) = self.is_in_bucket(&log).filter(|_| template.is_pod())
+        {
+            self.upload("spec", &log, is_in_bucket)?;
         }
         if let Some(data) = &template.data {
             let (field, source) = (format!("{owner}.data.source.artifactPaths"), &data.source.artifact_paths);

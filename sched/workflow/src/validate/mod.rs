@@ -181,11 +181,8 @@ impl<'a> Checker<'a> {
             }
         }
         self.hooks("spec", &TemplateId::default(), &spec.hooks, Some(&spec.arguments))?;
-        ensure(
-            !spec.archive_logs,
-            "spec.archiveLogs",
-            "is not supported: a pod's log is kept as long as the pod",
-        )?;
+        let is_absent = self.program.source.spec.get("archiveLocation").is_none();
+        ensure(is_absent, "spec.archiveLocation", "is only valid in a template")?;
         literal(
             "spec.podGC.deleteDelayDuration",
             spec.pod_gc.delete_delay_duration.as_deref(),

@@ -239,7 +239,7 @@ pub fn arguments(owner: &str, given: &Arguments, callee: Option<&Template>) -> C
         ensure(
             artifact.has_source(),
             format!("{owner}.artifacts[{index}]"),
-            "needs one of from, fromExpression, raw, http, s3, gcs",
+            "needs one of from, fromExpression, raw, http, git, s3, gcs",
         )?;
     }
     let Some(Template { inputs, name, .. }) = callee else { return Ok(()) };
@@ -291,7 +291,7 @@ fn outputs(template: &Template) -> Checked {
             ensure(
                 output.http.is_none() && output.raw.is_none(),
                 &field,
-                "http and raw are only supported for inputs",
+                "http, git and raw are only supported for inputs",
             )?;
         } else {
             ensure(

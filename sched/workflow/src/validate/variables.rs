@@ -134,6 +134,7 @@ impl Checker<'_> {
                 ["outputs", "result"] => callee.is_pod() || callee.http.is_some() || callee.data.is_some(),
                 ["outputs", "parameters"] => task.is_loop(),
                 ["outputs", "parameters", name] => callee.outputs.parameter(name).is_some(),
+                ["outputs", "artifacts", name] if self.may_be_log(callee, name) => true,
                 ["outputs", "artifacts", name] => callee
                     .outputs
                     .artifacts

@@ -1,6 +1,8 @@
-//! Artifact repositories and metrics.
+//! Artifact repositories, Git inputs, archived logs and metrics.
 
-use crate::cluster::{Cluster, key, workflow, yaml};
+use crate::cluster::{Cluster, key, validate, workflow, yaml};
+use gaggle_sched::state::Store;
+use gaggle_sched::storage::FEATURES_LABEL;
 use gaggle_workflow::limits::MAX_SERIES;
 use gaggle_workflow::metrics::{Series, current};
 use serde_json::json;
@@ -79,4 +81,78 @@ fn new_series_replace_the_oldest_at_the_limit() {
     let all = series(&cluster, "m");
     assert_eq!(all.len(), MAX_SERIES);
     assert!(all.iter().any(|series| series.labels["node"].ends_with("(1009:1009)")));
+}
+
+#[test]
+fn a_repository_that_archives_logs_takes_those_of_all_main_containers() {
+    let map = yaml(
+        "{kind: ConfigMap, metadata: {name: artifact-repositories},
+          data: {lab: '{archiveLogs: true, s3: {endpoint: e, bucket: b, keyFormat: runs}}'}}",
+    );
+    let spec = "
+        artifactRepositoryRef: {key: lab}
+        templates:
+        - name: main
+          steps: [[{name: a, template: set}], [{name: b, template: read, arguments: {artifacts: [{name: i, from: '{{steps.a.outputs.artifacts.x-logs}}'}]}}]]
+        - {name: set, containerSet: {containers: [{name: x, image: i}, {name: z, image: i}]}}
+        - {name: read, archiveLocation: {archiveLogs: false}, inputs: {artifacts: [{name: i, path: /i}]}, container: {image: i}}";
+    let mut cluster = Cluster::with([map, workflow(spec)]);
+    cluster.finish("Succeeded");
+    assert_eq!(cluster.node("a")["outputs"]["artifacts"][1]["name"], "z-logs");
+    assert_eq!(cluster.node("b")["inputs"]["artifacts"][0]["s3"]["key"], "runs/x.log");
+    assert!(cluster.node("b")["outputs"]["artifacts"].is_null());
+}
+
+#[test]
+fn only_pods_that_an_old_agent_would_get_wrong_avoid_it() {
+    let mounts =
+        "container: {image: i, volumeMounts: [{name: v, mountPath: /v}]}, volumes: [{name: v, emptyDir: {}}]";
+    for (fields, avoids) in [
+        ("inputs: {artifacts: [{name: i, path: /vv, raw: {data: x}}]}", false),
+        ("inputs: {artifacts: [{name: i, path: /v/i, raw: {data: x}}]}", true),
+        ("inputs: {artifacts: [{name: i, path: /i, optional: true, s3: {key: k}}]}", true),
+        ("archiveLocation: {archiveLogs: true}", true),
+    ] {
+        let mut cluster =
+            Cluster::with([workflow(&format!("templates: [{{name: main, {mounts}, {fields}}}]"))]);
+        while cluster.open_pods().is_empty() {
+            assert!(cluster.round(), "{fields}");
+        }
+        let affinity = cluster.open_pods()[0].1["spec"]["affinity"].to_string();
+        assert_eq!(affinity.contains(FEATURES_LABEL), avoids, "{fields}");
+    }
+}
+
+#[test]
+fn what_git_inputs_and_archived_logs_lack_is_refused_by_name() {
+    let git = |fields: &str| format!("inputs: {{artifacts: [{{name: i, path: /i, git: {{{fields}}}}}]}}");
+    for (fields, said) in [
+        (git("repo: 'git@h:r'"), "inputs.artifacts[0].git.repo: must begin with https://"),
+        (
+            git("repo: 'https://h/r', sshPrivateKeySecret: {name: s, key: k}"),
+            "git.sshPrivateKeySecret: this field",
+        ),
+        (git("repo: 'https://h/r', singleBranch: true"), "git.branch: is required"),
+        (
+            "outputs: {artifacts: [{name: o, path: /o, git: {repo: 'https://h/r'}}]}".into(),
+            "only supported for inputs",
+        ),
+        ("archiveLocation: {s3: {key: k}}".into(), "templates[0].archiveLocation.s3: this field"),
+    ] {
+        let object = workflow(&format!("templates: [{{name: main, container: {{image: i}}, {fields}}}]"));
+        let error = validate(&Store::default(), &object).unwrap_err();
+        assert!(error.contains(said), "{error}");
+    }
+}
+
+#[test]
+fn a_parameter_cannot_make_git_read_other_files_or_secrets() {
+    for (source, value) in [("git: {repo", "file:///r"), ("http: {url", r#"git:{"repo": "https://h/r"}"#)] {
+        let mut cluster = Cluster::with([workflow(&format!(
+            "{{arguments: {{parameters: [{{name: p, value: '{value}'}}]}}, templates: [{{name: main, container: {{image: i}},
+              inputs: {{artifacts: [{{name: i, path: /i, {source}: '{{{{workflow.parameters.p}}}}'}}}}]}}}}]}}"
+        ))]);
+        cluster.finish("Error");
+        assert!(cluster.get("w")["status"]["message"].as_str().unwrap().contains("must begin with"));
+    }
 }

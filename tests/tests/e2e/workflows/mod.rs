@@ -3,6 +3,7 @@
 mod buckets;
 mod cloud;
 mod corpus;
+mod inputs;
 mod kills;
 mod lesson;
 mod options;
@@ -172,6 +173,7 @@ fn workflows_run_and_survive_the_loss_of_the_leader() {
             &dir,
             &[BASICS, options::START, CONTROL, ARTIFACTS, REACH, options::END, QUOTA].concat(),
         )?;
+        inputs::inputs_arrive(bench, &dir)?;
         only_the_lost_step_runs_again(bench, &dir)
     });
 }

@@ -52,7 +52,7 @@ impl Docker {
         self.set_groups(spec, options.strict_groups, &mut body).await?;
         self.prefix_command(spec, &options.command_prefix, &mut body).await?;
         let _reserved = self.assign_gpus(options.gpus, &mut body).await?;
-        self.create_from(&spec.name, self.under_parent(body)).await
+        self.create_with_copies(spec, &options.copies, self.under_parent(body)).await
     }
 
     async fn prefix_command(

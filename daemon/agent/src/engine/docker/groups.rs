@@ -74,6 +74,23 @@ impl Docker {
         Ok(())
     }
 
+    /// The numbers of the user and the group that a container runs as.
+    pub(super) async fn ids(&self, spec: &ContainerSpec) -> Result<(u64, u64), EngineError> {
+        let given = match &spec.user {
+            Some(user) => user.clone(),
+            None => self.image_user(&spec.image).await?,
+        };
+        let (user, group) = given.split_once(':').unwrap_or((&given, ""));
+        if user.is_empty() || user.parse::<u64>().is_ok() {
+            return Ok((user.parse().unwrap_or(0), group.parse().unwrap_or(0)));
+        }
+        let accounts = self.accounts(spec).await?;
+        let account = records(&accounts.passwd).find(|fields| fields[0] == user);
+        let number =
+            |index: usize| account.as_ref().and_then(|fields| fields[index].parse().ok()).unwrap_or(0);
+        Ok((number(2), group.parse().unwrap_or_else(|_| number(3))))
+    }
+
     async fn accounts(&self, spec: &ContainerSpec) -> Result<Arc<Accounts>, EngineError> {
         let image = self.image_details(&spec.image).await?.id;
         let cache = || self.accounts.lock().unwrap_or_else(PoisonError::into_inner);

@@ -3,6 +3,7 @@
 mod archives;
 mod cgroup;
 mod control;
+mod copies;
 mod create;
 mod freeze;
 mod gpus;

@@ -46,7 +46,8 @@ fn archive_of(records: Records, blob: &str) -> Option<&'static str> {
     let is_plain = outputs.any(|(node, output)| {
         let template = program.as_ref().and_then(|program| program.templates.get(&node.template));
         let mut declared = template.into_iter().flat_map(|template| &template.outputs.artifacts);
-        declared.any(|declared| declared.name == output.name && declared.archive.none.is_some())
+        output.plain
+            || declared.any(|declared| declared.name == output.name && declared.archive.none.is_some())
     });
     Some(if is_plain { NO_ARCHIVE } else { "tar" })
 }

@@ -1,0 +1,57 @@
+//! The `git` source of an artifact.
+//!
+//! The released artifact types have no field for it, so it travels in their URL, as JSON behind a prefix. An older
+//! release fails on that URL.
+
+use super::{SecretKey, Text};
+use serde_json::{Value, json};
+
+const PREFIX: &str = "git:{";
+
+schema! {
+    struct Git {
+        repo: String,
+        revision: Text,
+        /// 0 is the whole history.
+        depth: u32,
+        fetch: Vec<String>,
+        single_branch: bool,
+        branch: Text,
+        disable_submodules: bool,
+        username_secret: Option<SecretKey>,
+        password_secret: Option<SecretKey>,
+        #[serde(rename = "insecureSkipTLS")]
+        insecure_skip_tls: bool,
+    }
+}
+
+impl Git {
+    pub fn url(fields: &Value) -> String {
+        format!("git:{fields}")
+    }
+
+    /// The fields that [`Self::url`] put into a URL.
+    pub fn in_url(url: &str) -> Option<Value> {
+        serde_json::from_str(&format!("{{{}", url.strip_prefix(PREFIX)?)).ok()
+    }
+}
+
+/// Turns an artifact's `git` field into an `http` field. Anything else is left for decoding to refuse.
+pub fn disguise(artifact: &mut Value) {
+    if artifact["git"].is_object()
+        && artifact.get("http").is_none()
+        && let Some(git) = artifact.as_object_mut().and_then(|fields| fields.remove("git"))
+    {
+        artifact["http"] = json!({"url": Git::url(&git)});
+    }
+}
+
+/// The scheme and authority of a repository's URL.
+pub fn server(repo: &str) -> Result<String, String> {
+    match repo.split_once("://") {
+        Some((scheme @ ("https" | "http" | "git"), rest)) => {
+            Ok(format!("{scheme}://{}", rest.split('/').next().unwrap_or_default()))
+        }
+        _ => Err("must begin with https://, http:// or git://. SSH is not supported: use HTTPS with passwordSecret".into()),
+    }
+}

@@ -1,0 +1,27 @@
+//! `archiveLogs`: which containers' logs become output artifacts. A template's setting is read from the JSON.
+
+use super::{Invalid, Spec, Template, decode};
+use crate::task::{LOGS_SUFFIX, MAIN};
+
+schema! {
+    struct ArchiveLocation {
+        archive_logs: Option<bool>,
+    }
+}
+
+/// The template's setting, or else the workflow's.
+pub fn are_archived(spec: &Spec, template: &Template) -> Result<bool, Invalid> {
+    let field = format!("{}.archiveLocation", template.field);
+    let own: Option<ArchiveLocation> = decode(&field, &template.json["archiveLocation"])?;
+    Ok(own.and_then(|own| own.archive_logs).unwrap_or(spec.archive_logs))
+}
+
+/// A template's main containers, without those whose log has the name of a declared output.
+pub fn containers(template: &Template) -> Vec<&str> {
+    let mut names = match &template.container_set {
+        Some(set) => set.containers.iter().filter_map(|container| container.get("name")?.as_str()).collect(),
+        None => Vec::from_iter(template.is_pod().then_some(MAIN)),
+    };
+    names.retain(|name| template.outputs.artifact(&format!("{name}{LOGS_SUFFIX}")).is_none());
+    names
+}
