@@ -1,194 +1,142 @@
-//! Evaluation of parsed expressions. Every value that is produced is charged by its size.
+//! Evaluation of parsed expressions.
+//!
+//! Every value that is produced is charged by its size. That pays for all work that is linear in it; a function
+//! that does more charges for the rest before it starts.
 
-use super::functions::{DURATION, PREDICATES, TIME};
-use super::parser::{Expr, Operator};
-use super::{Env, STEP_COST, clip, print};
-use serde_json::{Value, json};
-use std::cmp::Ordering;
+use super::Env;
+use super::ast::{Expr, Link, Statement};
+use super::error::{Error, Result};
+use super::operators::{self, Operator};
+use super::value::{List, Map, Value};
+use super::variables::Form;
+use crate::limits::MAX_EXPRESSION_DEPTH;
+use std::cell::{Cell, RefCell};
 
-pub type Evaluated = Result<Value, String>;
+/// Pipes and methods make a tree deeper than its source is nested.
+const MAX_RECURSION: usize = 4 * MAX_EXPRESSION_DEPTH;
 
-const REGEX_BYTES: usize = 256 << 10;
-/// No variable's name has more parts.
-const NAME_PARTS: usize = 8;
+pub struct Evaluator<'a> {
+    pub env: &'a Env<'a>,
+    locals: RefCell<Vec<Value>>,
+    depth: Cell<usize>,
+}
 
-impl Env<'_> {
-    pub(super) fn eval(&self, expr: &Expr, current: &Value) -> Evaluated {
-        let eval = |expr| self.eval(expr, current);
-        let all =
-            |exprs: &[Expr]| exprs.iter().map(|expr| self.eval(expr, current)).collect::<Result<Vec<_>, _>>();
-        let value = match expr {
-            Expr::Literal(value) => Ok(value.clone()),
-            Expr::Variable(name) => Ok(self.variable(name, &[])),
-            Expr::Current => Ok(current.clone()),
-            Expr::List(items) => all(items).map(Value::Array),
-            Expr::Map(entries) => {
-                entries.iter().map(|(key, value)| Ok((key.clone(), eval(value)?))).collect()
-            }
-            Expr::Not(operand) => Ok((!boolean(&eval(operand)?)?).into()),
-            Expr::Chain(first, rest) => rest
-                .iter()
-                .try_fold(eval(first)?, |left, (operator, right)| self.link(left, operator, right, current)),
-            Expr::Conditional(parts) => eval(&parts[if boolean(&eval(&parts[0])?)? { 1 } else { 2 }]),
-            Expr::Members(base, keys) => match &**base {
-                Expr::Variable(name) => Ok(self.variable(name, &all(keys)?)),
-                base => Ok(all(keys)?.iter().fold(&eval(base)?, member).clone()),
-            },
-            Expr::Call(name, arguments) => match arguments.as_slice() {
-                [list, body] if PREDICATES.contains(&name.as_str()) => {
-                    self.predicate(name, eval(list)?, body)
-                }
-                _ => self.call(name, &all(arguments)?),
-            },
-        }?;
-        self.charge(size(&value))?;
+impl<'a> Evaluator<'a> {
+    pub fn new(env: &'a Env<'a>) -> Self {
+        Self { env, locals: RefCell::default(), depth: Cell::new(0) }
+    }
+
+    pub fn eval(&self, expr: &Expr) -> Result<Value> {
+        self.eval_as(expr, Form::Whole)
+    }
+
+    pub fn eval_as(&self, expr: &Expr, form: Form) -> Result<Value> {
+        if self.depth.replace(self.depth.get() + 1) >= MAX_RECURSION {
+            return Err(Error::TooDeep);
+        }
+        let value = self.compute(expr, form)?;
+        self.depth.set(self.depth.get() - 1);
+        self.env.spend(value.size()?)?;
         Ok(value)
     }
 
-    /// Looks up the longest dotted name that exists, and takes the remaining keys from its value.
-    fn variable(&self, root: &str, keys: &[Value]) -> Value {
-        let found = (0..=keys.len().min(NAME_PARTS)).rev().find_map(|length| {
-            let name = keys[..length].iter().fold(root.to_owned(), |name, key| name + "." + &print(key));
-            let value = (self.lookup)(&name)?;
-            self.spent.set(self.spent.get() + size(&value));
-            Some(keys[length..].iter().fold(&value, member).clone())
-        });
-        found.unwrap_or_default()
+    /// Evaluates a predicate with its `#` names bound.
+    pub fn eval_with(&self, expr: &Expr, bound: impl IntoIterator<Item = Value>) -> Result<Value> {
+        let outer = self.locals.borrow().len();
+        self.locals.borrow_mut().extend(bound);
+        let value = self.eval(expr);
+        self.locals.borrow_mut().truncate(outer);
+        value
     }
 
-    fn link(&self, left: Value, operator: &Operator, right: &Expr, current: &Value) -> Evaluated {
-        let right = || self.eval(right, current);
-        let value = match operator.name {
-            "||" | "or" => (boolean(&left)? || boolean(&right()?)?).into(),
-            "&&" | "and" => (boolean(&left)? && boolean(&right()?)?).into(),
-            "??" if left.is_null() => right()?,
-            "??" => left,
-            name => self.operate(name, &left, &right()?)?,
-        };
-        self.charge(size(&value))?;
-        Ok(if operator.negated { (!boolean(&value)?).into() } else { value })
+    fn compute(&self, expr: &Expr, form: Form) -> Result<Value> {
+        match expr {
+            Expr::Literal(value) => Ok(value.clone()),
+            Expr::Variable(root, keys) => self.env.variable(root, &self.all(keys)?, form),
+            Expr::Local(position) => Ok(self.locals.borrow()[*position].clone()),
+            Expr::List(items) => self.all(items).map(Value::List),
+            Expr::Map(entries) => self.map(entries).map(Value::Map),
+            Expr::Not(operand) => Ok((!self.eval(operand)?.boolean()?).into()),
+            Expr::Chain(first, links) => self.chain(first, links),
+            Expr::Conditional(parts) => {
+                self.eval_as(&parts[if self.eval(&parts[0])?.boolean()? { 1 } else { 2 }], form)
+            }
+            Expr::Sequence(statements, result) => self.sequence(statements, result),
+            Expr::Members(base, keys) => self.members(base, keys),
+            Expr::Slice(parts) => self.slice(parts),
+            Expr::Call(callee, arguments) => callee.call(self, None, arguments),
+            Expr::OptionalCall(callee, arguments) => match self.eval(&arguments[0])? {
+                Value::Nil => Ok(Value::Nil),
+                receiver => callee.call(self, Some(receiver), &arguments[1..]),
+            },
+        }
     }
 
-    pub(super) fn operate(&self, name: &str, left: &Value, right: &Value) -> Evaluated {
-        use Value::{Array, Object, String as Text};
-        let mismatch = || format!("cannot compute {} {name} {}", brief(left), brief(right));
-        let order = || compare(left, right).ok_or_else(mismatch);
-        Ok(match (name, left, right) {
-            ("==", ..) => equal(left, right).into(),
-            ("!=", ..) => (!equal(left, right)).into(),
-            ("<", ..) => order()?.is_lt().into(),
-            (">", ..) => order()?.is_gt().into(),
-            ("<=", ..) => order()?.is_le().into(),
-            (">=", ..) => order()?.is_ge().into(),
-            ("in", _, Array(items)) => items.iter().any(|item| equal(left, item)).into(),
-            ("in", Text(key), Object(map)) => map.contains_key(key).into(),
-            ("contains", Text(a), Text(b)) => a.contains(b).into(),
-            ("startsWith", Text(a), Text(b)) => a.starts_with(b).into(),
-            ("endsWith", Text(a), Text(b)) => a.ends_with(b).into(),
-            ("matches" | "=~" | "!~", Text(text), Text(pattern)) => {
-                self.charge((text.len() + 256).saturating_mul(pattern.len() + 16))?;
-                let regex = regex::RegexBuilder::new(pattern).size_limit(REGEX_BYTES).build();
-                (regex.map_err(|error| error.to_string())?.is_match(text) != (name == "!~")).into()
+    fn all(&self, exprs: &[Expr]) -> Result<List> {
+        exprs.iter().map(|expr| self.eval(expr)).collect()
+    }
+
+    fn map(&self, entries: &[(Expr, Expr)]) -> Result<Map> {
+        entries.iter().map(|(key, value)| Ok((self.eval(key)?.key()?, self.eval(value)?))).collect()
+    }
+
+    fn sequence(&self, statements: &[Statement], result: &Expr) -> Result<Value> {
+        let outer = self.locals.borrow().len();
+        for statement in statements {
+            let (Statement::Let(expr) | Statement::Discard(expr)) = statement;
+            let value = self.eval(expr)?;
+            if matches!(statement, Statement::Let(_)) {
+                self.locals.borrow_mut().push(value);
             }
-            ("+", Text(a), Text(b)) => format!("{a}{b}").into(),
-            ("..", ..) => {
-                let (from, to) = left.as_i64().zip(right.as_i64()).ok_or_else(mismatch)?;
-                self.charge(usize::try_from(to.saturating_sub(from)).unwrap_or(0).saturating_mul(STEP_COST))?;
-                (from..=to).collect()
-            }
-            ("+" | "-", Object(_), Object(_)) => {
-                let forms = [(TIME, DURATION, TIME), (TIME, TIME, DURATION), (DURATION, DURATION, DURATION)];
-                let apply = |(a, b, result): (&str, &str, &str)| {
-                    Some(json!({result: arithmetic(name, &left[a], &right[b])?}))
-                };
-                forms.into_iter().find_map(apply).ok_or_else(mismatch)?
-            }
-            _ => arithmetic(name, left, right).ok_or_else(mismatch)?,
+        }
+        let value = self.eval(result);
+        self.locals.borrow_mut().truncate(outer);
+        value
+    }
+
+    fn members(&self, base: &Expr, keys: &[Expr]) -> Result<Value> {
+        let keys = self.all(keys)?;
+        Ok(match base {
+            // Only the member is copied, so that a loop can index a long list.
+            Expr::Local(position) => operators::member(&self.locals.borrow()[*position], &keys),
+            _ => operators::member(&self.eval(base)?, &keys),
         })
     }
 
-    fn predicate(&self, name: &str, list: Value, body: &Expr) -> Evaluated {
-        let Value::Array(items) = list else {
-            return Err(format!("{name} needs a list, not {}", brief(&list)));
+    fn slice(&self, [of, from, to]: &[Expr; 3]) -> Result<Value> {
+        let bound = |expr| {
+            let value = self.eval(expr)?;
+            value.truncated().ok_or_else(|| value.is_not("an integer as the bound of a slice"))
         };
-        if name == "map" {
-            return items.iter().map(|item| self.eval(body, item)).collect();
-        }
-        let (total, mut kept) = (items.len(), Vec::new());
-        for item in items {
-            if boolean(&self.eval(body, &item)?)? {
-                kept.push(item);
+        operators::slice(&self.eval_as(of, Form::Text)?, bound(from)?, bound(to)?)
+    }
+
+    fn chain(&self, first: &Expr, links: &[Link]) -> Result<Value> {
+        let form = |link: &Link| if link.operator.takes_text() { Form::Text } else { Form::Whole };
+        let mut left = self.eval_as(first, links.first().map_or(Form::Whole, form))?;
+        // After `a < b`, the operand `b`, with which a further `< c` compares.
+        let mut middle = None;
+        for link in links {
+            let right = || self.eval_as(&link.right, form(link));
+            left = match (link.operator, middle.take()) {
+                (Operator::Or, _) => (left.boolean()? || right()?.boolean()?).into(),
+                (Operator::And, _) => (left.boolean()? && right()?.boolean()?).into(),
+                (Operator::Coalesce, _) if left.is_nil() => right()?,
+                (Operator::Coalesce, _) => left,
+                (operator, Some(previous)) if operator.is_ordering() => {
+                    let right = middle.insert(right()?);
+                    (left.boolean()? && operator.apply(self.env, &previous, right)?.boolean()?).into()
+                }
+                (operator, _) if operator.is_ordering() => {
+                    operator.apply(self.env, &left, middle.insert(right()?))?
+                }
+                (operator, _) => operator.apply(self.env, &left, &right()?)?,
+            };
+            self.env.spend(left.size()?)?;
+            if link.negated {
+                left = (!left.boolean()?).into();
             }
         }
-        Ok(match name {
-            "all" => (kept.len() == total).into(),
-            "any" => (!kept.is_empty()).into(),
-            "none" => kept.is_empty().into(),
-            "one" => (kept.len() == 1).into(),
-            "count" => kept.len().into(),
-            "find" => kept.into_iter().next().unwrap_or_default(),
-            _ => kept.into(),
-        })
+        Ok(left)
     }
-}
-
-fn arithmetic(name: &str, left: &Value, right: &Value) -> Option<Value> {
-    let (a, b) = (left.as_f64()?, right.as_f64()?);
-    let value: Value = match (name, left.as_i64().zip(right.as_i64())) {
-        ("+", Some((a, b))) => a.checked_add(b)?.into(),
-        ("-", Some((a, b))) => a.checked_sub(b)?.into(),
-        ("*", Some((a, b))) => a.checked_mul(b)?.into(),
-        ("%", Some((a, b))) => a.checked_rem(b)?.into(),
-        ("+", _) => (a + b).into(),
-        ("-", _) => (a - b).into(),
-        ("*", _) => (a * b).into(),
-        ("/", _) => (a / b).into(),
-        ("**" | "^", _) => a.powf(b).into(),
-        _ => return None,
-    };
-    // JSON has no infinity.
-    (!value.is_null()).then_some(value)
-}
-
-pub fn member<'a>(of: &'a Value, key: &Value) -> &'a Value {
-    match (of, key.as_i64()) {
-        (Value::Array(items), Some(index)) => {
-            let index = if index < 0 { index + items.len() as i64 } else { index };
-            &of[usize::try_from(index).unwrap_or(usize::MAX)]
-        }
-        _ => &of[print(key)],
-    }
-}
-
-pub fn compare(left: &Value, right: &Value) -> Option<Ordering> {
-    match (left, right) {
-        (Value::String(a), Value::String(b)) => Some(a.cmp(b)),
-        (Value::Object(a), Value::Object(b)) => {
-            [TIME, DURATION].into_iter().find_map(|unit| compare(a.get(unit)?, b.get(unit)?))
-        }
-        _ if left.is_i64() && right.is_i64() => Some(left.as_i64().cmp(&right.as_i64())),
-        _ => left.as_f64()?.partial_cmp(&right.as_f64()?),
-    }
-}
-
-fn equal(left: &Value, right: &Value) -> bool {
-    compare(left, right).map_or_else(|| left == right, Ordering::is_eq)
-}
-
-pub fn boolean(value: &Value) -> Result<bool, String> {
-    value.as_bool().ok_or_else(|| format!("expected true or false, got {}", brief(value)))
-}
-
-pub fn brief(value: &Value) -> String {
-    if value.is_null() { "nil".into() } else { clip(&value.to_string(), 60).into() }
-}
-
-pub fn size(value: &Value) -> usize {
-    STEP_COST
-        + match value {
-            Value::String(text) => text.len(),
-            Value::Array(items) => items.iter().map(size).sum(),
-            Value::Object(map) => map.iter().map(|(key, value)| key.len() + size(value)).sum(),
-            _ => 0,
-        }
 }

@@ -3,18 +3,29 @@
 //! Expressions run in the leader, so none may abort the process or run for long. The `expr-lang` crate
 //! guarantees neither.
 
+mod ast;
+mod duration;
+mod error;
 mod eval;
 mod functions;
+mod jsonpath;
+mod layout;
 mod lexer;
+mod operators;
 mod parser;
+mod pattern;
+mod printing;
 mod tags;
+mod value;
+mod variables;
 
-pub use functions::jsonpath;
-pub(crate) use functions::time_value;
+pub use functions::signatures;
 pub(crate) use tags::tags;
+pub(crate) use variables::time_value;
 
 use crate::limits::MAX_COST;
 use crate::time::Millis;
+use error::Error;
 use serde_json::Value;
 use std::cell::Cell;
 
@@ -38,19 +49,17 @@ impl<'a> Env<'a> {
     }
 
     pub fn evaluate(&self, source: &str) -> Result<Value, String> {
-        self.run(source, lexer::tokens(source))
+        self.run(source, lexer::tokens, value::Value::into_json)
     }
 
     /// The text that replaces the tag `{{=source}}`, or `None` if the value is nil.
     fn printed(&self, source: &str) -> Result<Option<String>, String> {
-        let value = self.evaluate(source)?;
-        let text = value[functions::TIME].as_i64().map_or_else(|| print(&value), crate::time::format);
-        Ok((!value.is_null()).then_some(text))
+        self.run(source, lexer::tokens, |value| (!value.is_nil()).then(|| value.printed(self)).transpose())
     }
 
     /// Evaluates a boolean expression, after substituting its tags.
     pub fn test(&self, source: &str) -> Result<bool, String> {
-        eval::boolean(&self.evaluate(&self.render(source)?)?)
+        self.run(&self.render(source)?, lexer::tokens, |value| value.boolean())
     }
 
     /// Evaluates a `when` whose tags are substituted. Bare words in it are strings.
@@ -58,14 +67,29 @@ impl<'a> Env<'a> {
         if source.trim().is_empty() {
             return Ok(true);
         }
-        let value = self.run(source, lexer::when_tokens(source));
-        eval::boolean(&value.map_err(|why| format!("{why} (quote values that are not single words)"))?)
+        let holds = self.run(source, lexer::when_tokens, |value| value.boolean());
+        holds.map_err(|why| format!("{why} (quote values that are not single words)"))
     }
 
-    fn run(&self, source: &str, tokens: Result<Vec<lexer::Token>, String>) -> Result<Value, String> {
+    /// Evaluates `source` in the dialect that `tokens` reads, and converts its value with `finish`.
+    fn run<T>(
+        &self,
+        source: &str,
+        tokens: fn(&str) -> Result<Vec<lexer::Token>, Error>,
+        finish: impl FnOnce(value::Value) -> Result<T, Error>,
+    ) -> Result<T, String> {
         self.charge(source.len())?;
-        let value = tokens.and_then(parser::parse).and_then(|expr| self.eval(&expr, &Value::Null));
-        value.map_err(|why| format!("cannot evaluate '{}': {why}", clip(source, 200)))
+        let value =
+            tokens(source).and_then(parser::parse).and_then(|expr| eval::Evaluator::new(self).eval(&expr));
+        value.and_then(finish).map_err(|why| format!("cannot evaluate '{}': {why}", clip(source, 200)))
+    }
+
+    fn spend(&self, cost: usize) -> Result<(), Error> {
+        self.charge(cost).map_err(Error::Budget)
+    }
+
+    fn spend_each(&self, count: usize, cost: usize) -> Result<(), Error> {
+        self.spend(count.saturating_mul(cost))
     }
 
     pub(crate) fn charge(&self, cost: usize) -> Result<(), String> {
@@ -81,10 +105,15 @@ impl<'a> Env<'a> {
     }
 }
 
-/// Checks an expression's syntax and function names.
+/// Checks an expression's syntax, and each call's name, number of arguments and literal arguments.
 pub fn check(source: &str) -> Result<(), String> {
     let parsed = lexer::tokens(source).and_then(parser::parse);
     parsed.map(drop).map_err(|why| format!("invalid expression '{}': {why}", clip(source, 200)))
+}
+
+/// Queries a document. A path that can match several values gives a list.
+pub fn jsonpath(document: &Value, path: &str) -> Result<Value, String> {
+    jsonpath::query(document, path).map_err(|why| why.to_string())
 }
 
 /// A value as a tag prints it: strings bare, everything else as JSON.

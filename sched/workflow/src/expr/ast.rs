@@ -1,0 +1,68 @@
+//! The tree of a parsed expression. Chains are lists, so that long expressions do not make deep trees.
+
+use super::functions::Function;
+use super::operators::Operator;
+use super::value::Value;
+
+pub enum Expr {
+    Literal(Value),
+    /// A variable of the workflow: the first part of its dotted name, and the keys that follow.
+    Variable(String, Vec<Expr>),
+    /// A `let` name or a predicate's `#`, by its position among those in scope.
+    Local(usize),
+    List(Vec<Expr>),
+    Map(Vec<(Expr, Expr)>),
+    Not(Box<Expr>),
+    /// Operators that apply from left to right.
+    Chain(Box<Expr>, Vec<Link>),
+    /// A condition and its two results.
+    Conditional(Box<[Expr; 3]>),
+    /// Statements, then the result.
+    Sequence(Vec<Statement>, Box<Expr>),
+    Members(Box<Expr>, Vec<Expr>),
+    /// A string or list, and its bounds.
+    Slice(Box<[Expr; 3]>),
+    /// A function, or a method with its receiver as the first argument.
+    Call(Callee, Vec<Expr>),
+    /// A method after `?.`, which gives nil if its receiver is nil.
+    OptionalCall(Callee, Vec<Expr>),
+}
+
+/// A function, and the one of its names that the expression uses.
+#[derive(Clone, Copy)]
+pub struct Callee {
+    pub name: &'static str,
+    pub function: &'static Function,
+}
+
+pub struct Link {
+    pub operator: Operator,
+    /// As in `not in`.
+    pub negated: bool,
+    pub right: Expr,
+}
+
+pub enum Statement {
+    Let(Expr),
+    Discard(Expr),
+}
+
+impl Expr {
+    pub fn member(mut self, key: Self) -> Self {
+        match &mut self {
+            Self::Variable(_, keys) | Self::Members(_, keys) => keys.push(key),
+            _ => return Self::Members(Box::new(self), vec![key]),
+        }
+        self
+    }
+
+    /// The value of a literal. Lists and maps are given without their contents.
+    pub fn literal(&self) -> Option<Value> {
+        match self {
+            Self::Literal(value) => Some(value.clone()),
+            Self::List(_) => Some(Value::List(Vec::new())),
+            Self::Map(_) => Some(Value::Map(Default::default())),
+            _ => None,
+        }
+    }
+}
