@@ -73,6 +73,6 @@ mod tests {
             .as_bytes()
             .chunks(16 << 10)
             .for_each(|part| keep_end(&mut tail, part.into()));
-        assert!(Vec::from(tail) == "€".repeat(MAX_OUTPUT_BYTES / 3).into_bytes());
+        assert!(tail == "€".repeat(MAX_OUTPUT_BYTES / 3).into_bytes());
     }
 }
