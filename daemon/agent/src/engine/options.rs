@@ -26,6 +26,8 @@ pub(crate) struct Options {
     pub command_prefix: Vec<String>,
     /// The targets of bind mounts that are better copied into the container.
     pub copies: Vec<String>,
+    /// Its log is an output, and must keep every byte.
+    pub exact_log: bool,
 }
 
 impl Options {

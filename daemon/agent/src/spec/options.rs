@@ -7,6 +7,7 @@ use crate::engine::Options;
 use gaggle_sched::admission::fields::{self, APPARMOR_ANNOTATION};
 use gaggle_sched::admission::runtime_class;
 use gaggle_sched::controller::node::GPU_RESOURCE;
+use gaggle_workflow::task::{MAIN, PodTask};
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 /// Why a container must not have its first start: its pod depends on a field that is not honoured.
@@ -26,6 +27,12 @@ pub(crate) fn refusal(pod: &Pod, container: &str) -> Option<String> {
 /// The group that owns the pod's memory volumes.
 pub(super) fn memory_group(pod: &Pod) -> Option<i64> {
     pod.spec.as_ref()?.security_context.as_ref()?.fs_group.filter(|_| !memory_volumes(pod).is_empty())
+}
+
+fn log_is_output(pod: &Pod, container: &str) -> bool {
+    PodTask::of(pod).is_some_and(|task| {
+        (task.result && container == MAIN) || task.logs().any(|(archived, _)| archived == container)
+    })
 }
 
 pub(super) fn options(
@@ -70,5 +77,6 @@ pub(super) fn options(
         recursive_read_only: recursive_read_only.collect(),
         command_prefix: Vec::new(),
         copies: Vec::new(),
+        exact_log: container.tty != Some(true) && log_is_output(context.pod, &container.name),
     })
 }

@@ -1,4 +1,4 @@
-//! Where inputs come from and where they end up: volumes, keys, logs and Git.
+//! Where inputs come from and where they end up: volumes, keys, logs, results and Git.
 
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Image};
@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 const STEPS: &[Line] = &[
-    line("kubectl apply -f git.yaml && ./argo submit inputs.yaml", &[]),
+    line("kubectl apply -f git.yaml && ./argo submit inputs.yaml result.yaml", &[]),
     line("kubectl get pod git", &["1/1"]),
     line(
         "./argo submit --from wftmpl/git --name git --log || ./argo get git",
@@ -25,7 +25,11 @@ const STEPS: &[Line] = &[
         "./argo cp inputs logs --artifact-name main-logs --path {templateName} && test ! -e logs/print && cat logs/stage/main.log",
         &["staged\n", "warned\n"],
     ),
-    line("./argo delete inputs git typo && kubectl delete -f git.yaml", &[]),
+    line(
+        "./argo wait result && kubectl logs -l workflows.argoproj.io/workflow=result --tail=4 | wc -lc | xargs",
+        &["4 34391"],
+    ),
+    line("./argo delete inputs result git typo && kubectl delete -f git.yaml", &[]),
 ];
 
 /// Copies the machine's Git and its libraries.

@@ -115,6 +115,12 @@ impl Docker {
 
 fn apply(options: &Options, api_version: (usize, usize), host: &mut HostConfig) -> Result<(), EngineError> {
     host.runtime.clone_from(&options.runtime);
+    if let Some(log) = host.log_config.as_mut().filter(|_| options.exact_log) {
+        // `json-file` replaces a character that spans two entries. `local` is not the default, because older engines
+        // then hold back the newline of a long line until the next entry.
+        log.typ = Some("local".to_owned());
+        log.config.get_or_insert_default().insert("compress".to_owned(), "false".to_owned());
+    }
     if options.apparmor_unconfined {
         host.security_opt.get_or_insert_default().push("apparmor=unconfined".to_owned());
     }

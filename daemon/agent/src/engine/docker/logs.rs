@@ -1,4 +1,6 @@
 //! Logs by lines. Docker stores a long line as several entries, gives each a timestamp, and counts entries for `tail`.
+//!
+//! Timestamps are always requested, because Docker does not send an empty entry without one.
 
 use super::Docker;
 use crate::engine::{EngineError, LogQuery};
@@ -10,6 +12,12 @@ use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 const ENTRY_BYTES: u64 = 16 << 10;
 /// `2006-01-02T15:04:05.000000000Z` and a space.
 const STAMP_BYTES: usize = 31;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Streams {
+    Stdout,
+    Both,
+}
 
 impl Docker {
     pub(super) fn log_lines(
@@ -25,34 +33,42 @@ impl Docker {
                 }
                 all_or_none => all_or_none,
             };
-            let mut stamps = query.timestamps.then(Stamps::default);
-            let parts = docker.entries(&id, &LogQuery { tail_lines: entries, ..query });
-            Ok::<_, EngineError>(parts.map_ok(move |part| match &mut stamps {
-                Some(stamps) => stamps.once_per_line(&part),
-                None => part.into_bytes().to_vec(),
-            }))
+            Ok::<_, EngineError>(docker.read_log(
+                &id,
+                &LogQuery { tail_lines: entries, ..query },
+                Streams::Both,
+            ))
         };
         futures::stream::once(opened).try_flatten().boxed()
     }
 
-    fn entries(&self, id: &str, query: &LogQuery) -> BoxStream<'static, Result<LogOutput, EngineError>> {
+    /// `query.tail_lines` counts entries.
+    pub(super) fn read_log(
+        &self,
+        id: &str,
+        query: &LogQuery,
+        streams: Streams,
+    ) -> BoxStream<'static, Result<Vec<u8>, EngineError>> {
         let options = LogsOptions {
             follow: query.follow,
             stdout: true,
-            stderr: true,
+            stderr: streams == Streams::Both,
             since: query.since_s.and_then(|since| i32::try_from(since).ok()).unwrap_or_default(),
-            timestamps: query.timestamps,
+            timestamps: true,
             tail: query.tail_lines.map_or_else(|| "all".to_owned(), |lines| lines.to_string()),
             ..Default::default()
         };
-        self.client.logs(id, Some(options)).map_err(self.error_of()).boxed()
+        let mut lines = Lines { timestamps: query.timestamps, ..Lines::default() };
+        let entries = self.client.logs(id, Some(options)).map_err(self.error_of());
+        entries.map_ok(move |entry| lines.add(&entry)).boxed()
     }
 
     async fn measure(&self, id: &str, entries: u64) -> Result<Extent, EngineError> {
-        let mut parts = self.entries(id, &LogQuery { tail_lines: Some(entries), ..LogQuery::default() });
+        let mut parts =
+            self.read_log(id, &LogQuery { tail_lines: Some(entries), ..LogQuery::default() }, Streams::Both);
         let mut extent = Extent::default();
         while let Some(part) = parts.try_next().await? {
-            extent.add(part.as_ref());
+            extent.add(&part);
         }
         Ok(extent)
     }
@@ -109,26 +125,58 @@ where
     Ok(fitting)
 }
 
-/// Whether standard output and standard error are within a line.
-#[derive(Default)]
-struct Stamps([bool; 2]);
+/// Where a stream is after an entry.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Position {
+    #[default]
+    LineStart,
+    /// After a full entry without a newline.
+    InLongLine,
+    /// After the last entry of a long line. The `local` driver of older engines leaves out its newline.
+    LongLineEnd,
+    /// After any other entry without a newline: the end of the stream, or of a long line that began before the tail.
+    Unterminated,
+}
 
-impl Stamps {
-    fn once_per_line(&mut self, part: &LogOutput) -> Vec<u8> {
-        let bytes: &[u8] = part.as_ref();
-        let Some((stamp, mut rest)) = bytes.split_at_checked(STAMP_BYTES) else { return bytes.to_vec() };
-        if let LogOutput::Console { .. } = part {
-            // A terminal's log comes by lines. All entries of a line have the same timestamp.
-            let mut line = stamp.to_vec();
-            while let Some(at) = rest.windows(STAMP_BYTES).position(|window| window == stamp) {
-                line.extend(&rest[..at]);
-                rest = &rest[at + STAMP_BYTES..];
+/// Joins entries to lines.
+#[derive(Default)]
+struct Lines {
+    timestamps: bool,
+    /// Of standard output and standard error.
+    positions: [Position; 2],
+}
+
+impl Lines {
+    fn add(&mut self, entry: &LogOutput) -> Vec<u8> {
+        let bytes: &[u8] = entry.as_ref();
+        let stamped = bytes.split_at_checked(STAMP_BYTES).filter(|(stamp, _)| stamp.ends_with(b"Z "));
+        let Some((stamp, mut text)) = stamped else { return bytes.to_vec() };
+        let own = usize::from(matches!(entry, LogOutput::StdErr { .. }));
+        let mut joined = Vec::new();
+        for (stream, position) in self.positions.iter_mut().enumerate() {
+            if *position == Position::LongLineEnd || (*position == Position::Unterminated && stream == own) {
+                joined.push(b'\n');
+                *position = Position::LineStart;
             }
-            line.extend(rest);
-            return line;
         }
-        let within = &mut self.0[usize::from(matches!(part, LogOutput::StdErr { .. }))];
-        if std::mem::replace(within, !rest.ends_with(b"\n")) { rest } else { bytes }.to_vec()
+        if self.timestamps && self.positions[own] == Position::LineStart {
+            joined.extend(stamp);
+        }
+        if let LogOutput::Console { .. } = entry {
+            // A terminal's log comes by lines. All entries of a line have the same timestamp.
+            while let Some(at) = text.windows(STAMP_BYTES).position(|window| window == stamp) {
+                joined.extend(&text[..at]);
+                text = &text[at + STAMP_BYTES..];
+            }
+        }
+        joined.extend(text);
+        self.positions[own] = match self.positions[own] {
+            _ if text.ends_with(b"\n") => Position::LineStart,
+            _ if text.len() as u64 >= ENTRY_BYTES => Position::InLongLine,
+            Position::InLongLine => Position::LongLineEnd,
+            _ => Position::Unterminated,
+        };
+        joined
     }
 }
 
@@ -137,9 +185,27 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
+    const FULL: usize = ENTRY_BYTES as usize;
+    const STAMP: &str = "2026-01-02T15:04:05.000000000Z ";
+
+    #[test]
+    fn long_lines_are_joined_whether_or_not_the_engine_ends_them() {
+        let full = "x".repeat(FULL);
+        let out = |text: &str| LogOutput::StdOut { message: format!("{STAMP}{text}").into() };
+        let err = |text: &str| LogOutput::StdErr { message: format!("{STAMP}{text}").into() };
+        for (end, timestamps) in [("\n", false), ("", false), ("\n", true), ("", true)] {
+            let tail = out(&format!("tail{end}"));
+            let entries = [tail.clone(), out(&full), out(end), out(&full), tail, err("error\n"), out("open")];
+            let mut lines = Lines { timestamps, ..Lines::default() };
+            let joined: Vec<_> = entries.iter().flat_map(|entry| lines.add(entry)).collect();
+            let stamp = if timestamps { STAMP } else { "" };
+            let wanted = ["tail", &full, &format!("{full}tail"), "error", "open"];
+            assert!(joined == wanted.map(|line| format!("{stamp}{line}")).join("\n").into_bytes());
+        }
+    }
+
     #[test]
     fn a_tail_is_whole_lines_however_they_are_split() {
-        const FULL: usize = ENTRY_BYTES as usize;
         for lengths in
             [&[][..], &[1, 0, 2], &[100_000], &[3, FULL, FULL - 1, 2 * FULL + 1, 0], &[FULL * 3, 5, FULL]]
         {

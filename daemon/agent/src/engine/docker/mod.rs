@@ -23,13 +23,12 @@ use super::{
     Attachment, ContainerSpec, Counters, Credentials, Engine, EngineError, EngineEvent, ExecResult, Facts,
     Found, Image, ImageDetails, LogQuery, PullProgress, Running,
 };
-use bollard::container::LogOutput;
 use bollard::exec::{StartExecOptions, StartExecResults};
 use bollard::models::ContainerSummary;
 use bollard::query_parameters::{
     CreateImageOptions, EventsOptions, InspectContainerOptions, ListContainersOptions, ListImagesOptions,
-    LogsOptions, RemoveContainerOptions, RemoveImageOptions, RemoveVolumeOptions, StartContainerOptions,
-    StatsOptions, StopContainerOptions, TagImageOptions,
+    RemoveContainerOptions, RemoveImageOptions, RemoveVolumeOptions, StartContainerOptions, StatsOptions,
+    StopContainerOptions, TagImageOptions,
 };
 use futures::TryFutureExt;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
@@ -355,8 +354,7 @@ impl Engine for Docker {
     }
 
     fn stdout(&self, id: &str) -> BoxStream<'static, Result<Vec<u8>, EngineError>> {
-        let logs = self.client.logs(id, Some(LogsOptions { stdout: true, ..Default::default() }));
-        logs.map_ok(|part: LogOutput| part.into_bytes().to_vec()).map_err(self.error_of()).boxed()
+        self.read_log(id, &LogQuery::default(), logs::Streams::Stdout)
     }
 
     fn archive(&self, id: &str, path: &str) -> BoxStream<'static, Result<Vec<u8>, EngineError>> {
