@@ -228,6 +228,14 @@ pub fn request(
     Ok(request)
 }
 
+/// A URL for messages: without user, password and query, which may all be credentials.
+pub fn redacted(url: &str) -> String {
+    let Ok(mut url) = Url::parse(url) else { return "(invalid URL)".to_owned() };
+    _ = url.set_username("").and(url.set_password(None));
+    url.set_query(None);
+    url.into()
+}
+
 /// A response's body.
 pub fn body(response: Response) -> ByteStream {
     response.bytes_stream().map_ok(Vec::from).map_err(|error| Error::from(error).into()).boxed()

@@ -85,3 +85,9 @@ async fn only_what_may_pass_counts_as_an_outage() {
         assert_eq!(Error::is_outage(&error), is_outage, "{url}: {error}");
     }
 }
+
+#[test]
+fn messages_show_no_credentials_of_a_url() {
+    assert_eq!(redacted("https://u:secret@example.org/a?token=secret"), "https://example.org/a");
+    assert_eq!(redacted("http://u:secret@[/"), "(invalid URL)");
+}

@@ -28,7 +28,7 @@ pub async fn run(client: Client, request: &Request) -> Result<Report, String> {
     let ((status, received), body) = tokio::time::timeout(limit, exchange)
         .await
         .map_err(|_| format!("no response within {seconds} seconds"))?
-        .map_err(|error| format!("{method} {url}: {error}"))?;
+        .map_err(|error| format!("{method} {}: {error}", web::redacted(url)))?;
     if body.len() > MAX_OUTPUT_BYTES {
         return Err(format!(
             "the response exceeds the limit of {} KiB: use an http artifact",
