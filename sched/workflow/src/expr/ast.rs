@@ -56,6 +56,38 @@ impl Expr {
         self
     }
 
+    /// The dotted names of the variables that it reads, up to the first key that is computed.
+    pub fn variables(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        let mut unread = vec![self];
+        while let Some(expr) = unread.pop() {
+            match expr {
+                Self::Literal(_) | Self::Local(_) => {}
+                Self::Variable(root, keys) => {
+                    let known = keys.iter().map_while(|key| Some(key.literal()?.text()?.to_owned()));
+                    names.push(known.fold(root.clone(), |name, key| name + "." + &key));
+                    unread.extend(keys);
+                }
+                Self::List(items) | Self::Call(_, items) | Self::OptionalCall(_, items) => {
+                    unread.extend(items)
+                }
+                Self::Map(entries) => unread.extend(entries.iter().flat_map(|(key, value)| [key, value])),
+                Self::Not(operand) => unread.push(operand),
+                Self::Chain(first, links) => {
+                    unread.extend(links.iter().map(|link| &link.right).chain([&**first]))
+                }
+                Self::Conditional(parts) | Self::Slice(parts) => unread.extend(parts.iter()),
+                Self::Sequence(statements, result) => {
+                    let values =
+                        statements.iter().map(|(Statement::Let(value) | Statement::Discard(value))| value);
+                    unread.extend(values.chain([&**result]));
+                }
+                Self::Members(base, keys) => unread.extend(keys.iter().chain([&**base])),
+            }
+        }
+        names
+    }
+
     /// The value of a literal. Lists and maps are given without their contents.
     pub fn literal(&self) -> Option<Value> {
         match self {

@@ -121,7 +121,7 @@ impl<'a> Evaluator<'a> {
             left = match (link.operator, middle.take()) {
                 (Operator::Or, _) => (left.boolean()? || right()?.boolean()?).into(),
                 (Operator::And, _) => (left.boolean()? && right()?.boolean()?).into(),
-                (Operator::Coalesce, _) if left.is_nil() => right()?,
+                (Operator::Coalesce, _) if left.spelled().is_nil() => right()?,
                 (Operator::Coalesce, _) => left,
                 (operator, Some(previous)) if operator.is_ordering() => {
                     let right = middle.insert(right()?);

@@ -111,6 +111,11 @@ pub fn check(source: &str) -> Result<(), String> {
     parsed.map(drop).map_err(|why| format!("invalid expression '{}': {why}", clip(source, 200)))
 }
 
+/// The dotted names of the variables in an expression. An invalid one has none.
+pub(crate) fn variables(source: &str) -> Vec<String> {
+    lexer::tokens(source).and_then(parser::parse).map(|expr| expr.variables()).unwrap_or_default()
+}
+
 /// Queries a document. A path that can match several values gives a list.
 pub fn jsonpath(document: &Value, path: &str) -> Result<Value, String> {
     jsonpath::query(document, path).map_err(|why| why.to_string())

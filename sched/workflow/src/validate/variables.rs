@@ -18,6 +18,23 @@ const WORKFLOW_FIELDS: [&str; 10] = [
     "status",
     "failures",
 ];
+/// The first parts of variables' names.
+const ROOTS: [&str; 14] = [
+    "$env",
+    "workflow",
+    "inputs",
+    "outputs",
+    "steps",
+    "tasks",
+    "pod",
+    "node",
+    "retries",
+    "lastRetry",
+    "status",
+    "duration",
+    "exitCode",
+    "resourcesDuration",
+];
 const TASK_FIELDS: [&str; 7] = ["id", "ip", "status", "exitCode", "startedAt", "finishedAt", "hostNodeName"];
 
 #[derive(Default)]
@@ -35,7 +52,16 @@ impl Checker<'_> {
     pub(super) fn tags(&self, field: &str, json: &Value, skipped: &[&str], visible: &Visible) -> Checked {
         match json {
             Value::String(text) => expr::tags(text).try_for_each(|tag| match tag.strip_prefix('=') {
-                Some(source) => literal(field, Some(source), expr::check),
+                Some(source) => {
+                    for name in expr::variables(source).iter().filter(|name| self.is_nil(name, visible)) {
+                        let name = expr::clip(name, 200);
+                        self.warn(
+                            field,
+                            format!("{name} is not a variable here, and is nil in the expression"),
+                        );
+                    }
+                    literal(field, Some(source), expr::check)
+                }
                 None => {
                     if stays_as_text(field, tag) || self.lacks_retries(tag, visible) {
                         let tag = expr::clip(tag, 200);
@@ -63,6 +89,20 @@ impl Checker<'_> {
             && self.usage != Usage::Library
             && self.program.spec.retry_strategy.is_none()
             && visible.template.is_some_and(|(_, own)| !own.is_group() && own.retry_strategy.is_none())
+    }
+
+    /// Whether a name in an expression leads to no variable. It may end above a variable, or go on into its value.
+    fn is_nil(&self, name: &str, visible: &Visible) -> bool {
+        let parts: Vec<_> = name.split('.').collect();
+        let length = match parts[..] {
+            ["inputs" | "workflow", "parameters", _, ..] => 3,
+            ["steps" | "tasks", _, "outputs", "parameters" | "artifacts", _, ..] => 5,
+            ["steps" | "tasks", _, "outputs", "result", ..] => 4,
+            ["steps" | "tasks", _, field, ..] if field != "outputs" => 3,
+            ["item", ..] => 1,
+            _ => return !ROOTS.contains(&parts[0]),
+        };
+        !self.exists(&parts[..length].join("."), visible)
     }
 
     fn exists(&self, tag: &str, visible: &Visible) -> bool {

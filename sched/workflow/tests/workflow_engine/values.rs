@@ -165,3 +165,18 @@ fn a_tag_that_reaches_a_step_is_reported() {
         Cluster::ending("Succeeded", "templates: [{name: main, container: {image: '{{worklow.name}}'}}]");
     assert!(cluster.warnings[0].ends_with("{{worklow.name}} is not a variable here, and stays as text"));
 }
+
+#[test]
+fn an_expression_with_an_unknown_variable_is_reported() {
+    let cluster = Cluster::ending(
+        "Succeeded",
+        r#"
+        templates:
+        - {name: main, steps: [[{name: a, template: t, withItems: [{k: null}], arguments: {parameters: [{name: x, value: "{{=item.k ?? 'none'}}"}]}}]]}
+        - {name: t, inputs: {parameters: [{name: x}]}, container: {image: i, args: ["{{=let y = inputs.parameters['x']; [y, inputs.parameters.typo == y, len(inputs.parameters), input.x]}}"]}}"#,
+    );
+    assert_eq!(cluster.arguments(), [r#"["none",false,1,null]"#]);
+    let warnings = cluster.warnings.join("\n");
+    assert_eq!(warnings.matches("is nil in the expression").count(), 2, "{warnings}");
+    assert!(warnings.contains("inputs.parameters.typo is not") && warnings.contains("input.x is not"));
+}
