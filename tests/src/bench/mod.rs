@@ -164,6 +164,17 @@ impl Bench {
         switch::cut(&self.layout, groups)
     }
 
+    /// Puts a desktop behind NAT of its own. Call it before the desktop is first switched on.
+    pub fn put_behind_nat(&self, index: usize) -> Result<()> {
+        switch::plug_behind_nat(&self.layout, index)
+    }
+
+    /// Keeps these desktops from reaching each other, but not the rest. All others lose their isolation.
+    pub fn isolate(&self, isolated: &[usize]) -> Result<()> {
+        (1..=self.desktops.len())
+            .try_for_each(|index| switch::isolate(&self.layout, index, isolated.contains(&index)))
+    }
+
     /// Drops every frame from one desktop to another, but not those of the other way.
     pub fn cut_one_way(&self, from: usize, to: usize) -> Result<()> {
         switch::cut_one_way(&self.layout, from, to)

@@ -10,6 +10,9 @@ use std::time::Duration;
 
 /// The bridge that all are on unless they are cut off.
 const WHOLE: &str = "br0";
+/// Every desktop behind NAT has the same address, as the virtual machine of Docker Desktop does.
+const BEHIND_NAT: &str = "192.168.65.3";
+const NAT_ROUTER: &str = "192.168.65.1";
 /// `ip` answers in milliseconds; this only bounds a wedged kernel.
 const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -36,6 +39,44 @@ pub fn plug(layout: &Layout, index: usize) -> Result<()> {
         readdress(layout, index, layout.address(index))?;
     }
     ip(&format!("-n {switch} link set {port} up"))
+}
+
+/// Lays the cable of a desktop that has none yet through a masquerading router, which takes the desktop's address on the
+/// switch and drops whatever comes in unasked.
+pub fn plug_behind_nat(layout: &Layout, index: usize) -> Result<()> {
+    let namespace = layout.namespace(index);
+    let router = format!("{namespace}-nat");
+    let switch = layout.switch();
+    let port = Layout::port(index);
+    let lines = [
+        format!("netns add {namespace}"),
+        format!("netns add {router}"),
+        format!("link add {port} netns {switch} type veth peer name wifi netns {router}"),
+        format!("link add vm netns {router} type veth peer name eth0 netns {namespace}"),
+        format!("-n {switch} link set {port} master {WHOLE}"),
+        format!("-n {router} addr add {}/24 dev wifi", layout.address(index)),
+        format!("-n {router} addr add {NAT_ROUTER}/24 dev vm"),
+        format!("-n {namespace} addr add {BEHIND_NAT}/24 dev eth0"),
+        format!("-n {router} link set lo up"),
+        format!("-n {router} link set wifi up"),
+        format!("-n {router} link set vm up"),
+        format!("-n {namespace} link set lo up"),
+        format!("-n {namespace} link set eth0 up"),
+        format!("-n {router} route add default via {}", layout.gateway()),
+        format!("-n {namespace} route add default via {NAT_ROUTER}"),
+        // The router's address is the desktop's nameserver, which must refuse at once.
+        format!("netns exec {router} sysctl -qw net.ipv4.ip_forward=1 net.ipv4.icmp_ratelimit=0"),
+        format!("netns exec {router} iptables -w -t nat -A POSTROUTING -o wifi -j MASQUERADE"),
+        format!("netns exec {router} iptables -w -A INPUT -i wifi -j DROP"),
+        format!("netns exec {router} iptables -w -A FORWARD -i wifi -m conntrack --ctstate NEW -j DROP"),
+    ];
+    lines.iter().try_for_each(|line| ip(line))
+}
+
+/// Isolated ports reach only those that are not, as clients of some Wi-Fi networks do.
+pub fn isolate(layout: &Layout, index: usize, is_isolated: bool) -> Result<()> {
+    let state = if is_isolated { "on" } else { "off" };
+    ip(&format!("-n {} link set {} type bridge_slave isolated {state}", layout.switch(), Layout::port(index)))
 }
 
 /// Gives a desktop that has a cable this address and no other.
