@@ -21,7 +21,7 @@ use crate::wire::read_frame;
 use futures::StreamExt;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Member;
-use gaggle_gossip::transport::{Stream, Transport};
+use gaggle_gossip::transport::{Acceptor, Stream, Transport};
 use serde::de::DeserializeOwned;
 use std::io;
 use std::sync::Arc;
@@ -48,15 +48,26 @@ async fn serve<F>(transport: Transport, protocol: &'static str, at_once: usize, 
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
-    let mut acceptor = match transport.accept(protocol, SERVED) {
-        Ok(acceptor) => acceptor,
-        Err(error) => return tracing::error!(protocol, %error, "other nodes cannot be served"),
-    };
+    match transport.accept(protocol, SERVED) {
+        Ok(acceptor) => serve_accepted(acceptor, protocol, at_once, move |_, stream| one(stream)).await,
+        Err(error) => tracing::error!(protocol, %error, "other nodes cannot be served"),
+    }
+}
+
+/// As [`serve`], with the peer that opened each stream.
+async fn serve_accepted<F>(
+    mut acceptor: Acceptor,
+    protocol: &'static str,
+    at_once: usize,
+    one: impl Fn(PeerId, Stream) -> F,
+) where
+    F: Future<Output = io::Result<()>> + Send + 'static,
+{
     let places = Arc::new(Semaphore::new(at_once));
     loop {
         let Ok(place) = places.clone().acquire_owned().await else { return };
         let Some((peer, stream)) = acceptor.next().await else { return };
-        let served = one(stream);
+        let served = one(peer, stream);
         tokio::spawn(async move {
             let _place = place;
             if let Err(error) = served.await {

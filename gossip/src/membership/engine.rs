@@ -9,7 +9,7 @@ use std::time::Duration;
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, FailureDetectorConfig, NodeState, spawn_chitchat};
 use libp2p::PeerId;
 
-use super::facts::{ADDRESSES, GROUP, IMAGES, NODE, PEER};
+use super::facts::{ADDRESSES, GROUP, IMAGES, MISSING_LINKS, NODE, PEER};
 use super::place;
 use super::roll::{Sighting, Value};
 
@@ -64,6 +64,7 @@ pub(super) fn sightings(chitchat: &Chitchat) -> impl Iterator<Item = Sighting<'_
             group: value(state, GROUP),
             images: value(state, IMAGES),
             addresses: value(state, ADDRESSES),
+            missing_links: value(state, MISSING_LINKS),
         })
     })
 }

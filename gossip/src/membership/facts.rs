@@ -15,6 +15,7 @@ pub(super) const NODE: &str = "node";
 pub(super) const GROUP: &str = "group";
 pub(super) const IMAGES: &str = "images";
 pub(super) const ADDRESSES: &str = "addresses";
+pub(super) const MISSING_LINKS: &str = "missing-links";
 
 /// The longest value of any key, in bytes. chitchat's answer to an answer carries no digest, so that a value of this
 /// length arrives also in a flock whose digest takes most of a message of 65,507 bytes.

@@ -8,7 +8,7 @@
 //! confirmed with the node itself over a stream, whose other end is proven.
 //!
 //! `alive` and `connected` are different: a member is alive when its heartbeat arrives, by whichever way; it is
-//! connected when this node has a connection to it.
+//! connected when this node can open streams to it, directly or through relays.
 
 mod detector;
 mod engine;
@@ -20,6 +20,7 @@ mod place;
 mod rhythm;
 mod roll;
 mod shell;
+mod topology;
 
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
@@ -33,6 +34,7 @@ use libp2p::PeerId;
 use tokio::sync::{mpsc, oneshot, watch};
 
 pub use facts::{GroupFacts, NodeFacts, Role};
+pub use topology::Topology;
 
 use crate::transport::{AcceptError, Transport};
 use shell::{Command, Own};
@@ -83,7 +85,7 @@ pub struct Member {
     pub generation: u64,
     /// Its heartbeat arrives, by whichever way. Oneself is always alive.
     pub alive: bool,
-    /// This node has a connection to it. Oneself is always connected.
+    /// This node has a connection to it, or a route through relays. Oneself is always connected.
     pub connected: bool,
     /// What it says of itself; None until it did.
     pub node: Option<NodeFacts>,
@@ -114,6 +116,7 @@ pub struct Membership {
     commands: mpsc::Sender<Command>,
     own: watch::Sender<Own>,
     members: watch::Receiver<Members>,
+    topology: watch::Receiver<Arc<Topology>>,
 }
 
 impl Membership {
@@ -129,8 +132,15 @@ impl Membership {
     ) -> Result<Self, MembershipError> {
         let (commands, requests) = mpsc::channel(COMMANDS);
         let (own, own_facts) = watch::channel(Own::default());
-        let members = shell::start(transport, generation, config, own_facts, requests).await?;
-        Ok(Self { commands, own, members })
+        let (links, topology) = watch::channel(Arc::default());
+        let members = shell::start(transport, generation, config, own_facts, requests, links).await?;
+        Ok(Self { commands, own, members, topology })
+    }
+
+    /// Which of the live members have a connection to each other now.
+    #[must_use]
+    pub fn topology(&self) -> Arc<Topology> {
+        self.topology.borrow().clone()
     }
 
     /// Everybody, sorted by peer id. Changes when something about somebody does, heartbeats excepted.

@@ -12,6 +12,8 @@ use libp2p::PeerId;
 use super::Member;
 use super::detector::{Beat, Detector};
 use super::facts::{decode, decode_addresses};
+use super::topology::{MissingLinks, OwnLinks, Topology};
+use crate::transport::Routes;
 
 /// Members on the roll. Gossip's own messages carry about eleven hundred nodes.
 const MOST_MEMBERS: usize = 1024;
@@ -33,6 +35,7 @@ pub(super) struct Sighting<'a> {
     pub(super) group: Option<Value<'a>>,
     pub(super) images: Option<Value<'a>>,
     pub(super) addresses: Option<Value<'a>>,
+    pub(super) missing_links: Option<Value<'a>>,
 }
 
 /// How this node looks at the others.
@@ -58,12 +61,15 @@ pub(super) struct Update {
     pub(super) turned: Vec<(PeerId, bool)>,
     /// Addresses that a member newly says it listens on.
     pub(super) addresses: Vec<(PeerId, Vec<SocketAddr>)>,
+    /// The links that this node lacks have changed.
+    pub(super) has_new_links: bool,
 }
 
 struct Line {
     member: Member,
-    /// Versions of the values that the member was read from: node, group, images, addresses.
-    read: [Option<u64>; 4],
+    /// Versions of the values that the member was read from: node, group, images, addresses, missing links.
+    read: [Option<u64>; 5],
+    missing_links: Option<Arc<MissingLinks>>,
 }
 
 /// Everybody that gossip knows, one line each.
@@ -71,6 +77,7 @@ struct Line {
 pub(super) struct Roll {
     lines: BTreeMap<PeerId, Line>,
     detector: Detector,
+    own_links: OwnLinks,
 }
 
 impl Roll {
@@ -110,17 +117,35 @@ impl Roll {
             let connected = own || look.connected.contains(&peer);
             let Sighting { generation, heartbeat, .. } = sighting;
             let beat = Beat { peer, generation, heartbeat, connected };
-            let alive = own || self.detector.judge(beat, look.patience);
+            // The detector halves its patience without a connection, which says nothing of a peer that never has one.
+            let patience = if self.own_links.lacks(&peer) { look.patience * 2 } else { look.patience };
+            let alive = own || self.detector.judge(beat, patience);
             if let Some(line) = self.lines.get_mut(&peer) {
                 line.update(&sighting, alive, connected, look.now, &mut update);
             }
         }
+        let unconnected = self.lines.values().map(|line| &line.member).filter(|member| !member.connected);
+        let unconnected = unconnected.map(|member| (member.peer, member.alive)).collect();
+        update.has_new_links = self.own_links.update(&unconnected, look.now);
         update
     }
 
-    /// The lines, sorted by peer id.
-    pub(super) fn members(&self) -> Vec<Member> {
-        self.lines.values().map(|line| line.member.clone()).collect()
+    /// The lines, sorted by peer id. Peers with a route count as connected.
+    pub(super) fn members(&self, routes: &Routes) -> Vec<Member> {
+        let member = |Line { member, .. }: &Line| Member {
+            connected: member.connected || routes.contains_key(&member.peer),
+            ..member.clone()
+        };
+        self.lines.values().map(member).collect()
+    }
+
+    pub(super) fn topology(&self) -> Topology {
+        let alive = self.lines.iter().filter(|(_, line)| line.member.alive);
+        Topology { missing: alive.map(|(peer, line)| (*peer, line.missing_links.clone())).collect() }
+    }
+
+    pub(super) fn own_missing_links(&self) -> MissingLinks {
+        self.own_links.missing()
     }
 
     pub(super) fn generation(&self, peer: &PeerId) -> Option<u64> {
@@ -140,7 +165,7 @@ impl Line {
             images: Arc::default(),
             since: now,
         };
-        Self { member, read: [None; 4] }
+        Self { member, read: [None; 5], missing_links: None }
     }
 
     fn update(
@@ -156,7 +181,8 @@ impl Line {
             // A new run of the node says everything anew; versions of different runs cannot be compared.
             member.generation = sighting.generation;
             (member.node, member.group, member.images) = (None, None, Arc::default());
-            self.read = [None; 4];
+            self.read = [None; 5];
+            self.missing_links = None;
             update.changed = true;
         }
         if member.alive != alive {
@@ -169,7 +195,7 @@ impl Line {
             member.connected = connected;
             update.changed = true;
         }
-        let [node, group, images, addresses] = &mut self.read;
+        let [node, group, images, addresses, missing_links] = &mut self.read;
         if let Some(value) = fresh(node, sighting.node) {
             member.node = keep(decode(value), member.node.take());
             update.changed = true;
@@ -184,6 +210,10 @@ impl Line {
         }
         if let Some(value) = fresh(addresses, sighting.addresses) {
             update.addresses.push((member.peer, decode_addresses(value)));
+        }
+        if let Some(value) = fresh(missing_links, sighting.missing_links) {
+            self.missing_links = decode(value).map(Arc::new);
+            update.changed = true;
         }
     }
 }
@@ -210,7 +240,16 @@ mod tests {
     const NOBODY: &BTreeSet<PeerId> = &BTreeSet::new();
 
     fn sighting(peer: PeerId, generation: u64, heartbeat: u64) -> Sighting<'static> {
-        Sighting { peer, generation, heartbeat, node: None, group: None, images: None, addresses: None }
+        Sighting {
+            peer,
+            generation,
+            heartbeat,
+            node: None,
+            group: None,
+            images: None,
+            addresses: None,
+            missing_links: None,
+        }
     }
 
     fn value(version: u64, text: &str) -> Option<Value<'_>> {
@@ -229,7 +268,7 @@ mod tests {
         let new = Sighting { node: value(2, r#"{"name":"new"}"#), ..sighting(peer, 2, 1) };
         for order in [[old, new], [new, old]] {
             roll.update(order.into_iter(), &look(NOBODY, now));
-            let members = roll.members();
+            let members = roll.members(&Routes::new());
             assert_eq!((members.len(), members[0].generation, members[0].alive), (1, 2, false));
             assert_eq!(members[0].node.as_ref().unwrap().name, "new");
         }
@@ -243,7 +282,7 @@ mod tests {
         assert!(!roll.update([good].into_iter(), &look(NOBODY, now)).changed);
         let bad = Sighting { node: value(2, "{"), ..good };
         roll.update([bad].into_iter(), &look(NOBODY, now));
-        assert_eq!(roll.members()[0].node.as_ref().unwrap().name, "lab");
+        assert_eq!(roll.members(&Routes::new())[0].node.as_ref().unwrap().name, "lab");
     }
 
     #[test]
@@ -252,14 +291,20 @@ mod tests {
         let at = |seconds| start + Duration::from_secs(seconds);
         let connected = BTreeSet::from([peer]);
         roll.update([sighting(peer, 1, 1)].into_iter(), &look(&connected, start));
-        assert_eq!((roll.members()[0].connected, roll.members()[0].since), (true, start));
+        assert_eq!(
+            (roll.members(&Routes::new())[0].connected, roll.members(&Routes::new())[0].since),
+            (true, start)
+        );
         roll.update([sighting(peer, 1, 2)].into_iter(), &look(NOBODY, at(1)));
-        let member = roll.members().remove(0);
+        let member = roll.members(&Routes::new()).remove(0);
         assert_eq!((member.alive, member.connected, member.since), (true, false, start));
         roll.update([sighting(peer, 1, 2)].into_iter(), &look(NOBODY, at(5)));
-        assert_eq!((roll.members()[0].alive, roll.members()[0].since), (false, at(5)));
+        assert_eq!(
+            (roll.members(&Routes::new())[0].alive, roll.members(&Routes::new())[0].since),
+            (false, at(5))
+        );
         assert!(roll.update([].into_iter(), &look(NOBODY, at(6))).changed);
-        assert!(roll.members().is_empty());
+        assert!(roll.members(&Routes::new()).is_empty());
     }
 
     #[test]
@@ -270,10 +315,10 @@ mod tests {
         let connected = BTreeSet::from([evicted]);
         let before = Look { local: me, ..look(&connected, now) };
         roll.update(both(), &before);
-        assert!(roll.members().iter().all(|member| member.alive && member.connected));
+        assert!(roll.members(&Routes::new()).iter().all(|member| member.alive && member.connected));
         let refused = BTreeSet::from([evicted]);
         let update = roll.update(both(), &Look { refused: &refused, ..before });
-        let members = roll.members();
+        let members = roll.members(&Routes::new());
         assert_eq!((update.changed, members.len(), members[0].peer), (true, 1, me));
     }
 
@@ -286,6 +331,6 @@ mod tests {
         let crowd: Vec<PeerId> = (0..2 * MOST_MEMBERS).map(|_| PeerId::random()).collect();
         let crowd = crowd.iter().map(|peer| sighting(*peer, 1, 1)).chain([told]);
         assert!(roll.update(crowd, &look(NOBODY, now)).addresses.is_empty());
-        assert_eq!(roll.members().len(), MOST_MEMBERS);
+        assert_eq!(roll.members(&Routes::new()).len(), MOST_MEMBERS);
     }
 }

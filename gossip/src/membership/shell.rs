@@ -19,15 +19,19 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
 
 use super::engine::TIDIES_EVERY;
-use super::facts::{self, ADDRESSES, GROUP, GroupFacts, IMAGES, MOST_ADDRESSES, NODE, NodeFacts};
+use super::facts::{
+    self, ADDRESSES, GROUP, GroupFacts, IMAGES, MISSING_LINKS, MOST_ADDRESSES, NODE, NodeFacts,
+};
 use super::link::{self, Arrival, Net, Outboxes};
 use super::rhythm::{Rhythm, rhythm};
 use super::roll::{Look, Roll};
-use super::{Members, MembershipConfig, MembershipError, engine, place};
-use crate::transport::{Acceptor, Refused, Transport};
+use super::{Members, MembershipConfig, MembershipError, Topology, engine, place};
+use crate::transport::{Acceptor, RELAY_PROTOCOL, Refused, Stream, Transport};
 
 /// Streams that wait to be read: one a peer is usual, and a burst of them comes when a cable is put back.
 const ACCEPTING: usize = 64;
+/// Streams that this node passes on at once. More are dropped, and their openers try again.
+const MAX_RELAYED: usize = 4096;
 /// How often it is checked whether chitchat has to be started again.
 const CHECK: Duration = Duration::from_secs(1);
 /// Of the time since the last look this many looks' worth counts for who is alive. A later look is this node's own
@@ -80,6 +84,8 @@ struct Shell {
     writers: BTreeMap<PeerId, AbortHandle>,
     readers: BTreeMap<PeerId, AbortHandle>,
     members: watch::Sender<Members>,
+    topology: watch::Sender<Arc<Topology>>,
+    relayed: JoinSet<()>,
 }
 
 pub(super) async fn start(
@@ -88,8 +94,10 @@ pub(super) async fn start(
     config: MembershipConfig,
     own: watch::Receiver<Own>,
     requests: mpsc::Receiver<Command>,
+    topology: watch::Sender<Arc<Topology>>,
 ) -> Result<watch::Receiver<Members>, MembershipError> {
     let acceptor = transport.accept(link::PROTOCOL, ACCEPTING)?;
+    let relay = transport.accept(RELAY_PROTOCOL, ACCEPTING)?;
     let (outboxes, outboxes_seen) = watch::channel(Outboxes::default());
     let (arrivals, arrived) = mpsc::channel(link::INBOUND);
     let net = Net { outboxes: outboxes_seen, arrivals: Arc::new(Mutex::new(arrived)) };
@@ -117,15 +125,22 @@ pub(super) async fn start(
         writers: BTreeMap::new(),
         readers: BTreeMap::new(),
         members,
+        topology,
+        relayed: JoinSet::new(),
     };
     shell.publish().await;
     shell.call_roll().await;
-    tasks::spawn("membership", shell.run(acceptor, requests));
+    tasks::spawn("membership", shell.run(acceptor, relay, requests));
     Ok(seen)
 }
 
 impl Shell {
-    async fn run(mut self, mut acceptor: Acceptor, mut requests: mpsc::Receiver<Command>) {
+    async fn run(
+        mut self,
+        mut acceptor: Acceptor,
+        mut relay: Acceptor,
+        mut requests: mpsc::Receiver<Command>,
+    ) {
         let mut connected = self.transport.connected();
         connected.mark_changed();
         let mut check = interval(CHECK);
@@ -156,6 +171,8 @@ impl Shell {
                         }
                     }
                 },
+                Some((peer, stream)) = relay.next() => self.relay(peer, stream),
+                Some(_) = self.relayed.join_next() => {}
                 changed = self.own.changed() => {
                     if changed.is_err() {
                         break None;
@@ -205,6 +222,9 @@ impl Shell {
             }
         };
         acceptor.close().await;
+        relay.close().await;
+        self.relayed.shutdown().await;
+        self.transport.set_routes(Default::default());
         self.tasks.shutdown().await;
         if timeout(END_DEADLINE, self.chitchat.shutdown()).await.is_err() {
             tracing::warn!("gossip did not end in time");
@@ -213,6 +233,18 @@ impl Shell {
         if let Some(done) = done {
             let _ = done.send(());
         }
+    }
+
+    fn relay(&mut self, peer: PeerId, stream: Stream) {
+        if self.relayed.len() >= MAX_RELAYED {
+            return tracing::warn!(%peer, "this node relays {MAX_RELAYED} streams, and refuses more");
+        }
+        let transport = self.transport.clone();
+        self.relayed.spawn(async move {
+            if let Err(error) = transport.serve_relayed(stream).await {
+                tracing::debug!(%peer, %error, "a relayed stream ended early");
+            }
+        });
     }
 
     /// Opens and closes queues so that there is one for each connected peer, and greets the new ones.
@@ -266,6 +298,10 @@ impl Shell {
             (GROUP, own.group.as_ref().map(facts::encode)),
             (IMAGES, own.images.as_deref().map(facts::encode_images)),
             (ADDRESSES, (!addresses.is_empty()).then(|| facts::encode(&addresses))),
+            (
+                MISSING_LINKS,
+                self.transport.can_relay().then(|| facts::encode(&self.roll.own_missing_links())),
+            ),
         ];
         self.chitchat
             .with_chitchat(|chitchat| {
@@ -312,7 +348,15 @@ impl Shell {
             }
         }
         if update.changed {
-            self.members.send_replace(Arc::new(self.roll.members()));
+            let topology = self.roll.topology();
+            let routes = topology.routes(local, &self.connected);
+            let members = self.roll.members(&routes);
+            self.transport.set_routes(routes);
+            self.topology.send_replace(Arc::new(topology));
+            self.members.send_replace(Arc::new(members));
+        }
+        if update.has_new_links {
+            self.publish().await;
         }
         for (peer, addresses) in update.addresses {
             for address in addresses.into_iter().filter(|_| peer != local) {

@@ -17,6 +17,7 @@ use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 
 use super::address::Target;
 use super::memory::MemoryNode;
+use super::relay::Relay;
 use super::stream::{ACKNOWLEDGE_DEADLINE, Acceptor, Stream};
 use super::swarm::{self, Command};
 use super::{
@@ -43,6 +44,7 @@ pub struct Transport {
     pub(super) own_key_at: watch::Receiver<BTreeSet<SocketAddr>>,
     pub(super) refused: watch::Sender<Refused>,
     pub(super) evicted: watch::Receiver<Option<PeerId>>,
+    pub(super) relay: Arc<Relay>,
 }
 
 /// What carries the streams.
@@ -137,8 +139,8 @@ impl Transport {
         self.evicted.clone()
     }
 
-    /// Opens a stream to `peer`, dialling it first where needed. Returns when the other side has taken the stream
-    /// into its queue.
+    /// Opens a stream to `peer`, through relays or after dialling it where needed. Returns when the other side has taken
+    /// the stream into its queue.
     ///
     /// # Errors
     /// Within five seconds. [`OpenError::Unknown`], [`OpenError::Refused`] and [`OpenError::Unsupported`] come at once.
@@ -151,8 +153,14 @@ impl Transport {
         let mut why = None;
         let retry = async {
             loop {
-                self.connect(peer).await?;
-                match self.attempt(peer, protocol).await {
+                let attempt = if self.relay_to(peer).is_some() {
+                    // Boxed, because the handshake would make every caller's future large.
+                    Box::pin(self.attempt_relayed(peer, protocol)).await
+                } else {
+                    self.connect(peer).await?;
+                    self.attempt(peer, protocol).await
+                };
+                match attempt {
                     Attempt::Opened(mut stream) => match stream.acknowledged().await {
                         Ok(()) => return Ok(stream),
                         Err(error) => {
@@ -194,6 +202,9 @@ impl Transport {
             }
             Backend::Memory(node) => node.accept(protocol)?,
         };
+        let mut relayed = self.relay.accept(protocol);
+        let inbound =
+            futures::stream::select(inbound, futures::stream::poll_fn(move |cx| relayed.poll_recv(cx)));
         // The layer below keeps its end open after a shutdown.
         let mut connected = self.connected.clone();
         let ended = async move { while connected.changed().await.is_ok() {} };
@@ -252,7 +263,7 @@ impl Transport {
         }
     }
 
-    async fn attempt(&self, peer: PeerId, protocol: &'static str) -> Attempt {
+    pub(super) async fn attempt(&self, peer: PeerId, protocol: &'static str) -> Attempt {
         let mut control = match &self.backend {
             Backend::Swarm { control, .. } => control.clone(),
             Backend::Memory(node) => return node.open(peer, protocol),

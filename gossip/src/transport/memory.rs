@@ -91,6 +91,7 @@ impl MemoryHub {
             own_key_at: watch::channel(Default::default()).1,
             refused: watch::Sender::new(Refused::default()),
             evicted,
+            relay: Arc::default(),
         }
     }
 

@@ -14,6 +14,7 @@ mod handle;
 mod memory;
 mod notice;
 mod probe;
+mod relay;
 mod shell;
 mod silence;
 mod stream;
@@ -37,6 +38,8 @@ pub use address::{AddressError, DEFAULT_PORT, Target};
 pub use handle::Transport;
 pub use memory::MemoryHub;
 pub use probe::{find_nodes, holds_key};
+pub use relay::MAX_RELAYS;
+pub(crate) use relay::{PROTOCOL as RELAY_PROTOCOL, Routes};
 pub use stream::{Acceptor, Stream, read_frame, write_frame};
 
 /// Refusals of one machine within this time are logged once.

@@ -12,13 +12,14 @@ use libp2p::connection_limits::{self, ConnectionLimits};
 use libp2p::identity::Keypair;
 use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::swarm::{self, NetworkBehaviour, Swarm};
-use libp2p::{PeerId, identify, mdns, ping};
+use libp2p::{PeerId, identify, mdns, noise, ping};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::address::{self, Reach, Target};
 use super::book::Book;
 use super::handle::{Backend, Transport};
 use super::notice;
+use super::relay::Relay;
 use super::shell::{Refusing, Shell, Watches};
 use super::wanted::Wanted;
 use super::wire;
@@ -93,8 +94,9 @@ pub(super) fn start(
     }
 
     let (noticed, refusals) = mpsc::channel(REFUSALS);
-    let transport = wire::build(node.keypair(), wire::pre_shared_key(cluster), noticed)
-        .map_err(|error| TransportError::Key { reason: error.to_string() })?;
+    let unusable = |error: noise::Error| TransportError::Key { reason: error.to_string() };
+    let transport = wire::build(node.keypair(), wire::pre_shared_key(cluster), noticed).map_err(unusable)?;
+    let relay = Arc::new(Relay::new(noise::Config::new(node.keypair()).map_err(unusable)?));
     let streams = libp2p_stream::Behaviour::new();
     let control = streams.new_control();
     let behaviour = Behaviour {
@@ -147,6 +149,7 @@ pub(super) fn start(
         own_key_at,
         refused,
         evicted,
+        relay,
     })
 }
 

@@ -300,3 +300,43 @@ async fn an_evicted_peer_is_told_so_and_gets_no_stream_either_way_nor_after_a_re
     assert_eq!(told(&restarted).await, Some(ours.local()));
     assert!(ours.connected().borrow().is_empty());
 }
+
+/// Relays as a node with membership does.
+fn relay(transport: &Transport) {
+    let (transport, mut acceptor) = (transport.clone(), transport.accept(RELAY_PROTOCOL, 16).unwrap());
+    tokio::spawn(async move {
+        while let Some((_, stream)) = acceptor.next().await {
+            let transport = transport.clone();
+            tokio::spawn(async move { transport.serve_relayed(stream).await });
+        }
+    });
+}
+
+#[tokio::test]
+async fn a_stream_crosses_two_relays_and_names_its_opener() {
+    let a = start(&[], 1);
+    let b = start(&[address(&a).await.to_string()], 1);
+    let c = start(&[address(&b).await.to_string()], 1);
+    let d = start(&[address(&c).await.to_string()], 1);
+    for (node, neighbours) in [(&a, &[&b][..]), (&b, &[&a, &c]), (&c, &[&b, &d]), (&d, &[&c])] {
+        relay(node);
+        sees(node, neighbours).await;
+    }
+    a.set_routes([(d.local(), b.local())].into());
+    b.set_routes([(d.local(), c.local())].into());
+    assert!(matches!(a.open(d.local(), ECHO).await, Err(OpenError::Unsupported { .. })));
+    echo(&d);
+    round_trip(&a, d.local(), &vec![7; 1 << 20]).await;
+    assert_eq!(a.neighbours_of(d.local()).await.unwrap(), [c.local()].into());
+
+    let mut acceptor = d.accept("/test/other/1", 1).unwrap();
+    let mut opened = a.open(d.local(), "/test/other/1").await.unwrap();
+    opened.write_u8(42).await.unwrap();
+    let (opener, mut accepted) = acceptor.next().await.unwrap();
+    assert_eq!((opener, accepted.read_u8().await.unwrap()), (a.local(), 42), "a write needs no flush");
+
+    d.refuse([a.local()].into());
+    assert!(a.open(d.local(), ECHO).await.is_err(), "an evicted node gets no stream");
+    c.shutdown().await;
+    assert!(timeout(PATIENCE, opened.read_u8()).await.unwrap().is_err(), "a stream ends with its relay");
+}

@@ -1,8 +1,7 @@
 //! The accepting side of the data port.
 
-use super::{HANDSHAKE_TIMEOUT, Hello, MAX_FRAME_BYTES, Shared, lock, socket, tls};
-use crate::wire::{read_frame, write_frame};
-use gaggle_gossip::PeerId;
+use super::{HANDSHAKE_TIMEOUT, Shared, lock, socket};
+use crate::wire::write_frame;
 use gaggle_gossip::transport::Acceptor;
 use std::io;
 use std::sync::Arc;
@@ -45,15 +44,15 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener, mut locate: 
 }
 
 async fn admit(shared: Arc<Shared>, tcp: TcpStream) -> io::Result<()> {
-    let mut stream = shared.tls.accept(tcp).await?;
-    let hello: Hello = read_frame(&mut stream, MAX_FRAME_BYTES).await?;
-    let peer: PeerId = hello.peer.parse().map_err(io::Error::other)?;
-    tls::verify_client(&stream, peer)?;
-    if shared.transport.refused().borrow().contains(&peer) {
-        return Err(io::Error::other(format!("{peer} was evicted from the cluster")));
-    }
-    let queue = lock(&shared.protocols).get(hello.protocol.as_str()).cloned();
-    let slot = queue.and_then(|queue| queue.try_reserve_owned().ok());
+    tcp.set_nodelay(true)?;
+    let (mut stream, peer, hello) = shared.identify(tcp).await?;
+    let slot = match hello.call_back {
+        Some(nonce) => {
+            socket::tune(stream.get_ref().0, &hello.protocol)?;
+            lock(&shared.call_backs).remove(&(peer, nonce))
+        }
+        None => shared.reserve(&hello.protocol),
+    };
     write_frame(&mut stream, &slot.is_some()).await?;
     if let Some(slot) = slot {
         slot.send((peer, socket::supervise(stream, &shared.transport, peer)?));

@@ -5,9 +5,12 @@
 //! 2. Connect. Both ends show a certificate that names their PeerId (`tls`).
 //! 3. Send a `Hello`. The peer acknowledges once the connection has a place in the protocol's queue.
 //!
-//! If the peer is older or a step fails, the connection is a libp2p stream of the same protocol instead.
+//! A peer that cannot be dialled is asked to dial instead (`call_back`), and one without a connection is reached through
+//! others (`relay`). If the peer is older or these fail too, the connection is a libp2p stream of the same protocol instead.
 
+mod call_back;
 mod listen;
+mod relay;
 mod socket;
 #[cfg(test)]
 mod tests;
@@ -28,6 +31,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
+use tokio_rustls::TlsStream;
 
 pub const DEFAULT_DATA_PORT: u16 = 7475;
 
@@ -47,6 +51,9 @@ struct Hello {
     /// The sender, which its certificate must name.
     peer: String,
     protocol: String,
+    /// Set if the receiver asked for this connection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    call_back: Option<u64>,
 }
 
 /// A handle on the data port. Cheap to clone; the port closes when the transport shuts down.
@@ -60,6 +67,7 @@ struct Shared {
     protocols: Mutex<HashMap<&'static str, mpsc::Sender<Accepted>>>,
     /// Peers whose data port failed, and when.
     blocked: Mutex<HashMap<PeerId, Instant>>,
+    call_backs: call_back::Awaited,
 }
 
 /// The connections that peers open for one protocol, over either carrier.
@@ -99,15 +107,23 @@ impl DataPort {
             format!("the data port cannot listen on {wanted} (choose another with --data-port)")
         })?;
         let locate = transport.accept(LOCATE, super::SERVED)?;
+        let call_backs = transport.accept(call_back::PROTOCOL, super::SERVED)?;
         let shared = Arc::new(Shared {
             address: listener.local_addr()?,
             tls: tls::Tls::new(seed, transport.local())?,
             transport,
             protocols: Mutex::default(),
             blocked: Mutex::default(),
+            call_backs: Mutex::default(),
         });
         tasks::spawn("data port", listen::run(shared.clone(), listener, locate));
-        Ok(Self(shared))
+        let port = Self(shared);
+        tasks::spawn("data port call-backs", call_back::serve(port.clone(), call_backs));
+        tasks::spawn(
+            "data port relay",
+            relay::serve(port.clone(), port.accept(relay::PROTOCOL, super::SERVED)?),
+        );
+        Ok(port)
     }
 
     pub(crate) fn port(&self) -> u16 {
@@ -127,18 +143,44 @@ impl DataPort {
     /// # Errors
     /// [`io::ErrorKind::Unsupported`] if the peer does not accept the protocol.
     pub async fn open(&self, peer: PeerId, protocol: &'static str) -> io::Result<Box<dyn Connection>> {
+        if self.0.transport.relay_to(peer).is_some() {
+            match relay::open(self, peer, protocol).await {
+                Ok(Some(connection)) => return Ok(connection),
+                Ok(None) => {}
+                Err(error) => tracing::debug!(%peer, %error, "no relayed connection to a data port"),
+            }
+            return self.open_stream(peer, protocol).await;
+        }
+        self.open_direct(peer, protocol).await
+    }
+
+    async fn open_direct(&self, peer: PeerId, protocol: &'static str) -> io::Result<Box<dyn Connection>> {
+        let mut failure = None;
         if let Some(address) = self.locate(peer).await? {
-            match self.dial(peer, address, protocol).await {
+            match self.dial(peer, address, protocol, None).await {
                 Ok(Some(connection)) => return Ok(connection),
                 Ok(None) => {}
                 Err(error) => {
-                    if lock(&self.0.blocked).insert(peer, Instant::now()).is_none() {
-                        tracing::warn!(%peer, port = address.port(), %error,
-                            "cannot reach a node's data port; transfers are slower until its firewall allows it");
-                    }
+                    let is_new = lock(&self.0.blocked).insert(peer, Instant::now()).is_none();
+                    failure = is_new.then_some((address.port(), error));
                 }
             }
         }
+        if lock(&self.0.blocked).contains_key(&peer)
+            && let Ok(connection) = call_back::ask(self, peer, protocol).await
+        {
+            // While the peer calls back, nothing is gained by waiting for a dial.
+            lock(&self.0.blocked).insert(peer, Instant::now());
+            return Ok(connection);
+        }
+        if let Some((port, error)) = failure {
+            tracing::warn!(%peer, port, %error,
+                "cannot reach a node's data port; transfers are slower until its firewall allows it");
+        }
+        self.open_stream(peer, protocol).await
+    }
+
+    async fn open_stream(&self, peer: PeerId, protocol: &'static str) -> io::Result<Box<dyn Connection>> {
         Ok(Box::new(self.0.transport.open(peer, protocol).await.map_err(open_error)?))
     }
 
@@ -163,8 +205,9 @@ impl DataPort {
         peer: PeerId,
         bound: SocketAddr,
         protocol: &str,
+        call_back: Option<u64>,
     ) -> io::Result<Option<Box<dyn Connection>>> {
-        let Shared { transport, tls, .. } = &*self.0;
+        let transport = &self.0.transport;
         // A wildcard listener is reached where libp2p reaches the peer.
         let mut addresses = match transport.connected().borrow().get(&peer) {
             _ if !bound.ip().is_unspecified() => vec![bound],
@@ -175,17 +218,47 @@ impl DataPort {
         addresses.dedup();
         let attempts = addresses.into_iter().map(|address| Box::pin(TcpStream::connect(address)));
         let (tcp, _) = timeout(CONNECT_TIMEOUT, futures::future::select_ok(attempts)).await??;
-        if protocol == gaggle_network::PROTOCOL {
-            socket::limit_delay(&tcp)?;
-        }
+        tcp.set_nodelay(true)?;
+        socket::tune(&tcp, protocol)?;
         let handshake = async {
-            let mut stream = tls.connect(peer, tcp).await?;
-            let hello = Hello { peer: transport.local().to_string(), protocol: protocol.to_owned() };
-            write_frame(&mut stream, &hello).await?;
-            let accepted: bool = read_frame(&mut stream, MAX_FRAME_BYTES).await?;
-            accepted.then(|| socket::supervise(stream, transport, peer)).transpose()
+            let stream = self.0.introduce(tcp, peer, protocol, call_back).await?;
+            stream.map(|stream| socket::supervise(stream, transport, peer)).transpose()
         };
         timeout(HANDSHAKE_TIMEOUT, handshake).await?
+    }
+}
+
+impl Shared {
+    /// The dialling side of the handshake. `None` if the peer does not take the connection.
+    async fn introduce<C: Connection>(
+        &self,
+        connection: C,
+        peer: PeerId,
+        protocol: &str,
+        call_back: Option<u64>,
+    ) -> io::Result<Option<TlsStream<C>>> {
+        let mut stream = self.tls.connect(peer, connection).await?;
+        let hello =
+            Hello { peer: self.transport.local().to_string(), protocol: protocol.to_owned(), call_back };
+        write_frame(&mut stream, &hello).await?;
+        Ok(read_frame::<bool>(&mut stream, MAX_FRAME_BYTES).await?.then_some(stream))
+    }
+
+    /// The accepting side of the handshake, up to the answer.
+    async fn identify<C: Connection>(&self, connection: C) -> io::Result<(TlsStream<C>, PeerId, Hello)> {
+        let mut stream = self.tls.accept(connection).await?;
+        let hello: Hello = read_frame(&mut stream, MAX_FRAME_BYTES).await?;
+        let peer: PeerId = hello.peer.parse().map_err(io::Error::other)?;
+        tls::verify_client(&stream, peer)?;
+        if self.transport.refused().borrow().contains(&peer) {
+            return Err(io::Error::other(format!("{peer} was evicted from the cluster")));
+        }
+        Ok((stream, peer, hello))
+    }
+
+    /// A place in the queue of a protocol.
+    fn reserve(&self, protocol: &str) -> Option<mpsc::OwnedPermit<Accepted>> {
+        lock(&self.protocols).get(protocol)?.clone().try_reserve_owned().ok()
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! libp2p already detects dead peers, so idle connections need no keep-alives of their own.
 
-use super::tls::Stream;
 use crate::pods::Connection;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::{ConnectedPeers, Transport};
@@ -18,8 +17,13 @@ use tokio_util::task::AbortOnDropHandle;
 /// A long transfer survives a loss of the libp2p connection that is shorter than this.
 const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 
-/// For tunnelled packets, which are better dropped than late: a short send queue, and no long retransmissions.
-pub(super) fn limit_delay(tcp: &tokio::net::TcpStream) -> io::Result<()> {
+type Stream = tokio_rustls::TlsStream<tokio::net::TcpStream>;
+
+/// Tunnelled packets are better dropped than late: they get a short send queue, and no long retransmissions.
+pub(super) fn tune(tcp: &tokio::net::TcpStream, protocol: &str) -> io::Result<()> {
+    if protocol != gaggle_network::PROTOCOL {
+        return Ok(());
+    }
     let socket = socket2::SockRef::from(tcp);
     socket.set_tcp_notsent_lowat(64 * 1024)?;
     socket.set_tcp_user_timeout(Some(RECONNECT_GRACE))

@@ -29,7 +29,7 @@ async fn a_connection_uses_tls_until_its_peer_is_evicted() {
 
     server.0.transport.refuse([a].into());
     assert!(timeout(Duration::from_secs(3), accepted.read_u8()).await.unwrap().is_err());
-    assert!(client.dial(b, server.0.address, PROTOCOL).await.is_err());
+    assert!(client.dial(b, server.0.address, PROTOCOL, None).await.is_err());
 }
 
 #[tokio::test]
@@ -47,11 +47,11 @@ async fn certificates_must_name_both_ends() {
     let hub = MemoryHub::new();
     let ((_, client), (b, server)) = (node(&hub, &SEED).await, node(&hub, &SEED).await);
     let _incoming = server.accept(PROTOCOL, 4).unwrap();
-    assert!(client.dial(PeerId::random(), server.0.address, PROTOCOL).await.is_err());
+    assert!(client.dial(PeerId::random(), server.0.address, PROTOCOL, None).await.is_err());
 
     let tcp = TcpStream::connect(server.0.address).await.unwrap();
     let mut stream = client.0.tls.connect(b, tcp).await.unwrap();
-    let hello = Hello { peer: PeerId::random().to_string(), protocol: PROTOCOL.into() };
+    let hello = Hello { peer: PeerId::random().to_string(), protocol: PROTOCOL.into(), call_back: None };
     write_frame(&mut stream, &hello).await.unwrap();
     assert!(read_frame::<bool>(&mut stream, 16).await.is_err());
 }
@@ -79,4 +79,18 @@ async fn a_taken_port_is_an_error_only_if_it_was_chosen() {
     assert_ne!(first.0.address, second.0.address);
     let error = start(Some(first.0.address.port())).await.err().unwrap();
     assert!(error.to_string().contains("--data-port"), "{error}");
+}
+
+#[tokio::test]
+async fn a_peer_that_cannot_be_dialled_calls_back() {
+    let hub = MemoryHub::new();
+    let ((a, client), (b, server)) = (node(&hub, &SEED).await, node(&hub, &SEED).await);
+    let mut incoming = server.accept(PROTOCOL, 4).unwrap();
+    lock(&client.0.blocked).insert(b, Instant::now());
+    let opened = client.open(b, PROTOCOL).await.unwrap();
+    let (peer, accepted) = incoming.direct.try_recv().unwrap();
+    assert_eq!(peer, a);
+    assert_carries(opened, accepted).await;
+    assert!(lock(&client.0.call_backs).is_empty());
+    assert!(server.dial(a, client.0.address, PROTOCOL, Some(1)).await.unwrap().is_none(), "nobody asked");
 }

@@ -1,6 +1,7 @@
 //! Mutual TLS for the data port. Its authority is separate from the API's and signs only node certificates.
 
 use crate::pki::Authority;
+use crate::pods::Connection;
 use gaggle_gossip::PeerId;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -8,10 +9,7 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, version::TLS13};
 use std::io;
 use std::sync::Arc;
-use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
-
-pub(super) type Stream = tokio_rustls::TlsStream<TcpStream>;
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 pub(super) struct Tls {
     acceptor: TlsAcceptor,
@@ -34,19 +32,17 @@ impl Tls {
         Ok(Self { acceptor: Arc::new(server).into(), connector: Arc::new(client).into() })
     }
 
-    pub(super) async fn connect(&self, peer: PeerId, tcp: TcpStream) -> io::Result<Stream> {
-        tcp.set_nodelay(true)?;
-        Ok(self.connector.connect(name_of(peer)?, tcp).await?.into())
+    pub(super) async fn connect<C: Connection>(&self, peer: PeerId, over: C) -> io::Result<TlsStream<C>> {
+        Ok(self.connector.connect(name_of(peer)?, over).await?.into())
     }
 
-    pub(super) async fn accept(&self, tcp: TcpStream) -> io::Result<Stream> {
-        tcp.set_nodelay(true)?;
-        Ok(self.acceptor.accept(tcp).await?.into())
+    pub(super) async fn accept<C: Connection>(&self, over: C) -> io::Result<TlsStream<C>> {
+        Ok(self.acceptor.accept(over).await?.into())
     }
 }
 
 /// Checks that the client's certificate names `peer`.
-pub(super) fn verify_client(stream: &Stream, peer: PeerId) -> io::Result<()> {
+pub(super) fn verify_client<C>(stream: &TlsStream<C>, peer: PeerId) -> io::Result<()> {
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let certificate = certificate.ok_or(io::ErrorKind::PermissionDenied)?;
     let parsed = ParsedCertificate::try_from(certificate).map_err(io::Error::other)?;
