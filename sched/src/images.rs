@@ -3,7 +3,9 @@
 //! Without a registry nothing else says which of two images with one tag is newer. Each node keeps its own
 //! builds on disk and publishes any that is newer than the record, so lost records are simply written again.
 
-use crate::state::{Expect, Key, Resource, Store, Write};
+use crate::controller::node::{is_guest, is_guest_named, is_ready};
+use crate::state::{Expect, Key, Object, Resource, Store, Write};
+use k8s_openapi::api::core::v1::{Node, Pod};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -77,8 +79,15 @@ pub fn publish(store: &Store, node: &str, own: &BTreeMap<&str, &Build>) -> Vec<W
         let before = record(store, &tag).unwrap_or_default();
         let mut after = Record::clone(&before);
         after.retain(|_, published| published.node != node);
+        // A host's copy takes the place of a guest's.
+        let replaces = |build: &Build, other: &Published| {
+            build.version > other.build.version
+                || (*build == other.build
+                    && is_guest_named(store, &other.node)
+                    && !is_guest_named(store, node))
+        };
         if let Some(&build) = own.get(tag.as_str())
-            && after.get(&build.architecture).is_none_or(|other| build.version > other.build.version)
+            && after.get(&build.architecture).is_none_or(|other| replaces(build, other))
         {
             after.insert(
                 build.architecture.clone(),
@@ -95,9 +104,70 @@ pub fn publish(store: &Store, node: &str, own: &BTreeMap<&str, &Build>) -> Vec<W
     writes.collect()
 }
 
+/// The tags that a node should copy: a user built them on a guest, and a pod names them. The guest's other images are its
+/// owner's business. The first ready host of each architecture does this.
+pub fn to_copy_from_guests(store: &Store, node: &str) -> BTreeSet<String> {
+    let is_due = |published: &Published| {
+        published.build.required
+            && is_guest_named(store, &published.node)
+            && first_host(store, &published.build.architecture).is_some_and(|host| host == node)
+    };
+    let records =
+        store.list(&BUILDS, None).filter_map(|(key, record)| Some((key.name, record.typed::<Record>()?)));
+    let due: BTreeSet<_> =
+        records.filter(|(_, record)| record.values().any(is_due)).map(|(tag, _)| tag).collect();
+    if due.is_empty() {
+        return due;
+    }
+    let mut named = BTreeSet::new();
+    for pod in store.list(&Resource::fixed("pods"), None).filter_map(|(_, pod)| pod.typed::<Pod>()) {
+        let containers = pod
+            .spec
+            .iter()
+            .flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
+        let images =
+            containers.filter_map(|container| container.image.as_deref()).map(crate::scheduler::familiar);
+        named.extend(images.filter(|image| due.contains(image)));
+    }
+    named
+}
+
+fn first_host(store: &Store, family: &str) -> Option<String> {
+    let fits = |object: &Object| {
+        !is_guest(object)
+            && object.label("kubernetes.io/arch").map(architecture) == Some(family)
+            && object.typed::<Node>().is_some_and(|node| is_ready(&node))
+    };
+    store.list(&Resource::fixed("nodes"), None).find(|(_, object)| fits(object)).map(|(key, _)| key.name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::harness::World;
+    use crate::controller::node::GUEST_LABEL;
+
+    #[test]
+    fn one_host_copies_a_guests_build_once_a_pod_names_it() {
+        let mut world = World::with_nodes(1, 3);
+        world.reports.get_mut("desk-0").unwrap().labels.insert(GUEST_LABEL.into(), "true".into());
+        world.reconcile_nodes();
+        let build = Build { id: "1".into(), architecture: "amd64".into(), version: 1, required: true };
+        let own = [("app:1", &build)].into();
+        let copiers = |world: &World| {
+            ["desk-0", "desk-1", "desk-2"].map(|node| to_copy_from_guests(&world.store, node).len())
+        };
+        world.txn(publish(&world.store, "desk-0", &own).into());
+        assert_eq!(copiers(&world), [0, 0, 0]);
+        world.create::<Pod>(
+            "default",
+            "a",
+            serde_json::json!({"spec": {"containers": [{"name": "a", "image": "app:1"}]}}),
+        );
+        assert_eq!(copiers(&world), [0, 1, 0]);
+        world.txn(publish(&world.store, "desk-1", &own).into());
+        assert_eq!((copiers(&world), publish(&world.store, "desk-0", &own)), ([0, 0, 0], vec![]));
+    }
 
     #[test]
     fn the_newest_build_of_each_architecture_is_current_until_it_is_removed() {

@@ -31,7 +31,8 @@ Examples:
   gaggle status -o json | jq -r .leader
 
 CPUS and MEMORY are what a node offers to pods. PODS leaves out finished pods. OWNER says whether a person is using
-the machine. Roles: the leader schedules pods, voters commit writes with it, and followers are non-voting replicas.";
+the machine. Roles: the leader schedules pods, voters commit writes with it, and followers are non-voting replicas.
+Guests only run pods. RELAYED is the number of nodes that a node reaches only through others.";
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum StatusFormat {
@@ -61,6 +62,17 @@ struct ClusterStatus {
     /// Sentences of the daemon about what is wrong.
     problems: Vec<String>,
     storage: gaggle_base::health::Health,
+    guests: Vec<String>,
+    /// For each node that reaches some others only through relays, how many.
+    relayed: BTreeMap<String, u64>,
+    essential_relays: Vec<String>,
+}
+
+impl ClusterStatus {
+    /// What the nodes that count toward quorum are called.
+    fn member_word(&self) -> &'static str {
+        if self.guests.is_empty() { "node" } else { "host" }
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -111,11 +123,16 @@ enum Detail {
 
 fn show(out: &mut impl Write, status: &ClusterStatus, detail: Detail) -> std::io::Result<()> {
     writeln!(out, "{}", summary(status))?;
+    let member = status.member_word();
     match status.may_fail {
-        Some(0) => writeln!(out, "To keep it working, no more nodes may fail.")?,
-        Some(1) => writeln!(out, "It keeps working if 1 more node fails.")?,
-        Some(count) => writeln!(out, "It keeps working if {count} more nodes fail.")?,
+        Some(0) => writeln!(out, "To keep it working, no more {member}s may fail.")?,
+        Some(1) => writeln!(out, "It keeps working if 1 more {member} fails.")?,
+        Some(count) => writeln!(out, "It keeps working if {count} more {member}s fail.")?,
         None => {}
+    }
+    if !status.essential_relays.is_empty() {
+        let relays = status.essential_relays.join(" or ");
+        writeln!(out, "Without {relays}, some nodes could not reach each other.")?;
     }
     if detail == Detail::Verbose {
         let ClusterStatus { epoch, term, revision, .. } = status;
@@ -140,7 +157,14 @@ fn show(out: &mut impl Write, status: &ClusterStatus, detail: Detail) -> std::io
 
 fn summary(status: &ClusterStatus) -> String {
     let ClusterStatus { there, roster, .. } = status;
-    let up = format!("{there} of {roster} {} up", if *there == 1 { "nodes is" } else { "nodes are" });
+    let guests = status.nodes.iter().filter(|node| node.ready && status.guests.contains(&node.name));
+    let rest = match guests.count() {
+        0 if *there == 1 => "is".to_owned(),
+        0 => "are".to_owned(),
+        1 => "and 1 guest are".to_owned(),
+        count => format!("and {count} guests are"),
+    };
+    let up = format!("{there} of {roster} {}s {rest} up", status.member_word());
     if !status.quorum {
         return match roster {
             0 => "The cluster has not formed yet.".to_owned(),
@@ -187,15 +211,18 @@ fn table(status: &ClusterStatus, detail: Detail) -> Vec<Vec<String>> {
             capacity.map(|capacity| capacity.active_pods.to_string()),
             either(node.owner_active, "present", "away"),
             either(node.on_battery, "battery", "mains"),
-            node.role.clone(),
+            if status.guests.contains(&node.name) { Some("guest".to_owned()) } else { node.role.clone() },
+            status.relayed.get(&node.name).map(u64::to_string),
             node.addresses.first().cloned(),
             (detail == Detail::Verbose).then(|| node.revision.to_string()),
             (!node.problem.is_empty())
                 .then(|| console::truncate_str(&node.problem, NOTE_WIDTH, "…").into_owned()),
         ]
     };
-    let header =
-        ["NAME", "READY", "CPUS", "MEMORY", "PODS", "OWNER", "POWER", "ROLE", "ADDRESS", "REVISION", "NOTE"];
+    let header = [
+        "NAME", "READY", "CPUS", "MEMORY", "PODS", "OWNER", "POWER", "ROLE", "RELAYED", "ADDRESS",
+        "REVISION", "NOTE",
+    ];
     let nodes: Vec<_> = status.nodes.iter().map(cells).collect();
     let shown: Vec<_> =
         (0..header.len()).filter(|column| nodes.iter().any(|row| row[*column].is_some())).collect();
@@ -222,6 +249,7 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
         .nodes
         .iter()
         .filter(|node| !node.ready && node.role.as_deref() != Some("off"))
+        .filter(|node| node.role.as_deref() != Some("gone") || !status.guests.contains(&node.name))
         .map(|node| node.name.as_str())
         .collect();
     if !absent.is_empty() {
@@ -279,6 +307,26 @@ mod tests {
             "{verbose}"
         );
         assert!(verbose.contains("REVISION"), "{verbose}");
+    }
+
+    #[test]
+    fn guests_are_counted_apart_and_an_absent_one_is_no_problem() {
+        let status = json!({"group": "g1", "quorum": true, "there": 1, "roster": 1, "may_fail": 0,
+            "nodes": [
+                {"name": "pc", "ready": true, "role": "leader"}, {"name": "ann", "ready": true, "role": "follower"},
+                {"name": "ben", "ready": true, "role": "follower"}, {"name": "cy", "role": "gone"}],
+            "guests": ["ann", "ben", "cy"], "relayed": {"ann": 1, "ben": 1}, "essential_relays": ["pc"]});
+        assert_eq!(
+            shown(&status, Detail::Plain),
+            "The cluster is working: 1 of 1 hosts and 2 guests are up.\n\
+             To keep it working, no more hosts may fail.\n\
+             Without pc, some nodes could not reach each other.\n\n\
+             NAME   READY   ROLE     RELAYED\n\
+             pc     yes     leader   -\n\
+             ann    yes     guest    1\n\
+             ben    yes     guest    1\n\
+             cy     NO      guest    -\n"
+        );
     }
 
     #[test]

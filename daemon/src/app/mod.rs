@@ -86,6 +86,7 @@ pub struct MoreOptions {
     pub data_port: Option<u16>,
     pub share: owner::Share,
     pub sleep_after: Option<Duration>,
+    pub kind: flock::NodeKind,
 }
 
 /// Runs the daemon until it is told to leave (`gaggle down`) or switched off (SIGINT, SIGTERM, SIGHUP).

@@ -2,7 +2,7 @@
 
 use super::leave::Departure;
 use crate::datadir::DataDir;
-use crate::flock::Flock;
+use crate::flock::{Flock, NodeKind};
 use crate::pods::{Connection, PodStreams};
 use crate::remote::data_port::DataPort;
 use anyhow::Context;
@@ -11,7 +11,7 @@ use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Members, Membership};
 use gaggle_sched::claims::SHARED_VOLUMES_LABEL;
 use gaggle_sched::controller::Note;
-use gaggle_sched::controller::node::PEER;
+use gaggle_sched::controller::node::{PEER, has_guest_label, is_guest};
 use gaggle_sched::state::View;
 use gaggle_sched::storage::{FEATURES_LABEL, NodeId};
 use gaggle_storage::mount::PodMounts;
@@ -194,15 +194,26 @@ impl Cluster for Nodes {
                     None => Some(self.started.elapsed()),
                 };
                 let is_on = away.is_none() || super::facts::node_is_ready(store, &key.name);
+                let is_host = !is_guest(node) && !facts.is_some_and(|facts| has_guest_label(&facts.labels));
                 Some(Peer {
                     id: found.map_or_else(|| NodeId::of(peer), |((_, id), _)| *id),
                     name: key.name,
                     away,
-                    takes_copies: is_on && !facts.is_some_and(|facts| facts.leaving),
+                    takes_copies: is_host && is_on && !facts.is_some_and(|facts| facts.leaving),
                     on_battery: facts.is_some_and(|facts| facts.on_battery == Some(true)),
                 })
             });
             peers.collect()
+        })
+    }
+
+    fn is_guest(&self, id: NodeId) -> bool {
+        if id == self.id_of(self.flock.propose.me()).1 {
+            return self.flock.kind == NodeKind::Guest;
+        }
+        self.view.read(|store| {
+            let mut guests = store.list(&super::facts::nodes(), None).filter(|(_, node)| is_guest(node));
+            guests.any(|(_, node)| node.annotation(PEER).is_some_and(|peer| NodeId::of(peer) == id))
         })
     }
 

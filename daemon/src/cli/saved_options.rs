@@ -23,6 +23,7 @@ const SAVED: &[&str] = &[
     "--cpu",
     "--memory",
     "--max-pods",
+    "--guest",
     "--share",
     "--sleep-after",
     "--voters",

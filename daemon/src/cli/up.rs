@@ -3,6 +3,8 @@
 use super::{Place, hand_over, saved_options, say, service};
 use crate::app::join::Respelled;
 use crate::app::{Milestone, MoreOptions, Renamed, Resumed};
+use crate::datadir::peek_key;
+use crate::flock::NodeKind;
 use crate::options::{
     Autonomy, CpuMillis, DEFAULT_API_PORT, DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, DEFAULT_PEER_PORT,
     DockerHost, Label, MOST_VOTERS, MemoryBytes, NodeName, PeerAddress, Phrase, Surroundings, UpOptions,
@@ -11,6 +13,8 @@ use crate::options::{
 use crate::owner::Share;
 use anyhow::Context;
 use gaggle_client::duration;
+use gaggle_client::failure::Usage;
+use gaggle_sched::controller::node::GUEST_LABEL;
 use std::ffi::OsString;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -104,6 +108,9 @@ const LONGEST_SLEEP_AFTER: Duration = Duration::from_secs(365 * 86_400);
 
 #[derive(clap::Args, Clone, Debug, PartialEq)]
 pub struct OwnerArgs {
+    /// Lend only CPU: this node never votes, holds no copies, and may vanish at any time. --guest=false ends that
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub guest: Option<bool>,
     /// When this node runs pods: always, idle (while its owner is away), or local hours such as 19:00-07:00 [default: always]
     #[arg(long, value_name = "WHEN")]
     pub share: Option<Share>,
@@ -128,6 +135,7 @@ Examples:
   gaggle up --passphrase-file /etc/gaggle.secret     the same from a file
   sudo gaggle up --service PASSPHRASE                join in the background, now and at every boot
   gaggle up --peer pc7.lab.example                   reach a cluster on another network
+  gaggle up --guest --peer pc7 PASSPHRASE            lend a laptop that may leave at any time
   gaggle up --cpu 4 --memory 8Gi --label gpu=yes     limit the offered resources and add a label";
 
 impl UpArgs {
@@ -213,6 +221,9 @@ impl UpArgs {
         if let Some(pods) = self.max_pods {
             option("--max-pods", pods.to_string().into());
         }
+        if let Some(guest) = self.owner.guest {
+            option("--guest", guest.to_string().into());
+        }
         if let Some(share) = self.owner.share {
             option("--share", share.to_string().into());
         }
@@ -252,6 +263,7 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
         data_port: args.data_port,
         share: args.owner.share.unwrap_or_default(),
         sleep_after: args.owner.sleep_after,
+        kind: kind_of(&args, &options)?,
     };
     if args.service {
         return service::install(&options, &args).await;
@@ -270,6 +282,24 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
         tell(milestone);
     };
     crate::app::run_with(options, more, report).await
+}
+
+/// Refuses the options that contradict `--guest`.
+fn kind_of(args: &UpArgs, options: &UpOptions) -> Result<NodeKind, Usage> {
+    let refuse = |why: &str| Err(Usage(why.into()));
+    match args.owner.guest {
+        _ if options.labels.contains_key(GUEST_LABEL) => {
+            refuse("gaggle.dev/guest is set by --guest, not by --label")
+        }
+        Some(false) | None => Ok(NodeKind::Host),
+        Some(true) if options.autonomy.is_some() => refuse(
+            "a guest never recovers a cluster: leave --autonomy out, with --reset-options if it was saved",
+        ),
+        Some(true) if options.phrase.is_none() && peek_key(&options.data_dir).is_none() => {
+            refuse("a guest cannot create a cluster: give the passphrase of its hosts")
+        }
+        Some(true) => Ok(NodeKind::Guest),
+    }
 }
 
 /// Replaces this process if the daemon stopped to take another name or key, or to suspend. Otherwise returns the error.
@@ -359,6 +389,7 @@ mod tests {
                 "--autonomy",
                 "2m",
             ],
+            &["up", "--guest", "x"],
             &["up", "x", "--passphrase-file", "/p", "--force-weak-passphrase"],
             &["up", "x", "--phrase-file", "/p", "--data-port", "7500", "--service"],
         ] {

@@ -3,6 +3,7 @@
 mod capacity;
 mod evict;
 mod images;
+mod links;
 mod metrics;
 pub(crate) mod path_check;
 pub(crate) mod pause;
@@ -86,6 +87,8 @@ struct StatusAnswer {
     problems: Vec<String>,
     /// The ports that this node's firewall must open.
     tcp_ports: Vec<u16>,
+    #[serde(flatten)]
+    links: links::Links,
 }
 
 async fn status(
@@ -101,6 +104,7 @@ async fn status(
         may_fail: status::may_fail(&flock),
         report,
         capacity,
+        links: state.view.read(|store| links::Links::of(store, &members, &state.recover.topology())),
         problems: sources.flat_map(|source| source.borrow().clone()).collect(),
         tcp_ports: network.map(|network| network.0.tcp_ports).unwrap_or_default(),
     })

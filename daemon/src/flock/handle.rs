@@ -5,10 +5,10 @@ use super::presence::{Leader, Leading, Promises, serve_presence};
 use super::raft_net::{RaftNetwork, serve_group};
 use super::shell::{Inlets, Outlets, Shell, Surroundings};
 use super::tell::Tell;
-use super::{FlockStatus, Part, ToLeader, follow};
+use super::{FlockStatus, NodeKind, Part, ToLeader, follow, is_guest};
 use gaggle_common::tasks;
 use gaggle_gossip::intent::Intent;
-use gaggle_gossip::membership::{Member, Membership};
+use gaggle_gossip::membership::{Member, Membership, Topology};
 use gaggle_gossip::transport::Transport;
 use gaggle_sched::controller::{Note, node};
 use gaggle_sched::electorate::roster::Roster;
@@ -23,6 +23,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 /// What peers ask the shell to decide at once; more are told to come again.
 const ERRANDS: usize = 64;
+
+const STILL_A_HOST: &str = "this node cannot be a guest, because it still counts toward the quorum of its cluster. \
+                            Start it with --guest=false and run `gaggle down`. If it was the only node, erase its state \
+                            with `gaggle reset`";
 
 #[derive(Clone)]
 pub struct FlockConfig {
@@ -44,7 +48,7 @@ pub struct FlockConfig {
 /// What [`Flock::leave`] waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaveProgress {
-    /// Nobody else is of the group: it stays on this disk.
+    /// No other host is of the group: it stays on this disk.
     Last,
     /// Still a voter.
     Voting,
@@ -64,6 +68,7 @@ pub struct Flock {
     /// True while this node leads and waits for results from other nodes. Nothing may be started or
     /// garbage-collected then.
     pub paused: watch::Receiver<bool>,
+    pub(crate) kind: NodeKind,
     carry_over: CarryOver,
     leading: watch::Receiver<Leading>,
     pub propose: Arc<ToLeader>,
@@ -101,6 +106,17 @@ impl Flock {
         view: View,
         intent: Intent,
     ) -> anyhow::Result<Self> {
+        Self::start_as(NodeKind::Host, config, transport, membership, view, intent).await
+    }
+
+    pub(crate) async fn start_as(
+        kind: NodeKind,
+        config: FlockConfig,
+        transport: Transport,
+        membership: Membership,
+        view: View,
+        intent: Intent,
+    ) -> anyhow::Result<Self> {
         let network = Arc::new(RaftNetwork::new(transport.clone()));
         match raft::load_view(&config.view) {
             Ok(Some(saved)) => view.write(|store| *store = saved),
@@ -118,7 +134,13 @@ impl Flock {
             Promises::open(config.word.clone(), view.clone(), of, status.clone(), carry_over.clone());
 
         // A node that has promised not to go on with its part's epoch keeps the part's files for whoever founds the next.
-        let aside = match raft::salvage(&config.raft).await {
+        let salvaged = raft::salvage(&config.raft).await;
+        if kind == NodeKind::Guest {
+            let me = transport.local().to_string();
+            let is_listed = view.read(Roster::of).is_some_and(|(roster, _)| roster.names(&me));
+            anyhow::ensure!(matches!(salvaged, Ok(None)) && !is_listed, STILL_A_HOST);
+        }
+        let aside = match salvaged {
             Ok(Some(left)) if promises.has_passed(&left.lineage).await => Some(left),
             // Damage is told by resuming. What cannot be read now may hold an epoch that was promised away.
             Err(error) if !error.is_damage() => return Err(error.into()),
@@ -180,8 +202,14 @@ impl Flock {
         tasks::spawn("result merging", merger.run());
         let outlets = Outlets { part: part_tx, of: of_tx, status: status_tx, lead: lead_tx };
         let inlets = Inlets { invitations, errands, recover, stop };
-        let surroundings =
-            Surroundings { transport, membership: membership.clone(), view: view.clone(), network, tell };
+        let surroundings = Surroundings {
+            kind,
+            transport,
+            membership: membership.clone(),
+            view: view.clone(),
+            network,
+            tell,
+        };
         let (led, leading) = (promises.led(), leases.leading());
         let shell = Shell::new(config, surroundings, intent, promises, leases, outlets, aside);
         tasks::spawn("consensus", shell.run(inlets));
@@ -190,6 +218,7 @@ impl Flock {
             lead,
             led,
             paused,
+            kind,
             carry_over,
             leading,
             propose,
@@ -211,6 +240,10 @@ impl Flock {
         Arc::new(AfterMerge(self.carry_over.clone(), self.propose.clone()))
     }
 
+    pub(crate) fn topology(&self) -> Arc<Topology> {
+        self.membership.topology()
+    }
+
     /// The peers that stand behind this node while it leads.
     pub fn held(&self) -> Arc<BTreeSet<String>> {
         self.leading.borrow().held.clone()
@@ -221,6 +254,9 @@ impl Flock {
     /// # Errors
     /// In words: why not, and what to do.
     pub async fn recover(&self) -> Result<String, String> {
+        if self.kind == NodeKind::Guest {
+            return Err("a guest cannot recover the cluster: run `gaggle recover` on a host".into());
+        }
         let (awaited, release) =
             self.view.read(|store| (node::awaited(store).join(", "), node::stop_awaiting(store)));
         if !awaited.is_empty() && self.status.borrow().quorum {
@@ -243,7 +279,7 @@ impl Flock {
         let members = self.membership.members().borrow().clone();
         let others = members.iter().any(|member| {
             let of_group = member.group.as_ref().is_some_and(|group| group.group == status.group);
-            member.alive && !self.is_me(member) && of_group
+            member.alive && !self.is_me(member) && !is_guest(member) && of_group
         });
         if !others || status.group.is_empty() {
             return LeaveProgress::Last;

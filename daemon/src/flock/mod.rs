@@ -34,6 +34,7 @@ pub use handle::{Flock, FlockConfig, LeaveProgress};
 pub use propose::ToLeader;
 pub use reports::{images_by_node, node_reports};
 pub(crate) use restarts::{RESTARTING, Restarts};
+pub(crate) use shell::is_guest;
 pub use sync::exchange;
 
 use gaggle_gossip::PeerId;
@@ -43,6 +44,16 @@ const RAFT: &str = "/gaggle/raft/1";
 const FOLLOW: &str = "/gaggle/follow/1";
 const PROPOSE: &str = "/gaggle/propose/1";
 const INTENT: &str = "/gaggle/intent/1";
+
+/// What a node gives to its cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NodeKind {
+    /// It counts toward quorum, may vote, and holds copies.
+    #[default]
+    Host,
+    /// It only runs pods.
+    Guest,
+}
 
 /// What part a node has in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]

@@ -77,7 +77,7 @@ impl ToLeader {
         Self { me, view, courier, status, group }
     }
 
-    pub(super) fn me(&self) -> PeerId {
+    pub(crate) fn me(&self) -> PeerId {
         self.me
     }
 

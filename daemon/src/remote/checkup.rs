@@ -34,6 +34,11 @@ pub struct Peer {
     pub data_port: Option<u16>,
     /// How far its clock is ahead of this node's.
     pub clock_ahead_ms: Option<i64>,
+    /// The node through which it answered, if it has no connection to this one.
+    pub relay: Option<String>,
+    pub is_guest: bool,
+    /// It is connected from an address that it does not have itself.
+    pub is_behind_nat: bool,
 }
 
 #[derive(Clone)]
@@ -76,7 +81,13 @@ impl Checkup {
         let link = self.transport.connected().borrow().get(&member.peer).cloned();
         let in_use = link.and_then(|link| link.addresses.first().map(|address| address.ip()));
         let asked = tokio::time::timeout(ANSWER_TIMEOUT, self.ask(member.peer)).await.ok().flatten();
+        let relay = self.transport.relay_to(member.peer).filter(|_| asked.is_some()).and_then(|hop| {
+            Some(self.members.borrow().iter().find(|member| member.peer == hop)?.node.as_ref()?.name.clone())
+        });
         Some(Peer {
+            relay,
+            is_guest: crate::flock::is_guest(member),
+            is_behind_nat: in_use.is_some_and(|ip| !ip.is_loopback() && !facts.addresses.contains(&ip)),
             name: facts.name.clone(),
             id: member.peer.to_string(),
             address: in_use.or(facts.addresses.first().copied()),

@@ -6,7 +6,7 @@ use crate::{Peer, Storage};
 use futures::future::join_all;
 use gaggle_sched::storage::{Error, Hash, Ino, NodeId};
 use serde_bytes::ByteBuf;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -104,21 +104,21 @@ impl Storage {
     pub(crate) fn candidates(&self, order: &[NodeId]) -> Vec<Peer> {
         let mut peers = self.config.cluster.peers();
         peers.retain(|peer| peer.takes_copies && peer.id != self.config.id);
-        // This node is always a last resort, even while it stops.
-        peers.push(Peer {
+        // A host is always its own last resort, even while it stops.
+        peers.extend((!self.is_guest()).then(|| Peer {
             id: self.config.id,
             name: self.config.node.clone(),
             away: None,
             takes_copies: true,
             on_battery: false,
-        });
+        }));
         peers.sort_by_cached_key(|peer| {
             (!peer.is_reachable(), order.iter().position(|id| *id == peer.id).unwrap_or(usize::MAX))
         });
         peers
     }
 
-    /// Stores pieces on the first two nodes that take them, or here alone if no other node is switched on. Returns
+    /// Stores pieces on the first two nodes that take them, or on one if no other host is switched on. Returns
     /// those nodes. The error is `NoSpace` only if all others are full.
     pub(crate) async fn store(
         &self,
@@ -134,7 +134,7 @@ impl Storage {
             self.statuses.note_write();
             let mut next = self.candidates(order);
             next.retain(|peer| !holders.contains(&peer.id));
-            if next.is_empty() {
+            if next.is_empty() && !holders.is_empty() {
                 break;
             }
             next.retain(|peer| refusals.iter().all(|(id, _)| *id != peer.id));
@@ -246,13 +246,32 @@ impl Storage {
         let me = self.config.id;
         let mut holders = self.recent_holders(hash);
         holders.retain(|id| *id == me || peers.iter().any(|peer| peer.id == *id && peer.is_reachable()));
-        let is_alone = holders == [me] && peers.iter().all(|peer| peer.id == me || !peer.takes_copies);
+        let is_on_all = peers.iter().all(|peer| holders.contains(&peer.id) || !peer.takes_copies);
+        let is_alone = is_on_all && (holders == [me] || (self.is_guest() && !holders.is_empty()));
         if holders.len() >= WRITTEN_COPIES || is_alone {
             return Ok(holders);
         }
         let path = self.fetch_piece(hash).await?;
         holders.extend(holders.is_empty().then_some(me));
         self.store(&Payload::Piece(hash, &path), &self.order_nodes(hash, &holders).await, Room::Check).await
+    }
+
+    /// Asks the holders of these pieces whether they still have them. A guest's clock may have stood still during a long
+    /// sleep, so it cannot tell by their age.
+    pub(crate) async fn confirm_copies(&self, hashes: &[Hash], peers: &[Peer]) -> Result<(), Error> {
+        for peer in peers.iter().filter(|peer| peer.is_reachable() && peer.id != self.config.id) {
+            let is_there = |hash: &Hash| self.transfers.stored_on(*hash).contains(&peer.id);
+            let asked: Vec<_> = hashes.iter().copied().filter(is_there).collect();
+            if asked.is_empty() {
+                continue;
+            }
+            let kept: HashSet<_> = self.renew_on(peer.id, asked.clone()).await?.into_iter().collect();
+            let mut copies = locked(&self.transfers.copies);
+            for lost in asked.into_iter().filter(|hash| !kept.contains(hash)) {
+                copies.entry(lost).and_modify(|(nodes, _)| nodes.retain(|node| *node != peer.id));
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the unrecorded pieces of a long upload from being collected.

@@ -29,6 +29,11 @@ pub trait Cluster: Send + Sync + 'static {
     /// Includes this node.
     fn peers(&self) -> Vec<Peer>;
 
+    /// Whether a node is a guest. It takes no copies, and those that it has do not count.
+    fn is_guest(&self, _node: NodeId) -> bool {
+        false
+    }
+
     /// The Raft leader, if it has quorum and the local replica follows it.
     fn leader(&self) -> Option<NodeId>;
 

@@ -138,6 +138,11 @@ impl Storage {
         let mut operations = &operations[..if is_upgraded { batch_length(operations) } else { 1 }];
         let mut placed: Vec<(Hash, Vec<NodeId>)> = Vec::new();
         let peers = if new.is_empty() { Vec::new() } else { self.config.cluster.peers() };
+        if self.is_guest() {
+            let pieces = operations.iter().flat_map(|operation| pieces_of(operation.extents()));
+            let hashes: Vec<_> = pieces.map(|(hash, _)| hash).filter(|hash| new.contains(hash)).collect();
+            self.confirm_copies(&hashes, &peers).await.ok()?;
+        }
         'operations: for (index, operation) in operations.iter().enumerate() {
             let hashes: HashSet<Hash> = pieces_of(operation.extents()).map(|(hash, _)| hash).collect();
             for hash in hashes.into_iter().filter(|hash| new.contains(hash)) {

@@ -84,6 +84,10 @@ impl Storage {
         self.read(|records| records.0.clone())
     }
 
+    pub(crate) fn is_guest(&self) -> bool {
+        self.config.cluster.is_guest(self.config.id)
+    }
+
     /// Whether all nodes know the records and calls that release 0.2.0 lacks.
     pub(crate) fn is_upgraded(&self) -> bool {
         self.read(|records| records.is_upgraded())

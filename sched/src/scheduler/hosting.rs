@@ -3,6 +3,7 @@
 use super::cluster::Machine;
 use super::demand::Demand;
 use super::filter;
+use crate::controller::node::lacks_fencing_for;
 use crate::state::Key;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use std::sync::Arc;
@@ -28,7 +29,7 @@ impl Daemon {
 
     pub fn hosting(&self, name: &str, node: &Node) -> Hosting {
         let machine = Machine::bare(name.to_owned(), node);
-        if !filter::is_chosen(&self.0, &machine) {
+        if !filter::is_chosen(&self.0, &machine) || lacks_fencing_for(&machine.labels, &self.0.pod) {
             return Hosting::Unwanted;
         }
         match filter::strongest_objection(&self.0, &machine) {

@@ -4,6 +4,7 @@
 use super::cluster::Machine;
 use super::demand::Demand;
 use super::{ATTEMPT, EPHEMERAL_STORAGE, filter};
+use crate::controller::node::lacks_fencing_for;
 use crate::state::Key;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use std::sync::Arc;
@@ -33,6 +34,9 @@ pub fn check(pod: &Arc<Pod>, node: &Node, others: impl Iterator<Item = Arc<Pod>>
     let misfit = |reason: &str, message: &str| Err(Misfit { reason: reason.into(), message: message.into() });
     if !filter::is_chosen(&demand, &machine) {
         return misfit("NodeAffinity", "the node does not match the pod's node affinity or nodeSelector");
+    }
+    if lacks_fencing_for(&machine.labels, pod) {
+        return misfit("GuestNode", "the node is a guest, which runs no at-most-once pods");
     }
     if demand.conflicts_with(&machine.ports) {
         return misfit("NodePorts", "another pod on the node uses one of its host ports");

@@ -53,3 +53,4 @@ mod upgrades;
 mod verbs;
 mod vm;
 mod workflows;
+mod workshop;

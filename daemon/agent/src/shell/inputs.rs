@@ -62,7 +62,9 @@ impl Shell {
         let pulse = self.tasks.spawn(pulse::watch(engine.clone(), self.reports.clone()));
         let trial = super::admit::try_engine(engine.clone(), self.inputs.dir.clone(), self.reports.clone());
         let trial = self.tasks.spawn(trial);
-        self.linked = Some(Linked { engine, events, pulls, pulse, trial, has_passed: false });
+        let copies = pulls.clone().copy_from_guests(self.inputs.owner.node.clone(), self.inputs.view.clone());
+        let copies = self.tasks.spawn(copies);
+        self.linked = Some(Linked { engine, events, pulls, pulse, trial, copies, has_passed: false });
         self.know_images(&images);
         self.follow_all();
     }
@@ -80,6 +82,7 @@ impl Shell {
         if let Some(linked) = self.linked.take() {
             linked.pulse.abort();
             linked.trial.abort();
+            linked.copies.abort();
         }
         self.images_listing = None;
         for (_, probe) in std::mem::take(&mut self.probes) {

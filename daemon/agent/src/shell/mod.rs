@@ -112,6 +112,7 @@ struct Linked {
     pulls: Arc<pulls::Pulls>,
     pulse: AbortHandle,
     trial: AbortHandle,
+    copies: AbortHandle,
     /// It has run the trial container. Until then it gets no new pods.
     has_passed: bool,
 }

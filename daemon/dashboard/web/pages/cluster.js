@@ -9,7 +9,7 @@ import { PodTable, condition, podState } from "../pods.js";
 import { Badge, Bar, Card, Events, Failure, Heading, Notice } from "../ui.js";
 
 const PODS_PER_NODE = 8;
-const ROLES = { leader: "Leader", voter: "Voter", follower: "Non-voting" };
+const ROLES = { leader: "Leader", voter: "Voter", follower: "Non-voting", guest: "Guest" };
 const SHARING = {
   Always: "Always shared",
   OwnerAway: "Shared: the owner is away",
@@ -33,6 +33,18 @@ function Quorum({ status }) {
   <//>`;
 }
 
+function memberOf(status, name) {
+  const member = status.nodes.find((entry) => entry.name === name);
+  if (!member) return undefined;
+  const isGuest = member.role === "follower" && status.guests?.includes(name);
+  return {
+    ...member,
+    role: isGuest ? "guest" : member.role,
+    relayed: status.relayed?.[name],
+    isEssentialRelay: status.essential_relays?.includes(name),
+  };
+}
+
 function nodeState({ member, node }) {
   if (node?.metadata.annotations?.["gaggle.dev/asleep"] !== undefined)
     return { label: "Asleep", tone: "idle", isDown: true };
@@ -49,6 +61,8 @@ function Owner({ member, node }) {
     sharing && [SHARING[sharing.reason] ?? sharing.reason, sharing.status === "True" ? "idle" : "warn"],
     !sharing && member?.owner_active === true && ["Owner present", "warn"],
     !sharing && member?.owner_active === false && ["Owner away", "idle"],
+    member?.relayed > 0 && [`Relayed to ${count(member.relayed, "node")}`, "idle"],
+    member?.isEssentialRelay && ["Others depend on its relay", "warn"],
     member?.on_battery && ["On battery", "warn"],
     node?.spec?.unschedulable && ["Cordoned", "warn"],
     condition(node, "MemoryPressure") && ["Low on memory", "bad"],
@@ -130,7 +144,7 @@ export function Cluster({ namespace }) {
     .sort(naturalOrder)
     .map((name) => ({
       name,
-      member: status?.nodes.find((member) => member.name === name),
+      member: status && memberOf(status, name),
       node: nodes.find((node) => node.metadata.name === name),
       usage: usages.find((usage) => usage.metadata.name === name)?.usage,
       pods: byNode.get(name) ?? [],

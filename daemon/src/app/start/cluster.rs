@@ -59,8 +59,15 @@ impl Cluster {
             voters: options.voters.0,
             notes: events.clone(),
         };
-        let flock =
-            Flock::start(config, transport.clone(), membership.clone(), view.clone(), intent.clone()).await?;
+        let flock = Flock::start_as(
+            more.kind,
+            config,
+            transport.clone(),
+            membership.clone(),
+            view.clone(),
+            intent.clone(),
+        )
+        .await?;
 
         let revoked = Revocations::default();
         // Before the first request, so that a revocation holds over a restart, with or without quorum.

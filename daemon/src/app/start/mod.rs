@@ -8,11 +8,13 @@ use super::facts::Offer;
 use super::power::Power;
 use super::{Daemon, Milestone, MoreOptions, storage};
 use crate::datadir::DataDir;
+use crate::flock::NodeKind;
 use crate::guard::Guard;
 use crate::options::UpOptions;
 use crate::owner;
 use cluster::Cluster;
 use gaggle_gossip::identity::ClusterKey;
+use gaggle_sched::controller::node::GUEST_LABEL;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 use workloads::Workloads;
@@ -55,6 +57,7 @@ impl Daemon {
 
         let mut offer = Offer::new(&options, started_ms, api.port);
         offer.labels.extend(storage::labels(|problem| report(Milestone::Problem(problem))));
+        offer.labels.extend((more.kind == NodeKind::Guest).then(|| (GUEST_LABEL.into(), "true".into())));
         let owner = owner::watch(owner::Sources::default());
         let power =
             Power::watch(setup.node(), cluster.view.clone(), owner.clone(), workloads.availability.clone());

@@ -94,6 +94,47 @@ async fn connect(address: SocketAddr) -> io::Result<()> {
 }
 
 async fn check_node(node: &Peer, key: Option<&ClusterKey>, has_members: bool) -> Vec<Finding> {
+    let mut findings = match check_route(node) {
+        Some(finding) => vec![finding],
+        None => check_ports(node, key, has_members).await,
+    };
+    if let Some(ahead_ms) = node.clock_ahead_ms.filter(|ms| ms.abs() > MAX_SKEW_MS) {
+        let (seconds, way) = (ahead_ms.abs() / 1000, if ahead_ms > 0 { "ahead of" } else { "behind" });
+        let text = format!("its clock is {seconds} s {way} this one: run `{SYNCHRONISE}` on both");
+        findings.push(Verdict::Fail.on(&node.name, text));
+    }
+    findings
+}
+
+/// For a node whose ports need not be open, or cannot be probed from here.
+fn check_route(node: &Peer) -> Option<Finding> {
+    let has_answered = node.clock_ahead_ms.is_some();
+    let has_our_address = node.address.is_some_and(is_own);
+    let (verdict, text) = match &node.relay {
+        Some(relay) if node.is_guest || has_our_address => {
+            (Verdict::Ok, format!("it answers through {relay}"))
+        }
+        Some(relay) => (
+            Verdict::Warn,
+            format!(
+                "it answers only through {relay}. Unless it is behind NAT, open the firewall here or there"
+            ),
+        ),
+        None if has_answered && (node.is_guest || node.is_behind_nat) => {
+            (Verdict::Ok, "it is connected, and needs no open port".to_owned())
+        }
+        None if node.is_guest => (Verdict::Ok, "this guest is away".to_owned()),
+        None if has_our_address && !has_answered && node.peer_port.is_none() => (
+            Verdict::Fail,
+            "it does not answer, and its address is also this machine's. Give both a --peer that they reach"
+                .to_owned(),
+        ),
+        None => return None,
+    };
+    Some(verdict.on(&node.name, text))
+}
+
+async fn check_ports(node: &Peer, key: Option<&ClusterKey>, has_members: bool) -> Vec<Finding> {
     let name = node.name.as_str();
     let Some(ip) = node.address else {
         return vec![Verdict::Fail.on(name, "it announces no address: check its network")];
@@ -145,11 +186,6 @@ async fn check_node(node: &Peer, key: Option<&ClusterKey>, has_members: bool) ->
             firewall::remote_instructions(&closed)
         );
         findings.push(verdict.on(name, text));
-    }
-    if let Some(ahead_ms) = node.clock_ahead_ms.filter(|ms| ms.abs() > MAX_SKEW_MS) {
-        let (seconds, way) = (ahead_ms.abs() / 1000, if ahead_ms > 0 { "ahead of" } else { "behind" });
-        let text = format!("its clock is {seconds} s {way} this one: run `{SYNCHRONISE}` on both");
-        findings.push(Verdict::Fail.on(name, text));
     }
     findings
 }

@@ -6,7 +6,7 @@
 //! founds. Each step is on the disk before the next, and an interruption anywhere leaves something that goes on: until
 //! the new group's log is there, the old files or the saved view hold everything.
 
-use super::{Shell, millis};
+use super::{Shell, is_guest, millis};
 use crate::flock::orphans;
 use crate::flock::presence::{Answer, Errand, MAX_EPOCH, Request, Unkept, ask, position_in};
 use crate::flock::rpc::Rpc;
@@ -207,11 +207,12 @@ impl Shell {
         self.founding.held = Some((tail, known));
     }
 
-    /// The others of this group who can be reached, as gossip says, or as they said themselves.
+    /// The other hosts of this group who can be reached, as gossip says, or as they said themselves.
     pub(super) fn survivors(&self, members: &[Member]) -> Vec<Survivor> {
         let Some(of) = self.of.borrow().clone() else { return Vec::new() };
-        let there =
-            members.iter().filter(|member| member.alive && member.connected && member.peer != self.me);
+        let there = members
+            .iter()
+            .filter(|member| member.alive && member.connected && member.peer != self.me && !is_guest(member));
         let survivors = there.filter_map(|member| {
             let facts = member.group.as_ref().filter(|facts| facts.group == of.group)?;
             let (epoch, term) = (facts.epoch, facts.revision_term);

@@ -2,21 +2,23 @@
 
 mod following;
 mod founding;
+mod guest;
 mod part;
 mod publish;
 mod recover;
 mod resume;
 mod voters;
 
+pub(crate) use guest::is_guest;
 pub(super) use part::take_up;
 
-use super::FlockStatus;
 use super::follow::Heard;
 use super::handle::{FlockConfig, Keep, RecoverOrder, Stop};
 use super::presence::{Errand, Leases, PRESENCE, Promises};
 use super::raft_net::{Invitation, RaftNetwork};
 use super::rpc::Rpc;
 use super::tell::{Begun, Tell};
+use super::{FlockStatus, NodeKind};
 use following::Following;
 use founding::Founding;
 use gaggle_gossip::PeerId;
@@ -51,6 +53,7 @@ const PASSED_AFTER: Duration = Duration::from_millis(500);
 
 pub(super) struct Shell {
     config: FlockConfig,
+    kind: NodeKind,
     me: PeerId,
     transport: Transport,
     membership: Membership,
@@ -117,6 +120,7 @@ pub(super) struct Shell {
 
 /// What the shell works with.
 pub(super) struct Surroundings {
+    pub kind: NodeKind,
     pub transport: Transport,
     pub membership: Membership,
     pub view: View,
@@ -150,12 +154,13 @@ impl Shell {
         outlets: Outlets,
         aside: Option<Salvaged>,
     ) -> Self {
-        let Surroundings { transport, membership, view, network, tell } = surroundings;
+        let Surroundings { kind, transport, membership, view, network, tell } = surroundings;
         let now = Instant::now();
         // The channel lives as long as the shell: its own tasks send, it receives.
         let (heard_tx, heard_rx) = mpsc::channel(64);
         Self {
             config,
+            kind,
             me: transport.local(),
             rpc: Rpc::new(transport.clone(), PRESENCE, super::presence::FRAME_LIMIT),
             transport,
@@ -257,7 +262,12 @@ impl Shell {
 
     async fn tick(&mut self, members: &[Member]) {
         self.observe(members);
+        let is_guest = self.kind == NodeKind::Guest;
+        if is_guest && self.avoids_older_leader(members) {
+            return self.publish();
+        }
         match self.decide(members) {
+            Decision::Found { .. } if is_guest => self.why = guest::NO_HOST.into(),
             Decision::Stay => self.why.clear(),
             Decision::Wait { why } => self.why = why,
             Decision::Found { why } => self.found(why).await,
@@ -267,8 +277,12 @@ impl Shell {
             }
             Decision::Yield { to, why } => self.yield_to(to, why).await,
         }
-        self.tend_founding(members).await;
-        self.tend_resuming(members).await;
+        if is_guest {
+            self.wait_for_hosts(members);
+        } else {
+            self.tend_founding(members).await;
+            self.tend_resuming(members).await;
+        }
         self.note_passed();
         self.keep_following(members).await;
         self.tell_part();
@@ -285,8 +299,11 @@ impl Shell {
     }
 
     fn observe(&mut self, members: &[Member]) {
-        let live: BTreeSet<PeerId> =
-            members.iter().filter(|member| member.alive).map(|member| member.peer).collect();
+        let live: BTreeSet<PeerId> = members
+            .iter()
+            .filter(|member| member.alive && !is_guest(member))
+            .map(|member| member.peer)
+            .collect();
         if live != self.live {
             (self.live, self.live_since) = (live, Instant::now());
         }
@@ -297,12 +314,13 @@ impl Shell {
     }
 
     fn decide(&mut self, members: &[Member]) -> Decision {
-        let others = members.iter().filter(|member| member.peer != self.me).map(|member| Seen {
-            peer: member.peer.to_string(),
-            alive: member.alive,
-            connected: member.connected,
-            group: member.group.as_ref().and_then(claim),
-        });
+        let others =
+            members.iter().filter(|member| member.peer != self.me && !is_guest(member)).map(|member| Seen {
+                peer: member.peer.to_string(),
+                alive: member.alive,
+                connected: member.connected,
+                group: member.group.as_ref().and_then(claim),
+            });
         let others: Vec<Seen> = others.collect();
         let held_up = |seen: &Seen| Seen { alive: seen.connected, ..seen.clone() };
         let connected: Vec<Seen> = others.iter().map(held_up).collect();

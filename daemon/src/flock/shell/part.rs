@@ -1,6 +1,7 @@
 //! This node's part in the electorate: founding, being invited, being voted out, failing.
 
 use super::{STALE, Shell, millis};
+use crate::flock::NodeKind;
 use crate::flock::presence::position_in;
 use crate::flock::raft_net::RaftNetwork;
 use crate::flock::{FlockConfig, orphans};
@@ -49,7 +50,7 @@ impl Shell {
         if let Some(group) = &*self.part.borrow() {
             return Some(group.clone());
         }
-        let of = self.of.borrow().clone()?;
+        let of = self.of.borrow().clone().filter(|_| self.kind == NodeKind::Host)?;
         if self.aside.is_some() || self.promises.has_passed(&of).await {
             tracing::debug!(peer = %from, "this node has promised a newer epoch");
             return None;

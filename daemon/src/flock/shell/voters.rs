@@ -1,12 +1,16 @@
 //! What the leader does about who votes.
 
-use super::{Shell, millis};
+use super::guest::ignores_guests;
+use super::{Shell, is_guest, millis};
 use gaggle_common::tasks;
+use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, NodeFacts};
+use gaggle_gossip::transport::Transport;
 use gaggle_sched::controller::node;
 use gaggle_sched::electorate::{self, Candidate, Need, Steadiness, SteadinessRules, VoterRules};
 use gaggle_sched::raft::{self, Role};
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -48,10 +52,10 @@ impl Shell {
         }
         // The whole roster, the dead and the just restarted too: an electorate does not shrink because nodes died.
         let mut roster = self.roster_peers();
-        roster.extend(
-            members.iter().filter(|member| is_of(member, &status)).map(|member| member.peer.to_string()),
-        );
+        let hosts = members.iter().filter(|member| is_host(member) && is_of(member, &status));
+        roster.extend(hosts.map(|member| member.peer.to_string()));
         roster.insert(self.me.to_string());
+        let spares = self.spares(members, &status.voters);
         let tending = self.tending.of_term(status.term);
         tending.steadiness.retain(|peer| roster.contains(peer));
         let (now_ms, started) = (now_ms(), self.started);
@@ -70,10 +74,11 @@ impl Shell {
                 };
             };
             let steady = tending.steadiness.note(&peer, is_calm(member), now_ms, &SteadinessRules::default());
+            let may_vote = status.voters.contains(&peer) || spares.contains(&member.peer);
             Candidate {
                 peer,
                 alive: member.alive && (is_of(member, &status) || member.peer == self.me),
-                connected: member.connected || member.peer == self.me,
+                connected: (member.connected && may_vote) || member.peer == self.me,
                 leaving: member.node.as_ref().is_some_and(|node| node.leaving),
                 lost: is_of(member, &status) && member.group.as_ref().is_some_and(|facts| facts.lost),
                 // By its own clock, which may be wrong: it did not start after it was first heard.
@@ -95,9 +100,18 @@ impl Shell {
         if change.need == Need::Steadier {
             tending.swapped_ms = now_ms;
         }
-        tracing::info!(voters = ?change.voters, why = change.why, "changing the voter set");
+        let present =
+            members.iter().filter(|member| stays(member) && change.voters.contains(&member.peer.to_string()));
+        let present: Vec<_> = present.map(|member| member.peer).collect();
+        let transport = self.transport.clone();
         let (tell, before) = (self.tell.clone(), status.voters);
         self.changing = Some(tasks::spawn("voter change", async move {
+            for newcomer in present.iter().filter(|peer| !before.contains(&peer.to_string())) {
+                if !is_linked_to_all(&transport, *newcomer, &present).await {
+                    return tracing::debug!(peer = %newcomer, "no vote for a node that does not reach the other voters");
+                }
+            }
+            tracing::info!(voters = ?change.voters, why = change.why, "changing the voter set");
             match group.set_voters(change.voters.clone()).await {
                 Ok(()) => tell.voters(&before, &change.voters, &change.why),
                 Err(error) => tracing::warn!(%error, "failed to change the voter set"),
@@ -105,10 +119,38 @@ impl Shell {
         }));
     }
 
+    /// The hosts that may get a vote: they have connections to the voters and to each other.
+    fn spares(&self, members: &[Member], voters: &BTreeSet<String>) -> Vec<PeerId> {
+        let has_guests = members.iter().any(is_guest);
+        let fit = members.iter().filter(|member| stays(member) && is_host(member));
+        let (voting, mut others): (Vec<&Member>, Vec<_>) =
+            fit.partition(|member| voters.contains(&member.peer.to_string()));
+        others.retain(|member| !has_guests || !ignores_guests(member));
+        let peers = |members: Vec<&Member>| members.iter().map(|member| member.peer).collect::<Vec<_>>();
+        self.membership.topology().extend_clique(&peers(voting), peers(others))
+    }
+
     /// The peers of the nodes that belong, alive or not.
     pub(super) fn roster_peers(&self) -> BTreeSet<String> {
         self.view.read(node::active_peers)
     }
+}
+
+/// Gossip tells of a missing link only after seconds, so the node itself is asked. An older release cannot say.
+async fn is_linked_to_all(transport: &Transport, peer: PeerId, others: &[PeerId]) -> bool {
+    match transport.neighbours_of(peer).await {
+        Ok(neighbours) => others.iter().all(|other| *other == peer || neighbours.contains(other)),
+        Err(error) => error.kind() == ErrorKind::Unsupported,
+    }
+}
+
+/// A node that has not said what it is may be a guest.
+fn is_host(member: &Member) -> bool {
+    member.node.is_some() && !is_guest(member)
+}
+
+fn stays(member: &Member) -> bool {
+    member.alive && member.connected && member.node.as_ref().is_none_or(|facts| !facts.leaving)
 }
 
 fn is_of(member: &Member, status: &raft::Status) -> bool {

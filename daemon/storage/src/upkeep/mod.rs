@@ -69,9 +69,12 @@ async fn pass(
         let records = Records(&snapshot);
         let local = this.disk.list()?;
         let peers = this.config.cluster.peers();
+        let guests: Vec<_> =
+            peers.iter().map(|peer| peer.id).filter(|id| this.config.cluster.is_guest(*id)).collect();
         let policy = repair::Policy {
             me: this.config.id,
             peers: &peers,
+            guests: &guests,
             replace_after: this.config.grace / 2,
             is_upgraded: records.is_upgraded(),
         };

@@ -43,6 +43,8 @@ impl Deferral {
 pub struct Policy<'a> {
     pub me: NodeId,
     pub peers: &'a [Peer],
+    /// A node that was a host before may hold copies. They can be read, but do not count.
+    pub guests: &'a [NodeId],
     pub replace_after: Duration,
     /// Otherwise this node must decide as release 0.2.0 does, or the two would undo or await each other's repairs.
     pub is_upgraded: bool,
@@ -57,7 +59,10 @@ impl Policy<'_> {
         match (holders.contains(&self.me), is_here) {
             (false, false) => return None,
             (true, false) => return Some(Repair::Withdraw),
-            (false, true) => return (self.reachable(holders).count() < 2).then_some(Repair::Offer),
+            (false, true) => {
+                let enough = if self.guests.contains(&self.me) { 1 } else { WRITTEN_COPIES };
+                return (self.reachable(holders).count() < enough).then_some(Repair::Offer);
+            }
             (true, true) => {}
         }
         let usable = || self.peers.iter().filter(|peer| peer.is_reachable() && peer.takes_copies);
@@ -71,7 +76,9 @@ impl Policy<'_> {
         };
         let most = wanted.max(MAX_COPIES);
         let counts = |peer: &&Peer| {
-            holders.contains(&peer.id) && peer.away.is_none_or(|away| away < self.replace_after)
+            holders.contains(&peer.id)
+                && !self.guests.contains(&peer.id)
+                && peer.away.is_none_or(|away| away < self.replace_after)
         };
         let position =
             || self.reachable(holders).filter(|node| rank(seed, *node) < rank(seed, self.me)).count();
@@ -185,6 +192,7 @@ mod tests {
     enum Cluster {
         Upgraded,
         Mixed,
+        FirstIsGuest,
     }
 
     /// The repairs that all reachable nodes decide on. `away` gives each node's absence in minutes.
@@ -199,19 +207,25 @@ mod tests {
         holders: &[u64],
         on_disk: &[u64],
     ) -> Vec<Repair> {
+        let guests = Vec::from_iter((cluster == Cluster::FirstIsGuest).then_some(NodeId(0)));
         let peer = |(id, minutes): (u64, &u64)| Peer {
             id: NodeId(id),
             name: id.to_string(),
             away: (*minutes > 0).then(|| Duration::from_mins(*minutes)),
-            takes_copies: *minutes == 0,
+            takes_copies: *minutes == 0 && !guests.contains(&NodeId(id)),
             on_battery: false,
         };
         let peers: Vec<Peer> = (0..).zip(away).map(peer).collect();
         let holders: Vec<NodeId> = holders.iter().copied().map(NodeId).collect();
         let is_upgraded = cluster != Cluster::Mixed;
         let decide = |me: &Peer| {
-            let policy =
-                Policy { me: me.id, peers: &peers, replace_after: Duration::from_mins(10), is_upgraded };
+            let policy = Policy {
+                me: me.id,
+                peers: &peers,
+                guests: &guests,
+                replace_after: Duration::from_mins(10),
+                is_upgraded,
+            };
             let demand = Demand { first: Hash([2; 32]), copies, mtime_ns: 0 };
             policy.repair(Hash([1; 32]), demand, &holders, on_disk.contains(&me.id.0))
         };
@@ -229,6 +243,15 @@ mod tests {
         assert_eq!(decided(&[0, 0, 0, 1], &[0, 1, 2, 3], &[0, 1, 2, 3]), []);
         assert_eq!(decided(&[0, 0], &[0, 1], &[0]), [Repair::Withdraw]);
         assert_eq!(decided(&[0, 0], &[7], &[1]), [Repair::Offer], "a disk returns under a new key");
+    }
+
+    #[test]
+    fn a_guests_copy_does_not_count() {
+        let decided = |holders, on_disk| decided_for(2, Cluster::FirstIsGuest, &[0; 3], holders, on_disk);
+        assert_eq!(decided(&[0, 1], &[0, 1]), [Repair::Copy]);
+        assert_eq!(decided(&[1, 2], &[0, 1, 2]), []);
+        assert_eq!(decided(&[1], &[0, 1]), [Repair::Copy], "a guest offers no second copy");
+        assert_eq!(decided(&[7], &[0]), [Repair::Offer], "but it offers the last");
     }
 
     #[test]

@@ -8,6 +8,7 @@
 
 mod eviction;
 mod gpus;
+mod guests;
 mod lease;
 mod object;
 mod settings;
@@ -17,6 +18,8 @@ mod taints;
 
 pub(crate) use eviction::disrupted;
 pub use gpus::{GPU_COUNT_LABEL, GPU_RESOURCE};
+pub(crate) use guests::lacks_fencing_for;
+pub use guests::{GUEST_LABEL, has_guest_label, is_guest, is_guest_named};
 pub(crate) use object::{is_managed, is_ready};
 pub(crate) use settings::merge;
 pub use sharing::{
@@ -205,7 +208,6 @@ fn reconcile(
     config: &NodeConfig,
 ) -> Plan {
     let mut plan = Plan::default();
-    let gone = !report.alive && (report.leaving || report.since >= config.forget_after);
     let Some(node) = node else {
         if report.alive && !report.leaving {
             let node = object::new_node(store, report, now);
@@ -216,6 +218,7 @@ fn reconcile(
         }
         return plan;
     };
+    let gone = !report.alive && (report.leaving || report.since >= forget_after(node, config));
     // One that is leaving waits to be taken off the list, which is when its last pod has ended.
     let left = report.leaving && !runs_pods(store, &report.name);
     let is_off = match shutdown::is_switching_off(report) {
@@ -271,7 +274,7 @@ fn unreported(store: &Store, node: &Loaded<Node>, is_evicted: bool, now: &Time, 
         plan.events.push(Note::normal(&node.key, NAME, "NodeNotReady", message));
         plan.write(edit_object(&node.key, &node.object, |value| *value = updated));
     }
-    if is_evicted || dead_for >= config.forget_after {
+    if is_evicted || dead_for >= forget_after(node, config) {
         let why = if is_evicted { "was evicted" } else { "has been dead for too long" };
         plan.merge(remove(store, node, why, dead_for, now, config));
         return plan;
@@ -281,7 +284,11 @@ fn unreported(store: &Store, node: &Loaded<Node>, is_evicted: bool, now: &Time, 
     plan
 }
 
-/// Keeps the Node of a desktop that is switched off. Pods that it did not stop are given up.
+fn forget_after(node: &Loaded<Node>, config: &NodeConfig) -> Duration {
+    if is_guest(&node.object) { config.forget_after.min(guests::FORGET_AFTER) } else { config.forget_after }
+}
+
+/// Keeps the Node of a desktop that is switched off, that of a guest for a while. Pods that it did not stop are given up.
 fn switched_off(
     store: &Store,
     node: &Loaded<Node>,
@@ -290,6 +297,12 @@ fn switched_off(
     config: &NodeConfig,
 ) -> Plan {
     let mut plan = Plan::default();
+    if is_guest(&node.object) {
+        match guests::FORGET_AFTER.checked_sub(object::not_ready_for(node, now)) {
+            Some(left) if !left.is_zero() => plan.requeue(left),
+            _ => return remove(store, node, "is a guest that has not returned", silent_for, now, config),
+        }
+    }
     let updated = object::switched_off(node, now);
     if updated != *node.object.value() {
         plan.write(node.edit(|value| *value = updated));

@@ -5,7 +5,7 @@ use super::super::instant::elapsed;
 use super::super::loaded::{Loaded, edit_object, set, to_json, unset};
 use super::super::names::Origin;
 use super::sharing::{DISK_PRESSURE_LABEL, MEMORY_PRESSURE_LABEL, SHARING, SHARING_LABEL, Sharing};
-use super::{ASLEEP, ASLEEP_SINCE, NodeReport, PEER, SLEEP_LABEL, shutdown};
+use super::{ASLEEP, ASLEEP_SINCE, GUEST_LABEL, NodeReport, PEER, SLEEP_LABEL, has_guest_label, shutdown};
 use crate::scheduler::EPHEMERAL_STORAGE;
 use crate::state::{Store, Write};
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeSpec, NodeStatus, Taint};
@@ -204,6 +204,11 @@ fn apply_labels(value: &mut Value, node: &Node, report: &NodeReport) {
     }
     for (name, text) in labels.iter().filter(|(name, text)| before.get(*name) != Some(text)) {
         set(value, &["metadata", "labels", name], json!(text));
+    }
+    // Quorum and the placement of copies go by this one, so no user's change of it lasts.
+    match has_guest_label(&report.labels) {
+        true => set(value, &["metadata", "labels", GUEST_LABEL], json!("true")),
+        false => unset(value, &["metadata", "labels", GUEST_LABEL]),
     }
     set(value, &["metadata", "annotations", REPORTED_LABELS], json!(json!(labels).to_string()));
 }

@@ -1,7 +1,7 @@
 //! Nodes that are switched off: out of the member list, but with their Node object kept.
 
 use super::super::loaded::{Loaded, set, unset};
-use super::{NODES, NodeReport, PEER, object};
+use super::{NODES, NodeReport, PEER, is_guest, object};
 use crate::state::{Object, Store, Txn};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -29,19 +29,19 @@ pub fn is_switched_off(node: &Object) -> bool {
         .is_some_and(|ready| ready.reason.as_deref() == Some(REASON))
 }
 
-/// The peer ids of all nodes that are not switched off, reachable or not.
+/// The peer ids of all hosts that are not switched off, reachable or not.
 pub fn active_peers(store: &Store) -> BTreeSet<String> {
-    let active = store.list(&NODES, None).filter(|(_, node)| !is_switched_off(node));
+    let active = store.list(&NODES, None).filter(|(_, node)| !is_switched_off(node) && !is_guest(node));
     active.filter_map(|(_, node)| node.annotation(PEER).map(str::to_owned)).collect()
 }
 
-/// The names of the recently seen nodes, by peer id. Age counts from the newest heartbeat in the store, so
+/// The names of the recently seen hosts, by peer id. Age counts from the newest heartbeat in the store, so
 /// a holiday with every node off changes nothing.
 pub fn recently_seen(store: &Store) -> BTreeMap<String, String> {
     let seen_s = |node: &Node| last_seen(node).map_or(0, |time| time.0.as_second());
     let newest_s = all(store).map(|node| seen_s(&node)).max().unwrap_or(0);
-    let recent =
-        all(store).filter(|node| !is_switched_off(&node.object) || newest_s - seen_s(node) <= RECENT_S);
+    let hosts = all(store).filter(|node| !is_guest(&node.object));
+    let recent = hosts.filter(|node| !is_switched_off(&node.object) || newest_s - seen_s(node) <= RECENT_S);
     recent.filter_map(|node| Some((node.object.annotation(PEER)?.to_owned(), node.key.name))).collect()
 }
 

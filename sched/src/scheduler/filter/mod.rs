@@ -23,6 +23,7 @@ pub(super) use wishes::Wishes;
 
 use super::cluster::Machine;
 use super::demand::Demand;
+use crate::controller::node;
 
 /// Why a node cannot run a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +51,9 @@ pub(super) fn check(demand: &Demand, machine: &Machine) -> Result<(), Rejection>
     taints::taints(demand, machine)?;
     readiness(machine)?;
     affinity::node_affinity(demand, machine)?;
+    if node::lacks_fencing_for(&machine.labels, &demand.pod) {
+        return Err(Rejection::fixed("node(s) were guests, which run no at-most-once pods"));
+    }
     fit::paths(demand, machine)?;
     fit::ports(demand, machine)?;
     fit::resources(demand, machine)

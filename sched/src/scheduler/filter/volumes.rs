@@ -6,7 +6,7 @@
 use super::{Rejection, affinity};
 use crate::claims::binding::{self, Claim, Volume};
 use crate::claims::{self, SHARED_DRIVER, SHARED_VOLUMES_LABEL, provision};
-use crate::controller::pods;
+use crate::controller::{node, pods};
 use crate::scheduler::cluster::{Cluster, Machine};
 use crate::scheduler::demand::Demand;
 use crate::state::{Key, Store, Write};
@@ -92,7 +92,7 @@ impl PodClaims {
                 (None, Some(class)) if class.provisioner == SHARED_DRIVER => {
                     can_mount_shared(machine).map(|()| Choice::Provision(class))
                 }
-                (None, Some(class)) => Ok(Choice::Provision(class)),
+                (None, Some(class)) => can_hold_data(machine).map(|()| Choice::Provision(class)),
                 (None, None) => {
                     Err(Rejection::fixed("node(s) didn't find available persistent volumes to bind"))
                 }
@@ -140,7 +140,18 @@ pub(in crate::scheduler) fn can_mount(volume: &PersistentVolume, machine: &Machi
     {
         return Err(Rejection::fixed("node(s) had volume node affinity conflict"));
     }
+    if required.is_none() && volume.spec.as_ref().is_some_and(|spec| spec.host_path.is_some()) {
+        can_hold_data(machine)?;
+    }
     claims::handle(volume, SHARED_DRIVER).map_or(Ok(()), |_| can_mount_shared(machine))
+}
+
+/// For a persistent volume whose files would be on whichever node runs its pod.
+fn can_hold_data(machine: &Machine) -> Result<(), Rejection> {
+    if node::has_guest_label(&machine.labels) {
+        return Err(Rejection::fixed("node(s) were guests, which hold no persistent volumes"));
+    }
+    Ok(())
 }
 
 fn can_mount_shared(machine: &Machine) -> Result<(), Rejection> {

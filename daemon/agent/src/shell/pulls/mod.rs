@@ -7,6 +7,7 @@
 //! 5. Any build on this node or a peer, unless the current one is required.
 //! 6. The registry again, patiently, if it was only slow.
 
+mod guests;
 mod peers;
 mod registry;
 

@@ -1,0 +1,190 @@
+//! Guests, and nodes that reach each other only through a relay.
+
+use anyhow::{Result, ensure};
+use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Up, on_bench, with_bench};
+use gaggle_tests::kube::{RECOVERS, SOON, node_of, pod_on};
+use gaggle_tests::script::{Line, line, play, refused, without};
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+
+const FILES: usize = 16;
+
+fn through(host: &Desktop) -> Up {
+    Up::default().arg(format!("--peer={}", host.address()))
+}
+
+/// Waits until a node's status shows so many ready nodes, and these fields.
+#[track_caller]
+fn shows(bench: &Bench, node: &Desktop, ready: usize, fields: &Value) -> Result<()> {
+    bench.wait_until(SOON, &format!("{ready} ready nodes and {fields} on {}", node.name()), || {
+        let status = node.gaggle("status -o json")?.json()?;
+        let has_fields = fields.as_object().into_iter().flatten().all(|(name, value)| status[name] == *value);
+        ensure!(has_fields && status["quorum"] == true && node.status()?.ready().len() == ready, "{status}");
+        Ok(Some(()))
+    })
+}
+
+/// Runs a test on the host d1 and guests behind NAT, which start first.
+pub fn in_a_room(guests: usize, test: impl FnOnce(&Bench) -> Result<()>) {
+    with_bench(BenchConfig { switched_on: false, ..BenchConfig::desktops(1 + guests) }, |bench| {
+        let (host, laptops) = (bench.desktop(1), Vec::from_iter(2..=1 + guests));
+        bench.each_of(&laptops, |laptop| bench.put_behind_nat(laptop.index()))?;
+        bench.each(Desktop::on)?;
+        host.load(&bench.image(&Image::busybox())?)?;
+        bench.each_of(&laptops, |laptop| laptop.start_daemon(&through(host).arg("--guest")))?;
+        bench.wait_until(SOON, "a guest to say what it waits for", || {
+            Ok(bench.desktop(2).gaggle("status")?.stdout.contains("waits for a host").then_some(()))
+        })?;
+        host.start_daemon(&Up::default())?;
+        let fields = json!({"roster": 1, "voters": ["d1"], "essential_relays": ["d1"]});
+        bench.each(|node| shows(bench, node, 1 + guests, &fields))?;
+        // A guest's address on the switch is its router's.
+        let kubeconfig =
+            |node: &Desktop| node.exec("gaggle kubeconfig --data-dir \"$HOME/../data\" > $KUBECONFIG")?.ok();
+        bench.each(|node| kubeconfig(node).map(drop))?;
+        test(bench)
+    });
+}
+
+/// Typed on d2, which has the only copy of the image.
+const BETWEEN_GUESTS: &[Line] = &[
+    line("kubectl get pods web3 web4 --no-headers | grep -c Running", &["2"]),
+    line("kubectl logs web3", &["serving on web3"]),
+    line("echo typed | kubectl exec -i web4 -- cat", &["typed"]),
+    line(
+        "kubectl exec web3 -- timeout 30 wget -qO- $(kubectl get pod web4 -o jsonpath={.status.podIP})/hostname",
+        &["web4"],
+    ),
+    line(
+        "gaggle status",
+        &["1 of 1 hosts and 3 guests are up", "Without d1, some nodes could not reach each other", "RELAYED"],
+    ),
+    line(
+        "gaggle doctor --data-dir $HOME/../data | grep ' d[134] '",
+        &["ok    d1", "ok    d3       it answers through d1"],
+    ),
+    refused("gaggle recover --yes", &["run `gaggle recover` on a host"]),
+    line("gaggle volume create data && gaggle volume put inputs data:", &[]),
+    line(
+        "kubectl run single --image=busybox:1.36 --annotations=gaggle.dev/at-most-once=true \
+         --overrides='{\"spec\": {\"nodeSelector\": {\"gaggle.dev/guest\": \"true\"}}}'",
+        &[],
+    ),
+    line("kubectl describe pod single", &["3 node(s) were guests, which run no at-most-once pods"]),
+    line("kubectl delete pod single web3 web4 --wait=false", &[]),
+];
+
+const AFTER_THE_GUESTS: &[Line] = &[
+    line(
+        "gaggle volume get data:inputs fetched && diff -r inputs fetched/inputs && gaggle volume check",
+        &[],
+    ),
+    line(
+        "for f in inputs/*; do cat $f | md5sum; done | sort > direct; cat results/* | sort | cmp - direct",
+        &[],
+    ),
+    without("gaggle status", &["The cluster is working: 1 of 1 hosts is up"], &["not ready"]),
+];
+
+fn inputs(bench: &Bench) -> Result<PathBuf> {
+    let dir = bench.layout().dir.join("room");
+    std::fs::create_dir_all(dir.join("inputs"))?;
+    for index in 0..FILES {
+        std::fs::write(dir.join(format!("inputs/{index}.txt")), format!("event {index}\n").repeat(20_000))?;
+    }
+    Ok(dir)
+}
+
+#[test]
+fn guests_behind_nat_work_together_and_vanish_at_once() {
+    in_a_room(3, |bench| {
+        let (host, laptop, dir) = (bench.desktop(1), bench.desktop(2), inputs(bench)?);
+        laptop.load(&bench.image(&Image { label: "built".into(), ..Image::named(&["laptop:1"]) })?)?;
+        for index in [3, 4] {
+            let serve = "echo serving on $(hostname); exec httpd -f -h /etc";
+            laptop.apply(&pod_on(&format!("web{index}"), Some(&format!("d{index}")), "laptop:1", serve))?;
+        }
+        play(laptop, &dir, BETWEEN_GUESTS)?;
+        play(
+            host,
+            &dir,
+            &[line(
+                "gaggle doctor --data-dir $HOME/../data | grep ' d[234] '",
+                &["ok    d4       it is connected"],
+            )],
+        )?;
+        bench.wait_until(SOON, "the host to copy the image", || {
+            Ok(host.docker("inspect laptop:1")?.success().then_some(()))
+        })?;
+        map_without_the_guests(bench, &dir, &[2, 3, 4])?;
+        play(host, &dir, AFTER_THE_GUESTS)?;
+
+        laptop.on()?;
+        laptop.restart_daemon()?;
+        shows(bench, laptop, 2, &json!({"roster": 1}))?;
+        host.stop_daemon()?;
+        ensure!(host.daemon_log().contains("this was the last node"), "the host waited for a guest");
+        bench.wait_until(SOON, "the guest to wait", || {
+            Ok(laptop.gaggle("status")?.stdout.contains("waits for the hosts: d1").then_some(()))
+        })?;
+        host.start_daemon(&Up::bare().arg("--guest"))?;
+        host.daemon().wait_end(SOON)?;
+        ensure!(host.daemon_log().contains("this node cannot be a guest"));
+        host.start_daemon(&Up::bare().arg("--guest=false"))?;
+        shows(bench, laptop, 2, &json!({"voters": ["d1"]}))
+    });
+}
+
+/// Runs `gaggle map` on the host, and cuts the power of these guests once one of them has finished a task and one runs another.
+fn map_without_the_guests(bench: &Bench, dir: &Path, guests: &[usize]) -> Result<()> {
+    let host = bench.desktop(1);
+    let map = host.start(&format!(
+        "cd '{}' && gaggle map --image laptop:1 --cpu 1 --output results inputs/* -- sh -c 'sleep 3; md5sum < {{input}} > {{output}}'",
+        dir.display()
+    ))?;
+    let names: Vec<_> = guests.iter().map(|index| bench.desktop(*index).name()).collect();
+    bench.wait_until(SOON, "guests to be in mid-run", || {
+        let tasks = host.list("pods", "-l workflows.argoproj.io/workflow")?;
+        let has = |phase: &str| {
+            tasks.iter().any(|pod| names.contains(&node_of(pod)) && pod["status"]["phase"] == phase)
+        };
+        ensure!(has("Succeeded") && (has("Running") || has("Pending")), "{}", map.stderr());
+        Ok(Some(()))
+    })?;
+    bench.each_of(guests, Desktop::power_cut)?;
+    let outcome = map.wait(RECOVERS)?;
+    ensure!(outcome.as_ref().is_some_and(|outcome| outcome.success()), "{outcome:?}");
+    Ok(())
+}
+
+#[test]
+fn isolated_hosts_join_a_leader_that_they_cannot_reach_and_get_votes_once_they_can() {
+    on_bench(3, |bench| {
+        let [hub, first, last] = [1, 2, 3].map(|index| bench.desktop(index));
+        bench.isolate(&[2, 3])?;
+        first.start_daemon(&through(hub))?;
+        bench.assembled(&[2])?;
+        hub.start_daemon(&Up::default())?;
+        bench.assembled(&[1, 2])?;
+        last.start_daemon(&through(hub))?;
+        shows(bench, last, 3, &json!({"roster": 3, "voters": ["d2"], "relayed": {"d2": 1, "d3": 1}}))?;
+
+        last.apply(&pod_on("far", Some("d3"), "busybox", "echo far away; exec httpd -f -h /etc"))?;
+        last.apply(&pod_on("near", Some("d2"), "busybox", "sleep 1000"))?;
+        let fetch = line(
+            "kubectl exec near -- timeout 30 wget -qO- $(kubectl get pod far -o jsonpath={.status.podIP})/hostname",
+            &["far"],
+        );
+        first.make_kubeconfig()?;
+        first.pod_in("near", &["Running"])?;
+        first.pod_in("far", &["Running"])?;
+        play(first, &first.dir(), &[line("kubectl logs far", &["far away"]), fetch])?;
+        ensure!(first.status()?.voters == ["d2"], "nodes that do not reach each other got votes");
+
+        bench.isolate(&[])?;
+        bench.assembled(&[1, 2, 3])?;
+        shows(bench, first, 3, &json!({"relayed": {}, "essential_relays": []}))?;
+        hub.power_cut()?;
+        play(first, &first.dir(), &[fetch])
+    });
+}
