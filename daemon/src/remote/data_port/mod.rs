@@ -169,6 +169,9 @@ impl DataPort {
         if lock(&self.0.blocked).contains_key(&peer)
             && let Ok(connection) = call_back::ask(self, peer, protocol).await
         {
+            if let Some((port, error)) = failure {
+                tracing::info!(%peer, port, %error, "cannot reach a node's data port; it connects to this node instead");
+            }
             // While the peer calls back, nothing is gained by waiting for a dial.
             lock(&self.0.blocked).insert(peer, Instant::now());
             return Ok(connection);

@@ -263,3 +263,35 @@ fn full_an_upload_may_take_longer_than_garbage_is_kept() {
         Ok(())
     });
 }
+
+/// The guest's grace period is the longer one, so to it no time has passed, as after a sleep in which its clock stood still.
+#[test]
+fn full_a_guest_stores_again_what_was_collected_while_it_slept() {
+    on_bench(2, |bench| {
+        let [host, guest] = [1, 2].map(|index| bench.desktop(index));
+        host.start_daemon(&Up {
+            environment: vec![("GAGGLE_STORAGE_GRACE".into(), "8".into())],
+            ..Up::default()
+        })?;
+        guest.start_daemon(&Up::default().arg("--guest"))?;
+        eventually_says(guest, "status", "1 guest are up")?;
+        bench.shape_links(50)?;
+        let sum =
+            at_home(guest, "gaggle volume create data >&2; head -c 100MB /dev/urandom > f; md5sum < f")?
+                .ok()?;
+        let data_dir = guest.data_dir();
+        let upload = guest.start(&format!(
+            "cd; gaggle volume put --data-dir '{}' f data: & echo $! > pid; wait $!",
+            data_dir.display()
+        ))?;
+        poll(SOON, "a first piece on the host", || Ok(pieces(host)?.pop()))?;
+        at_home(guest, "kill -STOP $(cat pid)")?.ok()?;
+        await_copies(bench, 0)?;
+        bench.shape_links(10_000)?;
+        at_home(guest, "kill -CONT $(cat pid)")?.ok()?;
+        upload.wait(SOON)?.context("the upload does not end")?.ok()?;
+        guest.power_cut()?;
+        ensure!(checksum(host, "f")? == sum);
+        Ok(())
+    });
+}
