@@ -55,6 +55,28 @@ pub async fn run(place: &Place, args: KubeconfigArgs) -> anyhow::Result<()> {
     if let Some(user) = &args.revoke {
         return revoke(&Connection::open(place).await?, user).await;
     }
+    Ok(std::io::stdout().write_all(render(place, &args).await?.as_bytes())?)
+}
+
+/// Grants `edit` in the namespace of the user's name, and returns the user's kubeconfig.
+pub(crate) async fn for_editor(
+    place: &Place,
+    user: &str,
+    server: &str,
+    lifetime: Duration,
+) -> anyhow::Result<String> {
+    let args = KubeconfigArgs {
+        server: Some(server.into()),
+        user: Some(user.into()),
+        role: Some("edit".into()),
+        namespace: Some(user.into()),
+        lifetime,
+        revoke: None,
+    };
+    render(place, &args).await
+}
+
+async fn render(place: &Place, args: &KubeconfigArgs) -> anyhow::Result<String> {
     let file = kubeconfig_file(place)?;
     let text = read_kubeconfig(place, &file)?;
     let mut config = parse(&text).with_context(|| format!("{} is not a kubeconfig", file.display()))?;
@@ -63,17 +85,12 @@ pub async fn run(place: &Place, args: KubeconfigArgs) -> anyhow::Result<()> {
     }
     if let Some(user) = &args.user {
         let connection = Connection::open(place).await?;
-        let token = token(&connection, user, &args).await?;
+        let token = token(&connection, user, args).await?;
         set_user(&mut config, user, &token, args.namespace.as_deref())
             .with_context(|| file.display().to_string())?;
     }
     // Untouched, it is printed as it is.
-    let text = match args.server.is_some() || args.user.is_some() {
-        true => yaml::to_string(&config),
-        false => text,
-    };
-    std::io::stdout().write_all(text.as_bytes())?;
-    Ok(())
+    Ok(if args.server.is_some() || args.user.is_some() { yaml::to_string(&config) } else { text })
 }
 
 fn parse(text: &str) -> anyhow::Result<Value> {

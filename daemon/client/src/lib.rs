@@ -3,6 +3,7 @@
 //! This crate knows nothing of the daemon's inside. It must not depend on the agent, libp2p, FUSE or netlink.
 
 mod apply;
+pub mod attendees;
 mod backup;
 pub mod connection;
 mod cp;

@@ -42,7 +42,7 @@ pub fn take_phrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Phrase
     replace_process(place, args, &Phrase::new(&args.phrase.join(" "))?)
 }
 
-fn from_environment() -> anyhow::Result<Option<Phrase>> {
+pub(super) fn from_environment() -> anyhow::Result<Option<Phrase>> {
     let read = |variable| -> Result<_, OptionError> {
         let Some(text) = std::env::var_os(variable).filter(|text| !text.is_empty()) else { return Ok(None) };
         Phrase::new(text.to_str().ok_or(OptionError::UnprintablePhrase)?).map(Some)
@@ -56,7 +56,7 @@ fn from_environment() -> anyhow::Result<Option<Phrase>> {
     }
 }
 
-fn read_phrase_file(file: &PathBuf) -> anyhow::Result<Phrase> {
+pub(super) fn read_phrase_file(file: &PathBuf) -> anyhow::Result<Phrase> {
     let named = || format!("the passphrase file {}", file.display());
     let mut bytes = Vec::new();
     // More than allowed in any encoding shows that the file is too long, however long it is.

@@ -7,6 +7,7 @@ mod down;
 mod guard;
 mod hand_over;
 mod help;
+mod invite;
 mod log;
 mod reset;
 mod saved_options;
@@ -70,6 +71,7 @@ enum NodeCommand {
     Down(down::DownArgs),
     Reset(reset::ResetArgs),
     Doctor(doctor::DoctorArgs),
+    Invite(invite::InviteArgs),
 }
 
 /// The whole process, from arguments to exit code.
@@ -137,6 +139,7 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
         }
         Command::Node(NodeCommand::Reset(args)) => run_client(reset::run(&place, args)),
         Command::Node(NodeCommand::Doctor(args)) => run_client(doctor::run(&place, args)),
+        Command::Node(NodeCommand::Invite(args)) => run_client(invite::run(&place, args)),
         Command::Client(command) => run_client(gaggle_client::run(&place, command)),
     }
 }

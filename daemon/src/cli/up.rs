@@ -344,7 +344,7 @@ pub fn tell(milestone: Milestone) {
     }
 }
 
-fn ask_for_phrase() -> anyhow::Result<Phrase> {
+pub(super) fn ask_for_phrase() -> anyhow::Result<Phrase> {
     let terminal = console::Term::stderr();
     anyhow::ensure!(
         terminal.is_term(),

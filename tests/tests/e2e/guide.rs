@@ -11,7 +11,7 @@ const BLOCK_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Wraps a block so that it behaves as in a user's terminal, where exported variables persist.
 /// The test is root already, and its nodes share a file system, so each needs its own data directory.
-fn script(node: &Desktop, block: &str) -> String {
+pub fn script(node: &Desktop, block: &str) -> String {
     format!(
         "set -e; cd; umask 022; unset KUBECONFIG; touch exports; . ./exports
          sudo() {{ \"$@\"; }}
@@ -48,7 +48,7 @@ fn run_blocks(bench: &Bench, page: &str) -> Result<String> {
 }
 
 #[track_caller]
-fn wait_for_line(bench: &Bench, node: &Desktop, text: &str) -> Result<()> {
+pub fn wait_for_line(bench: &Bench, node: &Desktop, text: &str) -> Result<()> {
     bench.wait_until(SOON, text, || Ok(node.daemon_log().contains(text).then_some(())))
 }
 

@@ -3,7 +3,7 @@
 use crate::images::publish;
 use crate::skim::{finish, root};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{on_bench, poll};
+use gaggle_tests::bench::{Desktop, on_bench, poll};
 use gaggle_tests::kube::{SOON, pod_on};
 use nix::sys::signal::Signal;
 use std::process::Command;
@@ -11,16 +11,25 @@ use std::time::Duration;
 
 const INSTALLED_WITHIN: Duration = Duration::from_secs(400);
 
-#[test]
-fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
+/// Returns its directory.
+pub fn install_new_docker() -> Result<String> {
     let mut setup = Command::new(root().join("scripts/setup"));
     setup.arg("--new-docker");
-    let new_docker = finish(setup, INSTALLED_WITHIN)?;
+    Ok(finish(setup, INSTALLED_WITHIN)?.trim().to_owned())
+}
+
+pub fn switch_engine(node: &Desktop, new_docker: &str) -> Result<()> {
+    node.engine().signal(Signal::SIGTERM)?;
+    node.engine().wait_end(SOON)?;
+    node.start_engine_from(Some(new_docker))
+}
+
+#[test]
+fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
+    let new_docker = install_new_docker()?;
     on_bench(3, |bench| {
         let [client, classic, new] = [1, 2, 3].map(|index| bench.desktop(index));
-        new.engine().signal(Signal::SIGTERM)?;
-        new.engine().wait_end(SOON)?;
-        new.start_engine_from(Some(new_docker.trim()))?;
+        switch_engine(new, &new_docker)?;
         let registry = bench.registry()?;
         let [both, copied, left] =
             ["both", "copied", "left"].map(|name| format!("{}/{name}:1", registry.address()));

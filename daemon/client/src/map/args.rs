@@ -222,13 +222,13 @@ fn in_container(text: &str) -> Result<String, String> {
     Ok(path)
 }
 
-fn parse_cpu(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_cpu(text: &str) -> Result<String, &'static str> {
     let is_valid = quantity::millis(text).is_ok_and(|millis| millis > 0);
     is_valid.then(|| text.into()).ok_or("write a number of CPUs, such as 2, 0.5 or 500m")
 }
 
 /// A Kubernetes quantity, or else a size as Docker spells it, where `512m` is 512 MiB and not half a byte.
-fn parse_memory(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_memory(text: &str) -> Result<String, &'static str> {
     let upper = text.to_ascii_uppercase().replace(' ', "");
     let bare = upper.strip_suffix('B').unwrap_or(&upper);
     let bare = bare.strip_suffix('I').unwrap_or(bare);

@@ -45,6 +45,7 @@ mod waiting;
 mod workflow;
 
 pub use args::MapArgs;
+pub(crate) use args::{parse_cpu, parse_memory};
 
 use super::Place;
 use super::failure::{Killed, Usage};

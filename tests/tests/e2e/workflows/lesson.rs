@@ -130,23 +130,27 @@ fn submit(node: &Desktop, dir: &Path, name: &str) -> Result<Outcome> {
 fn full_the_lessons_workflows_run() {
     on_bench(3, |bench| {
         bench.up()?;
-        let (dir, node, mut failures) = (files(bench)?, bench.desktop(1), Vec::new());
-        let workflows = lay_out(bench, &dir, false)?;
-        play(node, &dir, RUN_A)?;
-        for name in workflows.keys() {
-            if !submit(node, &dir, name)?.success() {
-                failures.push(name);
-            } else if name.ends_with("argo_poet.yaml") {
-                play(node, &dir, RUN_B)?;
-            }
-        }
-        ensure!(failures.is_empty(), "{failures:?}");
-        play(
-            node,
-            &dir,
-            &[line("kubectl delete ns argo --wait=false", &[]), without("kubectl get ns", &[], &["argo"])],
-        )
+        run_without_buckets(bench)
     });
+}
+
+pub fn run_without_buckets(bench: &Bench) -> Result<()> {
+    let (dir, node, mut failures) = (files(bench)?, bench.desktop(1), Vec::new());
+    let workflows = lay_out(bench, &dir, false)?;
+    play(node, &dir, RUN_A)?;
+    for name in workflows.keys() {
+        if !submit(node, &dir, name)?.success() {
+            failures.push(name);
+        } else if name.ends_with("argo_poet.yaml") {
+            play(node, &dir, RUN_B)?;
+        }
+    }
+    ensure!(failures.is_empty(), "{failures:?}");
+    play(
+        node,
+        &dir,
+        &[line("kubectl delete ns argo --wait=false", &[]), without("kubectl get ns", &[], &["argo"])],
+    )
 }
 
 #[test]

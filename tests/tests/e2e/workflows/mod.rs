@@ -5,7 +5,7 @@ mod cloud;
 mod corpus;
 mod inputs;
 mod kills;
-mod lesson;
+pub mod lesson;
 mod options;
 mod stand_ins;
 

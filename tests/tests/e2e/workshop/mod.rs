@@ -1,13 +1,13 @@
 //! Guests, and nodes that reach each other only through a relay.
 
+mod page;
+
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Up, on_bench, with_bench};
 use gaggle_tests::kube::{RECOVERS, SOON, node_of, pod_on};
 use gaggle_tests::script::{Line, line, play, refused, without};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-
-const FILES: usize = 16;
 
 fn through(host: &Desktop) -> Up {
     Up::default().arg(format!("--peer={}", host.address()))
@@ -24,13 +24,18 @@ fn shows(bench: &Bench, node: &Desktop, ready: usize, fields: &Value) -> Result<
     })
 }
 
+/// Switches all nodes on, each but d1 behind NAT of its own. Only d1 has an image.
+fn switch_on_behind_nat(bench: &Bench) -> Result<()> {
+    (2..=bench.desktops().len()).try_for_each(|index| bench.put_behind_nat(index))?;
+    bench.each(Desktop::on)?;
+    bench.desktop(1).load(&bench.image(&Image::busybox())?)
+}
+
 /// Runs a test on the host d1 and guests behind NAT, which start first.
-pub fn in_a_room(guests: usize, test: impl FnOnce(&Bench) -> Result<()>) {
+fn in_a_room(guests: usize, test: impl FnOnce(&Bench) -> Result<()>) {
     with_bench(BenchConfig { switched_on: false, ..BenchConfig::desktops(1 + guests) }, |bench| {
         let (host, laptops) = (bench.desktop(1), Vec::from_iter(2..=1 + guests));
-        bench.each_of(&laptops, |laptop| bench.put_behind_nat(laptop.index()))?;
-        bench.each(Desktop::on)?;
-        host.load(&bench.image(&Image::busybox())?)?;
+        switch_on_behind_nat(bench)?;
         bench.each_of(&laptops, |laptop| laptop.start_daemon(&through(host).arg("--guest")))?;
         bench.wait_until(SOON, "a guest to say what it waits for", || {
             Ok(bench.desktop(2).gaggle("status")?.stdout.contains("waits for a host").then_some(()))
@@ -75,21 +80,47 @@ const BETWEEN_GUESTS: &[Line] = &[
 ];
 
 const AFTER_THE_GUESTS: &[Line] = &[
-    line(
-        "gaggle volume get data:inputs fetched && diff -r inputs fetched/inputs && gaggle volume check",
-        &[],
-    ),
+    line("gaggle volume get data:inputs fetched && diff -r inputs fetched/inputs", &[]),
+    // One host cannot have two copies.
+    refused("gaggle volume check", &[" 0 unreadable"]),
     line(
         "for f in inputs/*; do cat $f | md5sum; done | sort > direct; cat results/* | sort | cmp - direct",
         &[],
     ),
-    without("gaggle status", &["The cluster is working: 1 of 1 hosts is up"], &["not ready"]),
+    without("gaggle status", &["The cluster is working: 1 of 1 hosts"], &["not ready"]),
 ];
 
+/// Typed on the host.
+const INVITING: &[Line] = &[
+    line(
+        "gaggle invite --data-dir $HOME/../data --address pc7 --passphrase-file $HOME/../phrase",
+        &["sudo gaggle up --guest --peer pc7 walrus-", "docker run"],
+    ),
+    refused(
+        "GAGGLE_PASSPHRASE=other gaggle invite --data-dir $HOME/../data",
+        &["not this cluster's passphrase"],
+    ),
+    line("gaggle invite --data-dir $HOME/../data --users 2 --cpu 1 && stat -c %a attendees/*-02.*", &["600"]),
+    line("gaggle invite --data-dir $HOME/../data --users 1 --cpu 2 && cp attendees/*-01.* ann", &[]),
+    line(
+        "gaggle map --kubeconfig ann --image busybox:1.36 -o own inputs/1.txt -- cp {input} {output} && cmp inputs/1.txt own/*",
+        &[],
+    ),
+    refused("kubectl --kubeconfig ann run root --image=busybox --privileged", &["violates PodSecurity"]),
+    refused("kubectl --kubeconfig ann create service nodeport web --tcp=80", &["exceeded quota"]),
+    refused("kubectl --kubeconfig ann delete quota attendee", &["Forbidden"]),
+    refused("kubectl --kubeconfig ann get pods -n attendee-02", &["Forbidden"]),
+    refused(
+        "kubectl create namespace attendee-03 && gaggle invite --data-dir $HOME/../data --users 3",
+        &["attendee-03 exists, and is not an attendee's"],
+    ),
+];
+
+/// A directory with enough inputs for two tasks on each CPU.
 fn inputs(bench: &Bench) -> Result<PathBuf> {
     let dir = bench.layout().dir.join("room");
     std::fs::create_dir_all(dir.join("inputs"))?;
-    for index in 0..FILES {
+    for index in 0..2 * std::thread::available_parallelism()?.get() * bench.desktops().len() {
         std::fs::write(dir.join(format!("inputs/{index}.txt")), format!("event {index}\n").repeat(20_000))?;
     }
     Ok(dir)
@@ -116,8 +147,8 @@ fn guests_behind_nat_work_together_and_vanish_at_once() {
         bench.wait_until(SOON, "the host to copy the image", || {
             Ok(host.docker("inspect laptop:1")?.success().then_some(()))
         })?;
-        map_without_the_guests(bench, &dir, &[2, 3, 4])?;
-        play(host, &dir, AFTER_THE_GUESTS)?;
+        map_without_the_guests(bench, &dir, &[2, 3, 4], &["d2", "d3", "d4"].map(String::from))?;
+        play(host, &dir, &[AFTER_THE_GUESTS, INVITING].concat())?;
 
         laptop.on()?;
         laptop.restart_daemon()?;
@@ -135,14 +166,13 @@ fn guests_behind_nat_work_together_and_vanish_at_once() {
     });
 }
 
-/// Runs `gaggle map` on the host, and cuts the power of these guests once one of them has finished a task and one runs another.
-fn map_without_the_guests(bench: &Bench, dir: &Path, guests: &[usize]) -> Result<()> {
+/// Runs `gaggle map` on the host, and cuts the power of `guests` once the nodes `names` have finished a task and run another.
+fn map_without_the_guests(bench: &Bench, dir: &Path, guests: &[usize], names: &[String]) -> Result<()> {
     let host = bench.desktop(1);
     let map = host.start(&format!(
         "cd '{}' && gaggle map --image laptop:1 --cpu 1 --output results inputs/* -- sh -c 'sleep 3; md5sum < {{input}} > {{output}}'",
         dir.display()
     ))?;
-    let names: Vec<_> = guests.iter().map(|index| bench.desktop(*index).name()).collect();
     bench.wait_until(SOON, "guests to be in mid-run", || {
         let tasks = host.list("pods", "-l workflows.argoproj.io/workflow")?;
         let has = |phase: &str| {

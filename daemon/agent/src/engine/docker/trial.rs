@@ -6,7 +6,8 @@ use bollard::models::{SystemInfo, SystemVersion};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 
-const REMEDY: &str = "Install Docker Engine (the package docker.io or docker-ce) and run gaggle against that";
+const REMEDY: &str = "Install Docker Engine (the package docker.io or docker-ce) and run gaggle against that, or join as a \
+                      guest in a container: `gaggle invite` on a host prints the command";
 const PODMAN: &str =
     "Podman is not supported, because its Docker API treats pods' volumes, names and exits differently";
 const ROOTLESS: &str =
