@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Running, poll};
+use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Running, Up, poll};
 use gaggle_tests::kube::{SOON, pod_on};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -26,14 +26,20 @@ struct Arguments {
     /// Whether to time `put` and `get` of many files.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     copies: bool,
+    /// Measure only how fast a guest reads the large file through a relay.
+    #[arg(long)]
+    relayed: bool,
 }
 
 fn main() -> Result<()> {
-    let Arguments { binary, file_mb, image_mb, copies } = Arguments::parse();
+    let Arguments { binary, file_mb, image_mb, copies, relayed } = Arguments::parse();
     let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(3) })?;
     let busybox = bench.image(&Image::busybox())?;
     bench.each(|node| node.load(&busybox))?;
     bench.shape_links(LINK_MEGABITS)?;
+    if relayed {
+        return relayed_read(&bench, file_mb);
+    }
     bench.up()?;
     let idle: Vec<u64> = bench.desktops().iter().map(memory).collect();
     std::thread::scope(|scope| {
@@ -106,6 +112,35 @@ fn large_file(bench: &Bench, megabytes: u32) -> Result<()> {
     report("cached read, same pod", time(reader, &first)?, "local file in the page cache", local);
     let second = read(reader.mount_volume("second-reader", "data")?);
     report("cached read, new pod", time(reader, &second)?, "local file in the page cache", local);
+    Ok(())
+}
+
+/// The one host has the files. Each is read once, so that no cache has it.
+fn relayed_read(bench: &Bench, megabytes: u32) -> Result<()> {
+    let [host, relay, reader] = [1, 2, 3].map(|index| bench.desktop(index));
+    let shows =
+        |text: &str| poll(SOON, text, || Ok(reader.gaggle("status")?.stdout.contains(text).then_some(())));
+    let gaggle = |node: &Desktop, line: &str| {
+        format!("gaggle --data-dir '{}' volume {line}", node.data_dir().display())
+    };
+    host.start_daemon(&Up::default())?;
+    [relay, reader].iter().try_for_each(|guest| guest.start_daemon(&Up::default().arg("--guest")))?;
+    shows("2 guests are up")?;
+    host.gaggle("volume create data")?.ok()?;
+    for name in ["direct", "relayed"] {
+        time(
+            host,
+            &format!(
+                "head -c {megabytes}MB /dev/urandom > f; {}; rm f; sync",
+                gaggle(host, &format!("put f data:{name}"))
+            ),
+        )?;
+    }
+    let direct = time(reader, &gaggle(reader, "get data:direct - > /dev/null; sync"))?;
+    bench.isolate(&[1, 3])?;
+    shows("Without d2")?;
+    let relayed = time(reader, &gaggle(reader, "get data:relayed - > /dev/null; sync"))?;
+    report("read through a relay", relayed, "direct", direct);
     Ok(())
 }
 

@@ -219,3 +219,25 @@ fn full_volume_features_wait_until_every_node_is_upgraded() -> Result<()> {
     });
     Ok(())
 }
+
+#[test]
+fn full_a_guest_waits_until_the_leader_is_upgraded() -> Result<()> {
+    let released = released_binary()?;
+    on_bench(2, |bench| {
+        let [host, guest] = [1, 2].map(|index| bench.desktop(index));
+        let says = |text: &str| {
+            bench.wait_until(SOON, text, || Ok(guest.gaggle("status")?.stdout.contains(text).then_some(())))
+        };
+        host.start_daemon_from(&released, &Up::default())?;
+        bench.assembled(&[1])?;
+        guest.start_daemon(&Up::default().arg("--guest"))?;
+        says("the leader d1 runs a release without guests")?;
+        host.write("meanwhile")?;
+        ensure!(host.list("nodes", "")?.len() == 1 && host.status()?.roster == 1);
+        host.daemon().signal(Signal::SIGUSR1)?;
+        host.daemon().wait_end(SOON)?;
+        host.restart_daemon()?;
+        says("1 of 1 hosts and 1 guest are up")
+    });
+    Ok(())
+}

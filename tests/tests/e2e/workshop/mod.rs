@@ -218,3 +218,31 @@ fn isolated_hosts_join_a_leader_that_they_cannot_reach_and_get_votes_once_they_c
         play(first, &first.dir(), &[fetch])
     });
 }
+
+#[test]
+fn full_a_guest_works_without_reaching_the_leader_and_after_its_loss() {
+    on_bench(4, |bench| {
+        bench.each_of(&[1, 2, 3], |host| host.start_daemon(&Up::default()))?;
+        let (leader, others) = bench.leader_and_others(&bench.assembled(&[1, 2, 3])?)?;
+        let (guest, dir) = (bench.desktop(4), inputs(bench)?);
+        bench.isolate(&[leader.index(), 4])?;
+        guest.start_daemon(&through(others[0]).arg("--guest"))?;
+        shows(
+            bench,
+            guest,
+            4,
+            &json!({"roster": 3, "relayed": {leader.name(): 1, "d4": 1}, "essential_relays": []}),
+        )?;
+        guest.make_kubeconfig()?;
+        let put =
+            line("gaggle volume create data && gaggle volume put inputs data: && gaggle volume check", &[]);
+        play(guest, &dir, &[put])?;
+        leader.power_cut()?;
+        shows(bench, guest, 3, &json!({"relayed": {}}))?;
+        guest.apply(&pod_on("after", Some("d4"), "busybox", "true"))?;
+        guest.pod_in("after", &["Succeeded"])?;
+        guest.power_cut()?;
+        others[0].make_kubeconfig()?;
+        play(others[0], &dir, &AFTER_THE_GUESTS[..1])
+    });
+}
