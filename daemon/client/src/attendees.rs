@@ -2,7 +2,7 @@
 
 use crate::connection::{Connection, JSON};
 use crate::map::{parse_cpu, parse_memory};
-use crate::{Place, duration, kubeconfig, say};
+use crate::{Place, duration, kubeconfig, say, sudo};
 use anyhow::{Context, bail};
 use axum::http::Method;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ pub async fn create(place: &Place, args: &AttendeeArgs, server: &str) -> anyhow:
             );
         }
     }
-    std::fs::create_dir_all(&args.output).with_context(|| format!("--output {}", args.output.display()))?;
+    sudo::create_dir_all(&args.output).with_context(|| format!("--output {}", args.output.display()))?;
     for name in &names {
         // The limits go first, so that nobody has a role without them.
         for (path, object) in objects(name, args) {
@@ -70,8 +70,9 @@ pub async fn create(place: &Place, args: &AttendeeArgs, server: &str) -> anyhow:
                 .await?;
         }
         let text = kubeconfig::for_editor(place, name, server, args.lifetime).await?;
-        let file = args.output.join(format!("{name}.kubeconfig"));
-        write_private(&args.output, &file, &text)
+        let file_name = format!("{name}.kubeconfig");
+        let file = args.output.join(&file_name);
+        write_private(&args.output, &file_name, &text)
             .with_context(|| format!("cannot write {}", file.display()))?;
         say(&file.display().to_string());
     }
@@ -100,8 +101,9 @@ fn objects(name: &str, args: &AttendeeArgs) -> [(String, Value); 3] {
 }
 
 /// A temporary file is readable by its owner alone.
-fn write_private(dir: &Path, file: &Path, text: &str) -> std::io::Result<()> {
+fn write_private(dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
     let mut temporary = tempfile::NamedTempFile::new_in(dir)?;
     temporary.write_all(text.as_bytes())?;
-    Ok(temporary.persist(file).map(drop)?)
+    temporary.persist(dir.join(name))?;
+    sudo::invoker().map_or(Ok(()), |user| sudo::give(&user, dir, name.as_ref()))
 }
