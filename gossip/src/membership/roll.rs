@@ -144,6 +144,14 @@ impl Roll {
         Topology { missing: alive.map(|(peer, line)| (*peer, line.missing_links.clone())).collect() }
     }
 
+    /// Makes the next update report the addresses of the live peers that have no connection.
+    pub(super) fn repeat_unlinked_addresses(&mut self) {
+        for line in self.lines.values_mut().filter(|line| line.member.alive && !line.member.connected) {
+            let [_, _, _, addresses, _] = &mut line.read;
+            *addresses = None;
+        }
+    }
+
     pub(super) fn own_missing_links(&self) -> MissingLinks {
         self.own_links.missing()
     }
@@ -283,6 +291,19 @@ mod tests {
         let bad = Sighting { node: value(2, "{"), ..good };
         roll.update([bad].into_iter(), &look(NOBODY, now));
         assert_eq!(roll.members(&Routes::new())[0].node.as_ref().unwrap().name, "lab");
+    }
+
+    #[test]
+    fn the_addresses_of_a_peer_without_a_connection_are_repeated_on_request() {
+        let (peer, now, mut roll) = (PeerId::random(), Instant::now(), Roll::default());
+        let addresses = value(1, r#"["192.0.2.1:7474"]"#);
+        let reported = |roll: &mut Roll, heartbeat| {
+            let seen = Sighting { addresses, ..sighting(peer, 1, heartbeat) };
+            roll.update([seen].into_iter(), &look(NOBODY, now)).addresses.len()
+        };
+        assert_eq!([1, 2, 3].map(|heartbeat| reported(&mut roll, heartbeat)), [1, 0, 0]);
+        roll.repeat_unlinked_addresses();
+        assert_eq!([4, 5].map(|heartbeat| reported(&mut roll, heartbeat)), [1, 0]);
     }
 
     #[test]

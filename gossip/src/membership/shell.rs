@@ -32,6 +32,8 @@ use crate::transport::{Acceptor, RELAY_PROTOCOL, Refused, Stream, Transport};
 const ACCEPTING: usize = 64;
 /// Streams that this node passes on at once. More are dropped, and their openers try again.
 const MAX_RELAYED: usize = 4096;
+/// The transport forgets a peer that it has never reached. A relayed one is dialled again this often.
+const REDIAL_EVERY: Duration = Duration::from_secs(180);
 /// How often it is checked whether chitchat has to be started again.
 const CHECK: Duration = Duration::from_secs(1);
 /// Of the time since the last look this many looks' worth counts for who is alive. A later look is this node's own
@@ -145,6 +147,8 @@ impl Shell {
         connected.mark_changed();
         let mut check = interval(CHECK);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut redial = interval(REDIAL_EVERY);
+        redial.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let now = tokio::time::Instant::now();
         let (mut spoke, mut round, mut look) = (now, now, now);
         let mut ended: Ended = Box::pin(self.chitchat.termination_watcher());
@@ -211,6 +215,7 @@ impl Shell {
                     self.call_roll().await;
                     look = tokio::time::Instant::now() + self.rhythm.look;
                 }
+                _ = redial.tick() => self.roll.repeat_unlinked_addresses(),
                 _ = check.tick() => {
                     if broken || self.is_outdated() {
                         self.restart().await;
