@@ -3,7 +3,6 @@
 use super::leave::{self, Departure};
 use super::{Daemon, Milestone, Resumed};
 use crate::control;
-use crate::flock::LeaveProgress;
 use crate::node::logind;
 use gaggle_sched::controller::node::active_peers;
 use std::sync::Arc;
@@ -94,7 +93,7 @@ impl Daemon {
             self.storage.store_logs().await;
             self.storage.hand_over(departure, &tell).await;
             let name = self.options.name.as_str();
-            let left = if self.flock.leave_progress(name) == LeaveProgress::Last {
+            let left = if self.flock.is_last_host() {
                 leave::Left::Last
             } else {
                 self.announce(departure);

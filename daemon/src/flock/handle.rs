@@ -276,29 +276,51 @@ impl Flock {
     /// How far a leave has come, once this node's facts say that it is leaving.
     pub fn leave_progress(&self, node: &str) -> LeaveProgress {
         let status = self.status.borrow().clone();
-        let members = self.membership.members().borrow().clone();
-        let others = members.iter().any(|member| {
-            let of_group = member.group.as_ref().is_some_and(|group| group.group == status.group);
-            member.alive && !self.is_me(member) && !is_guest(member) && of_group
-        });
-        if !others || status.group.is_empty() {
+        if self.other_hosts().is_empty() {
             return LeaveProgress::Last;
         }
         if status.part != Part::Follower {
             return LeaveProgress::Voting;
         }
-        let (nodes, me) = (Resource::fixed("nodes"), self.propose.me().to_string());
+        let members = self.membership.members().borrow().clone();
         let mut own =
             members.iter().filter(|member| self.is_me(member)).filter_map(|member| member.node.as_ref());
         let returns = own.any(|facts| facts.problem == node::SWITCHED_OFF);
-        let is_settled = |object: &Object| {
-            object.annotation(node::PEER) != Some(&me) || (returns && node::is_switched_off(object))
+        let is_listed = self.is_listed(&self.propose.me().to_string(), node, returns);
+        if is_listed { LeaveProgress::InRoster } else { LeaveProgress::Left }
+    }
+
+    /// Whether no other host could take over. One that has just left is still alive to gossip, and does not count.
+    pub(crate) fn is_last_host(&self) -> bool {
+        self.other_hosts().iter().all(|member| {
+            member.node.as_ref().is_some_and(|facts| {
+                let returns = facts.problem == node::SWITCHED_OFF;
+                facts.leaving && !self.is_listed(&member.peer.to_string(), &facts.name, returns)
+            })
+        })
+    }
+
+    /// The other hosts of this node's group that gossip reports alive.
+    fn other_hosts(&self) -> Vec<Member> {
+        let own = self.status.borrow().group.clone();
+        let members = self.membership.members().borrow().clone();
+        let is_other_host = |member: &&Member| {
+            let of_group = !own.is_empty() && member.group.as_ref().is_some_and(|group| group.group == own);
+            member.alive && !self.is_me(member) && !is_guest(member) && of_group
         };
-        let listed = self.view.read(|store| {
-            let counts = Roster::of(store).is_some_and(|(roster, _)| roster.names(&me));
-            counts || store.get(&Key::new(nodes, "", node)).is_some_and(|object| !is_settled(object))
-        });
-        if listed { LeaveProgress::InRoster } else { LeaveProgress::Left }
+        members.iter().filter(is_other_host).cloned().collect()
+    }
+
+    /// Whether the cluster has yet to record a leaving node's departure. The Node of one that `returns` is kept.
+    fn is_listed(&self, peer: &str, name: &str, returns: bool) -> bool {
+        let key = Key::new(Resource::fixed("nodes"), "", name);
+        let is_settled = |object: &Object| {
+            object.annotation(node::PEER) != Some(peer) || (returns && node::is_switched_off(object))
+        };
+        self.view.read(|store| {
+            let counts = Roster::of(store).is_some_and(|(roster, _)| roster.names(peer));
+            counts || store.get(&key).is_some_and(|object| !is_settled(object))
+        })
     }
 
     /// Whether this node votes or is on the member list, as far as it knows.
