@@ -8,6 +8,7 @@ pub mod admission;
 pub mod allocator;
 pub mod autoscale;
 pub mod claims;
+pub mod confinement;
 pub mod controller;
 pub mod electorate;
 pub mod images;

@@ -1,13 +1,14 @@
 //! What a pod needs of a node, in numbers.
 
 use super::{familiar, quantity};
+use crate::confinement::{self, Violation};
 use crate::controller::pods;
 use crate::controller::selector::Labels;
 use crate::state::Key;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// What a pod without a request is taken to use when nodes are compared (Kubernetes' figures): otherwise all
 /// such pods would go to one node.
@@ -50,6 +51,7 @@ pub(super) struct Demand {
     /// For comparing nodes only: with a figure for pods that request nothing.
     pub assumed_cpu: i64,
     pub assumed_memory: i64,
+    violation: OnceLock<Option<Violation>>,
 }
 
 impl Demand {
@@ -68,9 +70,15 @@ impl Demand {
             required_paths: crate::required_paths::of_pod(&pod),
             assumed_cpu: amount("cpu", ASSUMED_CPU_MILLIS),
             assumed_memory: amount("memory", ASSUMED_MEMORY_BYTES),
+            violation: OnceLock::new(),
             requests,
             pod,
         }
+    }
+
+    /// Why a confined node would refuse the pod.
+    pub(super) fn violation(&self) -> Option<&Violation> {
+        self.violation.get_or_init(|| confinement::check_pod(&self.pod).err()).as_ref()
     }
 
     pub(super) fn namespace(&self) -> &str {

@@ -3,6 +3,7 @@
 use super::cluster::Machine;
 use super::demand::Demand;
 use super::filter;
+use crate::confinement::Violation;
 use crate::controller::node::lacks_fencing_for;
 use crate::state::Key;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -28,14 +29,22 @@ impl Daemon {
     }
 
     pub fn hosting(&self, name: &str, node: &Node) -> Hosting {
+        self.try_hosting(name, node).unwrap_or(Hosting::Unwanted)
+    }
+
+    /// Fails for a node that the pod selects, but that is confined and would refuse it.
+    pub(crate) fn try_hosting(&self, name: &str, node: &Node) -> Result<Hosting, &Violation> {
         let machine = Machine::bare(name.to_owned(), node);
         if !filter::is_chosen(&self.0, &machine) || lacks_fencing_for(&machine.labels, &self.0.pod) {
-            return Hosting::Unwanted;
+            return Ok(Hosting::Unwanted);
         }
-        match filter::strongest_objection(&self.0, &machine) {
+        if let Some(violation) = filter::violation(&self.0, &machine) {
+            return Err(violation);
+        }
+        Ok(match filter::strongest_objection(&self.0, &machine) {
             None => Hosting::Wanted,
             Some("NoExecute") => Hosting::Unwanted,
             Some(_) => Hosting::Kept,
-        }
+        })
     }
 }

@@ -194,7 +194,7 @@ pub fn is_host_sysctl(name: &str, host_network: bool, host_ipc: bool) -> bool {
     if name.starts_with("net.") || name.starts_with("net/") { host_network } else { host_ipc }
 }
 
-pub(super) fn containers(spec: &Value) -> impl Iterator<Item = &Value> + Clone {
+pub(crate) fn containers(spec: &Value) -> impl Iterator<Item = &Value> + Clone {
     CONTAINER_LISTS.into_iter().flat_map(|list| items(&spec[list]))
 }
 

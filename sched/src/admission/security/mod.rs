@@ -56,6 +56,8 @@ pub fn check_label(name: &str, value: &str) -> Result<(), &'static str> {
 }
 
 impl Policy {
+    pub(crate) const BASELINE: Self = Self { level: Level::Baseline, minor: LATEST };
+
     /// `None` if the label is absent. A stored label that is invalid selects the strictest policy.
     fn labelled(namespace: &Value, mode: &str) -> Option<Self> {
         let label = |suffix| namespace["metadata"]["labels"][format!("{LABEL}{mode}{suffix}")].as_str();

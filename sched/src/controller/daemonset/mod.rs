@@ -165,6 +165,7 @@ impl<'a> Work<'a> {
         birth::tolerate(&mut spec);
         let daemon = Daemon::new(Pod { spec: Some(spec), ..Pod::default() });
         let mut places = Vec::new();
+        let mut refusal = None;
         for (key, object) in self.store.list(&NODES, None) {
             let mut pods = of_node.remove(&key.name).unwrap_or_default();
             let Some(node) = object.typed::<Node>().filter(|node| !is_away(node)) else { continue };
@@ -172,8 +173,14 @@ impl<'a> Work<'a> {
                 let born = pod.metadata.creation_timestamp.clone();
                 (pods::node_of(pod).is_none(), born, pod.key.clone())
             });
-            let hosting = daemon.hosting(&key.name, &node);
-            places.push(Place { node: key.name, hosting, pods });
+            let hosting = daemon.try_hosting(&key.name, &node);
+            refusal = refusal.or(hosting.err());
+            places.push(Place { node: key.name, hosting: hosting.unwrap_or(Hosting::Unwanted), pods });
+        }
+        if let Some(violation) = refusal {
+            let message =
+                format!("Confined nodes get no pod, because {violation}. Remove that to run it on them too");
+            self.plan.events.push(Note::warning(&self.owner.key, NAME, "NodeConfined", message));
         }
         if !pods::is_going(self.owner) {
             for pod in of_node.into_values().flatten().filter(|pod| pods::node_of(pod).is_none()) {

@@ -6,6 +6,7 @@ use super::super::loaded::{Loaded, edit_object, set, to_json, unset};
 use super::super::names::Origin;
 use super::sharing::{DISK_PRESSURE_LABEL, MEMORY_PRESSURE_LABEL, SHARING, SHARING_LABEL, Sharing};
 use super::{ASLEEP, ASLEEP_SINCE, GUEST_LABEL, NodeReport, PEER, SLEEP_LABEL, has_guest_label, shutdown};
+use crate::confinement::{CONFINED_LABEL, has_confined_label};
 use crate::scheduler::EPHEMERAL_STORAGE;
 use crate::state::{Store, Write};
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeSpec, NodeStatus, Taint};
@@ -205,10 +206,14 @@ fn apply_labels(value: &mut Value, node: &Node, report: &NodeReport) {
     for (name, text) in labels.iter().filter(|(name, text)| before.get(*name) != Some(text)) {
         set(value, &["metadata", "labels", name], json!(text));
     }
-    // Quorum and the placement of copies go by this one, so no user's change of it lasts.
-    match has_guest_label(&report.labels) {
-        true => set(value, &["metadata", "labels", GUEST_LABEL], json!("true")),
-        false => unset(value, &["metadata", "labels", GUEST_LABEL]),
+    // Quorum and the placement of copies and pods go by these, so no user's change of them lasts.
+    for (label, has) in
+        [(GUEST_LABEL, has_guest_label(&report.labels)), (CONFINED_LABEL, has_confined_label(&report.labels))]
+    {
+        match has {
+            true => set(value, &["metadata", "labels", label], json!("true")),
+            false => unset(value, &["metadata", "labels", label]),
+        }
     }
     set(value, &["metadata", "annotations", REPORTED_LABELS], json!(json!(labels).to_string()));
 }

@@ -23,6 +23,7 @@ pub(super) use wishes::Wishes;
 
 use super::cluster::Machine;
 use super::demand::Demand;
+use crate::confinement::{Violation, has_confined_label};
 use crate::controller::node;
 
 /// Why a node cannot run a pod.
@@ -36,6 +37,10 @@ pub(super) struct Rejection {
 impl Rejection {
     fn fixed(reason: impl Into<String>) -> Self {
         Self { reasons: vec![reason.into()], resolvable: false }
+    }
+
+    fn confined(violation: &Violation) -> Self {
+        Self::fixed(format!("node(s) were confined, and {violation}"))
     }
 
     fn resolvable(reason: impl Into<String>) -> Self {
@@ -54,9 +59,17 @@ pub(super) fn check(demand: &Demand, machine: &Machine) -> Result<(), Rejection>
     if node::lacks_fencing_for(&machine.labels, &demand.pod) {
         return Err(Rejection::fixed("node(s) were guests, which run no at-most-once pods"));
     }
+    if let Some(violation) = violation(demand, machine) {
+        return Err(Rejection::confined(violation));
+    }
     fit::paths(demand, machine)?;
     fit::ports(demand, machine)?;
     fit::resources(demand, machine)
+}
+
+/// Why the node refuses the pod, if it is confined.
+pub(super) fn violation<'a>(demand: &'a Demand, machine: &Machine) -> Option<&'a Violation> {
+    has_confined_label(&machine.labels).then(|| demand.violation()).flatten()
 }
 
 /// Whether the pod's node name, selector and required affinity choose the node.

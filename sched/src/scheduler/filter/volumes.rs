@@ -6,6 +6,7 @@
 use super::{Rejection, affinity};
 use crate::claims::binding::{self, Claim, Volume};
 use crate::claims::{self, SHARED_DRIVER, SHARED_VOLUMES_LABEL, provision};
+use crate::confinement::{self, has_confined_label};
 use crate::controller::{node, pods};
 use crate::scheduler::cluster::{Cluster, Machine};
 use crate::scheduler::demand::Demand;
@@ -139,6 +140,9 @@ pub(in crate::scheduler) fn can_mount(volume: &PersistentVolume, machine: &Machi
         .is_some_and(|nodes| !nodes.node_selector_terms.iter().any(|term| affinity::fits(term, machine)))
     {
         return Err(Rejection::fixed("node(s) had volume node affinity conflict"));
+    }
+    if has_confined_label(&machine.labels) {
+        confinement::check_volume(volume).map_err(|violation| Rejection::confined(&violation))?;
     }
     if required.is_none() && volume.spec.as_ref().is_some_and(|spec| spec.host_path.is_some()) {
         can_hold_data(machine)?;
