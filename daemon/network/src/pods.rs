@@ -7,6 +7,7 @@ use crate::services::{Entry, Frontend, Protocol, port_number};
 use crate::{lock, subnet};
 use gaggle_base::network::PodNetwork;
 use gaggle_base::web::Reach;
+use gaggle_sched::confinement::Confinement;
 use gaggle_sched::state::{Key, Object, Store, View, resource_of};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{ContainerPort, Pod};
@@ -89,6 +90,7 @@ struct Leases {
 }
 
 pub struct Pods {
+    pub confinement: Confinement,
     pub subnet: watch::Sender<Option<Ipv4Addr>>,
     /// Why new pods do not use the pod network.
     pub disabled: OnceLock<String>,
@@ -104,8 +106,9 @@ pub struct Pods {
 }
 
 impl Pods {
-    pub fn new(view: View, links: Links, sync: mpsc::Sender<Reload>) -> Self {
+    pub fn new(view: View, links: Links, sync: mpsc::Sender<Reload>, confinement: Confinement) -> Self {
         Self {
+            confinement,
             subnet: watch::Sender::new(None),
             disabled: OnceLock::new(),
             outage: Mutex::default(),

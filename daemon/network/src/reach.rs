@@ -7,14 +7,16 @@ use crate::dns::zone::{self, Lookup, Zone};
 use crate::node::recorded_addresses;
 use crate::pods::{LocalPod, Pods, has_finished, pod_address};
 use crate::policy::{self, Direction};
+use crate::rules::DOCKER_BRIDGES;
 use crate::services::{self, Entry, Locality, Protocol};
 use crate::subnet;
 use gaggle_base::network::{API_SERVICE, CLUSTER_DOMAIN};
 use gaggle_base::web::{Error, Name, Reach, Way};
 use gaggle_sched::state::{Key, Store, View, resource_of};
 use hickory_proto::rr::{RData, RecordType};
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
 use k8s_openapi::api::core::v1::{Node, Pod};
+use nix::ifaddrs::InterfaceAddress;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
@@ -36,12 +38,33 @@ impl Reach for Caller {
     fn admit(&self, to: Option<SocketAddr>) -> Result<Way, Error> {
         let interfaces = nix::ifaddrs::getifaddrs()
             .map_err(|error| Error::Unavailable(format!("cannot list this node's addresses: {error}")))?;
-        let addresses =
-            interfaces.filter_map(|interface| Some(interface.address?.as_sockaddr_in()?.ip())).collect();
+        let interfaces: Vec<_> = interfaces.collect();
+        let addresses = interfaces
+            .iter()
+            .filter_map(|interface| Some(interface.address?.as_sockaddr_in()?.ip()))
+            .collect();
+        let protected =
+            self.pods.confinement.is_confined().then(|| interfaces.iter().filter_map(protected_by).collect());
         self.view.read(|store| {
             let local = self.pods.local(store, node_of(&self.pod), self.subnet);
-            Surroundings { store, pod: &self.pod, subnet: self.subnet, local, addresses }.admit(to)
+            Surroundings { store, pod: &self.pod, subnet: self.subnet, local, addresses, protected }.admit(to)
         })
+    }
+}
+
+/// An interface's address or, for a bridge of Docker, its whole network.
+fn protected_by(interface: &InterfaceAddress) -> Option<IpNet> {
+    let ip = |address: Option<nix::sys::socket::SockaddrStorage>| {
+        let address = address?;
+        address
+            .as_sockaddr_in()
+            .map(|v4| IpAddr::from(v4.ip()))
+            .or(address.as_sockaddr_in6().map(|v6| v6.ip().into()))
+    };
+    let address = ip(interface.address)?;
+    match DOCKER_BRIDGES.iter().any(|name| interface.interface_name.starts_with(name)) {
+        true => IpNet::with_netmask(address, ip(interface.netmask)?).ok(),
+        false => Some(address.into()),
     }
 }
 
@@ -94,10 +117,15 @@ struct Surroundings<'a> {
     local: Vec<LocalPod>,
     /// Those of the node's interfaces.
     addresses: Vec<Ipv4Addr>,
+    /// What a confined node keeps workflows away from; `None` on other nodes.
+    protected: Option<Vec<IpNet>>,
 }
 
 impl Surroundings<'_> {
     fn admit(&self, to: Option<SocketAddr>) -> Result<Way, Error> {
+        // A connection to an IPv4-mapped address is one to that IPv4 address.
+        let to = to.map(|to| SocketAddr::new(to.ip().to_canonical(), to.port()));
+        to.map_or(Ok(()), |to| self.check_protected(to.ip()))?;
         let source = subnet::checked_source(self.subnet);
         let caller = || {
             let key =
@@ -117,6 +145,7 @@ impl Surroundings<'_> {
         let isolation = policy::isolation(self.store, &ends);
         // The kernel chooses among a Service's endpoints, so all must be allowed.
         for target in &targets {
+            self.check_protected((*target.ip()).into())?;
             let allows = |direction| isolation.allows(direction, Protocol::Tcp, source, *target);
             let receiver = ends[1..].iter().find(|pod| pod.address == *target.ip());
             if !allows(Direction::Egress) {
@@ -131,9 +160,22 @@ impl Surroundings<'_> {
         Ok(if is_inside { Way::Cluster { source: needs_source.then_some(source) } } else { Way::Outside })
     }
 
+    fn check_protected(&self, address: IpAddr) -> Result<(), Error> {
+        if self.protected.iter().flatten().any(|network| network.contains(&address)) {
+            return Err(Error::Forbidden(format!(
+                "{address} is on the machine of the confined node {}: use a Service, or run the step on another node",
+                node_of(self.pod)
+            )));
+        }
+        Ok(())
+    }
+
     /// The endpoints to which this node's rules send a connection, or `None` if they leave it alone.
     fn translate(&self, to: SocketAddrV4) -> Result<Option<Vec<SocketAddrV4>>, Error> {
-        let services = services::list(self.store);
+        let mut services = services::list(self.store);
+        if self.protected.is_some() {
+            services::confine(&mut services);
+        }
         let nodes =
             self.store.list(&resource_of::<Node>(), None).map(|(key, _)| key.name).collect::<Vec<_>>();
         let nodes = Locality { node: node_of(self.pod), alive: nodes.iter().map(String::as_str).collect() };

@@ -4,6 +4,7 @@ use crate::policy::{Allow, Direction, Isolation, Ports};
 use crate::services::{Entry, Frontend};
 use crate::subnet;
 use gaggle_base::network::DNS_ADDRESS;
+use gaggle_sched::allocator::SERVICE_CIDR;
 use ipnet::Ipv4Net;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -16,6 +17,8 @@ pub const PUBLISHED: &str = "0x4000000";
 /// All pods' interfaces and the tunnel.
 const OURS: &str = "\"gg-*\"";
 pub const TUNNEL: &str = "gg-tun";
+/// What the names of Docker's bridges begin with. The containers of the machine's owner are behind them.
+pub const DOCKER_BRIDGES: [&str; 2] = ["docker", "br-"];
 const JUMP_SERVICES: &str = "jump services";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,6 +94,36 @@ impl Ruleset {
         if let (Some(addresses), Some(output)) = (set(addresses), self.chains.get_mut("nat-output")) {
             let exempt = format!("ip daddr != {addresses} {JUMP_SERVICES}");
             output.iter_mut().filter(|rule| *rule == JUMP_SERVICES).for_each(|rule| rule.clone_from(&exempt));
+        }
+    }
+
+    /// Keeps pods, peers' packets and Services away from the machine's own ports and Docker networks. Pings pass, and so
+    /// do connections to the endpoints of `own`.
+    pub fn protect_machine(&mut self, own: &[Frontend]) {
+        let allowed = own.iter().flat_map(|frontend| {
+            frontend.endpoints.iter().map(|to| format!("{} . {} . {}", to.ip(), frontend.protocol, to.port()))
+        });
+        self.chain(
+            "to-machine",
+            [
+                Some("icmp type echo-request accept".into()),
+                set(allowed).map(|allowed| format!("ip daddr . meta l4proto . th dport {allowed} accept")),
+                Some("goto refuse".into()),
+            ],
+        );
+        let bridges = DOCKER_BRIDGES.map(|name| format!("iifname {OURS} oifname \"{name}*\" goto refuse"));
+        let through_service =
+            format!("ct status dnat ct original ip daddr {SERVICE_CIDR} fib daddr type local");
+        for (hook, rules) in [
+            ("input", vec![format!("iifname {OURS} goto to-machine")]),
+            ("output", vec![format!("{through_service} goto to-machine")]),
+            ("forward", bridges.into()),
+        ] {
+            let head = [
+                format!("type filter hook {hook} priority -1;"),
+                "ct state established,related accept".into(),
+            ];
+            self.chain(&format!("confine-{hook}"), head.into_iter().chain(rules).map(Some));
         }
     }
 

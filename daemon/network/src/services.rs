@@ -3,6 +3,7 @@
 use crate::Fault;
 use crate::budget::{Budget, EXCEEDED_REASON, PUBLISHED_PORT, RULE, RULE_WITH_SETS};
 use gaggle_sched::admission::security::{MIN_UNPRIVILEGED_PORT, Policy, check_service};
+use gaggle_sched::allocator::SERVICE_CIDR;
 use gaggle_sched::state::{Key, Store};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
@@ -84,8 +85,10 @@ pub struct Backed {
     pub slices: Vec<Arc<EndpointSlice>>,
     /// How it violates Pod Security. It may be older than the namespace's label.
     violation: Option<String>,
-    /// Its namespace enforces Pod Security.
+    /// Its namespace enforces Pod Security, or the node is confined.
     pub is_restricted: bool,
+    /// Whether the node serves more than its cluster IP.
+    is_published: bool,
 }
 
 /// All Services, oldest first: the oldest gets a port that several ask for.
@@ -106,7 +109,14 @@ pub fn list(store: &Store) -> Vec<Backed> {
         let violation =
             service.spec.as_ref().and_then(|spec| check_service(store, &key.namespace, spec).err());
         let is_restricted = Policy::enforced(store, &key.namespace).is_some();
-        Backed { slices: slices.remove(&key).unwrap_or_default(), key, service, violation, is_restricted }
+        Backed {
+            slices: slices.remove(&key).unwrap_or_default(),
+            key,
+            service,
+            violation,
+            is_restricted,
+            is_published: true,
+        }
     });
     backed.collect()
 }
@@ -127,6 +137,27 @@ pub fn admit(services: &mut Vec<Backed>) -> Vec<Fault> {
             report(EXCEEDED_REASON, message.into());
         }
         fits
+    });
+    faults
+}
+
+/// Limits the Services to what a confined node serves: cluster IPs in the Service range. Returns all that is not served.
+pub fn confine(services: &mut Vec<Backed>) -> Vec<Fault> {
+    let range = SERVICE_CIDR.parse::<Ipv4Net>().ok();
+    let mut faults = Vec::new();
+    services.retain_mut(|service| {
+        let mut report = |message| faults.push(Fault { about: service.key.clone(), reason: "NotPublished", message });
+        if service.cluster_ip().is_some_and(|address| !range.is_some_and(|range| range.contains(&address))) {
+            report(format!("confined nodes do not serve it, since its cluster IP is not in {SERVICE_CIDR}; create it again"));
+            return false;
+        }
+        let is_external = |spec: &ServiceSpec| is_balanced(spec) || spec.external_ips.iter().flatten().next().is_some();
+        if service.service.spec.iter().any(is_external) || service.ports().any(|port| port.node_port.is_some()) {
+            report("confined nodes serve only its cluster IP; for its other ports, use the address of another node".into());
+        }
+        service.is_restricted = true;
+        service.is_published = false;
+        true
     });
     faults
 }
@@ -228,6 +259,9 @@ impl Backed {
             };
             let (everywhere, external) = (Entry::Node(Ipv4Addr::UNSPECIFIED), &spec.external_traffic_policy);
             add(Entry::Cluster(cluster_ip), port.port, &spec.internal_traffic_policy, None);
+            if !self.is_published {
+                continue;
+            }
             let external_ips = spec.external_ips.iter().flatten().filter(|_| self.violation.is_none());
             for address in external_ips.filter_map(|text| text.parse().ok()) {
                 add(Entry::External(address), port.port, external, None);

@@ -92,6 +92,23 @@ fn a_service_that_is_older_than_pod_security_keeps_only_what_that_allows() {
 }
 
 #[test]
+fn a_confined_node_serves_only_cluster_ips_in_the_service_range() {
+    let mut store = Store::default();
+    let mut outside = published([53], 0);
+    outside["spec"]["clusterIP"] = json!("192.0.2.53");
+    put(&mut store, "services", "outside", outside);
+    let mut web = published([8080], 1);
+    web["spec"]["ports"][0]["nodePort"] = json!(30080);
+    put(&mut store, "services", "web", web);
+    let mut all = services::list(&store);
+    let faults = services::confine(&mut all);
+    assert_eq!(Vec::from_iter(faults.iter().map(|fault| &fault.about.name)), ["outside", "web"]);
+    let nodes = Locality { node: "a", alive: ["a"].into() };
+    let entries = all.iter().flat_map(|service| service.frontends(&nodes)).map(|frontend| frontend.entry);
+    assert_eq!(Vec::from_iter(entries), [Entry::Cluster([10, 96, 1, 1].into())]);
+}
+
+#[test]
 fn a_namespace_with_too_many_rules_loses_only_its_own_services() {
     let mut store = Store::default();
     for (namespace, name, service) in [

@@ -3,6 +3,7 @@
 use crate::ingress::routes::is_served;
 use crate::services::is_balanced;
 use crate::subnet::{self, SUBNET_LABEL};
+use gaggle_sched::confinement::CONFINED_LABEL;
 use gaggle_sched::controller::{Controller, Plan};
 use gaggle_sched::state::{Change, Expect, Key, Object, Resource, Store, Write};
 use k8s_openapi::api::core::v1::{Node, Service};
@@ -28,7 +29,7 @@ fn published(store: &Store) -> impl Iterator<Item = Key> {
 
 /// The address at which a node serves published ports.
 fn serving_address(object: &Object) -> Option<Ipv4Addr> {
-    object.label(SUBNET_LABEL)?;
+    object.label(SUBNET_LABEL).filter(|_| object.label(CONFINED_LABEL) != Some("true"))?;
     let node = object.typed::<Node>()?;
     let status = node.status.as_ref()?;
     status.conditions.as_ref()?.iter().find(|one| one.type_ == "Ready" && one.status == "True")?;

@@ -17,6 +17,7 @@ use crate::tunnel::Carrier;
 use event_loop::Node;
 use gaggle_base::network::PodNetwork;
 use gaggle_common::tasks::supervised;
+use gaggle_sched::confinement::Confinement;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::View;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,6 +76,11 @@ impl Network {
     /// Fails only if this daemon can never have a pod network; the error says what is missing, and how to provide it.
     /// Any other failure is an [outage](Self::outage), and is retried.
     pub async fn start(config: Config) -> Result<Self, String> {
+        Self::start_with(config, Confinement::Unconfined).await
+    }
+
+    /// As [`Network::start`]. A confined node publishes no ports, and keeps pods away from its machine's.
+    pub async fn start_with(config: Config, confinement: Confinement) -> Result<Self, String> {
         let unsupported = match support::check().await {
             Ok(()) => None,
             Err(Lack::Transient(why)) => Some(why),
@@ -87,7 +93,7 @@ impl Network {
         let links =
             links::Links::connect().map_err(|error| format!("cannot open a netlink socket: {error}"))?;
         let (reload, reloads) = mpsc::channel(RELOADS_WAITING);
-        let pods = Arc::new(Pods::new(config.view.clone(), links.clone(), reload));
+        let pods = Arc::new(Pods::new(config.view.clone(), links.clone(), reload, confinement));
         let path_check = PathCheck::new(pods.clone(), config.peers.clone(), config.api);
         let (unreachable, probed) = watch::channel(BTreeSet::new());
         let probes = probe::watch_peers(pods.subnet.subscribe(), config.peers.clone(), unreachable);

@@ -36,23 +36,32 @@ impl Node {
 
         let alive = peers.iter().filter(|peer| peer.alive).map(|peer| peer.name.as_str());
         let nodes = Locality { node: &name, alive: alive.chain([name.as_str()]).collect() };
+        let is_confined = self.pods.confinement.is_confined();
         let state = self.config.view.read(|store| {
             // Until the replica is loaded, the rules of the previous run are the better ones.
             store.lineage()?;
             tunnelled.extend(recorded_subnets(store));
             let mut services = services::list(store);
-            let faults = services::admit(&mut services);
+            let mut faults = if is_confined { services::confine(&mut services) } else { Vec::new() };
+            faults.extend(services::admit(&mut services));
             let local = self.pods.local(store, &name, subnet);
-            let routes = Arc::new(ingress::routes::Routes::of(store, &services, &nodes));
-            Some((policy::isolation(store, &local), services, faults, local, routes))
+            let mut routes = ingress::routes::Routes::of(store, &services, &nodes);
+            if is_confined {
+                let message = "confined nodes do not serve Ingresses; use the address of another node";
+                let fault = |about| Fault { about, reason: "NotPublished", message: message.into() };
+                faults.extend(std::mem::take(&mut routes).ingresses.into_iter().map(fault));
+            }
+            Some((policy::isolation(store, &local), services, faults, local, Arc::new(routes)))
         });
         let Some((isolation, services, mut faults, local, routes)) = state else { return Ok(()) };
         let addresses = self.config.view.read(recorded_addresses);
         let announced = peers.iter().flat_map(subnet::Peer::ipv4_addresses);
         let of_nodes = addresses.values().flatten().copied().chain(announced).collect();
 
-        let mut frontends = self.own_frontends(gateway);
-        frontends.extend(local.iter().flat_map(LocalPod::host_ports));
+        let own = self.own_frontends(gateway);
+        let mut frontends = own.clone();
+        // The agent refuses such a pod, but its object may still claim an address here.
+        frontends.extend(local.iter().filter(|_| !is_confined).flat_map(LocalPod::host_ports));
         let with_host_ports = local.iter().filter(|pod| pod.host_ports().next().is_some());
         self.with_host_ports = with_host_ports.map(|pod| pod.key.clone()).collect();
         let others = services.iter().filter(|one| one.cluster_ip() != Some(Ipv4Addr::from_bits(API_ADDRESS)));
@@ -77,6 +86,9 @@ impl Node {
         let mut rules = rules::render(subnet, &frontends, &cluster_ips, &isolation);
         rules.reserve_checked_source(subnet, nix::unistd::geteuid().as_raw());
         rules.forbid_transit(self.borrowed.keys().copied());
+        if is_confined {
+            rules.protect_machine(&own);
+        }
         // A Service's author chooses its address, which may be a host's on the desktop's LAN or VPN.
         let restricted =
             services.iter().filter(|one| one.is_restricted).filter_map(services::Backed::cluster_ip);

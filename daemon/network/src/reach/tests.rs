@@ -32,9 +32,14 @@ fn pod(namespace: &str) -> Arc<Pod> {
 }
 
 fn admit(store: &Store, namespace: &str, to: &str) -> Result<Way, Error> {
+    admit_with(None, store, namespace, to)
+}
+
+fn admit_with(protected: Option<Vec<IpNet>>, store: &Store, namespace: &str, to: &str) -> Result<Way, Error> {
     let subnet = "10.112.1.0/24".parse().unwrap();
     let addresses = vec![Ipv4Addr::new(192, 0, 2, 1)];
-    Surroundings { store, pod: &pod(namespace), subnet, local: Vec::new(), addresses }.admit(to.parse().ok())
+    Surroundings { store, pod: &pod(namespace), subnet, local: Vec::new(), addresses, protected }
+        .admit(to.parse().ok())
 }
 
 fn add_policy(store: &mut Store, spec: Value) {
@@ -89,4 +94,18 @@ fn an_isolated_step_reaches_only_what_its_policy_allows() {
         assert!(matches!(admit(&store, "default", to), Err(Error::Forbidden(_))), "{to}");
         assert_eq!(admit(&store, "other", to), Ok(Way::Outside), "{to}");
     }
+}
+
+#[test]
+fn a_confined_node_keeps_workflows_off_its_machine() {
+    let store = cluster();
+    let protected =
+        ["192.0.2.1/32", "172.17.0.0/16", "2001:db8::1/128"].map(|network| network.parse().unwrap());
+    let confined = |to| admit_with(Some(protected.into()), &store, "default", to);
+    for to in ["192.0.2.1:22", "[::ffff:192.0.2.1]:22", "172.17.0.2:5432", "[2001:db8::1]:22"] {
+        assert!(matches!(confined(to), Err(Error::Forbidden(why)) if why.contains("confined")), "{to}");
+        assert_eq!(admit(&store, "default", to), Ok(Way::Outside), "{to}");
+    }
+    assert_eq!(confined("192.0.2.9:80"), Ok(Way::Outside));
+    assert_eq!(confined("10.96.1.1:80"), Ok(Way::Cluster { source: None }));
 }
