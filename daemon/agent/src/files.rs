@@ -2,6 +2,7 @@
 //!
 //! Blocking, so it is called from `spawn_blocking`. It must never know what the files mean.
 
+pub mod layouts;
 pub mod nested;
 pub mod network;
 pub mod pins;

@@ -146,15 +146,16 @@ impl Owner {
             return None;
         }
         let (pod, role) = pod_and_role(&found.labels)?;
+        // The label may be the image's, and name the volumes of the machine's owner.
+        let own = format!("gaggle_{}_", pod.uid);
+        let volumes = label(VOLUMES).unwrap_or_default();
         Some(Observed {
             pod,
             role,
             restart_count: label(RESTART_COUNT).and_then(|count| count.parse().ok()).unwrap_or_default(),
             attempt: label(ATTEMPT).and_then(|attempt| attempt.parse().ok()).unwrap_or_default(),
             spec_hash: label(SPEC_HASH).unwrap_or_default(),
-            volumes: label(VOLUMES)
-                .map(|list| list.split(',').map(str::to_owned).collect())
-                .unwrap_or_default(),
+            volumes: volumes.split(',').filter(|name| name.starts_with(&own)).map(str::to_owned).collect(),
             logs_as_message: label(MESSAGE_POLICY).is_some_and(|policy| policy == "FallbackToLogsOnError"),
             single: label(SINGLE).is_some(),
             id: found.id,

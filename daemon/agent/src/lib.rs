@@ -39,6 +39,7 @@ use gaggle_base::network::PodNetwork;
 use gaggle_base::pods::{ByteStream, LogOptions, PodRef, Process, ProcessOptions, Reach, StreamError};
 use gaggle_base::storage::PodStorage;
 use gaggle_base::usage::Measured;
+use gaggle_sched::confinement::Confinement;
 use gaggle_sched::controller::Note;
 use gaggle_sched::controller::node::GPU_COUNT_LABEL;
 use gaggle_sched::state::{Propose, View};
@@ -146,6 +147,7 @@ pub type Facilities = (Option<Arc<dyn PodStorage>>, Option<Arc<dyn PodNetwork>>)
 /// The handle on the agent; its loop runs until `stop`.
 #[derive(Clone)]
 pub struct Agent {
+    confinement: Confinement,
     engine_state: watch::Receiver<EngineState>,
     images: watch::Receiver<Vec<String>>,
     engine: watch::Receiver<Option<Arc<dyn Engine>>>,
@@ -183,6 +185,20 @@ impl Agent {
     pub fn start_with_network(
         (config, caps): (AgentConfig, Option<Caps>),
         view: View,
+        contact: (watch::Receiver<bool>, watch::Receiver<u64>),
+        propose: Arc<dyn Propose>,
+        peers: Arc<dyn ImagePeers>,
+        tokens: Arc<dyn PodTokens>,
+        facilities: Facilities,
+    ) -> Self {
+        let config = (config, caps, Confinement::Unconfined);
+        Self::start_with_confinement(config, view, contact, propose, peers, tokens, facilities)
+    }
+
+    /// As [`Agent::start_with_network`]. A confined agent refuses what would touch its machine or its owner's images.
+    pub fn start_with_confinement(
+        (config, caps, confinement): (AgentConfig, Option<Caps>, Confinement),
+        view: View,
         (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
         propose: Arc<dyn Propose>,
         peers: Arc<dyn ImagePeers>,
@@ -205,11 +221,19 @@ impl Agent {
             }
             .boxed()
         });
-        Self::start_with(config, view, (current, heard), propose, (peers, tokens), facilities, connector)
+        Self::start_with(
+            (config, confinement),
+            view,
+            (current, heard),
+            propose,
+            (peers, tokens),
+            facilities,
+            connector,
+        )
     }
 
     fn start_with(
-        config: AgentConfig,
+        (config, confinement): (AgentConfig, Confinement),
         view: View,
         (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
         propose: Arc<dyn Propose>,
@@ -233,7 +257,13 @@ impl Agent {
         // Docker takes absolute paths only.
         let dir = std::path::absolute(&config.dir).unwrap_or(config.dir);
         mounts::nfs::detach_leftovers(&dir);
-        let builds = Arc::new(images::Builds::open(owner.node.clone(), &dir, view.clone(), propose.clone()));
+        let builds = Arc::new(images::Builds::open(
+            owner.node.clone(),
+            &dir,
+            confinement,
+            view.clone(),
+            propose.clone(),
+        ));
         let peer = Arc::default();
         let monitor = monitor::Monitor {
             questions: questions.clone(),
@@ -244,6 +274,7 @@ impl Agent {
         };
         let frozen = watch::Sender::new(false);
         let inputs = Inputs {
+            confinement,
             frozen: frozen.subscribe(),
             builds: builds.clone(),
             hold,
@@ -252,6 +283,7 @@ impl Agent {
                 node: owner.node.clone(),
                 dir: dir.clone(),
                 shared: storage,
+                confinement,
             }),
             dir,
             dns: config.dns,
@@ -276,6 +308,7 @@ impl Agent {
         };
         let task = tasks::spawn("agent", Shell::run(inputs));
         Self {
+            confinement,
             engine_state,
             images,
             engine,
@@ -301,6 +334,7 @@ impl Agent {
     /// Node labels for the devices that the engine can give to pods. They change together with [`Agent::engine`].
     pub fn labels(&self) -> Vec<(String, String)> {
         let gpus = self.engine.borrow().as_ref().map(|engine| engine.gpu_count()).filter(|count| *count > 0);
+        let gpus = gpus.filter(|_| !self.confinement.is_confined());
         gpus.map(|count| (GPU_COUNT_LABEL.to_owned(), count.to_string())).into_iter().collect()
     }
 

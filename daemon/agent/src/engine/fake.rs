@@ -20,6 +20,8 @@ pub struct State {
     pub passwords: BTreeMap<String, String>,
     /// Whom images want to run as.
     pub users: BTreeMap<String, String>,
+    /// What every container inherits from its image.
+    pub image_labels: BTreeMap<String, String>,
     /// Where the mounts of containers lead, by container and place in it.
     pub mounts: BTreeMap<(String, String), PathBuf>,
     /// Commands that are not over yet, and those that fail.
@@ -46,6 +48,15 @@ pub struct FakeEngine {
     state: Arc<Mutex<State>>,
     born: tokio::time::Instant,
     events: broadcast::Sender<Result<EngineEvent, EngineError>>,
+}
+
+/// The first image of a tar archive, as `name=id`.
+fn described(archive: &[u8]) -> Option<String> {
+    let mut archive = tar::Archive::new(archive);
+    let manifest: serde_json::Value = serde_json::from_reader(archive.entries().ok()?.next()?.ok()?).ok()?;
+    let id = manifest[0]["Config"].as_str()?;
+    let name = manifest[0]["RepoTags"][0].as_str().map_or_else(|| format!("sha256:{id}"), str::to_owned);
+    Some(format!("{name}={id}"))
 }
 
 fn gone() -> EngineError {
@@ -183,7 +194,8 @@ impl Engine for FakeEngine {
             return Err(EngineError::Conflict(format!("{} is taken", spec.name)));
         }
         let name = gaggle_sched::scheduler::familiar(&spec.image);
-        let Some(image) = state.images.get(&name).map(|image| image.id.clone()) else {
+        let by_id = state.images.values().find(|image| image.id == name);
+        let Some(image) = state.images.get(&name).or(by_id).map(|image| image.id.clone()) else {
             return Err(EngineError::NotFound(format!("No such image: {}", spec.image)));
         };
         state.next += 1;
@@ -198,7 +210,7 @@ impl Engine for FakeEngine {
         state.names.insert(spec.name.clone(), id.clone());
         let found = Found {
             id: id.clone(),
-            labels: spec.labels.clone(),
+            labels: state.image_labels.clone().into_iter().chain(spec.labels.clone()).collect(),
             image_id: image,
             state: RunState::Created,
             ips: vec![],
@@ -364,8 +376,8 @@ impl Engine for FakeEngine {
         while let Some(part) = archive.next().await {
             name.extend(part.map_err(|error| EngineError::Refused(error.to_string()))?);
         }
-        let name = String::from_utf8_lossy(&name).into_owned();
-        // An archive is a name, or `name=id`.
+        // An archive is a name, or `name=id`, or a tar file that begins with a manifest.
+        let name = described(&name).unwrap_or_else(|| String::from_utf8_lossy(&name).into_owned());
         let (name, id) = name.split_once('=').unwrap_or((&name, &name));
         self.add_build(name, id);
         Ok(vec![name.to_owned()])

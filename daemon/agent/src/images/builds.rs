@@ -3,6 +3,7 @@
 use super::catalog::{Arrival, Catalog, is_tracked};
 use super::fetches::Fetches;
 use crate::engine::{Engine, EngineError, Image};
+use gaggle_sched::confinement::Confinement;
 use gaggle_sched::images::{self, Published, architecture};
 use gaggle_sched::scheduler::familiar;
 use gaggle_sched::state::{Propose, View};
@@ -49,7 +50,13 @@ impl Drop for Transfer<'_> {
 }
 
 impl Builds {
-    pub fn open(node: String, agent_dir: &Path, view: View, propose: Arc<dyn Propose>) -> Self {
+    pub fn open(
+        node: String,
+        agent_dir: &Path,
+        confinement: Confinement,
+        view: View,
+        propose: Arc<dyn Propose>,
+    ) -> Self {
         let file = agent_dir.join(FILE);
         let saved = std::fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         let (catalog, arrival) = match saved {
@@ -61,6 +68,7 @@ impl Builds {
                 (Catalog::default(), Arrival::Found)
             }
         };
+        let catalog = Catalog { confinement, ..catalog };
         let (catalog, updating) = (watch::Sender::new(Arc::new(catalog)), arrival.into());
         Self {
             node,
@@ -193,7 +201,7 @@ impl Builds {
         for _ in 0..MAX_ROUNDS {
             let mut writes = self.view.read(|store| {
                 let catalog = self.catalog();
-                let own = catalog.tags.iter().map(|(tag, entry)| (tag.as_str(), &entry.build)).collect();
+                let own = catalog.shared().collect();
                 images::publish(store, &self.node, &own)
             });
             writes.truncate(MAX_WRITES);

@@ -1,6 +1,7 @@
 //! The builds behind this node's tags, and the version that a changed tag gets. Pure.
 
 use crate::engine::{Image, ImageDetails, PAUSE_IMAGE};
+use gaggle_sched::confinement::Confinement;
 use gaggle_sched::images::{self, Build, Published, architecture};
 use gaggle_sched::state::Store;
 use k8s_openapi::jiff::Timestamp;
@@ -12,6 +13,8 @@ pub struct Catalog {
     /// The node's; empty until the engine's images have been listed for the first time.
     pub architecture: String,
     pub tags: BTreeMap<String, Entry>,
+    #[serde(skip)]
+    pub confinement: Confinement,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,12 +28,26 @@ pub struct Entry {
     /// Its registry digests. Docker's containerd store uses those as ids, and the classic store does not.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub digests: Vec<String>,
+    /// A user built, pulled, tagged or loaded it while the node ran.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lent: bool,
+}
+
+/// What the cluster may do with a tag on this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Also replace and remove it. On a confined node, this is for the tags that the agent fetched.
+    Full,
+    /// Run and copy it.
+    Lent,
+    /// Nothing.
+    Private,
 }
 
 /// How a tag came to name an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// It did before the node first started, or came from an older node.
+    /// It did before the node first started.
     Found,
     /// A user changed it with Docker while the daemon was not running.
     ChangedEarlier,
@@ -44,6 +61,8 @@ pub enum Arrival {
     Substituted,
     /// From a peer.
     Copied(Build),
+    /// From a peer that is too old to know builds.
+    CopiedUnversioned,
 }
 
 /// Whether a name can change its image. The sandbox image is made on each node and left out.
@@ -55,6 +74,22 @@ impl Catalog {
     /// The build of a tag, unless the tag has moved since it was recorded.
     pub fn build(&self, tag: &str, id: &str) -> Option<&Build> {
         self.tags.get(tag).filter(|entry| entry.id == id).map(|entry| &entry.build)
+    }
+
+    /// For the image `id` under `tag`. A tag that is not recorded yet is private.
+    pub fn access(&self, tag: &str, id: &str) -> Access {
+        match self.tags.get(tag).filter(|entry| entry.id == id) {
+            _ if !self.confinement.is_confined() || !is_tracked(tag) => Access::Full,
+            Some(entry) if entry.fetched.is_some() => Access::Full,
+            Some(entry) if entry.lent => Access::Lent,
+            _ => Access::Private,
+        }
+    }
+
+    /// The tags that the cluster may know of, with their builds.
+    pub fn shared(&self) -> impl Iterator<Item = (&str, &Build)> {
+        let shared = self.tags.iter().filter(|(tag, entry)| self.access(tag, &entry.id) != Access::Private);
+        shared.map(|(tag, entry)| (tag.as_str(), &entry.build))
     }
 
     /// Whether the image `id` under `tag` is the wanted build or a newer one.
@@ -110,14 +145,18 @@ impl Catalog {
             version,
             required,
         };
-        let is_fetch = matches!(arrival, Arrival::Pulled | Arrival::Substituted | Arrival::Copied(_));
+        let is_fetch = matches!(
+            arrival,
+            Arrival::Pulled | Arrival::Substituted | Arrival::Copied(_) | Arrival::CopiedUnversioned
+        );
+        let lent = matches!(arrival, Arrival::Changed | Arrival::Loaded);
         let is_ours = is_fetch && self.tags.get(tag).is_none_or(|entry| entry.fetched.is_some());
         let digests = bare(&image.digests);
         let build = match (arrival, current) {
             (Arrival::Copied(build), _) => build,
             (Arrival::Loaded, _) => new(newest, true),
             (_, Some(current)) if current.id == image.id || digests.contains(&current.id) => current,
-            (Arrival::Found, _) => new(image.created.map_or(0, millis), false),
+            (Arrival::Found | Arrival::CopiedUnversioned, _) => new(image.created.map_or(0, millis), false),
             (Arrival::ChangedEarlier, _) => {
                 new(image.tagged.map_or(newest, millis).max(after_own), !is_from_registry(tag, image))
             }
@@ -127,7 +166,7 @@ impl Catalog {
         };
         self.tags.insert(
             tag.to_owned(),
-            Entry { id: image.id.clone(), build, fetched: is_ours.then_some(now), digests },
+            Entry { id: image.id.clone(), build, fetched: is_ours.then_some(now), digests, lent },
         );
     }
 }

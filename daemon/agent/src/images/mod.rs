@@ -6,15 +6,20 @@ mod collect;
 mod fetches;
 mod load;
 mod remove;
+mod untag;
 
 pub(crate) use builds::Builds;
-pub(crate) use catalog::{Arrival, Catalog, is_tracked};
+pub(crate) use catalog::{Access, Arrival, Catalog, is_tracked};
 pub use fetches::Asker;
 pub(crate) use fetches::Stage;
+pub(crate) use untag::without_names;
 
+use crate::engine::Engine;
+use crate::planner::ImageIndex;
 use crate::{Agent, EngineError};
 use gaggle_base::pods::ByteStream;
 use gaggle_sched::images::{Build, architecture};
+use gaggle_sched::scheduler::familiar;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -50,7 +55,7 @@ pub struct ImageArchive {
 /// The tag that stands in for `repository@sha256:...`. Docker exports such an image without a name, and only
 /// a registry pull can give it its digest back.
 pub(crate) fn digest_alias(name: &str) -> Option<String> {
-    let (repository, digest) = name.split_once('@')?;
+    let (repository, digest) = name.split_once('@').filter(|(_, digest)| digest.starts_with("sha256:"))?;
     Some(format!("{repository}:{}", digest.replace(':', "-")))
 }
 
@@ -69,7 +74,7 @@ impl Agent {
     /// The image here is an older build or for another architecture, or Docker does not answer.
     pub async fn offer_image(&self, request: &ImageRequest) -> Result<Option<ImageOffer>, String> {
         let engine = self.engine_now().map_err(|error| error.to_string())?;
-        for name in self.local_names(&request.name) {
+        for name in self.shared_names(&*engine, &request.name).await.map_err(|error| error.to_string())? {
             let details = match engine.image_details(&name).await {
                 Err(EngineError::NotFound(_)) => continue,
                 details => details.map_err(|error| error.to_string())?,
@@ -106,10 +111,24 @@ impl Agent {
         names
     }
 
+    /// Those of the [local names](Self::local_names) that a peer may ask for.
+    async fn shared_names(&self, engine: &dyn Engine, name: &str) -> Result<Vec<String>, EngineError> {
+        let mut names = self.local_names(name);
+        if self.confinement.is_confined() {
+            // Only listed names pass, since Docker would also take the beginning of an id.
+            let images = ImageIndex::new(&self.builds.sync(engine).await?);
+            let catalog = self.builds.catalog();
+            names.retain(|name| {
+                images.find(name).is_some_and(|id| catalog.access(&familiar(name), id) != Access::Private)
+            });
+        }
+        Ok(names)
+    }
+
     /// The entrypoint of an image; `None` if this node cannot tell.
     pub async fn image_entrypoint(&self, name: &str) -> Option<Vec<String>> {
         let engine = self.engine_now().ok()?;
-        for name in self.local_names(name) {
+        for name in self.shared_names(&*engine, name).await.ok()? {
             if let Ok(entrypoint) = engine.image_entrypoint(&name).await {
                 return Some(entrypoint);
             }
@@ -119,6 +138,6 @@ impl Agent {
 
     /// The build behind each tag on this node.
     pub fn image_builds(&self) -> BTreeMap<String, Build> {
-        self.builds.catalog().tags.iter().map(|(tag, entry)| (tag.clone(), entry.build.clone())).collect()
+        self.builds.catalog().shared().map(|(tag, build)| (tag.to_owned(), build.clone())).collect()
     }
 }

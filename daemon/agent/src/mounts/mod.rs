@@ -18,6 +18,7 @@ use fs_group::ChangePolicy;
 use gaggle_base::pods::PodRef;
 use gaggle_base::storage::PodStorage;
 use gaggle_sched::admission::security::Policy;
+use gaggle_sched::confinement::{Confinement, check_claims};
 use gaggle_sched::state::Store;
 use k8s_openapi::api::core::v1::Pod;
 use std::io;
@@ -31,6 +32,7 @@ pub struct Mounter {
     /// The agent's directory.
     pub dir: PathBuf,
     pub shared: Option<Arc<dyn PodStorage>>,
+    pub confinement: Confinement,
 }
 
 impl Mounter {
@@ -45,7 +47,7 @@ pub struct PodMounts {
     mounter: Arc<Mounter>,
     volumes: Result<Vec<Persistent>, String>,
     policy: ChangePolicy,
-    /// The pod's namespace enforces Pod Security.
+    /// The node is confined, or the pod's namespace enforces Pod Security.
     is_confined: bool,
     /// Its input artifacts, if it is a workflow's.
     pub inputs: Inputs,
@@ -56,21 +58,29 @@ pub struct PodMounts {
 impl PodMounts {
     pub fn new(mounter: Arc<Mounter>, store: &Store, pod: Option<&Pod>, cancel: CancellationToken) -> Self {
         let volumes = pod.map_or(Ok(Vec::new()), |pod| crate::spec::persistent::all(store, pod));
+        // A claim may have changed since the plan was made.
+        let confined = pod.filter(|_| mounter.confinement.is_confined());
+        let allowed = confined.map_or(Ok(()), |pod| check_claims(store, pod).map_err(|why| why.to_string()));
         let security = pod.and_then(|pod| pod.spec.as_ref()?.security_context.as_ref());
         let policy = match security.and_then(|security| security.fs_group_change_policy.as_deref()) {
             Some("OnRootMismatch") => ChangePolicy::OnRootMismatch,
             _ => ChangePolicy::Always,
         };
-        let is_confined = pod.is_some_and(|pod| Policy::enforced(store, &PodId::of(pod).namespace).is_some());
+        let is_confined = confined.is_some()
+            || pod.is_some_and(|pod| Policy::enforced(store, &PodId::of(pod).namespace).is_some());
         let inputs = pod.map(Inputs::of).unwrap_or_default();
         Self {
             mounter,
-            volumes: volumes.map_err(|error| error.to_string()),
+            volumes: allowed.and(volumes.map_err(|error| error.to_string())),
             policy,
             is_confined,
             inputs,
             cancel,
         }
+    }
+
+    pub fn confinement(&self) -> Confinement {
+        self.mounter.confinement
     }
 
     /// Where the pod's sub-paths are [pinned](pins); `None` if it could mount any host path anyway.
@@ -132,7 +142,7 @@ impl PodMounts {
         backing: &Backing,
         held: &mut Vec<nfs::Mounted>,
     ) -> Result<Option<PathBuf>, String> {
-        let Mounter { dir, shared, node } = &*self.mounter;
+        let Mounter { dir, shared, node, .. } = &*self.mounter;
         let root = match backing {
             Backing::HostPath { .. } => return Ok(None),
             Backing::Directory(path) if tokio::fs::metadata(path).await.is_ok_and(|found| found.is_dir()) => {

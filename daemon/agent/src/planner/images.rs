@@ -3,7 +3,7 @@
 use super::backoff::{after, delay};
 use super::{Action, Draft, Input, PullState, Waiting};
 use crate::engine::Image;
-use crate::images::{Catalog, digest_alias, is_tracked};
+use crate::images::{Access, Catalog, digest_alias, is_tracked};
 use crate::spec::ImageWish;
 use gaggle_sched::images::{self, PINS, Pins, pinned_name};
 use gaggle_sched::scheduler::familiar;
@@ -52,7 +52,8 @@ impl ImageIndex {
         let tagged = self
             .find(image)
             .filter(|id| self.catalog.build(&familiar(image), id).is_some_and(|own| own.id == build));
-        tagged.or_else(|| self.find(build)).or_else(|| self.find(&pinned_name(image, build)))
+        let by_id = || self.find(build).filter(|_| build.starts_with("sha256:"));
+        tagged.or_else(by_id).or_else(|| self.find(&pinned_name(image, build)))
     }
 
     /// An image as statuses name it, by its content id: what it can be pulled as, if a registry has it. (Kubernetes on
@@ -67,6 +68,20 @@ impl ImageIndex {
     /// Every name, sorted, without content ids.
     pub fn names(&self) -> Vec<String> {
         self.ids.keys().filter(|name| !name.starts_with("sha256:")).cloned().collect()
+    }
+
+    /// The [names](Self::names) that the cluster may know of. Whoever knows an image's digest can run it.
+    pub(crate) fn shared_names(&self) -> Vec<String> {
+        let mut names = self.names();
+        if self.catalog.confinement.is_confined() {
+            names.retain(|name| !name.contains('@') && self.access(name) != Access::Private);
+        }
+        names
+    }
+
+    /// A name that no image has here is free for the cluster's use.
+    fn access(&self, image: &str) -> Access {
+        self.find(image).map_or(Access::Full, |id| self.catalog.access(&familiar(image), id))
     }
 }
 
@@ -104,6 +119,30 @@ fn pinned_build(input: &Input, image: &str) -> Result<Option<String>, Waiting> {
     Ok(pins.get_mut(image).and_then(|builds| builds.remove(architecture)))
 }
 
+/// The build to run for a tag that is the owner's on a confined node. It is run by its id, so that the tag stays as it is.
+fn build_beside_owners(input: &Input, image: &str) -> Result<Option<String>, Waiting> {
+    let catalog = &input.images.catalog;
+    let access = input.images.access(image);
+    let Some(id) = input.images.find(image).filter(|_| access != Access::Full) else { return Ok(None) };
+    let tag = familiar(image);
+    if catalog.build(&tag, id).is_none() {
+        // It is about to be recorded.
+        return Err(Waiting::new("ContainerCreating", ""));
+    }
+    if access == Access::Lent {
+        let newer = catalog.missing(input.context.store, &tag, Some(id));
+        return Ok(Some(newer.map_or_else(|| id.to_owned(), |newer| newer.build.id)));
+    }
+    let current = images::current(input.context.store, &tag, &catalog.architecture).ok_or_else(|| {
+        let message = format!(
+            "the node is confined, and its image \"{image}\" is its owner's. Pull or load the image on another node, or \
+             have the owner share it with `docker save {image} | sudo gaggle image load -`"
+        );
+        Waiting::new("ImageNotShared", message)
+    })?;
+    Ok(Some(current.build.id))
+}
+
 /// The name to create the container with, if its image is there for this start; else why not, and a pull if one is due.
 pub fn ready(
     input: &Input,
@@ -112,9 +151,11 @@ pub fn ready(
     draft: &mut Draft,
 ) -> Result<String, Waiting> {
     let image = container.image.as_deref().unwrap_or_default();
-    let Some(build) =
-        pinned_build(input, image).inspect_err(|_| draft.wake(after(input.now, LISTED_WITHIN)))?
-    else {
+    let build = match pinned_build(input, image) {
+        Ok(None) => build_beside_owners(input, image),
+        pinned => pinned,
+    };
+    let Some(build) = build.inspect_err(|_| draft.wake(after(input.now, LISTED_WITHIN)))? else {
         fetch(input, container, image, restart_count, draft)?;
         return Ok(input.images.alias(image).unwrap_or_else(|| image.to_owned()));
     };
@@ -127,6 +168,7 @@ pub fn ready(
     let current = images::current(input.context.store, &tag, &input.images.catalog.architecture);
     let was_fetched = input.memory.pulls.get(&(container.name.clone(), restart_count));
     let by_tag = current.is_some_and(|current| current.build.id == build)
+        && input.images.access(image) == Access::Full
         && input.images.catalog.missing(input.context.store, &tag, input.images.find(image)).is_some()
         && was_fetched.is_none_or(|pull| pull.state != PullState::Done);
     let name = if by_tag { image.to_owned() } else { pinned_name(image, &build) };

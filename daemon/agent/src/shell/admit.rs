@@ -17,7 +17,7 @@ const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LONGEST_RETRY: Duration = Duration::from_secs(30);
 
 /// How long an owned pod that does not fit stays Pending. Its owner replaces a failed pod at once, with the same.
-const OWNED_PATIENCE: SignedDuration = SignedDuration::from_secs(10);
+pub(super) const OWNED_PATIENCE: SignedDuration = SignedDuration::from_secs(10);
 const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(1);
 
 /// Tries the engine until it passes.

@@ -63,6 +63,10 @@ impl Shell {
         let Role::Container(name) = &entry.containers.get(id)?.role else { return None };
         let container = find_container(entry.pod()?.spec.as_ref()?, name)?.into_owned();
         let address = entry.memory.status.as_ref().and_then(|status| status.pod_ip.clone());
+        // Without a sandbox, the status repeats the address in the pod's object, which may be the machine's loopback.
+        let is_own =
+            |address: &String| entry.containers.values().any(|observed| observed.ips.contains(address));
+        let address = address.filter(|address| self.gate.is_none() || is_own(address));
         Some(Subject {
             engine: linked.engine.clone(),
             id: id.to_owned(),

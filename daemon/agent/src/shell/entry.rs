@@ -133,7 +133,7 @@ impl Shell {
                 let known = self.entries.values().any(|entry| {
                     entry.id.name == change.key.name && entry.id.namespace == change.key.namespace
                 });
-                look |= here || known;
+                look |= here || known || self.is_refused_key(&change.key);
             } else if *resource == nodes {
                 look |= change.key.name == self.inputs.owner.node;
                 let waiting = self.entries.iter().filter(|(_, entry)| entry.offered.is_some());
@@ -155,6 +155,7 @@ impl Shell {
                 let has_claim = |pod: &Pod| claims::claim_keys(pod).next().is_some();
                 let users = self.entries.iter().filter(|(_, entry)| entry.pod().is_some_and(has_claim));
                 self.dirty.extend(users.map(|(uid, _)| uid.clone()));
+                look |= self.gate.is_some();
             } else if *resource == accounts {
                 // Another one of the name has other tokens.
                 for (uid, entry) in &mut self.entries {
@@ -208,8 +209,7 @@ impl Shell {
         }
         let now = Timestamp::now();
         let mut present = BTreeSet::new();
-        for object in objects {
-            let Some(pod) = object.typed::<Pod>() else { continue };
+        for (object, pod) in self.pass_gate(objects) {
             let id = PodId::of(&pod);
             if id.uid.is_empty() {
                 continue;

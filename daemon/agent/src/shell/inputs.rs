@@ -427,7 +427,7 @@ impl Shell {
         if index != self.images {
             self.inputs.builds.request_sync();
             self.images = index;
-            self.inputs.images.send_replace(self.images.names());
+            self.inputs.images.send_replace(self.images.shared_names());
             self.dirty.extend(self.entries.keys().cloned());
         }
     }

@@ -4,6 +4,7 @@
 
 mod admit;
 mod attend;
+mod confine;
 mod confirm;
 mod control;
 mod entry;
@@ -42,11 +43,13 @@ use super::mounts::{Mounter, local};
 use super::planner::ImageIndex;
 use super::spec::{ApiPlace, Desktop, ImageWish};
 use super::{EngineState, ImagePeers, PodTokens};
+use crate::files::layouts::Layouts;
 use entry::Entry;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt};
 use gaggle_base::boottime::boottime_ms;
 use gaggle_base::network::PodNetwork;
+use gaggle_sched::confinement::Confinement;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::{Applied, Propose, Refused, Seen, Unavailable, View};
 use k8s_openapi::jiff::Timestamp;
@@ -74,6 +77,7 @@ const IDLE: Duration = Duration::from_secs(60);
 
 /// What the loop is given.
 pub struct Inputs {
+    pub confinement: Confinement,
     pub owner: Owner,
     pub dir: PathBuf,
     pub mounter: Arc<Mounter>,
@@ -121,6 +125,8 @@ type Outcome = (String, Result<Result<Applied, Refused>, Unavailable>);
 
 pub struct Shell {
     inputs: Inputs,
+    /// On a confined node.
+    gate: Option<confine::Gate>,
     linked: Option<Linked>,
     /// By pod uid: pods bound here, and those that containers of ours belong to.
     entries: BTreeMap<String, Entry>,
@@ -182,12 +188,18 @@ impl Shell {
         ));
         shell.tasks.spawn(shell.inputs.builds.clone().run(shell.inputs.engine.subscribe(), current.clone()));
         let node = shell.inputs.owner.node.clone();
-        shell.tasks.spawn(crate::required_paths::answer_forever(
-            node,
-            view.clone(),
-            current.clone(),
-            propose.clone(),
-        ));
+        // A confined node refuses host paths, and does not say which it has.
+        match &shell.gate {
+            Some(gate) => {
+                shell.tasks.spawn(confine::fail_forever(gate.cleared(), view.clone(), propose.clone()))
+            }
+            None => shell.tasks.spawn(crate::required_paths::answer_forever(
+                node,
+                view.clone(),
+                current.clone(),
+                propose.clone(),
+            )),
+        };
         if let Some(network) = &shell.inputs.network {
             let engine = shell.inputs.engine.subscribe();
             shell.tasks.spawn(network::follow_subnet(network.subnet(), engine, shell.hands_for()));
@@ -250,6 +262,7 @@ impl Shell {
             ..Desktop::default()
         };
         Self {
+            gate: inputs.confinement.is_confined().then(|| confine::Gate::new(Layouts::new(&inputs.dir))),
             inputs,
             linked: None,
             entries: BTreeMap::new(),

@@ -12,11 +12,13 @@ use crate::planner::{self, Action, Hook, Input, PodNote, note_for, notes_between
 use crate::spec::{self, Context, ImageWish, Source};
 use futures::FutureExt;
 use gaggle_common::panics::contain;
+use gaggle_sched::confinement::check_claims;
 use gaggle_sched::controller::{Note, deletion};
 use gaggle_sched::state::{Key, Txn, Write};
 use k8s_openapi::api::core::v1::{LifecycleHandler, Pod};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -36,7 +38,11 @@ impl Shell {
             return;
         }
         let now = Timestamp::now();
-        self.images.catalog = self.inputs.builds.catalog();
+        let before = std::mem::replace(&mut self.images.catalog, self.inputs.builds.catalog());
+        if self.gate.is_some() && !Arc::ptr_eq(&before, &self.images.catalog) {
+            // The catalog says which images the cluster may know of.
+            self.inputs.images.send_replace(self.images.shared_names());
+        }
         for uid in std::mem::take(&mut self.dirty) {
             let Some(entry) = self.entries.get(&uid) else { continue };
             match entry.wanted.clone() {
@@ -49,10 +55,13 @@ impl Shell {
                         self.settle_held(&uid, now);
                     }
                 }
-                None if self.knows_all_wanted() => self.settle_orphan(&uid, now),
+                None if self.knows_all_wanted() || self.is_refused(&entry.id) => {
+                    self.settle_orphan(&uid, now)
+                }
                 None => self.settle_held(&uid, now),
             }
         }
+        self.publish_refusals();
         self.sweep();
     }
 
@@ -81,7 +90,11 @@ impl Shell {
             pod_ips = Some(self.desktop.host_ips.clone());
         }
         let desktop = self.desktop_for(&wanted.pod, pod_ips.as_deref().unwrap_or_default());
-        let (mut plan, drain) = self.inputs.view.read(|store| {
+        let planned = self.inputs.view.read(|store| {
+            // A claim may have changed since the pod passed the gate. The gate will see that change next.
+            if self.gate.is_some() {
+                check_claims(store, &wanted.pod).ok()?;
+            }
             let input = Input {
                 context: Context {
                     pod: &wanted.pod,
@@ -97,8 +110,9 @@ impl Shell {
                 may,
                 now,
             };
-            planner::plan_with_writes(&input, &writes, entry.control.eviction.as_ref())
+            Some(planner::plan_with_writes(&input, &writes, entry.control.eviction.as_ref()))
         });
+        let Some((mut plan, drain)) = planned else { return self.settle_held(uid, now) };
         super::network::complete_resolvers(&mut plan.actions, &wanted.pod, &desktop);
         let before = entry.memory.status.as_ref().or(wanted.pod.status.as_ref());
         let notes: Vec<_> =

@@ -63,7 +63,7 @@ impl Hands {
             let pin_at = pin_dir.map(|dir| dir.join(format!("{name}_{index}")));
             if pin_at.is_some() && !nix::unistd::geteuid().is_root() {
                 let why = format!(
-                    "volumeMount \"{volume}\": under Pod Security, a subPath needs gaggle to run as root on this node"
+                    "volumeMount \"{volume}\": under Pod Security or --confine, a subPath needs gaggle to run as root on this node"
                 );
                 return self.refused(pod, Some(name), CONFIG_ERROR, why).await;
             }
@@ -108,7 +108,11 @@ impl Hands {
                 let user = self.engine.image_user(&spec.image).await.map_err(NotMade::Engine)?;
                 spec.user = image_user.settle(&user).map_err(NotMade::Config)?;
             }
-            self.create(&spec).await.map_err(NotMade::Engine)
+            let id = self.create(&spec).await.map_err(NotMade::Engine)?;
+            if mounts.confinement().is_confined() {
+                self.check_labels(&id, &spec).await?;
+            }
+            Ok(id)
         };
         let id = match made.await {
             Ok(id) => id,
@@ -149,6 +153,18 @@ impl Hands {
                 self.start_failed(&id, &error).await;
             }
         }
+    }
+
+    /// Removes a container that has inherited one of the agent's labels from its image. The agent trusts those, for
+    /// example for the address that it probes.
+    async fn check_labels(&self, id: &str, spec: &ContainerSpec) -> Result<(), NotMade> {
+        let found = self.engine.inspect(id).await.map_err(NotMade::Engine)?;
+        let mut inherited = found.labels.keys().filter(|name| !spec.labels.contains_key(*name));
+        let Some(name) = inherited.find(|name| name.starts_with("gaggle.dev/")) else { return Ok(()) };
+        self.remove(id, &[]).await;
+        Err(NotMade::Config(SpecError::Invalid(format!(
+            "the node is confined, and the image has the reserved label {name}; build the image without it"
+        ))))
     }
 
     async fn settle_propagation(&self, pod: &PodId, spec: &mut ContainerSpec) {

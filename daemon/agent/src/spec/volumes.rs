@@ -6,6 +6,7 @@ use super::quantity::scaled;
 use super::resources::resource_field;
 use super::{Context, SpecError, TokenWish, account};
 use crate::engine::Mount;
+use gaggle_workflow::task::INPUTS_VOLUME;
 use k8s_openapi::api::core::v1::{
     ConfigMapVolumeSource, Container, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolumeSource,
     VolumeMount,
@@ -194,6 +195,12 @@ pub fn present_volumes(context: &Context) -> Vec<Volume> {
 
 fn named_volume(context: &Context, volume: &k8s_openapi::api::core::v1::Volume) -> Result<Volume, SpecError> {
     let dir = context.dir.join(VOLUMES).join(&volume.name);
+    // Input artifacts, symlinks among them, are unpacked under that name, whatever the volume's type.
+    let dir = if volume.name == INPUTS_VOLUME && volume.empty_dir.is_none() {
+        dir.with_extension("files")
+    } else {
+        dir
+    };
     let in_memory = memory_volumes(context.pod).into_iter().find(|memory| memory.name == volume.name);
     let source = if let Some(memory) = in_memory {
         Source::Memory { engine_name: memory.engine_name, size_bytes: memory.size_bytes }

@@ -13,8 +13,8 @@ mod registry;
 
 use super::Report;
 use crate::ImagePeers;
-use crate::engine::Engine;
-use crate::images::{Arrival, Builds, Stage};
+use crate::engine::{Engine, EngineError};
+use crate::images::{Access, Arrival, Builds, Stage, digest_alias, is_tracked};
 use crate::planner::ImageIndex;
 use crate::spec::{ImageWish, place_of};
 use gaggle_sched::images::Published;
@@ -188,6 +188,7 @@ impl Pull<'_> {
         if self.present && self.required().is_none() && self.pulls.is_silent(&registry) {
             return Err(format!("registry {registry} did not answer a short time ago"));
         }
+        self.check_tag_is_free().await?;
         self.reach(Stage::Asking);
         let pulled = self.pulls.ask_with_each(self.wish, &registry, answer_within, self.reports).await;
         pulled.inspect_err(|_| self.reach(Stage::Searching))?;
@@ -198,6 +199,25 @@ impl Pull<'_> {
                 self.reach(Stage::Searching);
                 let missing = self.pulls.builds.missing(self.name, Some(&id));
                 missing.map_or(Ok(()), |_| Err("it has a different build".to_owned()))
+            }
+        }
+    }
+
+    /// Fails on a confined node if the name is one of the owner's tags. Docker is asked, since it has more spellings of a
+    /// name than [`familiar`] knows.
+    async fn check_tag_is_free(&self) -> Result<(), String> {
+        let catalog = self.pulls.builds.catalog();
+        if !catalog.confinement.is_confined() || digest_alias(self.name).is_some() {
+            return Ok(());
+        }
+        match self.pulls.engine.image_details(self.name).await {
+            Err(EngineError::NotFound(_)) => Ok(()),
+            Err(error) => Err(error.to_string()),
+            Ok(image) if is_tracked(self.name) && catalog.access(self.name, &image.id) == Access::Full => {
+                Ok(())
+            }
+            Ok(_) => {
+                Err("the node is confined, and does not replace its owner's image of that name".to_owned())
             }
         }
     }

@@ -1,7 +1,9 @@
 //! Copies of images from other nodes: each holder is tried until one's archive loads and can run here.
 
 use super::{PROGRESS_EVERY, Pull, Report};
-use crate::images::{Arrival, ImageArchive, ImageRequest, Stage, check_architecture, digest_alias};
+use crate::images::{
+    Arrival, ImageArchive, ImageRequest, Stage, check_architecture, digest_alias, without_names,
+};
 use futures::{StreamExt, TryStreamExt};
 use gaggle_base::pods::ByteStream;
 use gaggle_sched::images::Build;
@@ -33,22 +35,34 @@ impl Pull<'_> {
     async fn load(&self, archive: ImageArchive, architecture: &str) -> Result<(), String> {
         let engine = &self.pulls.engine;
         let bytes = self.with_progress(archive.bytes, archive.offer.bytes);
+        let is_confined = self.pulls.builds.catalog().confinement.is_confined();
+        let bytes = if is_confined { without_names(bytes) } else { bytes };
         let names = engine.load(bytes).await.map_err(|error| error.to_string())?;
         let alias = digest_alias(self.name);
-        let loaded = names.iter().find(|name| alias.is_some() || familiar(name) == self.name);
+        let loaded = names.iter().find(|name| is_confined || alias.is_some() || familiar(name) == self.name);
         let loaded = loaded.ok_or("its archive does not contain the image")?;
         let details = engine.image_details(loaded).await.map_err(|error| error.to_string())?;
         // Older nodes send an image of any architecture.
         if let Err(why) = check_architecture(&details.architecture, architecture) {
-            engine
-                .remove_image(loaded)
-                .await
-                .map_err(|error| format!("{why}, and removing it failed: {error}"))?;
+            // Without a name, it cannot be told from an equal image of the owner's.
+            if !is_confined {
+                engine
+                    .remove_image(loaded)
+                    .await
+                    .map_err(|error| format!("{why}, and removing it failed: {error}"))?;
+            }
             return Err(why);
+        }
+        if is_confined && alias.is_none() && loaded != self.name {
+            self.check_tag_is_free().await?;
+            engine.tag_image(loaded, self.name).await.map_err(|error| error.to_string())?;
         }
         match alias {
             Some(alias) => engine.tag_image(loaded, &alias).await.map_err(|error| error.to_string()),
-            None => self.record(archive.offer.build.map_or(Arrival::Found, Arrival::Copied)).await.map(drop),
+            None => self
+                .record(archive.offer.build.map_or(Arrival::CopiedUnversioned, Arrival::Copied))
+                .await
+                .map(drop),
         }
     }
 

@@ -52,7 +52,7 @@ impl Bench {
         self.group.view.write(|store| store.apply(&images::publish(store, "bob", &own).into())).unwrap();
     }
 
-    async fn image_id_of(&self, pod: &str) -> String {
+    pub(super) async fn image_id_of(&self, pod: &str) -> String {
         self.group.until_phase(pod, "Running").await;
         let id = self.engine.ids(pod, "main").remove(0);
         self.engine.state().containers[&id].image_id.clone()

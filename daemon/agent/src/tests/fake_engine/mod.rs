@@ -1,6 +1,7 @@
 //! The loop with an engine in memory: what must hold whatever an engine is.
 
 mod admission;
+mod confinement;
 mod hooks;
 mod identities;
 mod images;
@@ -16,11 +17,13 @@ use crate::shell::Connector;
 use crate::{Agent, AgentConfig, ImagePeers};
 use futures::FutureExt;
 use gaggle_base::boottime::boottime_ms;
+use gaggle_sched::confinement::Confinement;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::sync::watch;
 
 struct Bench {
+    confinement: Confinement,
     group: Group,
     engine: FakeEngine,
     agent: Agent,
@@ -31,13 +34,17 @@ struct Bench {
 }
 
 fn bench_with(peers: Arc<dyn ImagePeers>) -> Bench {
+    bench_as(Confinement::Unconfined, peers)
+}
+
+fn bench_as(confinement: Confinement, peers: Arc<dyn ImagePeers>) -> Bench {
     let (group, engine) = (Group::default(), FakeEngine::default());
     engine.add_image("app:1");
     let dir = tempfile::tempdir().unwrap();
     let ((current, _), (heard, _)) = (watch::channel(true), watch::channel(boottime_ms()));
     let storage = Arc::new(volumes::FakeStorage::new());
-    let agent = start(&group, &engine, &dir, (&current, &heard), peers, storage.clone());
-    Bench { group, engine, agent, current, heard, dir, storage }
+    let agent = start(&group, &engine, &dir, (&current, &heard), peers, storage.clone(), confinement);
+    Bench { confinement, group, engine, agent, current, heard, dir, storage }
 }
 
 fn bench() -> Bench {
@@ -51,6 +58,7 @@ fn start(
     (current, heard): (&watch::Sender<bool>, &watch::Sender<u64>),
     peers: Arc<dyn ImagePeers>,
     storage: Arc<volumes::FakeStorage>,
+    confinement: Confinement,
 ) -> Agent {
     let config = AgentConfig {
         node: NODE.into(),
@@ -71,7 +79,7 @@ fn start(
         .boxed()
     });
     Agent::start_with(
-        config,
+        (config, confinement),
         group.view.clone(),
         (current.subscribe(), heard.subscribe()),
         Arc::new(group.clone()),
@@ -90,6 +98,7 @@ impl Bench {
             (&self.current, &self.heard),
             Arc::new(NoPeers),
             self.storage.clone(),
+            self.confinement,
         );
     }
 

@@ -1,0 +1,206 @@
+//! A filter that takes the names out of a `docker save` archive and keeps only its first image.
+//!
+//! `docker load` moves every tag that an archive names. A confined node therefore loads a peer's archive without names, and
+//! sets the one tag itself. The archive is written anew, so that Docker cannot read it differently from this filter.
+
+use futures::StreamExt;
+use gaggle_base::pods::ByteStream;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, BufWriter, Read, Write};
+use std::path::{Component, Path};
+use tar::{EntryType, Header};
+use tokio::sync::mpsc;
+
+const CHUNK_BYTES: usize = 256 << 10;
+const CHUNKS_WAITING: usize = 4;
+/// A larger list of images is cut off, and then fails to parse.
+const MAX_LIST_BYTES: u64 = 1 << 20;
+/// Docker links a layer that an image has twice. An archive with more links is refused.
+const MAX_LINKS: usize = 1024;
+
+/// An entry of `manifest.json`, without `RepoTags`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Manifest {
+    config: String,
+    layers: Option<Vec<String>>,
+}
+
+/// `index.json`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Index {
+    schema_version: u32,
+    manifests: Option<Vec<Descriptor>>,
+}
+
+/// Without `annotations`, which hold the names.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Descriptor {
+    media_type: String,
+    digest: String,
+    size: u64,
+}
+
+/// The blocking end of the incoming archive.
+struct Source {
+    chunks: mpsc::Receiver<io::Result<Vec<u8>>>,
+    current: io::Cursor<Vec<u8>>,
+}
+
+impl Read for Source {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.current.fill_buf()?.is_empty()
+            && let Some(chunk) = self.chunks.blocking_recv()
+        {
+            self.current = io::Cursor::new(chunk?);
+        }
+        self.current.read(buffer)
+    }
+}
+
+/// The blocking end of the filtered archive.
+struct Sink(mpsc::Sender<io::Result<Vec<u8>>>);
+
+impl Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.blocking_send(Ok(bytes.to_vec())).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+pub(crate) fn without_names(mut archive: ByteStream) -> ByteStream {
+    let (incoming, chunks) = mpsc::channel(CHUNKS_WAITING);
+    let from = Source { chunks, current: io::Cursor::default() };
+    tokio::spawn(async move {
+        while let Some(chunk) = archive.next().await
+            && incoming.send(chunk).await.is_ok()
+        {}
+    });
+    let (chunks, mut received) = mpsc::channel(CHUNKS_WAITING);
+    tokio::task::spawn_blocking(move || {
+        if let Err(error) = rewrite(from, BufWriter::with_capacity(CHUNK_BYTES, Sink(chunks.clone()))) {
+            // The load may have ended first.
+            _ = chunks.blocking_send(Err(error));
+        }
+    });
+    futures::stream::poll_fn(move |context| received.poll_recv(context)).boxed()
+}
+
+fn rewrite(from: impl Read, to: impl Write) -> io::Result<()> {
+    let mut archive = tar::Archive::new(from);
+    let mut out = tar::Builder::new(to);
+    let mut links = BTreeMap::new();
+    for entry in archive.entries()? {
+        let entry = entry?;
+        let path = entry.path()?.into_owned();
+        let unexpected = || io::Error::other(format!("it has the unexpected entry {path:?}"));
+        if !path.components().all(|step| matches!(step, Component::Normal(_) | Component::CurDir)) {
+            return Err(unexpected());
+        }
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        match (entry.header().entry_type(), name) {
+            (EntryType::Directory, _) | (EntryType::Regular, "repositories") => {}
+            (EntryType::Regular, "manifest.json") => {
+                let mut images: Vec<Manifest> = serde_json::from_reader(entry.take(MAX_LIST_BYTES))?;
+                images.truncate(1);
+                append_json(&mut out, &path, &images)?;
+            }
+            (EntryType::Regular, "index.json") => {
+                let mut index: Index = serde_json::from_reader(entry.take(MAX_LIST_BYTES))?;
+                index.manifests.iter_mut().for_each(|images| images.truncate(1));
+                append_json(&mut out, &path, &index)?;
+            }
+            (EntryType::Regular, _) => {
+                out.append_data(&mut header(EntryType::Regular, entry.size()), &path, entry)?
+            }
+            (EntryType::Symlink, "layer.tar") if links.len() < MAX_LINKS => {
+                links.insert(path.clone(), entry.link_name()?.ok_or_else(unexpected)?.into_owned());
+            }
+            _ => return Err(unexpected()),
+        }
+    }
+    // A transfer that broke off says so at its end.
+    io::copy(&mut archive.into_inner(), &mut io::sink())?;
+    // Last, so that no file is written through one.
+    for (path, target) in links {
+        out.append_link(&mut header(EntryType::Symlink, 0), path, target)?;
+    }
+    out.into_inner()?.flush()
+}
+
+fn header(kind: EntryType, size: u64) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_mode(0o644);
+    header.set_size(size);
+    header
+}
+
+fn append_json(out: &mut tar::Builder<impl Write>, path: &Path, value: &impl Serialize) -> io::Result<()> {
+    let text = serde_json::to_vec(value)?;
+    out.append_data(&mut header(EntryType::Regular, text.len() as u64), path, text.as_slice())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// The entries of the filtered archive, each with its content or target.
+    fn filtered(fill: impl FnOnce(&mut tar::Builder<Vec<u8>>) -> io::Result<()>) -> io::Result<Vec<String>> {
+        let mut archive = tar::Builder::new(Vec::new());
+        fill(&mut archive).unwrap();
+        let mut out = Vec::new();
+        rewrite(archive.into_inner().unwrap().as_slice(), &mut out)?;
+        let describe = |entry: io::Result<tar::Entry<&[u8]>>| {
+            let entry = entry?;
+            let head =
+                format!("{} {}", entry.path()?.display(), entry.link_name()?.unwrap_or_default().display());
+            Ok(head + &io::read_to_string(entry)?)
+        };
+        tar::Archive::new(out.as_slice()).entries()?.map(describe).collect()
+    }
+
+    #[test]
+    fn no_name_and_no_second_image_is_left() {
+        let image =
+            json!({"Config": "c", "Layers": ["a/layer.tar"], "RepoTags": ["own:1"], "repotags": ["own:2"]});
+        let listed = json!({"mediaType": "m", "digest": "d", "size": 1, "annotations": {"io.containerd.image.name": "own:1"}});
+        let entries = filtered(|archive| {
+            archive.append_link(&mut header(EntryType::Symlink, 0), "b/layer.tar", "../a/layer.tar")?;
+            append_json(archive, "a/layer.tar".as_ref(), &7)?;
+            append_json(archive, "repositories".as_ref(), &json!({"own": {"1": "a"}}))?;
+            append_json(archive, "manifest.json".as_ref(), &[&image, &image])?;
+            append_json(
+                archive,
+                "index.json".as_ref(),
+                &json!({"schemaVersion": 2, "manifests": [listed, listed]}),
+            )
+        });
+        assert_eq!(
+            entries.unwrap(),
+            [
+                "a/layer.tar 7",
+                r#"manifest.json [{"Config":"c","Layers":["a/layer.tar"]}]"#,
+                r#"index.json {"schemaVersion":2,"manifests":[{"mediaType":"m","digest":"d","size":1}]}"#,
+                "b/layer.tar ../a/layer.tar",
+            ]
+        );
+    }
+
+    #[test]
+    fn a_link_cannot_stand_in_for_the_list_of_images() {
+        for kind in [EntryType::Symlink, EntryType::Link] {
+            let linked =
+                filtered(|archive| archive.append_link(&mut header(kind, 0), "manifest.json", "blob"));
+            assert!(linked.unwrap_err().to_string().contains("unexpected entry"));
+        }
+    }
+}
