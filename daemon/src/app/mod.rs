@@ -42,6 +42,7 @@ use gaggle_common::tasks::{self, Supervisor};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::Membership;
 use gaggle_gossip::transport::Transport;
+use gaggle_sched::confinement::Confinement;
 use gaggle_sched::scheduler::sleep::WakeAddress;
 use gaggle_sched::state::View;
 use std::path::PathBuf;
@@ -87,6 +88,7 @@ pub struct MoreOptions {
     pub share: owner::Share,
     pub sleep_after: Option<Duration>,
     pub kind: flock::NodeKind,
+    pub confinement: Confinement,
 }
 
 /// Runs the daemon until it is told to leave (`gaggle down`) or switched off (SIGINT, SIGTERM, SIGHUP).

@@ -7,6 +7,7 @@ use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Membership};
 use gaggle_network::{Carrier, Config, Network, PROTOCOL, Peer};
+use gaggle_sched::confinement::Confinement;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::View;
 use std::collections::BTreeMap;
@@ -40,6 +41,7 @@ impl Carrier for Tunnel {
 impl Service {
     pub async fn start(
         options: &UpOptions,
+        confinement: Confinement,
         (me, api): (PeerId, SocketAddr),
         view: &View,
         membership: &Membership,
@@ -60,7 +62,7 @@ impl Service {
             problems: problems.clone(),
         };
         let started = match options.docker_host.as_str().starts_with("unix://") {
-            true => Network::start(config).await,
+            true => Network::start_with(config, confinement).await,
             false => Err("Docker is reached over TCP; give --docker-host its socket".to_owned()),
         };
         if let Err(why) = &started {

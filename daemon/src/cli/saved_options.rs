@@ -24,6 +24,7 @@ const SAVED: &[&str] = &[
     "--memory",
     "--max-pods",
     "--guest",
+    "--confine",
     "--share",
     "--sleep-after",
     "--voters",

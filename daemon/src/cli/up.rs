@@ -14,6 +14,7 @@ use crate::owner::Share;
 use anyhow::Context;
 use gaggle_client::duration;
 use gaggle_client::failure::Usage;
+use gaggle_sched::confinement::{CONFINED_LABEL, Confinement};
 use gaggle_sched::controller::node::GUEST_LABEL;
 use std::ffi::OsString;
 use std::io::Write;
@@ -28,7 +29,7 @@ use std::time::Duration;
 /// Run the same command on every machine. The first creates the cluster; the others find it by mDNS or --peer.
 /// Without a passphrase, a node rejoins its last cluster, and a new node generates and prints a passphrase.
 ///
-/// Anyone with the passphrase has root access to every node. The passphrase is read from the
+/// Anyone with the passphrase has root access to every node that is not confined. The passphrase is read from the
 /// argument (which is hidden from the process list at once), else --passphrase-file, else GAGGLE_PASSPHRASE.
 ///
 /// Options that describe the node are saved, and apply until they are given again or reset.
@@ -111,6 +112,9 @@ pub struct OwnerArgs {
     /// Lend only CPU: this node never votes, holds no copies, and may vanish at any time. --guest=false ends that
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub guest: Option<bool>,
+    /// Refuse privileged pods, host paths, published ports and whatever else would touch this machine [default: as --guest]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub confine: Option<bool>,
     /// When this node runs pods: always, idle (while its owner is away), or local hours such as 19:00-07:00 [default: always]
     #[arg(long, value_name = "WHEN")]
     pub share: Option<Share>,
@@ -224,6 +228,9 @@ impl UpArgs {
         if let Some(guest) = self.owner.guest {
             option("--guest", guest.to_string().into());
         }
+        if let Some(confine) = self.owner.confine {
+            option("--confine", confine.to_string().into());
+        }
         if let Some(share) = self.owner.share {
             option("--share", share.to_string().into());
         }
@@ -264,6 +271,7 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
         share: args.owner.share.unwrap_or_default(),
         sleep_after: args.owner.sleep_after,
         kind: kind_of(&args, &options)?,
+        confinement: confinement_of(&args)?,
     };
     if args.service {
         return service::install(&options, &args).await;
@@ -302,6 +310,16 @@ fn kind_of(args: &UpArgs, options: &UpOptions) -> Result<NodeKind, Usage> {
     }
 }
 
+fn confinement_of(args: &UpArgs) -> Result<Confinement, Usage> {
+    if collect_labels(args.labels.clone()).is_ok_and(|labels| labels.contains_key(CONFINED_LABEL)) {
+        return Err(Usage("gaggle.dev/confined is set by --confine, not by --label".into()));
+    }
+    Ok(match args.owner.confine.or(args.owner.guest) {
+        Some(true) => Confinement::Confined,
+        Some(false) | None => Confinement::Unconfined,
+    })
+}
+
 /// Replaces this process if the daemon stopped to take another name or key, or to suspend. Otherwise returns the error.
 pub fn restart_if_asked(error: anyhow::Error, place: &Place, args: UpArgs) -> anyhow::Error {
     if error.is::<Resumed>() {
@@ -325,8 +343,10 @@ pub fn tell(milestone: Milestone) {
     };
     match milestone {
         Milestone::MadePhrase { phrase } => {
-            say("Created a new cluster. Anyone with its passphrase has root access to every node. To add a \
-             node, run:\n");
+            say(
+                "Created a new cluster. Anyone with its passphrase has root access to every node that is not \
+             confined. To add a node, run:\n",
+            );
             say(&format!("  gaggle up {phrase}\n"));
         }
         Milestone::Step(step) => aside(&format!("… {step}")),
@@ -390,6 +410,7 @@ mod tests {
                 "2m",
             ],
             &["up", "--guest", "x"],
+            &["up", "--confine", "x"],
             &["up", "x", "--passphrase-file", "/p", "--force-weak-passphrase"],
             &["up", "x", "--phrase-file", "/p", "--data-port", "7500", "--service"],
         ] {
@@ -400,6 +421,20 @@ mod tests {
             let (place_again, args_again) = parse(&again.iter().map(String::as_str).collect::<Vec<_>>());
             assert_eq!(place_again, place);
             assert_eq!(args_again, UpArgs { phrase: Vec::new(), ..args });
+        }
+    }
+
+    #[test]
+    fn guests_are_confined_unless_they_opt_out_and_hosts_may_opt_in() {
+        for (line, wanted) in [
+            (&["up"][..], Some(Confinement::Unconfined)),
+            (&["up", "--confine"], Some(Confinement::Confined)),
+            (&["up", "--guest"], Some(Confinement::Confined)),
+            (&["up", "--guest=false"], Some(Confinement::Unconfined)),
+            (&["up", "--guest", "--confine=false"], Some(Confinement::Unconfined)),
+            (&["up", "--label", "gaggle.dev/confined=true"], None),
+        ] {
+            assert_eq!(confinement_of(&parse(line).1).ok(), wanted, "{line:?}");
         }
     }
 

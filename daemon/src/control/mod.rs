@@ -5,6 +5,7 @@ mod evict;
 mod images;
 mod links;
 mod metrics;
+mod owner_only;
 pub(crate) mod path_check;
 pub(crate) mod pause;
 mod peers;
@@ -12,6 +13,7 @@ mod status;
 pub(crate) mod totals;
 
 pub use metrics::measure;
+pub(crate) use owner_only::owner_only;
 pub(crate) use peers::peer_routes;
 pub use status::{NodeStatus, StatusReport};
 
@@ -30,6 +32,9 @@ use serde_json::json;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
+
+const LEAVE: &str = "/gaggle/v1/leave";
+const IMAGES: &str = "/gaggle/v1/images";
 
 /// Lines of progress that wait for a slow reader; more are dropped.
 const PROGRESS_LINES: usize = 64;
@@ -60,10 +65,10 @@ pub struct ControlState {
 pub fn routes(state: ControlState) -> Router {
     Router::new()
         .route("/gaggle/v1/status", get(status))
-        .route("/gaggle/v1/leave", post(leave))
+        .route(LEAVE, post(leave))
         .route("/gaggle/v1/evict", post(evict::evict))
         .route("/gaggle/v1/recover", post(recover))
-        .route("/gaggle/v1/images", get(images::list).post(load_image).delete(images::remove))
+        .route(IMAGES, get(images::list).post(load_image).delete(images::remove))
         .route("/gaggle/v1/namespaces/{namespace}/image-builds", get(images::current))
         .route("/gaggle/v1/namespaces/{namespace}/capacity", get(capacity::list))
         .with_state(state)

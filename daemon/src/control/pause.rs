@@ -11,6 +11,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::watch;
 
+pub(super) const PATH: &str = "/gaggle/v1/pause";
+
 #[derive(Clone)]
 pub(crate) struct PauseState {
     node: String,
@@ -32,7 +34,7 @@ struct Request {
 }
 
 pub(crate) fn routes(state: PauseState) -> Router {
-    Router::new().route("/gaggle/v1/pause", post(set)).with_state(state)
+    Router::new().route(PATH, post(set)).with_state(state)
 }
 
 async fn set(

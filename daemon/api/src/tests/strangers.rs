@@ -2,7 +2,7 @@
 
 use super::client::encrypted;
 use super::server::{Server, TOKEN, certificate};
-use crate::http::serve::connection;
+use crate::http::serve::{Visitor, connection};
 use axum::body::Body;
 use axum::http::Request;
 use hyper::client::conn::http2::{SendRequest, handshake};
@@ -22,7 +22,13 @@ const LONG: Duration = Duration::from_hours(1);
 async fn connect(server: &Server) -> (TlsStream<DuplexStream>, JoinHandle<()>) {
     let (tls, certificate_pem) = certificate();
     let (near, far) = tokio::io::duplex(1 << 14);
-    let served = connection(far, Arc::new(tls).into(), server.router.clone(), CancellationToken::new());
+    let served = connection(
+        far,
+        Visitor::default(),
+        Arc::new(tls).into(),
+        server.router.clone(),
+        CancellationToken::new(),
+    );
     let served = tokio::spawn(served);
     (encrypted(&certificate_pem, near).await, served)
 }

@@ -18,6 +18,7 @@ use crate::tokens::AdminToken;
 use anyhow::Context;
 use axum::{Extension, Router};
 use gaggle_common::tasks;
+use gaggle_sched::confinement::Confinement;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -130,7 +131,7 @@ fn own_routes(
     };
     let tcp_ports = firewall::tcp_ports(setup.options.listen, data_port.port(), api);
     let problems = vec![workloads.network.problems.clone(), firewall::watch(tcp_ports.clone())];
-    control::routes(state)
+    let routes = control::routes(state)
         .merge(workloads.routes.clone())
         .merge(control::path_check::routes(workloads.network.network.as_ref()))
         .merge(control::peer_routes(Checkup::start(
@@ -139,5 +140,9 @@ fn own_routes(
             data_port.port(),
         )))
         .layer(Extension(workloads.images.clone()))
-        .layer(Extension(control::NetworkStatus { tcp_ports, problems }))
+        .layer(Extension(control::NetworkStatus { tcp_ports, problems }));
+    match setup.more.confinement {
+        Confinement::Confined => routes.route_layer(axum::middleware::from_fn(control::owner_only)),
+        Confinement::Unconfined => routes,
+    }
 }

@@ -14,10 +14,14 @@ use crate::options::UpOptions;
 use crate::owner;
 use cluster::Cluster;
 use gaggle_gossip::identity::ClusterKey;
+use gaggle_sched::confinement::CONFINED_LABEL;
 use gaggle_sched::controller::node::GUEST_LABEL;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 use workloads::Workloads;
+
+const CONFINED: &str =
+    "this node is confined: it refuses pods that would touch this machine (--confine=false allows them)";
 
 /// What every subsystem starts from.
 struct Setup<'a> {
@@ -58,6 +62,10 @@ impl Daemon {
         let mut offer = Offer::new(&options, started_ms, api.port);
         offer.labels.extend(storage::labels(|problem| report(Milestone::Problem(problem))));
         offer.labels.extend((more.kind == NodeKind::Guest).then(|| (GUEST_LABEL.into(), "true".into())));
+        if more.confinement.is_confined() {
+            offer.labels.insert(CONFINED_LABEL.into(), "true".into());
+            report(Milestone::Step(CONFINED.into()));
+        }
         let owner = owner::watch(owner::Sources::default());
         let power =
             Power::watch(setup.node(), cluster.view.clone(), owner.clone(), workloads.availability.clone());

@@ -39,8 +39,16 @@ impl Workloads {
         let peer = transport.local().to_string();
 
         let own = (transport.local(), api.address);
-        let network =
-            network::Service::start(options, own, view, membership, data_port, events.clone()).await?;
+        let network = network::Service::start(
+            options,
+            more.confinement,
+            own,
+            view,
+            membership,
+            data_port,
+            events.clone(),
+        )
+        .await?;
         if network.network.as_ref().is_none_or(|network| network.outage().is_some()) {
             let problems = network.problems.borrow().clone();
             problems.into_iter().for_each(|problem| (setup.report)(Milestone::Problem(problem)));
@@ -59,8 +67,8 @@ impl Workloads {
             memory_bytes: options.memory.map(|memory| memory.0),
         };
         let pause = control::pause::PauseState::load(node.clone(), dir.path("pause.json"));
-        let agent = Agent::start_with_network(
-            (agent_config(setup, api), Some(caps)),
+        let agent = Agent::start_with_confinement(
+            (agent_config(setup, api), Some(caps), more.confinement),
             view.clone(),
             (derived(flock.status.clone(), |status| status.current), guard.pass_on(flock.led.clone()).await),
             flock.propose_for_agent(),

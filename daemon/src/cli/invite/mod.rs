@@ -18,7 +18,8 @@ use std::path::PathBuf;
 /// Print the commands with which laptops join as guests, or create accounts for attendees
 ///
 /// Run it on a host that every laptop can reach. The passphrase is not stored: give it with --ask,
-/// --passphrase-file or GAGGLE_PASSPHRASE to have it in the commands. Anyone who reads it has root access to every node.
+/// --passphrase-file or GAGGLE_PASSPHRASE to have it in the commands. Anyone who reads it controls the
+/// cluster, and has root access to every node that is not confined. Guests are confined by default, and hosts are not.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct InviteArgs {

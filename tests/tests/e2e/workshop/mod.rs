@@ -1,5 +1,6 @@
 //! Guests, and nodes that reach each other only through a relay.
 
+mod confine;
 mod page;
 
 use anyhow::{Result, ensure};

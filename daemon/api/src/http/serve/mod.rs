@@ -47,16 +47,24 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Who is at the other end of a connection: a stranger, until one of its requests was somebody's. Each request has it among
 /// its extensions.
 #[derive(Clone, Debug, Default)]
-pub struct Visitor(Arc<AtomicBool>);
+pub struct Visitor {
+    is_known: Arc<AtomicBool>,
+    is_local: bool,
+}
 
 impl Visitor {
     /// For who has found out whose a request is.
     pub fn recognize(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.is_known.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the connection came over the loopback, and so from a process on this machine.
+    pub fn is_local(&self) -> bool {
+        self.is_local
     }
 
     fn is_known(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.is_known.load(Ordering::Relaxed)
     }
 }
 
@@ -103,7 +111,10 @@ pub async fn serve(
                 if let Err(error) = keep_alive(&stream) {
                     tracing::debug!(%error, %from, "failed to enable TCP keepalive; a dead client may not be detected");
                 }
-                let connection = connection(stream, acceptor.clone(), router.clone(), shutdown.clone());
+                let visitor =
+                    Visitor { is_local: from.ip().to_canonical().is_loopback(), ..Visitor::default() };
+                let connection =
+                    connection(stream, visitor, acceptor.clone(), router.clone(), shutdown.clone());
                 let abort = abort.clone();
                 connections.spawn(async move {
                     let _held = (slot, place);
@@ -134,6 +145,7 @@ pub fn alpn() -> Vec<Vec<u8>> {
 /// Serves one connection to its end.
 pub(crate) async fn connection(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    visitor: Visitor,
     acceptor: TlsAcceptor,
     router: Router,
     shutdown: CancellationToken,
@@ -152,7 +164,6 @@ pub(crate) async fn connection(
         .max_header_list_size(HEAD_BYTES as u32)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
-    let visitor = Visitor::default();
     let service = TowerToHyperService::new(Extension(visitor.clone()).layer(router));
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
     // Silence before the first byte, and a client of HTTP/2 that does nothing but answer pings, have no end by themselves.

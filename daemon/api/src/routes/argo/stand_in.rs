@@ -111,7 +111,7 @@ impl PodStreams for ArgoServer {
             return Err(only_the_port());
         }
         let ((near, far), Self { router, tls, stop }) = (tokio::io::duplex(PIECE_BYTES), self.clone());
-        tokio::spawn(serve::connection(far, tls.into(), router, stop));
+        tokio::spawn(serve::connection(far, serve::Visitor::default(), tls.into(), router, stop));
         Ok(Box::new(near))
     }
 }
