@@ -1,6 +1,8 @@
 //! A confined node and objects that no API validated. Its Node has no label that says so.
 
 use super::*;
+use crate::engine::{Found, RunState};
+use crate::identity::{Owner, Role, VOLUMES};
 use crate::{ImageArchive, ImageOffer, ImageRequest};
 use futures::StreamExt;
 use gaggle_base::pods::ByteStream;
@@ -163,10 +165,21 @@ async fn a_privileged_pod_from_before_stops_even_without_the_cluster() {
 #[tokio::test]
 async fn an_image_cannot_set_the_agents_labels() {
     let bench = confined();
-    bench.engine.state().image_labels.insert(crate::identity::VOLUMES.into(), "owners-database".into());
+    bench.engine.state().image_labels.insert(VOLUMES.into(), "owners-database".into());
     bench.group.pod("labelled", one("job:1"));
     bench.group.until("labelled", "refused", |status| status.to_string().contains("reserved label")).await;
     assert_eq!(bench.starts("labelled"), 0);
+}
+
+#[test]
+fn only_a_pods_own_docker_volumes_are_removed_with_it() {
+    let owner = Owner { cluster: "lab".into(), node: NODE.into() };
+    let pod = serde_json::from_value(json!({"metadata": {"uid": "u"}})).unwrap();
+    let mut labels = owner.labels_for(&pod, &Role::Sandbox, 0);
+    labels.insert(VOLUMES.into(), "owners-database,gaggle_u_cache,gaggle_other_cache".into());
+    let found =
+        Found { id: "c".into(), labels, image_id: String::new(), state: RunState::Created, ips: vec![] };
+    assert_eq!(owner.recognise(found).unwrap().volumes, ["gaggle_u_cache"]);
 }
 
 #[tokio::test]
