@@ -1,4 +1,4 @@
-//! `idle`: what a node costs while nothing runs, in a small cluster and in a large one.
+//! `idle`: how long a cluster takes to start, and what a node costs while nothing runs, in a small cluster and in a large one.
 
 use anyhow::{Result, ensure};
 use clap::Parser;
@@ -11,7 +11,7 @@ const JOINS_WITHIN: Duration = Duration::from_secs(300);
 /// Voter changes and the first exchange of state end within this time.
 const SETTLE: Duration = Duration::from_secs(15);
 
-/// Measures idle daemons, each with a Docker engine of its own, as their cluster grows from three nodes.
+/// Measures idle daemons, each with a Docker engine of its own, in a cluster of three nodes and in a large one.
 #[derive(Parser)]
 struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
@@ -27,28 +27,32 @@ struct Arguments {
 
 fn main() -> Result<()> {
     let Arguments { binary, nodes, seconds } = Arguments::parse();
-    let bench =
-        Bench::new(BenchConfig { binary, switched_on: false, ..BenchConfig::desktops(nodes.into()) })?;
     println!("per node: mean (maximum)");
-    let small = measure(&bench, SMALL, Duration::from_secs(seconds))?;
-    let large = measure(&bench, nodes.into(), Duration::from_secs(seconds))?;
+    let period = Duration::from_secs(seconds);
+    let small = measure(&start(binary.clone(), SMALL)?, period)?;
+    let large = measure(&start(binary, nodes.into())?, period)?;
     println!("CPU with {nodes} nodes against {SMALL}: {:.2} times", large / small);
     Ok(())
 }
 
-/// Grows the cluster to `size`, prints its figures, and returns the mean CPU.
-fn measure(bench: &Bench, size: usize, period: Duration) -> Result<f64> {
-    let nodes = &bench.desktops()[..size];
-    let new: Vec<usize> = nodes.iter().filter(|node| !node.is_on()).map(Desktop::index).collect();
-    bench.each_of(&new, Desktop::on)?;
-    for batch in new.chunks(SMALL) {
-        bench.each_of(batch, |node| node.start_daemon(&Up::default()))?;
-        let expected = batch.last().copied().unwrap_or_default();
-        bench.wait_until(JOINS_WITHIN, &format!("{expected} ready nodes"), || {
-            let status = nodes[0].status()?;
-            Ok((status.quorum && status.roster == expected && status.ready().len() == expected).then_some(()))
-        })?;
+/// Starts all daemons of a new cluster at once, and prints how long it takes until each reports that it is Ready.
+fn start(binary: Option<PathBuf>, size: usize) -> Result<Bench> {
+    let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(size) })?;
+    let started = Instant::now();
+    bench.each(|node| node.start_daemon(&Up::default()))?;
+    // Reading logs takes less CPU from the daemons than `gaggle status` would.
+    for node in bench.desktops() {
+        let line = format!("{} is ready", node.name());
+        bench.wait_until(JOINS_WITHIN, &line, || Ok(node.daemon_log().contains(&line).then_some(())))?;
     }
+    println!("{size} nodes: all Ready after {:.1} s", started.elapsed().as_secs_f64());
+    Ok(bench)
+}
+
+/// Prints the cluster's figures, and returns the mean CPU.
+fn measure(bench: &Bench, period: Duration) -> Result<f64> {
+    let nodes = bench.desktops();
+    let size = nodes.len();
     std::thread::sleep(SETTLE);
     let sample =
         || nodes.iter().map(|node| Ok((received(node)?, node.cpu_seconds()?))).collect::<Result<Vec<_>>>();
@@ -62,7 +66,7 @@ fn measure(bench: &Bench, size: usize, period: Duration) -> Result<f64> {
     let cpu = summary(pairs().map(|(before, after)| (after.1 - before.1) / seconds * 100.0).collect());
     let memory = summary(nodes.iter().map(Desktop::resident_mib).collect::<Result<_>>()?);
     println!(
-        "{size} nodes: receives {:.1} ({:.1}) KB/s, CPU {:.1} ({:.1}) % of a core, memory {:.0} ({:.0}) MiB",
+        "{size} nodes: receives {:.1} ({:.1}) KB/s, CPU {:.2} ({:.2}) % of a core, memory {:.0} ({:.0}) MiB",
         traffic.0, traffic.1, cpu.0, cpu.1, memory.0, memory.1
     );
     Ok(cpu.0)
