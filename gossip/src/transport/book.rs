@@ -3,7 +3,7 @@
 //! Pure: time and jitter are arguments. Must never dial, and never know libp2p.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
@@ -22,6 +22,11 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 /// Failures in a row after which a peer that was never reached is forgotten. Whoever names it again brings it back.
 const FAILURES_TO_FORGET: u32 = 12;
+
+/// Two nodes see each other's announcements at once. If both dialled they would keep two connections, so the one with the
+/// higher ID waits this long, and at most the longer time while a handshake from the other's address is under way.
+const YIELD_FOR: Duration = Duration::from_secs(1);
+const MAX_YIELD: Duration = Duration::from_secs(6);
 
 /// The pause before dial number `failures + 1`: doubles from the shortest to the longest, of which `jitter` (0 to 1)
 /// takes up to half away, so that a lab that is switched on at once does not dial in step.
@@ -47,6 +52,8 @@ struct Entry {
     refused_until: Option<Instant>,
     /// Was connected at least once, so it is a member and not just an announcement.
     proven: bool,
+    /// When mDNS announced it, until the first connection stands or fails.
+    discovered_at: Option<Instant>,
 }
 
 /// What is known about where peers are.
@@ -101,10 +108,30 @@ impl Book {
 
     /// mDNS sees the peer at this moment: no reason to wait any longer.
     pub(super) fn sighted(&mut self, peer: PeerId, address: SocketAddr, now: Instant) {
+        let is_new = !self.peers.contains_key(&peer);
         self.learn(peer, address, now);
         if let Some(entry) = self.peers.get_mut(&peer) {
             entry.due_now(now);
+            entry.discovered_at = entry.discovered_at.or(is_new.then_some(now));
         }
+    }
+
+    /// Puts off a due dial if the peer is expected to dial this node, and returns whether it did. `callers` are the addresses
+    /// of the inbound handshakes.
+    pub(super) fn yields_to(
+        &mut self,
+        peer: &PeerId,
+        now: Instant,
+        mut callers: impl Iterator<Item = IpAddr>,
+    ) -> bool {
+        let Some(entry) = self.peers.get_mut(peer).filter(|_| *peer < self.local) else { return false };
+        let is_calling = callers.any(|caller| entry.addresses.iter().any(|address| address.ip() == caller));
+        let patience = if is_calling { MAX_YIELD } else { YIELD_FOR };
+        let yields = entry.discovered_at.is_some_and(|at| now < at + patience);
+        if yields {
+            entry.phase = Phase::Waiting { due: now + SHORTEST_PAUSE };
+        }
+        yields
     }
 
     /// A connection stands; `dialled` is the address that led to it, when this side dialled.
@@ -117,6 +144,7 @@ impl Book {
             self.revision += 1;
         }
         entry.proven = true;
+        entry.discovered_at = None;
         entry.phase = Phase::Connected;
         entry.failures = 0;
         entry.failed_at = None;
@@ -145,6 +173,7 @@ impl Book {
         }
         entry.failures = entry.failures.saturating_add(1);
         entry.failed_at = Some(now);
+        entry.discovered_at = None;
         entry.phase = Phase::Waiting { due: now + pause(entry.failures, jitter) };
         if entry.addresses.is_empty() || (!entry.proven && entry.failures >= FAILURES_TO_FORGET) {
             self.peers.remove(peer);
@@ -200,6 +229,7 @@ impl Book {
             entry.addresses.iter().rev().copied().filter(|address| !own.contains(address)).collect();
         if addresses.is_empty() {
             entry.phase = Phase::Waiting { due: now + LONGEST_PAUSE };
+            entry.discovered_at = None;
             return None;
         }
         entry.phase = Phase::Dialling;
@@ -209,6 +239,11 @@ impl Book {
     /// Whether the peer is being dialled already.
     pub(super) fn is_dialling(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(|entry| entry.phase == Phase::Dialling)
+    }
+
+    /// Whether a newly announced peer has neither connected nor failed to.
+    pub(super) fn is_discovering(&self) -> bool {
+        self.peers.values().any(|entry| entry.discovered_at.is_some())
     }
 
     /// Whether the last dial failed so recently that another one would tell nothing new.
@@ -259,6 +294,7 @@ impl Book {
             failed_at: None,
             refused_until: None,
             proven: false,
+            discovered_at: None,
         };
         self.peers.insert(peer, entry);
         true
@@ -333,6 +369,40 @@ mod tests {
         book.sighted(peer, address(1), after(now, 2));
         assert!(book.take_due(after(now, 50_000), 9, &[]).is_empty());
         assert_eq!(book.take_due(after(now, 60_001), 9, &[]).len(), 1);
+    }
+
+    #[test]
+    fn of_two_nodes_that_discover_each_other_the_lower_dials_first() {
+        let now = Instant::now();
+        let mut ids = [PeerId::random(), PeerId::random()];
+        ids.sort();
+        let [lower, higher] = ids;
+        let yields = |local, peer, millis, caller| {
+            let mut book = Book::new(local);
+            book.sighted(peer, address(1), now);
+            book.yields_to(&peer, after(now, millis), [address(caller).ip()].into_iter())
+        };
+        assert!(!yields(lower, higher, 0, 1));
+        assert_eq!([0, 1_000].map(|millis| yields(higher, lower, millis, 2)), [true, false]);
+        assert_eq!([5_000, 6_000].map(|millis| yields(higher, lower, millis, 1)), [true, false]);
+        let mut restarted = Book::new(higher);
+        restarted.learn(lower, address(1), now);
+        restarted.sighted(lower, address(1), now);
+        assert!(!restarted.yields_to(&lower, now, std::iter::empty()), "a saved peer is dialled at once");
+    }
+
+    #[test]
+    fn discovery_lasts_until_each_announced_peer_has_connected_or_failed() {
+        let now = Instant::now();
+        let [member, stranger, local] = [(); 3].map(|()| PeerId::random());
+        let mut book = Book::new(local);
+        book.sighted(member, address(1), now);
+        book.sighted(stranger, address(2), now);
+        book.connected(member, None, now);
+        assert!(book.is_discovering());
+        book.failed(&stranger, now, 0.0);
+        book.sighted(stranger, address(2), now);
+        assert!(!book.is_discovering());
     }
 
     #[test]

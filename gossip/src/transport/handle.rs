@@ -42,6 +42,7 @@ pub struct Transport {
     pub(super) known: watch::Receiver<Arc<Vec<String>>>,
     pub(super) refusals: watch::Receiver<Option<Refusal>>,
     pub(super) own_key_at: watch::Receiver<BTreeSet<SocketAddr>>,
+    pub(super) discovering: watch::Receiver<bool>,
     pub(super) refused: watch::Sender<Refused>,
     pub(super) evicted: watch::Receiver<Option<PeerId>>,
     pub(super) relay: Arc<Relay>,
@@ -110,6 +111,12 @@ impl Transport {
     #[must_use]
     pub fn found_own_key_at(&self, address: &SocketAddr) -> bool {
         self.own_key_at.borrow().contains(address)
+    }
+
+    /// Whether the first connection to a peer that mDNS announced is still being made.
+    #[must_use]
+    pub fn is_discovering(&self) -> bool {
+        *self.discovering.borrow()
     }
 
     /// From now on these peers, and no others, are refused: their connections are closed, they get no stream and send

@@ -88,6 +88,7 @@ impl MemoryHub {
             listening: watch::channel(Vec::new()).1,
             known: watch::channel(Arc::default()).1,
             refusals: watch::channel(None).1,
+            discovering: watch::channel(false).1,
             own_key_at: watch::channel(Default::default()).1,
             refused: watch::Sender::new(Refused::default()),
             evicted,

@@ -13,6 +13,7 @@ mod connections;
 mod handle;
 mod memory;
 mod notice;
+mod ping;
 mod probe;
 mod relay;
 mod shell;

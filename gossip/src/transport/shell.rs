@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::future;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -45,6 +45,7 @@ pub(super) struct Watches {
     pub(super) connected: watch::Sender<ConnectedPeers>,
     pub(super) known: watch::Sender<Arc<Vec<String>>>,
     pub(super) refusals: watch::Sender<Option<Refusal>>,
+    pub(super) discovering: watch::Sender<bool>,
     /// Named addresses that answered with this node's own key.
     pub(super) own_key_at: watch::Sender<BTreeSet<SocketAddr>>,
 }
@@ -71,6 +72,8 @@ pub(super) struct Shell {
     watches: Watches,
     /// Dials in flight, by the connection that they may become.
     dials: HashMap<ConnectionId, Dial>,
+    /// Where the inbound handshakes in flight come from.
+    callers: HashMap<ConnectionId, IpAddr>,
     lookups: JoinSet<(WishId, Option<PeerId>, Vec<SocketAddr>)>,
     connections: Connections,
     waiting: BTreeMap<PeerId, Vec<Waiting>>,
@@ -97,6 +100,7 @@ impl Shell {
             reach,
             watches,
             dials: HashMap::new(),
+            callers: HashMap::new(),
             lookups: JoinSet::new(),
             connections: Connections::default(),
             waiting: BTreeMap::new(),
@@ -116,6 +120,7 @@ impl Shell {
         let done = loop {
             self.dial_due();
             self.tell_known();
+            self.watches.discovering.send_replace(self.book.is_discovering());
             let due = self.next_due();
             tokio::select! {
                 event = self.swarm.select_next_some() => {
@@ -169,7 +174,9 @@ impl Shell {
         let free = |shell: &Self| MOST_DIALS.saturating_sub(shell.dials.len() + shell.lookups.len());
         let own = self.watches.listening.borrow().clone();
         for (peer, addresses) in self.book.take_due(now, free(self), &own) {
-            self.dial_peer(peer, &addresses);
+            if !self.book.yields_to(&peer, now, self.callers.values().copied()) {
+                self.dial_peer(peer, &addresses);
+            }
         }
         for due in self.wanted.take_due(now, free(self)) {
             match due.last {
@@ -235,7 +242,12 @@ impl Shell {
     fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
             SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
+                self.callers.remove(&connection_id);
                 self.on_established(peer_id, connection_id, &endpoint);
+            }
+            SwarmEvent::IncomingConnection { connection_id, send_back_addr, .. } => {
+                self.callers
+                    .extend(address::to_socket(&send_back_addr).map(|from| (connection_id, from.ip())));
             }
             SwarmEvent::ConnectionClosed { peer_id, connection_id, cause, .. } => {
                 tracing::debug!(peer = %peer_id, ?cause, "a connection ended");
@@ -269,7 +281,8 @@ impl Shell {
                     info.listen_addrs.iter().take(MOST_ANNOUNCED).filter_map(address::to_socket).collect();
                 self.learn(peer_id, announced);
             }
-            SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
+            SwarmEvent::IncomingConnectionError { connection_id, send_back_addr, error, .. } => {
+                self.callers.remove(&connection_id);
                 tracing::debug!(address = %send_back_addr, %error, "an inbound connection failed");
             }
             _ => {}

@@ -1,7 +1,7 @@
 //! A connection on which nothing is heard for too long is dead.
 //!
 //! A desktop whose plug is pulled says no goodbye, and the kernel would go on sending to it for a quarter of an
-//! hour. Both ends ping every second, so silence means death. The deadline sits below everything else: its error
+//! hour. There are regular pings, so silence means death. The deadline sits below everything else: its error
 //! ends the connection and all streams on it at once, also while the send buffer is full.
 //!
 //! Unless it was this process that did not listen, because it was frozen or starved: whoever notices the silence late

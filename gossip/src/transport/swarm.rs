@@ -12,13 +12,14 @@ use libp2p::connection_limits::{self, ConnectionLimits};
 use libp2p::identity::Keypair;
 use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::swarm::{self, NetworkBehaviour, Swarm};
-use libp2p::{PeerId, identify, mdns, noise, ping};
+use libp2p::{PeerId, identify, mdns, noise};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::address::{self, Reach, Target};
 use super::book::Book;
 use super::handle::{Backend, Transport};
 use super::notice;
+use super::ping;
 use super::relay::Relay;
 use super::shell::{Refusing, Shell, Watches};
 use super::wanted::Wanted;
@@ -30,15 +31,11 @@ use crate::identity::{ClusterKey, NodeKey};
 const COMMANDS: usize = 256;
 /// Refusals that wait for the shell; more of them at once say nothing new.
 const REFUSALS: usize = 32;
-/// Discovery asks this often, so that desktops find each other again soon after a cable was out. libp2p's default
-/// is five minutes.
-const MDNS_INTERVAL: Duration = Duration::from_secs(2);
+/// Discovery asks this often, so that desktops find each other again soon after a cable was out. Each node hears every
+/// answer, about 275 bytes per node. A node that has just started asks after half a second.
+const MDNS_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an announcement is believed. A desktop that is gone is forgotten after it, and then seen anew.
-const MDNS_TTL: Duration = Duration::from_secs(10);
-/// Both ends ping this often; the silence watch needs a few of them in its time.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// When a ping counts as failed. The silence watch ends connections, so this only feeds libp2p's log.
-const PING_TIMEOUT: Duration = Duration::from_secs(4);
+const MDNS_TTL: Duration = Duration::from_secs(12);
 /// Connections are kept whether or not streams are open: a cluster is a full mesh, and dialling costs more.
 const IDLE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Handshakes with unknown others at a time. Anyone on the network can hold one for the handshake's deadline.
@@ -101,9 +98,7 @@ pub(super) fn start(
     let control = streams.new_control();
     let behaviour = Behaviour {
         limits: connection_limits::Behaviour::new(limits()),
-        ping: ping::Behaviour::new(
-            ping::Config::new().with_interval(PING_INTERVAL).with_timeout(PING_TIMEOUT),
-        ),
+        ping: ping::Behaviour::default(),
         identify: identify::Behaviour::new(identification(node.keypair())),
         mdns: discovery(config.mdns, local).into(),
         streams,
@@ -126,7 +121,9 @@ pub(super) fn start(
         tasks::spawn("eviction notices", notice::listen(incoming, evicted_sender));
     }
     let (own_key_sender, own_key_at) = watch::channel(Default::default());
+    let (discovering_sender, discovering) = watch::channel(false);
     let watches = Watches {
+        discovering: discovering_sender,
         own_key_at: own_key_sender,
         listening: listening_sender,
         connected: connected_sender,
@@ -147,6 +144,7 @@ pub(super) fn start(
         known,
         refusals: refusals_seen,
         own_key_at,
+        discovering,
         refused,
         evicted,
         relay,

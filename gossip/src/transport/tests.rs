@@ -269,6 +269,17 @@ async fn a_peer_whose_plug_is_pulled_is_noticed_and_its_streams_end() {
 }
 
 #[tokio::test]
+async fn pings_from_one_end_keep_an_idle_connection_open() {
+    let first = start(&[], 1);
+    echo(&first);
+    let second = start(&[address(&first).await.to_string()], 1);
+    sees(&second, &[&first]).await;
+    let mut stream = second.open(first.local(), ECHO).await.unwrap();
+    // An end that hears nothing closes the connection, and so the stream.
+    assert!(timeout(wire::LONGEST_SILENCE * 3 / 2, stream.read_u8()).await.is_err());
+}
+
+#[tokio::test]
 async fn an_evicted_peer_is_told_so_and_gets_no_stream_either_way_nor_after_a_restart() {
     let ours = start(&[], 1);
     echo(&ours);

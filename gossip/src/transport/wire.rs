@@ -32,9 +32,8 @@ use crate::identity::ClusterKey;
 pub(super) const MARK: &[u8; 16] = b"gaggle/phrase/1\n";
 /// From the first packet to a usable connection. Loaded desktops take a second for their cryptography.
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(6);
-/// Silence after which a connection is dead. Both ends ping each second: four pings lost in a row on a network
-/// that TCP still gets through is no network to run a cluster on.
-const LONGEST_SILENCE: Duration = Duration::from_secs(5);
+/// Silence after which a connection is dead. After a ping is due, it leaves TCP the time for four retransmissions.
+pub(super) const LONGEST_SILENCE: Duration = Duration::from_secs(5);
 /// Yamux's fixed receive budget for a connection, and the part of it that it reserves for each permitted stream.
 const CONNECTION_WINDOW: usize = 1 << 30;
 const STREAM_WINDOW: usize = 256 << 10;
