@@ -4,9 +4,12 @@
 //! start, and its detector cannot know of pauses of this node. Both are left running slowly, because chitchat forgets
 //! the dead by them. Whom this node speaks to, and when, is the shell's concern; who is alive is the detector's.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, FailureDetectorConfig, NodeState, spawn_chitchat};
+use chitchat::{
+    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, spawn_chitchat,
+};
 use libp2p::PeerId;
 
 use super::facts::{ADDRESSES, GROUP, IMAGES, MISSING_LINKS, NODE, PEER};
@@ -54,10 +57,20 @@ pub(super) async fn spawn(
 }
 
 /// What chitchat holds, one sighting for each run of each node whose name is consistent.
-pub(super) fn sightings(chitchat: &Chitchat) -> impl Iterator<Item = Sighting<'_>> {
-    chitchat.node_states().iter().filter_map(|(id, state)| {
+///
+/// `checked` remembers the consistent names, since checking one takes a hash and two base58 conversions.
+pub(super) fn sightings<'a>(
+    chitchat: &'a Chitchat,
+    checked: &mut BTreeMap<ChitchatId, PeerId>,
+) -> impl Iterator<Item = Sighting<'a>> {
+    let states = chitchat.node_states();
+    checked.retain(|id, _| states.contains_key(id));
+    states.iter().filter_map(|(id, state)| {
+        if !checked.contains_key(id) {
+            checked.insert(id.clone(), place::peer(id, state.get(PEER)?)?);
+        }
         Some(Sighting {
-            peer: place::peer(id, state.get(PEER)?)?,
+            peer: *checked.get(id)?,
             generation: id.generation_id,
             heartbeat: u64::from(state.heartbeat()),
             node: value(state, NODE),

@@ -13,12 +13,15 @@ pub(super) struct Frame {
     pub(super) bytes: Vec<u8>,
     /// Whether it can carry news, rather than only ask for it.
     pub(super) tells: bool,
+    /// The end of an exchange in which the peer lacked nothing. It need not be sent.
+    pub(super) is_empty: bool,
 }
 
 pub(super) fn encode(message: &ChitchatMessage) -> Option<Frame> {
     let bytes = message.serialize_to_vec();
     let tells = matches!(message, ChitchatMessage::SynAck { .. } | ChitchatMessage::Ack { .. });
-    (bytes.len() <= LARGEST).then_some(Frame { bytes, tells })
+    let is_empty = matches!(message, ChitchatMessage::Ack { delta } if *delta == Default::default());
+    (bytes.len() <= LARGEST).then_some(Frame { bytes, tells, is_empty })
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Option<ChitchatMessage> {

@@ -1,11 +1,12 @@
 //! chitchat's socket: a stream to each connected peer, a stream from each, and bounded queues between.
 //!
 //! chitchat awaits `send` within its loop, so sending never waits: what finds its queue full is dropped, as UDP
-//! would. Must never know what the messages say.
+//! would. Knows the messages only by their kind.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -14,12 +15,15 @@ use libp2p::PeerId;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::timeout;
 
-use super::frame::{self, Frame, LARGEST};
+use super::diff::{History, MAX_ENCODED};
+use super::frame::{self, Frame};
 use super::pace::Pace;
-use crate::transport::{Stream, Transport, read_frame, write_frame};
+use crate::transport::{OpenError, Stream, Transport, read_frame, write_frame};
 
-/// The protocol that gossip runs on.
-pub(super) const PROTOCOL: &str = "/gaggle/gossip/1";
+/// Gossip with delta encoding.
+pub(super) const PROTOCOL: &str = "/gaggle/gossip/2";
+/// Gossip of releases up to 0.2.0.
+pub(super) const PLAIN_PROTOCOL: &str = "/gaggle/gossip/1";
 /// Messages that wait for one peer: a few rounds. Older news is no news.
 const OUTBOUND: usize = 16;
 /// Messages that wait for chitchat from all peers.
@@ -96,13 +100,19 @@ async fn write(
     told: watch::Sender<u64>,
 ) {
     loop {
-        match transport.open(peer, PROTOCOL).await {
-            Ok(mut stream) => loop {
-                let Some(frame) = queue.recv().await else { return };
-                match timeout(WRITE_DEADLINE, write_frame(&mut stream, &frame.bytes)).await {
-                    Ok(Ok(())) if frame.tells => told.send_modify(|count| *count += 1),
-                    Ok(Ok(())) => {}
-                    Ok(Err(_)) | Err(_) => break,
+        match open(&transport, peer).await {
+            Ok((mut stream, mut history)) => loop {
+                let Some(Frame { mut bytes, tells, is_empty }) = queue.recv().await else { return };
+                if !is_empty {
+                    if let Some(history) = &mut history {
+                        bytes = history.encode(&bytes);
+                    }
+                    let Ok(Ok(())) = timeout(WRITE_DEADLINE, write_frame(&mut stream, &bytes)).await else {
+                        break;
+                    };
+                }
+                if tells {
+                    told.send_modify(|count| *count += 1);
                 }
             },
             Err(error) => tracing::debug!(%peer, %error, "no stream for gossip"),
@@ -111,16 +121,38 @@ async fn write(
     }
 }
 
+/// A stream to the peer, and its history if the peer understands delta encoding.
+async fn open(transport: &Transport, peer: PeerId) -> Result<(Stream, Option<History>), OpenError> {
+    match transport.open(peer, PROTOCOL).await {
+        Err(OpenError::Unsupported { .. }) => Ok((transport.open(peer, PLAIN_PROTOCOL).await?, None)),
+        opened => Ok((opened?, Some(History::default()))),
+    }
+}
+
 /// Hands on what a peer sends until its stream ends. Waits while chitchat is behind: the peer's queue then fills.
-pub(super) async fn read(mut stream: Stream, from: SocketAddr, arrivals: mpsc::Sender<Arrival>) {
-    while let Ok(Some(bytes)) = read_frame(&mut stream, LARGEST).await {
-        match frame::decode(&bytes) {
-            Some(message) => {
-                if arrivals.send((from, message)).await.is_err() {
-                    return;
-                }
-            }
-            None => tracing::trace!(%from, "received a malformed gossip message"),
+///
+/// Sets `has_greeted` whenever the peer begins an exchange.
+pub(super) async fn read(
+    mut stream: Stream,
+    mut history: Option<History>,
+    from: SocketAddr,
+    arrivals: mpsc::Sender<Arrival>,
+    has_greeted: Arc<AtomicBool>,
+) {
+    while let Ok(Some(mut bytes)) = read_frame(&mut stream, MAX_ENCODED).await {
+        if let Some(history) = &mut history {
+            let Some(decoded) = history.decode(&bytes) else {
+                return tracing::debug!(%from, "closing a malformed gossip stream");
+            };
+            bytes = decoded;
+        }
+        let Some(message) = frame::decode(&bytes) else {
+            tracing::trace!(%from, "received a malformed gossip message");
+            continue;
+        };
+        has_greeted.fetch_or(matches!(message, ChitchatMessage::Syn { .. }), Ordering::Relaxed);
+        if arrivals.send((from, message)).await.is_err() {
+            return;
         }
     }
 }

@@ -11,6 +11,7 @@
 //! connected when this node can open streams to it, directly or through relays.
 
 mod detector;
+mod diff;
 mod engine;
 mod facts;
 mod frame;

@@ -14,7 +14,8 @@
 //! |     300 |   783 ms |           6.3 s |           1.8 s |   4.6 s, 6.3 s |   5.2 s, 5.4 s | 128 KiB |
 //! |   1,000 |    2.6 s |          20.9 s |           6.8 s |    15 s,  23 s |    16 s,  21 s | 128 KiB |
 //!
-//! (`cargo run -p gaggle-gossip --features simulation --example thousand`; the transport's pings come on top.)
+//! (`cargo run -p gaggle-gossip --features simulation --example thousand`; the bytes are before delta encoding, and the
+//! transport's pings come on top.)
 
 use std::time::Duration;
 

@@ -9,15 +9,17 @@ use std::future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use chitchat::ChitchatHandle;
+use chitchat::{ChitchatHandle, ChitchatId};
 use libp2p::PeerId;
 use rand::seq::IteratorRandom as _;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
 
+use super::diff::History;
 use super::engine::TIDIES_EVERY;
 use super::facts::{
     self, ADDRESSES, GROUP, GroupFacts, IMAGES, MISSING_LINKS, MOST_ADDRESSES, NODE, NodeFacts,
@@ -64,6 +66,19 @@ pub(super) enum Command {
 
 type Ended = Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send>>;
 
+struct Acceptors {
+    gossip: Acceptor,
+    plain_gossip: Acceptor,
+    relay: Acceptor,
+}
+
+/// The task that reads a peer's stream.
+struct Reader {
+    task: AbortHandle,
+    /// The peer has begun an exchange since this node's last round.
+    has_greeted: Arc<AtomicBool>,
+}
+
 struct Shell {
     transport: Transport,
     config: MembershipConfig,
@@ -75,6 +90,7 @@ struct Shell {
     /// When chitchat was started again for the last time.
     restarted: Option<Instant>,
     roll: Roll,
+    checked_names: BTreeMap<ChitchatId, PeerId>,
     rhythm: Rhythm,
     connected: BTreeSet<PeerId>,
     /// Peers that were removed for good.
@@ -84,7 +100,7 @@ struct Shell {
     told: watch::Sender<u64>,
     tasks: JoinSet<()>,
     writers: BTreeMap<PeerId, AbortHandle>,
-    readers: BTreeMap<PeerId, AbortHandle>,
+    readers: BTreeMap<PeerId, Reader>,
     members: watch::Sender<Members>,
     topology: watch::Sender<Arc<Topology>>,
     relayed: JoinSet<()>,
@@ -98,8 +114,11 @@ pub(super) async fn start(
     requests: mpsc::Receiver<Command>,
     topology: watch::Sender<Arc<Topology>>,
 ) -> Result<watch::Receiver<Members>, MembershipError> {
-    let acceptor = transport.accept(link::PROTOCOL, ACCEPTING)?;
-    let relay = transport.accept(RELAY_PROTOCOL, ACCEPTING)?;
+    let acceptors = Acceptors {
+        gossip: transport.accept(link::PROTOCOL, ACCEPTING)?,
+        plain_gossip: transport.accept(link::PLAIN_PROTOCOL, ACCEPTING)?,
+        relay: transport.accept(RELAY_PROTOCOL, ACCEPTING)?,
+    };
     let (outboxes, outboxes_seen) = watch::channel(Outboxes::default());
     let (arrivals, arrived) = mpsc::channel(link::INBOUND);
     let net = Net { outboxes: outboxes_seen, arrivals: Arc::new(Mutex::new(arrived)) };
@@ -119,6 +138,7 @@ pub(super) async fn start(
         chitchat,
         restarted: None,
         roll: Roll::default(),
+        checked_names: BTreeMap::new(),
         connected: BTreeSet::new(),
         outboxes,
         arrivals,
@@ -132,17 +152,13 @@ pub(super) async fn start(
     };
     shell.publish().await;
     shell.call_roll().await;
-    tasks::spawn("membership", shell.run(acceptor, relay, requests));
+    tasks::spawn("membership", shell.run(acceptors, requests));
     Ok(seen)
 }
 
 impl Shell {
-    async fn run(
-        mut self,
-        mut acceptor: Acceptor,
-        mut relay: Acceptor,
-        mut requests: mpsc::Receiver<Command>,
-    ) {
+    async fn run(mut self, acceptors: Acceptors, mut requests: mpsc::Receiver<Command>) {
+        let Acceptors { mut gossip, mut plain_gossip, mut relay } = acceptors;
         let mut connected = self.transport.connected();
         connected.mark_changed();
         let mut check = interval(CHECK);
@@ -155,6 +171,7 @@ impl Shell {
         // A transport in memory has no addresses that could change.
         let mut addresses_change = true;
         let mut broken = false;
+        let mut has_news = false;
         let done = loop {
             tokio::select! {
                 changed = connected.changed() => {
@@ -165,16 +182,11 @@ impl Shell {
                     self.on_connected(peers);
                     self.call_roll().await;
                 }
-                next = acceptor.next() => match next {
+                next = gossip.next() => match next {
                     None => break None,
-                    Some((peer, stream)) => {
-                        let reader = self.tasks.spawn(link::read(stream, place::of(&peer), self.arrivals.clone()));
-                        // One stream a peer: a newer one means that the older is lost.
-                        if let Some(older) = self.readers.insert(peer, reader) {
-                            older.abort();
-                        }
-                    }
+                    Some((peer, stream)) => self.read(peer, stream, Some(History::default())),
                 },
+                Some((peer, stream)) = plain_gossip.next() => self.read(peer, stream, None),
                 Some((peer, stream)) = relay.next() => self.relay(peer, stream),
                 Some(_) = self.relayed.join_next() => {}
                 changed = self.own.changed() => {
@@ -185,6 +197,7 @@ impl Shell {
                     self.call_roll().await;
                     // News does not wait for the next round, unless the last one was a moment ago.
                     round = round.min(spoke + self.rhythm.turn / 2);
+                    has_news = true;
                 }
                 changed = self.listening.changed(), if addresses_change => {
                     addresses_change = changed.is_ok();
@@ -207,9 +220,16 @@ impl Shell {
                 }
                 Ok(()) = self.refused.changed() => self.call_roll().await,
                 () = sleep_until(round) => {
-                    self.speak();
+                    let mut skipped = self.take_greeters();
+                    if std::mem::take(&mut has_news) {
+                        skipped.clear();
+                    }
+                    self.speak(&skipped);
                     spoke = tokio::time::Instant::now();
                     round = spoke + self.rhythm.turn;
+                    // The look shares this wake-up.
+                    self.call_roll().await;
+                    look = tokio::time::Instant::now() + self.rhythm.look;
                 }
                 () = sleep_until(look) => {
                     self.call_roll().await;
@@ -226,7 +246,8 @@ impl Shell {
                 Some(_) = self.tasks.join_next(), if !self.tasks.is_empty() => {}
             }
         };
-        acceptor.close().await;
+        gossip.close().await;
+        plain_gossip.close().await;
         relay.close().await;
         self.relayed.shutdown().await;
         self.transport.set_routes(Default::default());
@@ -237,6 +258,16 @@ impl Shell {
         drop(self.members);
         if let Some(done) = done {
             let _ = done.send(());
+        }
+    }
+
+    fn read(&mut self, peer: PeerId, stream: Stream, history: Option<History>) {
+        let has_greeted = Arc::default();
+        let read =
+            link::read(stream, history, place::of(&peer), self.arrivals.clone(), Arc::clone(&has_greeted));
+        // One stream a peer: a newer one means that the older is lost.
+        if let Some(older) = self.readers.insert(peer, Reader { task: self.tasks.spawn(read), has_greeted }) {
+            older.task.abort();
         }
     }
 
@@ -260,7 +291,8 @@ impl Shell {
         let mut boxes = (**self.outboxes.borrow()).clone();
         for peer in gone {
             boxes.remove(&place::of(&peer));
-            for task in [self.writers.remove(&peer), self.readers.remove(&peer)].into_iter().flatten() {
+            let reader = self.readers.remove(&peer).map(|reader| reader.task);
+            for task in [self.writers.remove(&peer), reader].into_iter().flatten() {
                 task.abort();
             }
         }
@@ -275,9 +307,17 @@ impl Shell {
         }
     }
 
+    /// The peers that began an exchange since the last round. It went both ways, so another one would add little.
+    fn take_greeters(&self) -> BTreeSet<PeerId> {
+        let greeters =
+            self.readers.iter().filter(|(_, reader)| reader.has_greeted.swap(false, Ordering::Relaxed));
+        greeters.map(|(peer, _)| *peer).collect()
+    }
+
     /// A round: some of those that are connected, the unknown and the seemingly dead like all others.
-    fn speak(&self) {
-        for peer in self.connected.iter().choose_multiple(&mut rand::rng(), self.rhythm.at_once) {
+    fn speak(&self, skipped: &BTreeSet<PeerId>) {
+        for peer in self.connected.difference(skipped).choose_multiple(&mut rand::rng(), self.rhythm.at_once)
+        {
             self.greet(peer);
         }
     }
@@ -339,10 +379,11 @@ impl Shell {
             refused: &refused,
         };
         let roll = &mut self.roll;
+        let checked = &mut self.checked_names;
         let (update, told_of) = self
             .chitchat
             .with_chitchat(|chitchat| {
-                (roll.update(engine::sightings(chitchat), &look), chitchat.node_states().len())
+                (roll.update(engine::sightings(chitchat, checked), &look), chitchat.node_states().len())
             })
             .await;
         self.rhythm = rhythm(self.config.interval, self.config.patience, self.roll.nodes(), told_of);
