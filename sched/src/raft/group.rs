@@ -289,10 +289,9 @@ impl Group {
                 "raft proposer",
                 proposer::run(raft.clone(), waiting, status.clone(), timings.clone(), gate, stop.clone()),
             ));
-            let heartbeat = timings.heartbeat;
             tasks.spawn(supervised(
                 "raft heartbeats",
-                heart::run(raft.clone(), links.clone(), log.clone(), heartbeat, stop.clone()),
+                heart::run(raft.clone(), links.clone(), log.clone(), timings.clone(), stop.clone()),
             ));
             let (me, timings) = (config.me.clone(), timings.clone());
             tasks.spawn(supervised(

@@ -12,6 +12,7 @@
 //! answered for a while whether they are still there, beside the core, and is answered beside the core. That says nothing of
 //! what anybody's log holds.
 
+use super::config::Timings;
 use super::election::is_quorum;
 use super::log::Log;
 use super::network::Links;
@@ -30,20 +31,31 @@ use tokio_util::sync::CancellationToken;
 /// A disk that works on one thing for longer than this is taken for dead, and with it the node that it belongs to: another
 /// one should lead.
 pub(super) const BUSY_LIMIT: Duration = Duration::from_secs(5);
+const IDLE_BEATS: u32 = 3;
 /// Who has not answered by then is asked again.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Lets this node speak once a heartbeat whenever it leads, and asks the voters that were not heard for two.
-pub(super) async fn run(raft: Raft, links: Links, log: Log, heartbeat: Duration, stop: CancellationToken) {
+///
+/// While nothing is appended it speaks only [`IDLE_BEATS`] times per lease. That does not delay the election after its death.
+pub(super) async fn run(raft: Raft, links: Links, log: Log, timings: Timings, stop: CancellationToken) {
+    let heartbeat = timings.heartbeat;
+    let mut last_index = None;
     let mut tick = tokio::time::interval(heartbeat);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut asked: FuturesUnordered<BoxFuture<'static, (NodeId, bool)>> = FuturesUnordered::new();
     // At most one question to each voter is under way.
     let mut pending = BTreeSet::new();
+    let mut server = raft.server_metrics();
     loop {
+        let is_leader = server.borrow_and_update().state == ServerState::Leader;
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = tick.tick() => {}
+            _ = tick.tick(), if is_leader => {}
+            changed = server.changed(), if !is_leader => match changed {
+                Ok(()) => continue,
+                Err(_) => return,
+            },
             Some((id, follows)) = asked.next() => {
                 pending.remove(&id);
                 if follows {
@@ -56,6 +68,10 @@ pub(super) async fn run(raft: Raft, links: Links, log: Log, heartbeat: Duration,
         let leads = metrics.state == ServerState::Leader && metrics.running_state.is_ok();
         if !leads || !metrics.vote.is_committed() || log.busy_for() > BUSY_LIMIT {
             continue;
+        }
+        let has_appended = std::mem::replace(&mut last_index, metrics.last_log_index) != last_index;
+        if !has_appended && log.busy_for().is_zero() {
+            tick.reset_after(heartbeat.max(timings.lease / IDLE_BEATS));
         }
         // A core that is busy with its disk gets to it later, and to all of them at once.
         if log.busy_for() < heartbeat && raft.trigger().heartbeat().await.is_err() {

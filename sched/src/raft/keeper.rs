@@ -10,7 +10,7 @@ use crate::state::View;
 use openraft::{RaftMetrics, ServerState};
 use std::sync::Arc;
 use tokio::sync::{Mutex, watch};
-use tokio::time::MissedTickBehavior;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub(super) struct Keeper {
@@ -75,18 +75,25 @@ impl Keeper {
         let (mut metrics, flushed) = (self.raft.metrics(), self.log.flushed());
         let mut standing = None;
         // Silence makes no event, so the clock has to look for it.
-        let mut tick = tokio::time::interval(self.timings.heartbeat);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let heartbeat = self.timings.heartbeat;
+        let mut ticked_at = Instant::now();
+        let mut due = ticked_at;
         let mut shortening = Shortening { keep: self.retention.entries_kept, ..Shortening::default() };
         loop {
-            let ticked = tokio::select! {
+            // Each heartbeat changes the metrics and serves as a tick, so the timer fires only if one is missing.
+            let next_tick = tokio::select! {
                 () = stop.cancelled() => return,
-                _ = tick.tick() => true,
+                () = tokio::time::sleep_until(due) => Some(heartbeat),
                 changed = metrics.changed() => match changed {
-                    Ok(()) => false,
+                    Ok(()) => (ticked_at.elapsed() >= heartbeat / 2).then_some(2 * heartbeat),
                     Err(_) => return,
                 },
             };
+            let ticked = next_tick.is_some();
+            if let Some(after) = next_tick {
+                ticked_at = Instant::now();
+                due = ticked_at + after;
+            }
             let (applied, snapshot, news) = {
                 let now = metrics.borrow_and_update();
                 let before = standing.replace(Standing::of(&now));
