@@ -16,7 +16,8 @@ use tokio::sync::watch;
 
 /// Holds the wanted name and the one used in its place.
 pub(crate) const NAME_FILE: &str = "name.json";
-const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// Between checks while no member and no status changes.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
 const SUFFIX_LENGTH: usize = 5;
 /// The name is also a label value.
 const MAX_LENGTH: usize = 63;
@@ -68,15 +69,20 @@ pub(super) async fn until_taken(
     name: NodeName,
     me: PeerId,
     view: View,
-    members: watch::Receiver<Members>,
-    status: watch::Receiver<FlockStatus>,
+    mut members: watch::Receiver<Members>,
+    mut status: watch::Receiver<FlockStatus>,
 ) {
     loop {
-        let (current, members) = (status.borrow().current, members.borrow().clone());
-        if current && view.read(|store| is_taken(store, name.as_str(), me, &members)) {
+        let current = status.borrow_and_update().current;
+        let known = members.borrow_and_update().clone();
+        if current && view.read(|store| is_taken(store, name.as_str(), me, &known)) {
             return;
         }
-        tokio::time::sleep(CHECK_EVERY).await;
+        tokio::select! {
+            Ok(()) = members.changed() => {}
+            Ok(()) = status.changed() => {}
+            () = tokio::time::sleep(CHECK_EVERY) => {}
+        }
     }
 }
 

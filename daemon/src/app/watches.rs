@@ -63,11 +63,13 @@ pub(super) fn lasting_quorum(mut status: watch::Receiver<FlockStatus>) -> watch:
 pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Settings) -> runner::Inputs {
     let mut members = membership.members();
     let (status, whole) = (flock.status.clone(), flock.clone());
+    let mut lead = flock.lead.clone();
     let (nodes_tx, nodes) = watch::channel(Arc::default());
     let (images_tx, images) = watch::channel(Arc::default());
     tasks::spawn_forever("node reports", async move {
-        // Reports carry times ("dead for"), so they are made anew also when nothing else changes.
+        // Reports carry times ("dead for"), so a leader makes them anew also when nothing else changes.
         let mut again = tokio::time::interval(Duration::from_millis(500));
+        again.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut restarts = flock::Restarts::default();
         loop {
             let group = status.borrow().group.clone();
@@ -78,9 +80,11 @@ pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Se
                 return;
             }
             images_tx.send_if_modified(|last| std::mem::replace(last, held.clone()) != held);
+            let is_leader = lead.borrow_and_update().is_some();
             tokio::select! {
                 changed = members.changed() => if changed.is_err() { return },
-                _ = again.tick() => {}
+                Ok(()) = lead.changed() => {}
+                _ = again.tick(), if is_leader => {}
             }
         }
     });

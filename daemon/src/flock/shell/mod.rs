@@ -19,6 +19,7 @@ use super::raft_net::{Invitation, RaftNetwork};
 use super::rpc::Rpc;
 use super::tell::{Begun, Tell};
 use super::{FlockStatus, NodeKind};
+use crate::boottime::boottime_ms;
 use following::Following;
 use founding::Founding;
 use gaggle_gossip::PeerId;
@@ -30,6 +31,7 @@ use gaggle_sched::electorate::assembly::{
     self, AssemblyRules, Claim, Contest, Decision, Mine, Muster, Seen, Situation,
 };
 use gaggle_sched::electorate::founding::FoundingRules;
+use gaggle_sched::electorate::presence::LEASE_MS;
 use gaggle_sched::electorate::roster::Roster;
 use gaggle_sched::raft::{self, Group, Salvaged};
 use gaggle_sched::runner::Lead;
@@ -44,7 +46,12 @@ use tokio::time::Instant;
 
 /// The rules are asked again at least this often, since some of them speak of time that passed.
 const TICK: Duration = Duration::from_millis(100);
-/// What was heard of the group is old after this; heartbeats come every 200 ms.
+/// The same while the cluster is idle: it has quorum, and nothing has changed for [`IDLE_AFTER`].
+const IDLE_TICK: Duration = Duration::from_millis(600);
+const IDLE_AFTER: Duration = Duration::from_secs(3);
+/// For this long after its start, a node without a group waits for the peers that it is connecting to.
+const MAX_DISCOVERY: Duration = Duration::from_secs(10);
+/// What was heard of the group is old after this, which is several heartbeats.
 const STALE: Duration = Duration::from_millis(2500);
 
 /// How long this node's part in the electorate may know less than the leader that asks for leases: a later term is heard of
@@ -97,6 +104,9 @@ pub(super) struct Shell {
     started: Instant,
     live: BTreeSet<PeerId>,
     live_since: Instant,
+    /// The last event, or change of the status.
+    active_at: Instant,
+    gossiped: Option<(GroupFacts, Instant)>,
     contest: Option<(Lineage, Instant)>,
     muster: Muster,
     apart_since: Option<Instant>,
@@ -196,6 +206,8 @@ impl Shell {
             started: now,
             live: BTreeSet::new(),
             live_since: now,
+            active_at: now,
+            gossiped: None,
             contest: None,
             muster: Muster::Few,
             apart_since: None,
@@ -214,8 +226,7 @@ impl Shell {
         let Inlets { mut invitations, mut errands, mut recover, mut stop } = inlets;
         let mut members = self.membership.members();
         let (mut leading, mut heard_leader) = (self.leases.leading(), self.promises.heard());
-        let mut tick = tokio::time::interval(TICK);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut due = Instant::now();
         let mut own_status: Option<watch::Receiver<raft::Status>> = None;
         let mut known: Option<raft::Status> = None;
         loop {
@@ -224,8 +235,9 @@ impl Shell {
                 let status = self.part.borrow().as_ref().map(Group::status);
                 own_status = status.filter(|status| status.has_changed().is_ok());
             }
+            let mut is_event = true;
             tokio::select! {
-                _ = tick.tick() => {}
+                () = tokio::time::sleep_until(due) => is_event = false,
                 changed = members.changed() => if changed.is_err() { break },
                 changed = changed(&mut own_status) => match (changed, &mut own_status) {
                     (Ok(()), Some(status)) => {
@@ -239,7 +251,11 @@ impl Shell {
                     }
                     _ => own_status = None,
                 },
-                Some(news) = self.heard_rx.recv() => self.hear(news).await,
+                Some(news) = self.heard_rx.recv() => {
+                    // Mostly a heartbeat. Real news changes the status.
+                    is_event = false;
+                    self.hear(news).await;
+                }
                 // The senders live as long as the tasks that this daemon is made of.
                 _ = leading.changed() => {}
                 _ = heard_leader.changed() => {}
@@ -255,9 +271,33 @@ impl Shell {
                     break;
                 }
             }
+            if is_event {
+                self.active_at = Instant::now();
+            }
             let now = members.borrow_and_update().clone();
             self.tick(&now).await;
+            due = Instant::now() + if self.is_idle() { IDLE_TICK } else { TICK };
         }
+    }
+
+    /// Whether nothing is under way, and the leader's lease outlasts an idle tick.
+    fn is_idle(&self) -> bool {
+        let next_ms = boottime_ms() + IDLE_TICK.as_millis() as u64;
+        let is_leased =
+            self.promises.heard().borrow().as_ref().is_some_and(|heard| next_ms < heard.at_ms + LEASE_MS);
+        let status = self.status.borrow();
+        let is_settled = status.quorum && status.current && self.contest.is_none() && self.changing.is_none();
+        is_leased && is_settled && self.active_at.elapsed() >= IDLE_AFTER
+    }
+
+    /// Whether this new node is about to hear of more peers. On busy machines a handshake outlasts the usual wait for
+    /// them, and many nodes would each bootstrap a group.
+    fn expects_peers(&self, members: &[Member]) -> bool {
+        if self.of.borrow().is_some() || self.started.elapsed() >= MAX_DISCOVERY {
+            return false;
+        }
+        let is_heard = |peer: &PeerId| members.iter().any(|member| member.peer == *peer && member.alive);
+        self.transport.is_discovering() || !self.transport.connected().borrow().keys().all(is_heard)
     }
 
     async fn tick(&mut self, members: &[Member]) {
@@ -304,7 +344,7 @@ impl Shell {
             .filter(|member| member.alive && !is_guest(member))
             .map(|member| member.peer)
             .collect();
-        if live != self.live {
+        if live != self.live || self.expects_peers(members) {
             (self.live, self.live_since) = (live, Instant::now());
         }
         if self.acting().is_some() {

@@ -32,6 +32,7 @@ impl Saved {
 
 /// A follower writes down what it has seen this often.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
+const GOSSIP_REVISION_EVERY: Duration = Duration::from_secs(3);
 
 impl Shell {
     /// The leader that acts for this node's group, if one was heard within a lease or is this node itself.
@@ -163,7 +164,7 @@ impl Shell {
             term: own.term,
         });
         self.lead.send_if_modified(|now| std::mem::replace(now, lead.clone()) != lead);
-        self.membership.publish_group(GroupFacts {
+        self.gossip(GroupFacts {
             group: status.group.clone(),
             epoch: status.epoch,
             term: status.term,
@@ -181,7 +182,16 @@ impl Shell {
             lost: self.lost(),
             could_act: self.muster != Muster::Few,
         });
-        self.status.send_if_modified(|now| std::mem::replace(now, status.clone()) != status);
+        if self.status.send_if_modified(|now| std::mem::replace(now, status.clone()) != status) {
+            self.active_at = Instant::now();
+        }
+    }
+
+    fn gossip(&mut self, facts: GroupFacts) {
+        if self.gossiped.as_ref().is_none_or(|(last, at)| is_due(&facts, last, at.elapsed())) {
+            self.membership.publish_group(facts.clone());
+            self.gossiped = Some((facts, Instant::now()));
+        }
     }
 
     /// A follower writes down what it has seen; a voter's log is its memory.
@@ -213,5 +223,30 @@ impl Shell {
         let saved = saved.await;
         let saved = saved.map_err(|error| error.to_string())?;
         saved.map_err(|error| format!("{:#}", anyhow::Error::from(error)))
+    }
+}
+
+/// Whether `facts` should replace those that were gossiped `age` ago.
+///
+/// Each commit changes the revision of every node, and each change wakes all the others. Only a recovery needs the exact
+/// revisions, so they are rationed while there is quorum.
+fn is_due(facts: &GroupFacts, last: &GroupFacts, age: Duration) -> bool {
+    let is_progress = *facts == GroupFacts { revision: facts.revision, ..last.clone() };
+    facts != last && (!is_progress || !facts.quorum || age >= GOSSIP_REVISION_EVERY)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_revisions_with_quorum_wait_to_be_gossiped() {
+        let facts = |quorum, revision| GroupFacts { quorum, revision, ..GroupFacts::default() };
+        assert!(!is_due(&facts(true, 2), &facts(true, 1), Duration::ZERO));
+        assert!(is_due(&facts(true, 2), &facts(true, 1), GOSSIP_REVISION_EVERY));
+        assert!(is_due(&facts(false, 2), &facts(true, 1), Duration::ZERO));
+        assert!(is_due(&facts(false, 2), &facts(false, 1), Duration::ZERO));
+        assert!(is_due(&GroupFacts { term: 2, ..facts(true, 2) }, &facts(true, 1), Duration::ZERO));
+        assert!(!is_due(&facts(true, 1), &facts(true, 1), GOSSIP_REVISION_EVERY));
     }
 }

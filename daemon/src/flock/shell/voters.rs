@@ -60,7 +60,8 @@ impl Shell {
         tending.steadiness.retain(|peer| roster.contains(peer));
         let (now_ms, started) = (now_ms(), self.started);
         let candidates = roster.into_iter().map(|peer| {
-            let Some(member) = members.iter().find(|member| member.peer.to_string() == peer) else {
+            let id = peer.parse().ok();
+            let Some(member) = members.iter().find(|member| Some(member.peer) == id) else {
                 let dead_for_ms = millis(started);
                 return Candidate {
                     peer,
