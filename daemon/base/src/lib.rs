@@ -14,6 +14,7 @@ pub mod insecure_tls;
 pub mod listing;
 pub mod network;
 pub mod paths;
+pub mod platform;
 pub mod pods;
 pub mod storage;
 pub mod totals;

@@ -26,7 +26,7 @@ impl Account {
             home: directory("HOME"),
             // The XDG specification says to ignore a relative path.
             xdg_data_home: directory("XDG_DATA_HOME").filter(|path| path.is_absolute()),
-            root: nix::unistd::geteuid().is_root(),
+            root: crate::platform::is_root(),
         }
     }
 

@@ -1,8 +1,8 @@
 //! Confined and bounded extraction of tar archives that containers or web servers produced.
 
-use std::fs::{self, Permissions};
+use crate::platform::{self, DistinctNames, NO_SYMLINKS};
+use std::fs;
 use std::io::{self, Read};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use tar::EntryType;
 
@@ -13,8 +13,7 @@ const MAX_HEADER_BYTES: u64 = 1 << 20;
 
 /// How much may be written under `dir`. A tenth of the free space is left to the desktop's owner.
 pub fn room(dir: &Path) -> io::Result<u64> {
-    let disk = nix::sys::statvfs::statvfs(dir)?;
-    Ok((disk.blocks_available().saturating_mul(disk.fragment_size()) / 10 * 9).min(MAX_BYTES))
+    Ok((fs4::available_space(dir)? / 10 * 9).min(MAX_BYTES))
 }
 
 pub fn too_large() -> io::Error {
@@ -46,6 +45,7 @@ impl<R: Read> Read for Metered<'_, R> {
 pub fn unpack(archive: impl Read, dir: &Path) -> io::Result<PathBuf> {
     fs::create_dir(dir)?;
     let (mut left, allowance) = (room(dir)?, MAX_HEADER_BYTES.into());
+    let mut names = DistinctNames::default();
     for (count, entry) in tar::Archive::new(Metered(archive, &allowance)).entries()?.enumerate() {
         let mut entry = entry?;
         left = left
@@ -63,12 +63,20 @@ pub fn unpack(archive: impl Read, dir: &Path) -> io::Result<PathBuf> {
         if matches!(kind, EntryType::Char | EntryType::Block | EntryType::Fifo) {
             continue;
         }
+        // The library takes names as they are.
+        if platform::to_path(&entry.path_bytes()) != path {
+            return Err(io::Error::other(format!("Windows does not allow the name {path:?}; use WSL")));
+        }
+        if cfg!(windows) && kind.is_symlink() {
+            return Err(io::Error::other(NO_SYMLINKS));
+        }
+        names.add(&path)?;
         // The library would follow a link at this place when it sets a directory's mode.
         if dir.join(path.components().collect::<PathBuf>()).is_symlink() {
             return Err(io::Error::other(format!("the entry {} replaces a link", path.display())));
         }
         if entry.unpack_in(dir)? && kind.is_dir() {
-            fs::set_permissions(dir.join(&path), Permissions::from_mode(0o755))?;
+            platform::make_accessible(&dir.join(&path))?;
         }
     }
     let top = fs::read_dir(dir)?.take(2).collect::<io::Result<Vec<_>>>()?;
@@ -78,6 +86,7 @@ pub fn unpack(archive: impl Read, dir: &Path) -> io::Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt;
 
     /// Each entry is a type, a name and a link target.
     fn archive(entries: &[(EntryType, &str, &str)], size: u64) -> Vec<u8> {

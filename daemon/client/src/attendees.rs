@@ -2,7 +2,7 @@
 
 use crate::connection::{Connection, JSON};
 use crate::map::{parse_cpu, parse_memory};
-use crate::{Place, duration, kubeconfig, say, sudo};
+use crate::{Place, duration, kubeconfig, platform, say};
 use anyhow::{Context, bail};
 use axum::http::Method;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ pub async fn create(place: &Place, args: &AttendeeArgs, server: &str) -> anyhow:
             );
         }
     }
-    sudo::create_dir_all(&args.output).with_context(|| format!("--output {}", args.output.display()))?;
+    platform::create_dir_all(&args.output).with_context(|| format!("--output {}", args.output.display()))?;
     for name in &names {
         // The limits go first, so that nobody has a role without them.
         for (path, object) in objects(name, args) {
@@ -105,5 +105,5 @@ fn write_private(dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
     let mut temporary = tempfile::NamedTempFile::new_in(dir)?;
     temporary.write_all(text.as_bytes())?;
     temporary.persist(dir.join(name))?;
-    sudo::invoker().map_or(Ok(()), |user| sudo::give(&user, dir, name.as_ref()))
+    platform::give_to_invoker(dir, [name.as_ref()])
 }

@@ -1,6 +1,7 @@
 //! The way to the local daemon's API: finds it through the data directory, sends, and explains failures.
 
 use super::Place;
+use super::failure::Usage;
 use anyhow::Context;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
@@ -302,6 +303,9 @@ fn print_warnings(headers: &HeaderMap) {
 pub fn kubeconfig_file(place: &Place) -> anyhow::Result<PathBuf> {
     Ok(match &place.kubeconfig {
         Some(file) => file.clone(),
+        None if !cfg!(target_os = "linux") => {
+            anyhow::bail!(Usage("no cluster is named: pass --kubeconfig FILE, or set KUBECONFIG".into()))
+        }
         None => admin_kubeconfig(&place.data_dir()?),
     })
 }
@@ -337,7 +341,7 @@ pub fn read_kubeconfig(place: &Place, file: &Path) -> anyhow::Result<String> {
 
 /// Root's daemon is the usual one on a desktop of a lab, and easily overlooked.
 fn root_hint(place: &Place) -> &'static str {
-    let default_place = place.data_dir.is_none() && !nix::unistd::geteuid().is_root();
+    let default_place = place.data_dir.is_none() && !gaggle_base::platform::is_root();
     if default_place && Path::new(ROOT_DATA_DIR).exists() {
         " (root's daemon has /var/lib/gaggle: use sudo)"
     } else {

@@ -1,16 +1,14 @@
 //! `gaggle dashboard`: serves the dashboard on loopback with the kubeconfig's credentials, and opens a browser.
 
 use super::connection::{Connection, JSON, RequestError};
-use super::{Place, say, sudo};
+use super::{Place, platform, say};
 use anyhow::Context;
 use axum::extract::Request;
 use axum::http::{StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use gaggle_dashboard::loopback::{Server, User, refusal};
-use nix::unistd;
 use std::env::var_os;
-use std::process::Stdio;
 
 /// Show the cluster in a browser
 ///
@@ -37,9 +35,9 @@ pub async fn run(place: &Place, args: DashboardArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     // A stopped daemon or an expired token is better reported here than in the browser.
     connection.get("/api", JSON).await?;
-    let (namespace, invoker) = (connection.namespace().to_owned(), sudo::invoker());
+    let namespace = connection.namespace().to_owned();
     let api = Router::new().fallback(move |request| forward(connection.clone(), request));
-    let uid = invoker.as_ref().map_or_else(unistd::geteuid, |user| user.uid).as_raw();
+    let uid = platform::login_uid();
     let port = args.port.unwrap_or(0);
     let server = Server::bind(port, User { api, namespace, uid }).await.with_context(|| {
         format!("cannot listen on 127.0.0.1:{port}; choose another --port, or leave it out")
@@ -52,9 +50,8 @@ pub async fn run(place: &Place, args: DashboardArgs) -> anyhow::Result<()> {
             server.port()
         );
     }
-    let has_browser = ["BROWSER", "DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| var_os(name).is_some());
-    if has_browser && !args.no_open {
-        tokio::spawn(open_browser(server.launch_link(), invoker));
+    if let Some(browser) = platform::browser().filter(|_| !args.no_open) {
+        tokio::spawn(open_browser(browser, server.launch_link()));
     }
     Ok(server.serve().await?)
 }
@@ -71,22 +68,12 @@ async fn forward(connection: Connection, mut request: Request) -> Response {
     }
 }
 
-async fn open_browser(link: String, invoker: Option<unistd::User>) {
-    let program = var_os("BROWSER").filter(|name| !name.is_empty()).unwrap_or_else(|| "xdg-open".into());
-    let mut command = tokio::process::Command::new(&program);
-    // In a process group of its own, the browser survives Ctrl-C.
-    command.arg(link).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
-    if let Some(user) = invoker {
-        let runtime = format!("/run/user/{}", user.uid);
-        command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
-        command.env("HOME", &user.dir).env("USER", &user.name).env("LOGNAME", &user.name);
-        command.env("DBUS_SESSION_BUS_ADDRESS", format!("unix:path={runtime}/bus"));
-        command.env("XDG_RUNTIME_DIR", runtime);
-    }
-    let why = match command.status().await {
+async fn open_browser(mut browser: tokio::process::Command, link: String) {
+    let why = match browser.arg(link).status().await {
         Ok(status) if status.success() => return,
         Ok(status) => status.to_string(),
         Err(error) => error.to_string(),
     };
+    let program = browser.as_std().get_program();
     eprintln!("{} did not open a browser ({why}): open the link yourself.", program.display());
 }

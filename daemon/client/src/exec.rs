@@ -4,15 +4,14 @@ use super::Place;
 use super::connection::{Connection, Socket};
 use super::failure::{Killed, Terminated};
 use super::logs::{choose_pod, default_container};
+use super::platform::{self, RawMode};
 use super::target::{NamespaceArgs, Query, check_name};
-use super::terminal::{self, Raw};
 use anyhow::{Context, bail};
 use axum::body::Bytes;
 use futures::stream::SplitSink;
 use futures::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use std::io::{IsTerminal, Read, Write};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 
@@ -89,10 +88,10 @@ pub async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
     let name = pod["metadata"]["name"].as_str().context("the API answered with a pod without a name")?;
     let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/exec");
     let socket = connection.socket(&query.on(&path), PROTOCOL).await?;
-    let raw = if tty && args.stdin { Some(Raw::enter()?) } else { None };
+    let raw = if tty && args.stdin { Some(RawMode::enter()?) } else { None };
     let outcome = tokio::select! {
         outcome = talk(socket, args.stdin, tty) => Ok(outcome),
-        signal = told_to_end() => Err(signal),
+        signal = platform::termination() => Err(signal),
     };
     // Before anything more is printed, and whatever ended it.
     drop(raw);
@@ -104,15 +103,6 @@ pub async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
         [] => bail!("the connection to {name} broke before the command ended"),
         status => conclude(&serde_json::from_slice(status).context("the API sent an invalid exit status")?),
     }
-}
-
-/// Waits until we are told to end, with or without our terminal.
-pub async fn told_to_end() -> std::io::Result<SignalKind> {
-    let (mut terminated, mut hung_up) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
-    Ok(tokio::select! {
-        _ = terminated.recv() => SignalKind::terminate(),
-        _ = hung_up.recv() => SignalKind::hangup(),
-    })
 }
 
 /// Passes everything on, and returns what the API says of the end; nothing if it did not.
@@ -145,11 +135,11 @@ fn print(to: &mut impl Write, text: &[u8]) -> std::io::Result<()> {
 /// Passes on what is typed and how large the terminal is, for ever: the other side ends it.
 async fn say(mut sink: SplitSink<Socket, Message>, stdin: bool, tty: bool) -> anyhow::Error {
     let mut typed = stdin.then(read_input);
-    let mut resized = match signal(SignalKind::window_change()) {
-        Ok(resized) => resized,
+    let mut resized = match platform::resizes() {
+        Ok(resized) => Box::pin(resized),
         Err(error) => return error.into(),
     };
-    let mut size = if tty { terminal::size() } else { None };
+    let mut size = if tty { platform::terminal_size() } else { None };
     loop {
         let message = match size.take() {
             Some((width, height)) => {
@@ -157,8 +147,8 @@ async fn say(mut sink: SplitSink<Socket, Message>, stdin: bool, tty: bool) -> an
                 [&[RESIZE], size.as_bytes()].concat()
             }
             None => tokio::select! {
-                Some(()) = resized.recv(), if tty => {
-                    size = terminal::size();
+                Some(()) = resized.next(), if tty => {
+                    size = platform::terminal_size();
                     continue;
                 }
                 piece = next(&mut typed) => match piece {

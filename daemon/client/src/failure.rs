@@ -3,7 +3,6 @@
 use super::connection::RequestError;
 use std::io::ErrorKind;
 use std::process::ExitCode;
-use tokio::signal::unix::SignalKind;
 
 /// The command failed, and everything about it has been printed already.
 #[derive(Debug, thiserror::Error)]
@@ -22,8 +21,16 @@ pub struct Terminated(pub u8);
 
 /// We were told to end by a signal. The exit code is the one that shells give to what a signal ended.
 #[derive(Debug, thiserror::Error)]
-#[error("ended by signal {}", .0.as_raw_value())]
-pub struct Killed(pub SignalKind);
+#[error("ended by signal {}", *.0 as u8)]
+pub(crate) struct Killed(pub Signal);
+
+/// With the numbers that POSIX gives them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Signal {
+    Hangup = 1,
+    Interrupt = 2,
+    Terminate = 15,
+}
 
 const FAILED: u8 = 1;
 /// The exit code of a usage error.
@@ -44,7 +51,7 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
         return ExitCode::from(terminated.0);
     }
     if let Some(Killed(signal)) = error.downcast_ref::<Killed>() {
-        return ExitCode::from(u8::try_from(signal.as_raw_value()).map_or(FAILED, |signal| signal | 128));
+        return ExitCode::from(*signal as u8 | 128);
     }
     print(error);
     ExitCode::from(if error.is::<Usage>() { MISUSED } else { FAILED })

@@ -14,7 +14,6 @@ use futures::TryStreamExt;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
-use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::Duration;
@@ -140,13 +139,11 @@ type Reader = Pin<Box<dyn AsyncRead + Send>>;
 /// The bytes of the file, and how many there are, where that is known.
 async fn open(file: &PathBuf) -> anyhow::Result<(Reader, Option<u64>)> {
     if file.as_os_str() == "-" {
-        let input = std::io::stdin();
         ensure!(
-            !input.is_terminal(),
+            !std::io::stdin().is_terminal(),
             "standard input is the terminal: docker save NAME | gaggle image load -"
         );
-        let input = std::fs::File::from(input.as_fd().try_clone_to_owned()?);
-        return Ok((Box::pin(tokio::fs::File::from_std(input)), None));
+        return Ok((Box::pin(tokio::io::stdin()), None));
     }
     let named = || format!("the image file {}", file.display());
     let opened = tokio::fs::File::open(file).await.with_context(named)?;

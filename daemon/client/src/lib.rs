@@ -25,15 +25,15 @@ mod manifests;
 mod map;
 mod output;
 mod pause;
+mod platform;
 mod port_forward;
+pub mod program;
 mod recover;
 mod run;
 mod scale;
 mod status;
-mod sudo;
 mod table;
 mod target;
-mod terminal;
 mod top;
 mod usage;
 mod version;
@@ -42,7 +42,6 @@ mod wait;
 mod workflow;
 
 pub use follow::lines;
-pub use kubectl::advice as kubectl_advice;
 
 use clap::{Args, Subcommand};
 use failure::Usage;
@@ -111,11 +110,6 @@ pub enum Command {
     Wait(wait::WaitArgs),
     Workflow(Box<workflow::WorkflowArgs>),
     Version(version::VersionArgs),
-}
-
-/// Parses the command line if the program was started as `argo`.
-pub fn parse_as_argo() -> Option<(Place, Command)> {
-    workflow::parse_as_argo().map(|(place, args)| (place, Command::Workflow(args.into())))
 }
 
 pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {

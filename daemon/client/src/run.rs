@@ -2,7 +2,7 @@
 
 use super::Place;
 use super::connection::{Connection, JSON};
-use super::failure::{Killed, Terminated, Usage};
+use super::failure::{Killed, Signal, Terminated, Usage};
 use super::follow::follow_one;
 use super::output::{OutputFormat, write_object};
 use super::target::{NamespaceArgs, Query, check_name};
@@ -13,7 +13,6 @@ use axum::http::Method;
 use serde_json::{Value, json};
 use std::io::{IsTerminal, Write};
 use std::ops::ControlFlow;
-use tokio::signal::unix::SignalKind;
 
 /// Run one pod from an image
 ///
@@ -164,8 +163,8 @@ pub async fn run(place: &Place, args: RunArgs) -> Result<()> {
     }
     let ended = tokio::select! {
         ended = attend(&connection, &pods, &args) => ended,
-        _ = tokio::signal::ctrl_c() => Err(Killed(SignalKind::interrupt()).into()),
-        signal = exec::told_to_end() => Err(Killed(signal?).into()),
+        _ = tokio::signal::ctrl_c() => Err(Killed(Signal::Interrupt).into()),
+        signal = super::platform::termination() => Err(Killed(signal?).into()),
     };
     if args.rm {
         match connection.write(Method::DELETE, &format!("{pods}/{}", args.name), JSON, &json!({})).await {
@@ -188,7 +187,7 @@ async fn attend(connection: &Connection, pods: &str, args: &RunArgs) -> Result<(
     match socket {
         Some(Ok(socket)) if args.has_tty() => {
             eprintln!("If you don't see a command prompt, press Enter.");
-            let _raw = super::terminal::Raw::enter()?;
+            let _raw = super::platform::RawMode::enter()?;
             exec::talk(socket, true, true).await?;
         }
         // The log also has what was printed before the attachment.

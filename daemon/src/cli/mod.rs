@@ -16,13 +16,12 @@ mod up;
 
 use crate::options::OptionError;
 use anyhow::Context;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
+use gaggle_client::program::{self, log_to, run_client};
 use gaggle_client::{Place, failure};
 use log::Lines;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::MakeWriter;
 
 pub use gaggle_base::LOG_VARIABLE;
 pub use gaggle_client::say;
@@ -65,6 +64,12 @@ enum Command {
     Client(gaggle_client::Command),
 }
 
+impl From<gaggle_client::Command> for Command {
+    fn from(command: gaggle_client::Command) -> Self {
+        Self::Client(command)
+    }
+}
+
 /// The commands that call this node's daemon and also examine or change the machine.
 #[derive(Debug, Subcommand)]
 enum NodeCommand {
@@ -76,23 +81,10 @@ enum NodeCommand {
 
 /// The whole process, from arguments to exit code.
 pub fn main() -> ExitCode {
-    let Cli { place, command } = match gaggle_client::parse_as_argo() {
-        Some((place, command)) => Cli { place, command: Command::Client(command) },
-        None => match parse() {
-            Ok(cli) => cli,
-            Err(error) => {
-                return report(&gaggle_client::kubectl_advice(&error).unwrap_or_else(|| error.exit()));
-            }
-        },
-    };
-    match run(place, command) {
+    match program::parse(help::by_task(Cli::command())).and_then(|(place, command)| run(place, command)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => report(&error),
     }
-}
-
-fn parse() -> Result<Cli, clap::Error> {
-    Cli::from_arg_matches(&help::by_task(Cli::command()).try_get_matches()?)
 }
 
 /// Prints an error and chooses the exit code.
@@ -103,8 +95,7 @@ fn report(error: &anyhow::Error) -> ExitCode {
 }
 
 fn run(place: Place, command: Command) -> anyhow::Result<()> {
-    // Fails only when a provider is there already, which serves as well.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    program::install_crypto();
     rehearse_upgrade()?;
     match command {
         Command::Up(args) => {
@@ -151,27 +142,8 @@ fn rehearse_upgrade() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a command that calls a daemon.
-fn run_client(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
-    log_to(std::io::stderr, "warn");
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
-}
-
 /// Makes a writer for each line.
 fn said_by(lines: &Lines) -> impl Fn() -> Lines + Send + Sync + 'static {
     let lines = lines.clone();
     move || lines.clone()
-}
-
-fn log_to(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, default_filter: &str) {
-    let filter = EnvFilter::try_from_env(LOG_VARIABLE).unwrap_or_else(|_| EnvFilter::new(default_filter));
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(writer)
-        // No colours in a file or a journal.
-        .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
-        .with_target(false)
-        // Nobody may be reading any more: a guard whose daemon died with its terminal still has to do its work.
-        .log_internal_errors(false)
-        .init();
 }

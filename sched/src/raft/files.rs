@@ -43,6 +43,23 @@ pub(super) fn private() -> OpenOptions {
     options
 }
 
+/// Only a node keeps a Raft log. On Windows, this crate is part of the client.
+#[cfg_attr(not(unix), expect(unused_variables))]
+pub(super) fn read_at(file: &File, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    cfg_select! {
+        unix => { std::os::unix::fs::FileExt::read_exact_at(file, out, offset) }
+        _ => { Err(io::ErrorKind::Unsupported.into()) }
+    }
+}
+
+#[cfg_attr(not(unix), expect(unused_variables))]
+pub(super) fn write_at(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    cfg_select! {
+        unix => { std::os::unix::fs::FileExt::write_all_at(file, bytes, offset) }
+        _ => { Err(io::ErrorKind::Unsupported.into()) }
+    }
+}
+
 /// Removes a file for good; one that is not there is fine.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {

@@ -6,7 +6,6 @@ use super::files;
 use std::fmt;
 use std::fs::{File, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// What a group asks of its disk. What it says has happened must outlive a power cut, but for [`Pages::write`].
@@ -142,11 +141,11 @@ impl Pages for OnDisk {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(out, offset)
+        files::read_at(&self.0, offset, out)
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        files::write_at(&self.0, offset, bytes)
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -4,17 +4,17 @@ use super::manifest::Manifest;
 use super::repository::Repository;
 use super::save::hashes;
 use crate::failure::Tally;
-use crate::say;
 use crate::volume::{PARALLEL, Progress, Source, below, download_each_into, path_of};
+use crate::{platform, say};
 use anyhow::{Context, ensure};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::Entry;
+use gaggle_base::platform::{to_bytes, to_path};
 use serde_json::json;
 use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::fmt;
 use std::io::Write;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
 /// The bytes of these parts of a file.
@@ -63,9 +63,10 @@ pub async fn run(
     dir: &Path,
     only: Option<&OsStr>,
 ) -> anyhow::Result<()> {
-    let mut words = only.unwrap_or_default().as_bytes().splitn(2, |byte| *byte == b':');
+    let given = to_bytes(only.unwrap_or_default());
+    let mut words = given.splitn(2, |byte| *byte == b':');
     let chosen = String::from_utf8_lossy(words.next().unwrap_or_default());
-    let path = Path::new(OsStr::from_bytes(words.next().unwrap_or_default()));
+    let path = to_path(words.next().unwrap_or_default());
     let path: PathBuf = path.components().filter(|part| matches!(part, Component::Normal(_))).collect();
     let is_wanted = |escaped: &str| path_of(escaped).starts_with(&path);
     let progress = Progress::new(0);
@@ -102,15 +103,14 @@ pub async fn run(
 
 /// Only its owner can read the file, which holds Secrets.
 fn write_objects(manifest: &Manifest, dir: &Path) -> anyhow::Result<()> {
-    crate::sudo::create_dir_all(dir)?;
+    platform::create_dir_all(dir)?;
     let items: Vec<_> = manifest.objects.iter().map(|saved| &saved.object).collect();
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     file.write_all(&serde_json::to_vec_pretty(
         &json!({"apiVersion": "v1", "kind": "List", "items": items}),
     )?)?;
     file.persist(dir.join("objects.json"))?;
-    Ok(crate::sudo::invoker()
-        .map_or(Ok(()), |user| crate::sudo::give(&user, dir, "objects.json".as_ref()))?)
+    Ok(platform::give_to_invoker(dir, ["objects.json".as_ref()])?)
 }
 
 pub async fn verify(repository: &Repository, manifest: &Manifest) -> anyhow::Result<()> {

@@ -6,13 +6,13 @@
 //! | `backups/TIME.json` | A [`Manifest`](super::manifest::Manifest). It is written last |
 
 use crate::failure::Usage;
-use crate::sudo;
+use crate::platform;
 use anyhow::{Context, bail, ensure};
 use futures::TryStreamExt;
 use gaggle_base::bucket::Bucket;
 use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -63,7 +63,7 @@ impl Repository {
         ensure!(parent.is_dir(), "there is no directory {}; mount its disk, or create it", parent.display());
         let dirs = DIGITS.chars().map(|digit| format!("pieces/{digit}")).chain(["backups".into()]);
         for dir in dirs.map(|dir| top.join(dir)) {
-            sudo::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+            platform::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         }
         Ok(())
     }
@@ -168,8 +168,8 @@ impl Repository {
     fn sync(&self, dirs: impl IntoIterator<Item = String>) -> anyhow::Result<()> {
         let Self::Directory(top) = self else { return Ok(()) };
         for dir in dirs {
-            match File::open(top.join(dir)).and_then(|dir| dir.sync_all()) {
-                // Some network file systems cannot sync a directory.
+            match platform::sync_directory(&top.join(dir)) {
+                // Windows and some network file systems cannot sync a directory.
                 Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {}
                 synced => synced.with_context(|| format!("cannot sync {self}"))?,
             }
@@ -185,5 +185,5 @@ fn write_file(top: &Path, key: &Path, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
     file.as_file().sync_data()?;
     file.persist(path)?;
-    sudo::invoker().map_or(Ok(()), |user| sudo::give(&user, top, key))
+    platform::give_to_invoker(top, [key])
 }

@@ -8,13 +8,14 @@ use super::failure::{Terminated, Usage};
 use super::logs::{choose_pod, default_container};
 use super::target::{NamespaceArgs, check_name};
 use anyhow::{Context, Result, anyhow, bail};
+use futures::executor::block_on;
+use gaggle_base::platform::{to_bytes, to_path};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::AttachParams;
-use std::io::ErrorKind;
-use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use std::io::{self, ErrorKind};
+use std::path::{Component, Path, PathBuf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 /// Copy a file or directory to or from a pod
 ///
@@ -42,10 +43,16 @@ Examples:
 const BUFFER_BYTES: usize = 256 << 10;
 const MAX_ERROR_BYTES: u64 = 4 << 10;
 
-/// The pod, with its namespace if given, and the path. `./a:b` is a local file.
+/// The pod, with its namespace if given, and the path. `./a:b` is a local file, and on Windows so is `C:\a`.
 fn in_pod(text: &str) -> Option<(&str, &str)> {
-    text.split_once(':')
-        .filter(|(pod, _)| !pod.is_empty() && !pod.starts_with(['.', '/']) && pod.matches('/').count() < 2)
+    if matches!(Path::new(text).components().next(), Some(Component::Prefix(_))) {
+        return None;
+    }
+    text.split_once(':').filter(|(pod, _)| {
+        !pod.is_empty()
+            && !pod.starts_with(|c| c == '.' || std::path::is_separator(c))
+            && pod.matches('/').count() < 2
+    })
 }
 
 pub async fn run(place: &Place, args: CpArgs) -> Result<()> {
@@ -80,22 +87,27 @@ pub async fn run(place: &Place, args: CpArgs) -> Result<()> {
 /// A path's directory and name. `/`, `..` and `dir/.` stand for their contents, and have the name `.`.
 fn split(path: &Path) -> (&Path, &Path) {
     match (path.parent(), path.file_name()) {
-        (Some(parent), Some(name)) if !path.as_os_str().as_encoded_bytes().ends_with(b"/.") => {
-            (parent, name.as_ref())
-        }
+        (Some(parent), Some(name)) if !to_bytes(path).ends_with(b"/.") => (parent, name.as_ref()),
         _ => (path, Path::new(".")),
     }
 }
 
 fn names_directory(path: &Path) -> bool {
-    path.as_os_str().as_encoded_bytes().ends_with(b"/")
+    to_bytes(path).ends_with(b"/")
+}
+
+/// A path as the container spells it.
+fn spelled(path: &Path) -> String {
+    String::from_utf8_lossy(&to_bytes(path)).into_owned()
 }
 
 async fn download(container: &Container<'_>, source: &Path, destination: &Path) -> Result<()> {
     let (directory, name) = split(source);
+    let name = &to_path(&to_bytes(name));
     let is_into = destination.is_dir() || names_directory(destination);
     let target = if is_into { destination.join(name) } else { destination.into() };
-    let (directory, member) = (directory.to_string_lossy(), format!("./{}", name.display()));
+    let directory = spelled(directory);
+    let member = format!("./{}", spelled(name));
     // Links are followed only if the source is one, as a ConfigMap's files are.
     for flags in ["-cf", "-chf"] {
         let (name, target) = (name.to_owned(), target.clone());
@@ -112,8 +124,7 @@ async fn download(container: &Container<'_>, source: &Path, destination: &Path) 
 async fn upload(container: &Container<'_>, source: &Path, destination: &Path) -> Result<()> {
     let real = source.canonicalize()?;
     let is_into = names_directory(destination)
-        || match container.pipe(&["test", "-d", &destination.to_string_lossy()], Flow::Out, |_| Ok(())).await
-        {
+        || match container.pipe(&["test", "-d", &spelled(destination)], Flow::Out, |_| Ok(())).await {
             Err(error) if error.is::<Terminated>() => false,
             tested => tested.map(|()| true)?,
         };
@@ -131,7 +142,7 @@ async fn upload(container: &Container<'_>, source: &Path, destination: &Path) ->
         Ok(std::io::Write::flush(&mut builder.into_inner()?)?)
     };
     // -o: the files belong to the container's user.
-    container.pipe(&["tar", "-xof", "-", "-C", &directory.to_string_lossy()], Flow::In, pack).await
+    container.pipe(&["tar", "-xof", "-", "-C", &spelled(directory)], Flow::In, pack).await
 }
 
 struct Container<'a> {
@@ -152,7 +163,7 @@ impl Container<'_> {
         &self,
         command: &[&str],
         flow: Flow,
-        local: impl FnOnce(UnixStream) -> Result<T> + Send + 'static,
+        local: impl FnOnce(Blocking) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let params = AttachParams { container: self.name.clone(), ..AttachParams::default() };
         let params = params.stdin(flow == Flow::In).stdout(flow == Flow::Out);
@@ -160,11 +171,9 @@ impl Container<'_> {
         let mut process = self.api.exec(self.pod, command.iter().copied(), &params).await.map_err(explain)?;
         let (stdin, stdout) = (process.stdin(), process.stdout());
         let (mut stderr, ending) = process.stderr().zip(process.take_status()).context("no stream")?;
-        let (near, far) = UnixStream::pair()?;
-        near.set_nonblocking(true)?;
-        let mut near = tokio::net::UnixStream::from_std(near)?;
-        let (mut near_reader, mut near_writer) = near.split();
-        let local = tokio::task::spawn_blocking(move || local(far));
+        let (near, far) = tokio::io::duplex(BUFFER_BYTES);
+        let (mut near_reader, mut near_writer) = tokio::io::split(near);
+        let local = tokio::task::spawn_blocking(move || local(Blocking(far)));
 
         let (mut said, mut status) = (Vec::new(), None);
         let complaints = async {
@@ -192,7 +201,7 @@ impl Container<'_> {
             _ = async { tokio::try_join!(complaints, output, ending) } => {}
             () = input => {}
         }
-        drop(near);
+        drop((near_reader, near_writer));
         let local = local.await?;
         let said = String::from_utf8_lossy(&said).trim().replace(char::is_control, " ");
         match status.map(|status| super::exec::conclude(&serde_json::json!(status))) {
@@ -211,6 +220,25 @@ impl Container<'_> {
                 },
             },
         }
+    }
+}
+
+/// The end of a pipe that blocking code has.
+struct Blocking(DuplexStream);
+
+impl io::Read for Blocking {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        block_on(self.0.read(buffer))
+    }
+}
+
+impl io::Write for Blocking {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        block_on(self.0.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        block_on(self.0.flush())
     }
 }
 

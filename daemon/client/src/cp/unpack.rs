@@ -1,8 +1,10 @@
 //! Unpacking of a container's tar stream, which is not trusted. Nothing is written outside the destination.
 
+use crate::platform;
 use crate::volume::printable;
 use anyhow::{Context, Result, bail, ensure};
-use cap_std::fs::{Dir, OpenOptions, OpenOptionsExt};
+use cap_std::fs::Dir;
+use gaggle_base::platform::{DistinctNames, to_path};
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 use tar::EntryType;
@@ -26,7 +28,7 @@ pub fn unpack(archive: impl Read, name: &Path, target: &Path) -> Result<Found> {
 fn unpack_entries(archive: &mut tar::Archive<impl Read>, name: &Path, target: &Path) -> Result<Found> {
     let mut entries = archive.entries()?;
     let Some(mut top) = entries.next().transpose()? else { return Ok(Found::Nothing) };
-    ensure!(inside(&top.path()?, name)?.as_os_str().is_empty(), "the container sent something else");
+    ensure!(inside(&top.path_bytes(), name)?.as_os_str().is_empty(), "the container sent something else");
     match top.header().entry_type() {
         EntryType::Directory => {}
         EntryType::Symlink => return Ok(Found::Nothing),
@@ -41,15 +43,17 @@ fn unpack_entries(archive: &mut tar::Archive<impl Read>, name: &Path, target: &P
         _ => bail!("it is not a file or directory"),
     }
     let dir = open(target)?;
+    let mut names = DistinctNames::default();
     for entry in entries {
         let mut entry = entry?;
-        let path = inside(&entry.path()?, name)?;
+        let path = inside(&entry.path_bytes(), name)?;
+        names.add(&path)?;
         let (mode, size) = (entry.header().mode()?, entry.size());
         let written = match entry.header().entry_type() {
             EntryType::Directory => dir.create_dir_all(&path).map_err(Into::into),
             EntryType::Regular => write(&dir, &path, &mut entry, mode, size),
             EntryType::Link => {
-                let mut original = dir.open(inside(&entry.link_name()?.unwrap_or_default(), name)?)?;
+                let mut original = dir.open(inside(&entry.link_name_bytes().unwrap_or_default(), name)?)?;
                 let size = original.metadata()?.len();
                 write(&dir, &path, &mut original, mode, size)
             }
@@ -71,7 +75,8 @@ fn open(directory: &Path) -> Result<Dir> {
 }
 
 /// A member's path below `top`.
-fn inside(member: &Path, top: &Path) -> Result<PathBuf> {
+fn inside(member: &[u8], top: &Path) -> Result<PathBuf> {
+    let member = &to_path(member);
     let tidy = |path: &Path| path.components().filter(|part| *part != Component::CurDir).collect::<PathBuf>();
     let below = tidy(member).strip_prefix(tidy(top)).ok().map(Path::to_owned);
     let below = below.filter(|below| below.components().all(|part| matches!(part, Component::Normal(_))));
@@ -83,8 +88,7 @@ fn inside(member: &Path, top: &Path) -> Result<PathBuf> {
 /// Replaces the file whole or not at all, and never writes through a link.
 fn write(dir: &Dir, path: &Path, content: &mut impl Read, mode: u32, size: u64) -> Result<()> {
     let partial = path.with_file_name(format!(".gaggle-{:016x}.part", rand::random::<u64>()));
-    let mut file =
-        dir.open_with(&partial, OpenOptions::new().write(true).create_new(true).mode(mode & 0o777 | 0o600))?;
+    let mut file = platform::create_file(dir, &partial, mode)?;
     let written = io::copy(content, &mut file).map_err(anyhow::Error::from).and_then(|copied| {
         ensure!(copied == size, "the stream ended early");
         Ok(dir.rename(&partial, dir, path)?)

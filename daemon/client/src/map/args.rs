@@ -5,8 +5,7 @@ use super::params::Param;
 use crate::duration;
 use crate::target::NamespaceArgs;
 use gaggle_sched::scheduler::quantity;
-use std::os::unix::ffi::OsStringExt;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Docker's minimum.
@@ -153,7 +152,7 @@ impl Variable {
             Some((_, value)) => value.into(),
             None => std::env::var_os(name)
                 .ok_or(format!("{name} is not set here (sudo drops most variables); write {name}=VALUE"))?
-                .into_vec(),
+                .into_encoded_bytes(),
         };
         Ok(Self { name: name.into(), value })
     }
@@ -204,14 +203,11 @@ impl Secret {
 
 /// The path without doubled and trailing slashes.
 fn absolute(text: &str) -> Result<String, String> {
-    let path = Path::new(text);
-    if !path.is_absolute()
-        || path.components().any(|step| step == Component::ParentDir)
-        || text.contains("{{")
-    {
+    let names: Vec<_> = text.split('/').filter(|name| !matches!(*name, "" | ".")).collect();
+    if !text.starts_with('/') || names.contains(&"..") || text.contains("{{") {
         return Err(format!("\"{text}\" must be an absolute path without .. and {{{{"));
     }
-    Ok(path.components().collect::<PathBuf>().to_string_lossy().into())
+    Ok(format!("/{}", names.join("/")))
 }
 
 fn in_container(text: &str) -> Result<String, String> {

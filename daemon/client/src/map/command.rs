@@ -4,8 +4,8 @@ use super::args::is_identifier;
 use super::grid::Item;
 use super::inputs::Source;
 use super::pod::Step;
+use gaggle_base::platform::{to_bytes, to_path};
 use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 const INPUT: &str = "{input}";
@@ -97,8 +97,10 @@ impl Command {
     pub fn check(&self, item: &Item) -> Result<(), String> {
         let input = item.input.as_ref().and_then(|input| match &input.source {
             Source::File(_) => None,
-            Source::Address(address) => Some((INPUT, address.as_str().into())),
-            Source::Volume(file) => Some((INPUT, file.path.to_string_lossy())),
+            Source::Address(address) => Some((INPUT, address.clone())),
+            Source::Volume(file) => {
+                Some((INPUT, String::from_utf8_lossy(&to_bytes(&file.path)).into_owned()))
+            }
         });
         let values = self
             .parameters
@@ -123,9 +125,9 @@ impl Command {
             _ => !is_script || byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+'),
         };
         let plain = |name: &OsStr| {
-            let bytes = name.as_bytes().iter().copied().enumerate();
-            OsStr::from_bytes(&bytes.map(|at| if is_kept(at) { at.1 } else { b'_' }).collect::<Vec<_>>())
-                .to_owned()
+            let name = to_bytes(name);
+            let bytes = name.iter().copied().enumerate();
+            to_path(&bytes.map(|at| if is_kept(at) { at.1 } else { b'_' }).collect::<Vec<_>>())
         };
         path.iter().map(plain).collect()
     }

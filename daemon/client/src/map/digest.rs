@@ -1,13 +1,11 @@
 //! Hashes of text, of local files and of files in volumes.
 
-use crate::sudo;
+use crate::platform;
 use crate::volume::printable;
 use anyhow::{Context, Result, ensure};
 use gaggle_base::listing::Entry;
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{env, io};
@@ -49,18 +47,15 @@ struct Note {
 impl Note {
     /// `None` if the file is small, or so fresh that another write could leave its times as they are.
     fn of(path: &Path, file: &Metadata) -> Option<Self> {
-        let changed = UNIX_EPOCH + Duration::from_secs(file.ctime().max(file.mtime()).try_into().ok()?);
+        let (second, state) = platform::last_change(file)?;
+        let changed = UNIX_EPOCH + Duration::from_secs(second.try_into().ok()?);
         if file.len() < MIN_NOTED_BYTES || changed.elapsed().ok()? < SETTLED_AFTER {
             return None;
         }
         let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
         let cache = cache.or_else(|| Some(env::home_dir()?.join(".cache")))?;
-        let name = digest([fs::canonicalize(path).ok()?.as_os_str().as_bytes()]);
-        let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
-        Some(Self {
-            link: cache.join("gaggle/hashes").join(name),
-            state: format!("{} {} {times:?} ", file.ino(), file.len()),
-        })
+        let name = digest([fs::canonicalize(path).ok()?.as_os_str().as_encoded_bytes()]);
+        Some(Self { link: cache.join("gaggle/hashes").join(name), state })
     }
 
     fn recall(&self) -> Option<String> {
@@ -68,10 +63,10 @@ impl Note {
     }
 
     fn remember(&self, content: &str) -> io::Result<()> {
-        self.link.parent().map(sudo::create_dir_all).transpose()?;
+        self.link.parent().map(platform::create_dir_all).transpose()?;
         // If an earlier note stays, making the link fails.
         _ = fs::remove_file(&self.link);
-        std::os::unix::fs::symlink(format!("{}{content}", self.state), &self.link)
+        platform::symlink(format!("{}{content}", self.state), &self.link)
     }
 }
 

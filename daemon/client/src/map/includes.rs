@@ -3,13 +3,13 @@
 use super::MapArgs;
 use super::args::repeated;
 use super::digest::{Hashed, digest};
-use super::inputs::{FileId, file_id};
+use super::inputs::file_id;
+use crate::platform::{self, FileId};
 use crate::volume::{Local, below, printable, walk};
 use anyhow::{Context, Result, bail, ensure};
+use gaggle_base::platform::to_bytes;
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 /// A link into one of these, such as a virtual environment's `python`, means the container's own file.
@@ -68,13 +68,17 @@ pub fn hash(files: Vec<Local>, hashed: &mut Hashed) -> Result<Includes> {
     let mut parts = Vec::new();
     for Local { relative, source, metadata } in &files {
         let content = if metadata.is_symlink() {
-            digest([b"link", fs::read_link(source)?.as_os_str().as_bytes()])
+            digest([b"link", &*to_bytes(&fs::read_link(source)?)])
         } else if metadata.is_file() {
-            format!("{} {}", hashed.content(source)?, metadata.mode() & 0o100)
+            format!(
+                "{} {}",
+                hashed.content(source)?,
+                if platform::is_executable(metadata) { 0o100 } else { 0 }
+            )
         } else {
             continue;
         };
-        parts.extend([relative.as_os_str().as_bytes().to_vec(), content.into()]);
+        parts.extend([to_bytes(relative).into_owned(), content.into()]);
     }
     Ok(Includes { hash: digest(parts), files })
 }
@@ -95,7 +99,7 @@ impl Walker<'_> {
         let unreadable = || format!("cannot read {}", printable(source));
         let metadata = fs::metadata(source).with_context(unreadable)?;
         if metadata.is_dir() {
-            let id = (metadata.dev(), metadata.ino());
+            let id = platform::file_id(source).with_context(unreadable)?;
             ensure!(
                 !self.ancestors.contains(&id),
                 "{} leads back to a directory that contains it; remove the link",

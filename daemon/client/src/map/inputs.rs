@@ -2,16 +2,17 @@
 
 use super::digest::of_entry;
 use crate::manifests::{read_file, source_name};
+use crate::platform::{self, FileId};
 use crate::volume::{Remote, below, path_of, printable};
 use crate::workflow::client::Client;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gaggle_base::listing::Kind;
+use gaggle_base::platform::to_path;
 use gaggle_model::format::document;
 use gaggle_sched::storage::is_valid_handle;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::mem::discriminant;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -47,11 +48,8 @@ pub enum Named {
     InVolume { volume: String, pattern: PathBuf },
 }
 
-/// A file's device and inode.
-pub type FileId = (u64, u64);
-
 pub fn file_id(path: &Path) -> Option<FileId> {
-    std::fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()))
+    platform::file_id(path).ok()
 }
 
 impl Input {
@@ -95,6 +93,10 @@ pub async fn resolve(named: Vec<Named>, client: &Result<Client>) -> Result<Vec<(
         }
     }
     shorten(inputs.iter_mut().map(|(_, input)| input).collect());
+    ensure!(
+        inputs.iter().all(|(_, input)| input.relative.is_relative()),
+        "the input files are on several drives; copy them to one"
+    );
     Ok(inputs)
 }
 
@@ -216,7 +218,8 @@ fn path_of_address(address: &str) -> Option<PathBuf> {
     let rest = rest.split(['?', '#']).next()?;
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     let names = authority.rsplit('@').take(1).chain(path.split('/'));
-    let path: PathBuf = names.filter(|name| !matches!(*name, "" | "." | "..")).collect();
+    let path: PathBuf =
+        names.filter(|name| !matches!(*name, "" | "." | "..")).map(|name| to_path(name.as_bytes())).collect();
     (is_scheme && is_whole && path.file_name().is_some()).then_some(path)
 }
 

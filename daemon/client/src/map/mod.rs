@@ -48,7 +48,8 @@ pub use args::MapArgs;
 pub(crate) use args::{parse_cpu, parse_memory};
 
 use super::Place;
-use super::failure::{Killed, Usage};
+use super::failure::{Killed, Signal, Usage};
+use super::platform::{self, CtrlC};
 use super::target::check_name;
 use super::workflow::client::Client;
 use anyhow::{Result, ensure};
@@ -65,7 +66,6 @@ use secrets::Secrets;
 use session::{Session, SessionState};
 use std::io::Write;
 use store::Store;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
     check_name(&args.volume)?;
@@ -82,7 +82,7 @@ pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
     target.create()?;
     let included = includes::list(args)?;
     let preflight = &Preflight::new(client, args);
-    let mut interrupts = Interrupts { signal: signal(SignalKind::interrupt())?, preflight };
+    let mut interrupts = Interrupts { signal: platform::ctrl_c()?, preflight };
     let prepared = interrupts.allow(async {
         let environment = Environment::new(args, image::resolve(client, args, preflight).await?);
         // A thread of its own, which the process does not wait for after Ctrl-C.
@@ -116,7 +116,7 @@ pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
 }
 
 struct Interrupts<'a> {
-    signal: Signal,
+    signal: CtrlC,
     preflight: &'a Preflight<'a>,
 }
 
@@ -131,7 +131,7 @@ impl Interrupts<'_> {
             cleaned = self.preflight.clean_up() => cleaned?,
             _ = self.signal.recv() => {}
         }
-        Err(Killed(SignalKind::interrupt()).into())
+        Err(Killed(Signal::Interrupt).into())
     }
 }
 

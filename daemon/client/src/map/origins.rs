@@ -9,10 +9,10 @@ use super::results::{Target, files};
 use crate::volume::{Remote, printable};
 use anyhow::Result;
 use gaggle_base::listing::{Kind, escape};
+use gaggle_base::platform::to_bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, File};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -32,8 +32,8 @@ type Record = BTreeMap<String, Origin>;
 
 /// Warns, and records the plan's inputs if `can_write`.
 pub async fn check(plan: &Plan, cache: &Cache<'_>, target: &Target, can_write: bool) -> Result<()> {
-    let place = [nix::unistd::gethostname()?, target.root.canonicalize()?.into()];
-    let file = cache.store.origins(&digest(place.iter().map(|part| part.as_bytes())));
+    let place = [crate::platform::hostname()?, target.root.canonicalize()?.into()];
+    let file = cache.store.origins(&digest(place.iter().map(|part| part.as_encoded_bytes())));
     // Without the record there are only more warnings, so a node that is off must not hold the run up.
     let before = timeout(READ_WITHIN, read(&file)).await.ok().and_then(Result::ok).unwrap_or_default();
     let mut after = before.clone();
@@ -43,7 +43,7 @@ pub async fn check(plan: &Plan, cache: &Cache<'_>, target: &Target, can_write: b
         let input = task.item.input.as_ref().map(|input| printable(&input.origin)).unwrap_or_default();
         let path = target.root.join(&task.item.result);
         let own = Origin { input, key: task.key.clone() };
-        let was = match after.insert(escape(task.item.result.as_os_str().as_bytes()), own.clone()) {
+        let was = match after.insert(escape(&to_bytes(&task.item.result)), own.clone()) {
             Some(other) if other.input == own.input || other.key == own.key => continue,
             _ if !listings.has_result(&path) => continue,
             Some(other) => format!("is the result of {}", other.input),
@@ -90,10 +90,10 @@ impl Listings {
                 .into_iter()
                 .flatten()
                 .flatten()
-                .map(|entry| entry.file_name().into_vec())
+                .map(|entry| entry.file_name().into_encoded_bytes())
                 .collect()
         });
-        let name = path.file_name().unwrap_or_default().as_bytes();
+        let name = path.file_name().unwrap_or_default().as_encoded_bytes();
         let mut suffixes = names.range(name.to_vec()..).map_while(|other| other.strip_prefix(name));
         suffixes.any(|suffix| !suffix.first().is_some_and(u8::is_ascii_alphanumeric))
     }

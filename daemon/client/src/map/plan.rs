@@ -10,9 +10,9 @@ use super::inputs::Source;
 use super::store::Stored;
 use crate::volume::Local;
 use anyhow::Result;
+use gaggle_base::platform::to_bytes;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -100,11 +100,9 @@ impl Plan {
             let content = match source {
                 Some(Source::File(path)) => hashed.content(path)?,
                 Some(Source::Address(address)) => digest(["address", address]),
-                Some(Source::Volume(file)) => digest([
-                    file.volume.as_bytes(),
-                    file.path.as_os_str().as_bytes(),
-                    file.content.as_bytes(),
-                ]),
+                Some(Source::Volume(file)) => {
+                    digest([file.volume.as_bytes(), &to_bytes(&file.path), file.content.as_bytes()])
+                }
                 None => String::new(),
             };
             let name = command.path_inside(&item.result);
@@ -113,9 +111,9 @@ impl Plan {
             };
             let values =
                 digest(item.values.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
-            let key = hash(&[item.result.as_os_str().as_bytes(), values.as_bytes(), options.as_bytes()]);
+            let key = hash(&[&to_bytes(&item.result), values.as_bytes(), options.as_bytes()]);
             let old_key = (options.is_empty() && item.values.is_empty())
-                .then(|| hash(&[name.file_name().unwrap_or_default().as_bytes()]));
+                .then(|| hash(&[&to_bytes(name.file_name().unwrap_or_default())]));
             tasks.push(Task { item, key, old_key, content, name });
         }
         let mut uses = HashMap::<Option<String>, usize>::new();

@@ -7,12 +7,12 @@ use super::inputs::Source;
 use super::plan::{Plan, Task};
 use super::store::{BATCHES, DONE, INCLUDES, INPUTS, OUTPUT, TASKS};
 use crate::duration::whole_seconds;
+use gaggle_base::platform::to_bytes;
 use gaggle_sched::images::{PINS, Pins};
 use gaggle_sched::required_paths::REQUIRE;
 use gaggle_sched::scheduler::READS;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 /// Where a task has its own directory of the volume.
@@ -146,7 +146,7 @@ pub fn trial(args: &MapArgs, name: &str) -> Value {
 
 /// A task's `{input}`, escaped.
 pub fn input(plan: &Plan, task: &Task) -> Option<String> {
-    let escaped = |path: &Path| escape(path.as_os_str().as_bytes());
+    let escaped = |path: &Path| escape(&to_bytes(path));
     let input = task.item.input.as_ref()?;
     Some(match &input.source {
         Source::File(_) => {

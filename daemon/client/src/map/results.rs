@@ -1,20 +1,21 @@
 //! The local directory of results.
 
 use super::grid::Item;
-use super::inputs::{FileId, Source, file_id};
+use super::inputs::{Source, file_id};
 use super::plan::Task;
 use super::store::{Store, Stored};
 use super::workflow::REDUCED;
 use crate::failure::Usage;
+use crate::platform::{self, FileId};
 use crate::volume::{self, Progress, Remote, below, download_into, path_of, printable, walk};
 use anyhow::{Context, Result, bail};
 use gaggle_base::listing::{Entry, Kind};
+use gaggle_base::platform::{DistinctNames, to_bytes, to_path};
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fmt;
 use std::io::Write;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -25,6 +26,7 @@ pub struct Target {
     delivered: RefCell<HashMap<String, String>>,
     /// The name of the result that each file belongs to.
     owners: RefCell<HashMap<PathBuf, PathBuf>>,
+    names: RefCell<DistinctNames>,
 }
 
 /// A stored result and its task, which is `None` for the reduce step.
@@ -64,13 +66,14 @@ impl Target {
             inputs: files.collect(),
             delivered: RefCell::default(),
             owners: RefCell::default(),
+            names: RefCell::default(),
         };
         items.iter().try_for_each(|item| target.protect_input(&item.result))?;
         Ok(target)
     }
 
     pub fn create(&self) -> Result<()> {
-        crate::sudo::create_dir_all(&self.root)
+        platform::create_dir_all(&self.root)
             .with_context(|| format!("cannot use {} as a directory", self.root.display()))
     }
 
@@ -115,6 +118,7 @@ impl Target {
                         printable(&path)
                     );
                 }
+                self.names.borrow_mut().add(&path)?;
                 self.protect_input(&path)?;
                 directories.extend(
                     (entry.kind == Kind::Directory && path.parent() == name.parent()).then(|| path.clone()),
@@ -158,8 +162,8 @@ pub fn files<'a>(task: Option<&'a Task>, stored: &'a Stored) -> impl Iterator<It
 
 /// Where a file goes that a task wrote. The name `inside` that its `{output}` had becomes the input's own again.
 fn local_path(written: &Path, inside: &OsStr, relative: &Path) -> PathBuf {
-    match written.as_os_str().as_bytes().strip_prefix(inside.as_bytes()) {
-        Some(suffix) => OsStr::from_bytes(&[relative.as_os_str().as_bytes(), suffix].concat()).into(),
+    match to_bytes(written).strip_prefix(&*to_bytes(inside)) {
+        Some(suffix) => to_path(&[&*to_bytes(relative), suffix].concat()),
         None => relative.with_file_name(written),
     }
 }

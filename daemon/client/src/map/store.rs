@@ -27,8 +27,8 @@ use anyhow::{Result, bail, ensure};
 use axum::http::Method;
 use futures::TryStreamExt;
 use gaggle_base::listing::{Entry, Kind, escape};
+use gaggle_base::platform::to_bytes;
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::os::unix::ffi::OsStrExt;
 
 pub const INPUTS: &str = "inputs";
 pub const INCLUDES: &str = "includes";
@@ -68,7 +68,7 @@ impl Stored {
     pub fn from_journal(task: &Task, workflow: &str, mtime_ns: i64, suffix: &str, content: Vec<u8>) -> Self {
         let size = content.len() as u64;
         let entry = Entry {
-            path: escape(task.name.as_os_str().as_bytes()) + suffix,
+            path: escape(&to_bytes(&task.name)) + suffix,
             kind: Kind::File,
             size,
             mode: 0o644,

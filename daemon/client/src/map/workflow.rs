@@ -8,6 +8,7 @@ use super::plan::{Plan, Reduce, Task};
 use super::pod::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, SECRETS, Step, TASK_DIRECTORY};
 use super::store::{INPUTS, LIST, OUTPUT, TASKS, UNPACK};
 use crate::workflow::{items, text};
+use gaggle_base::platform::to_bytes;
 use gaggle_sched::scheduler::{AWAIT_READS, READS, USER};
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
 use gaggle_workflow::names::{API_VERSION, DISPLAY_NAME};
@@ -15,7 +16,6 @@ use gaggle_workflow::record::Phase;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::os::unix::ffi::OsStrExt;
 
 /// Its value is the volume's name.
 pub const LABEL: &str = "gaggle.dev/map";
@@ -93,7 +93,7 @@ fn fitting(mut list: Vec<Value>) -> Vec<Value> {
 
 fn item(plan: &Plan, task: &Task) -> Value {
     let title = task.item.title().replace("{{", "{ { ");
-    let mut item = json!({"key": task.key, "name": escape(task.name.as_os_str().as_bytes()), "title": title});
+    let mut item = json!({"key": task.key, "name": escape(&to_bytes(&task.name)), "title": title});
     if let Some(input) = pod::input(plan, task) {
         item["input"] = input.into();
     }
@@ -180,7 +180,7 @@ fn annotations(args: &MapArgs) -> Value {
     };
     let command = args.command.iter().map(quote).collect::<Vec<_>>().join(" ");
     // The API replaces this with the name in a user's token. Those who share the administrator's differ by their login.
-    let user = crate::sudo::login_name();
+    let user = crate::platform::login_name();
     let given = [(COMMAND, Some(command)), (TITLE, args.name.clone()), (USER, user)].into_iter();
     given.filter_map(|(name, value)| Some((name, format!("{:.MAX_SHOWN_CHARS$}", value?)))).collect()
 }

@@ -3,12 +3,13 @@
 use super::PARALLEL;
 use super::progress::Progress;
 use super::remote::{Remote, below, own_name, path_of, printable};
-use crate::sudo;
+use crate::platform;
 use anyhow::Context;
 use axum::body::Body;
-use cap_std::fs::{Dir, OpenOptions, OpenOptionsExt};
+use cap_std::fs::Dir;
 use futures::{StreamExt, stream};
 use gaggle_base::listing::{Entry, Kind};
+use gaggle_base::platform::DistinctNames;
 use k8s_openapi::jiff::Timestamp;
 use std::fmt::Display;
 use std::io::Write;
@@ -55,9 +56,11 @@ pub async fn download_each_into<S: Source>(
     progress: &Progress,
     mut judge: impl FnMut(anyhow::Result<()>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
+    let mut names = DistinctNames::default();
+    copies.iter().try_for_each(|(.., path)| names.add(path))?;
     let root = Path::new(".").join(root);
-    let dir =
-        sudo::create_dir_all(&root).and_then(|()| Dir::open_ambient_dir(&root, cap_std::ambient_authority()));
+    let dir = platform::create_dir_all(&root)
+        .and_then(|()| Dir::open_ambient_dir(&root, cap_std::ambient_authority()));
     let dir = dir.with_context(|| format!("cannot use {} as a directory", root.display()))?;
 
     let files = copies.iter().map(|(_, entry, _)| entry).filter(|entry| entry.kind == Kind::File);
@@ -80,11 +83,13 @@ pub async fn download_each_into<S: Source>(
     while let Some(copied) = outcomes.next().await {
         judge(copied)?;
     }
-    if let Some(user) = sudo::invoker() {
-        let given = copies.iter().try_for_each(|(.., path)| sudo::give(&user, &root, path));
-        given.with_context(|| format!("cannot give the files in {} to {}", root.display(), user.name))?;
-    }
-    Ok(())
+    platform::give_to_invoker(&root, copies.iter().map(|(.., path)| path.as_path())).with_context(|| {
+        format!(
+            "cannot give the files in {} to {}",
+            root.display(),
+            platform::login_name().unwrap_or_default()
+        )
+    })
 }
 
 /// Where a file's content comes from.
@@ -174,13 +179,9 @@ impl<S: Source> Download<'_, S> {
         drop(Partial(self.dir, &partial));
         let _partial = Partial(self.dir, &partial);
         if let Some(target) = &self.entry.target {
-            self.dir.symlink_contents(path_of(target), &partial)?;
+            platform::symlink_in(self.dir, &path_of(target), &partial)?;
         } else {
-            let mode = u32::from(self.entry.mode) & 0o777 | 0o600;
-            let file = self
-                .dir
-                .open_with(&partial, OpenOptions::new().write(true).create_new(true).mode(mode))?
-                .into_std();
+            let file = platform::create_file(self.dir, &partial, self.entry.mode.into())?.into_std();
             self.source.copy_to(&mut self.progress.bar.wrap_write(&file)).await?;
             file.set_modified(Timestamp::from_nanosecond(self.entry.mtime_ns.into())?.into())?;
         }

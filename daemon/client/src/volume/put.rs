@@ -4,17 +4,18 @@ use super::PARALLEL;
 use super::progress::Progress;
 use super::remote::{Remote, below, empty_if_absent, own_name, path_of, printable};
 use crate::failure::Usage;
+use crate::platform::is_executable;
 use anyhow::{Context, bail, ensure};
 use axum::body::Body;
 use axum::http::Method;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::{Entry, Kind, Listed, escape};
+use gaggle_base::platform::to_bytes;
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio_util::io::ReaderStream;
 
 const CHUNK_BYTES: usize = 512 << 10;
@@ -120,8 +121,14 @@ pub fn send_each(uploads: &[Upload<'_>], progress: &Progress) -> impl Stream<Ite
     stream::iter(sends).buffer_unordered(PARALLEL)
 }
 
+/// Since 1970, saturating.
+fn nanoseconds(time: SystemTime) -> i64 {
+    let count = |span: Duration| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
+    time.duration_since(UNIX_EPOCH).map_or_else(|earlier| -count(earlier.duration()), count)
+}
+
 fn is_unchanged(path: &Path, before: &Metadata) -> bool {
-    let stamp = |file: &Metadata| (file.len(), file.mtime(), file.mtime_nsec());
+    let stamp = |file: &Metadata| (file.len(), file.modified().ok());
     fs::metadata(path).is_ok_and(|now| stamp(&now) == stamp(before))
 }
 
@@ -171,7 +178,7 @@ impl Upload<'_> {
         if metadata.is_file() {
             return self.send_file(progress).await;
         } else if metadata.is_symlink() {
-            let link = escape(fs::read_link(source)?.as_os_str().as_bytes());
+            let link = escape(&to_bytes(&fs::read_link(source)?));
             if present.as_ref().is_some_and(|entry| entry.target.as_ref() == Some(&link)) {
                 progress.skipped(0);
             } else {
@@ -193,9 +200,9 @@ impl Upload<'_> {
             Sources::Listed => self.metadata.clone(),
         };
         // Pods run under any user id, and the local owner means nothing to them.
-        let mode: u16 = if metadata.mode() & 0o100 == 0 { 0o666 } else { 0o777 };
+        let mode: u16 = if is_executable(&metadata) { 0o777 } else { 0o666 };
         let (source, size) = (self.source.clone(), metadata.len());
-        let mtime_ns = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
+        let mtime_ns = nanoseconds(metadata.modified()?);
         if let Some(entry) = self.present.clone().filter(|entry| entry.mode & 0o100 == mode & 0o100)
             && ((self.sources == Sources::Listed && (entry.size, entry.mtime_ns) == (size, mtime_ns))
                 || tokio::task::spawn_blocking(move || entry.matches(File::open(source)?)).await??)

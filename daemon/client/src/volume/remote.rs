@@ -10,12 +10,12 @@ use axum::body::Body;
 use axum::http::{Method, Request, header};
 use futures::{StreamExt, TryStreamExt};
 use gaggle_base::listing::{Details, Entry, Kept, Listed, escape, unescape};
+use gaggle_base::platform::{to_bytes, to_path};
 use gaggle_sched::storage::is_valid_handle;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::fmt;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 #[derive(Clone)]
@@ -30,7 +30,7 @@ pub struct Remote<'a> {
 /// The name under which a source is copied into a directory. A path that ends in a slash or a dot has none: it stands
 /// for the directory's contents.
 pub fn own_name(path: &Path) -> Option<&OsStr> {
-    let text = path.as_os_str().as_bytes();
+    let text = to_bytes(path);
     path.file_name().filter(|_| !text.ends_with(b"/") && !text.ends_with(b"/."))
 }
 
@@ -40,17 +40,18 @@ pub fn below(base: &Path, relative: &Path) -> PathBuf {
 }
 
 pub fn path_of(escaped: &str) -> PathBuf {
-    OsString::from_vec(unescape(escaped)).into()
+    to_path(&unescape(escaped))
 }
 
 /// A name for a terminal, without its control characters.
 pub fn printable(path: &Path) -> String {
-    path.to_string_lossy().replace(char::is_control, "?")
+    String::from_utf8_lossy(&to_bytes(path)).replace(char::is_control, "?")
 }
 
 impl<'a> Remote<'a> {
     pub fn parse(connection: &'a Connection, namespace: &'a str, text: &OsStr) -> anyhow::Result<Self> {
-        let mut parts = text.as_bytes().splitn(2, |byte| *byte == b':');
+        let bytes = to_bytes(text);
+        let mut parts = bytes.splitn(2, |byte| *byte == b':');
         let name = String::from_utf8_lossy(parts.next().unwrap_or_default());
         let (volume, snapshot) =
             name.split_once('@').map_or((&*name, None), |(volume, snapshot)| (volume, Some(snapshot)));
@@ -65,7 +66,7 @@ impl<'a> Remote<'a> {
             namespace,
             volume: volume.into(),
             snapshot: snapshot.map(Into::into),
-            path: OsStr::from_bytes(parts.next().unwrap_or_default()).into(),
+            path: to_path(parts.next().unwrap_or_default()),
         })
     }
 
@@ -75,7 +76,7 @@ impl<'a> Remote<'a> {
 
     pub fn query(&self) -> Query {
         Query::default()
-            .with("path", escape(self.path.as_os_str().as_bytes()))
+            .with("path", escape(&to_bytes(&self.path)))
             .with_some("snapshot", self.snapshot.as_ref())
     }
 

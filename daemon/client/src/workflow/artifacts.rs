@@ -6,6 +6,7 @@ use crate::target::check_name;
 use anyhow::{Context, Result, bail, ensure};
 use axum::http::Method;
 use futures::TryStreamExt;
+use gaggle_base::platform::to_path;
 use std::io::{BufReader, Seek, Write};
 use std::path::{Path, PathBuf};
 
@@ -56,9 +57,10 @@ pub async fn run(client: &Client, args: CpArgs) -> Result<()> {
             }
             let Some(blob) = artifact["s3"]["key"].as_str().filter(|_| is_wanted) else { continue };
             parts.iter().map(|part| part.1).chain([blob]).try_for_each(check_name)?;
-            let dir = args
-                .directory
-                .join(parts.iter().fold(args.path.clone(), |path, (tag, value, _)| path.replace(tag, value)));
+            let below = parts.iter().fold(args.path.clone(), |path, (tag, value, _)| {
+                path.replace(tag, &to_path(value.as_bytes()).to_string_lossy())
+            });
+            let dir = args.directory.join(below);
             let saved =
                 download(client, &format!("{}/artifacts/{blob}", client.path(WORKFLOWS, &name)?), &dir).await;
             say(saved.with_context(|| format!("cannot save an artifact in {}", dir.display()))?.display())?;

@@ -147,7 +147,10 @@ struct Argo {
 
 /// Parses the command line if the program was started as `argo`, which heeds `KUBECONFIG` as kubectl does.
 pub fn parse_as_argo() -> Option<(Place, WorkflowArgs)> {
-    std::env::args_os().next().filter(|program| Path::new(program).ends_with("argo"))?;
+    let names = ["argo".to_owned(), format!("argo{}", std::env::consts::EXE_SUFFIX)];
+    std::env::args_os()
+        .next()
+        .filter(|program| names.iter().any(|name| Path::new(program).ends_with(name)))?;
     let Argo { place, args } = Argo::parse();
     Some((place.with_kubeconfig_variable(), args))
 }

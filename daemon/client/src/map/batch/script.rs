@@ -12,9 +12,9 @@ use crate::map::pod::{self, PACKED_DIRECTORY, STORED_DIRECTORY, Step, TASK_DIREC
 use crate::map::store::{INPUTS, OUTPUT, Stored};
 use crate::volume::path_of;
 use anyhow::Result;
+use gaggle_base::platform::{to_bytes, to_path};
 use gaggle_sched::scheduler::unescape;
-use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const RUNNER: &str = include_str!("runner.sh");
 const RESTORE_INCLUDES: &str = "gaggle_remove ./* ./.[!.]* ./..?*; cp -R /gaggle/include/. .";
@@ -36,7 +36,7 @@ impl Script {
     }
 
     fn path(&mut self, path: &Path) -> &mut Self {
-        self.word(path.as_os_str().as_bytes())
+        self.word(&to_bytes(path))
     }
 
     /// Adds a line that writes a file without starting a process.
@@ -90,7 +90,7 @@ fn add_task(script: &mut Script, plan: &Plan, task: &Task) -> Result<()> {
     let source = task.item.input.as_ref().map(|input| &input.source);
     script.code("if gaggle_begin").word(task.key.as_bytes()).path(parent(&output));
     if let Some(local) = packed_input(plan, task) {
-        let inside = PathBuf::from(std::ffi::OsStr::from_bytes(&unescape(&input)));
+        let inside = to_path(&unescape(&input));
         script.path(parent(&inside)).code("; then\n").file(&inside, &plan.hashed.read(local)?);
     } else {
         script.code("; then\n");
@@ -104,7 +104,7 @@ fn add_task(script: &mut Script, plan: &Plan, task: &Task) -> Result<()> {
     script.code("gaggle_run").word(task.item.title().as_bytes()).path(&output).path(stdout).code(how);
     let names: Vec<_> = plan.command.parameters().collect();
     let value = |index: usize| escape(task.item.value(names[index]).as_bytes());
-    let words = plan.command.map_words(&input, &escape(output.as_os_str().as_bytes()), value);
+    let words = plan.command.map_words(&input, &escape(&to_bytes(&output)), value);
     for word in pod::before_command(plan).chain(words) {
         script.word(&unescape(&word));
     }
@@ -147,7 +147,7 @@ mod tests {
         let content: Vec<u8> =
             b"-%s 1\\n".iter().copied().chain((0..=255).flat_map(|byte| [byte, b'7'])).collect();
         let name: Vec<u8> = (1..=255).filter(|byte| *byte != b'/').collect();
-        let path = dir.path().join(std::ffi::OsStr::from_bytes(&name));
+        let path = dir.path().join(to_path(&name));
         let mut script = Script::default();
         script.file(&path, &content);
         std::fs::write(dir.path().join("script"), script.0).unwrap();

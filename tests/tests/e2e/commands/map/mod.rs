@@ -125,6 +125,20 @@ is_gone() { ! gaggle get pvc gaggle-map; }; soon is_gone
 ok gaggle map --image $registry/pulled:1 -o out f -- cat {input}; says '1 done'
 "#;
 
+/// The client program, with only a user's kubeconfig. Its results are those of `gaggle map`.
+const CLIENT: &str = r#"
+gaggle kubeconfig --user bea --role edit -n default > bea; mkdir in; echo laptop > in/f
+client() { env -u GAGGLE_DATA_DIR HOME=$PWD KUBECONFIG=bea gaggle-client "$@"; }
+ok client map --image tool:1 -o out in/f -- cat {input}; says '1 done'; is laptop out/f
+ok gaggle map --image tool:1 -o again in/f -- cat {input}; says '1 up to date'
+ok client volume put in gaggle-map:; ok client volume get gaggle-map:in back; is laptop back/in/f
+exits 3 client run client --image tool:1 --rm --command -- sh -c 'echo early; exit 3'; says early
+exits 1 client get pods -n kube-system; says Forbidden
+exits 2 client rollout status deploy/web; says 'kubectl'
+exits 2 client up
+ln -s "$(command -v gaggle-client)" argo; KUBECONFIG=bea ok ./argo list; says Succeeded
+"#;
+
 fn prepare(bench: &Bench) -> Result<()> {
     let image = |label: &str| bench.image(&Image { label: label.into(), ..Image::named(&["tool:1"]) });
     bench.desktop(2).gaggle(&format!("image load '{}'", image("1")?.display()))?.ok()?;
@@ -133,7 +147,10 @@ fn prepare(bench: &Bench) -> Result<()> {
 
 pub fn map_runs_only_what_failed_or_changed(bench: &Bench) -> Result<()> {
     prepare(bench)?;
-    scripts(bench.desktop(1), &[("names", NAMES), ("failures", FAILURES), ("changes", CHANGES)])
+    scripts(
+        bench.desktop(1),
+        &[("names", NAMES), ("failures", FAILURES), ("changes", CHANGES), ("client", CLIENT)],
+    )
 }
 
 #[test]

@@ -1,0 +1,151 @@
+//! Linux and macOS.
+
+use super::FileId;
+use crate::failure::Signal;
+use cap_std::fs::{Dir, OpenOptions, OpenOptionsExt};
+use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
+use nix::unistd::{self, Uid, User};
+use std::env::var_os;
+use std::ffi::OsString;
+use std::fs::{File, Metadata};
+use std::io::{self, stdin};
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::Path;
+use std::process::Stdio;
+use tokio::process::Command;
+use tokio::signal::unix::{SignalKind, signal};
+
+pub use std::os::unix::fs::symlink;
+pub use tokio::signal::unix::Signal as CtrlC;
+
+pub fn ctrl_c() -> io::Result<CtrlC> {
+    signal(SignalKind::interrupt())
+}
+
+/// Waits for a request to end, other than Ctrl-C.
+pub async fn termination() -> io::Result<Signal> {
+    let mut terminated = signal(SignalKind::terminate())?;
+    let mut hung_up = signal(SignalKind::hangup())?;
+    Ok(tokio::select! {
+        _ = terminated.recv() => Signal::Terminate,
+        _ = hung_up.recv() => Signal::Hangup,
+    })
+}
+
+/// Yields when the terminal's size has changed.
+pub fn resizes() -> io::Result<impl futures::Stream<Item = ()>> {
+    let mut changes = signal(SignalKind::window_change())?;
+    Ok(futures::stream::poll_fn(move |context| changes.poll_recv(context)))
+}
+
+/// The terminal passes on every key, until this is dropped.
+#[derive(Debug)]
+pub struct RawMode(Termios);
+
+impl RawMode {
+    /// # Errors
+    /// If standard input is no terminal.
+    pub fn enter() -> nix::Result<Self> {
+        let before = tcgetattr(stdin())?;
+        let mut raw = before.clone();
+        cfmakeraw(&mut raw);
+        tcsetattr(stdin(), SetArg::TCSADRAIN, &raw)?;
+        Ok(Self(before))
+    }
+}
+
+impl Drop for RawMode {
+    fn drop(&mut self) {
+        // A terminal that is gone needs no mode.
+        let _ = tcsetattr(stdin(), SetArg::TCSADRAIN, &self.0);
+    }
+}
+
+pub fn hostname() -> io::Result<OsString> {
+    Ok(unistd::gethostname()?)
+}
+
+/// The user who typed `sudo`.
+fn invoker() -> Option<User> {
+    let uid = std::env::var("SUDO_UID").ok().filter(|_| unistd::geteuid().is_root())?.parse().ok()?;
+    User::from_uid(Uid::from_raw(uid)).ok()?
+}
+
+/// The user who typed the command, unless that is root.
+pub fn login_name() -> Option<String> {
+    let user = invoker().or_else(|| User::from_uid(unistd::geteuid()).ok()?)?;
+    (!user.uid.is_root()).then_some(user.name)
+}
+
+/// The user who typed the command.
+pub fn login_uid() -> u32 {
+    invoker().map_or_else(unistd::geteuid, |user| user.uid).as_raw()
+}
+
+/// Gives the user who typed `sudo` what root owns along each path below `root`, where it lies in a directory of that user's.
+pub fn give_to_invoker<'a>(root: &Path, paths: impl IntoIterator<Item = &'a Path>) -> io::Result<()> {
+    let Some(user) = invoker() else { return Ok(()) };
+    for path in paths {
+        let mut at = root.to_owned();
+        let mut parent = root.metadata()?;
+        for name in path {
+            at.push(name);
+            let Ok(entry) = at.symlink_metadata() else { break };
+            if parent.uid() == user.uid.as_raw() && entry.uid() == 0 {
+                lchown(&at, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+            }
+            if !entry.is_dir() {
+                break;
+            }
+            parent = at.symlink_metadata()?;
+        }
+    }
+    Ok(())
+}
+
+/// The browser of the user who typed the command. Only on Linux can the dashboard tell which user has opened a link.
+pub fn browser() -> Option<Command> {
+    let has_browser = ["BROWSER", "DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| var_os(name).is_some());
+    if !has_browser || !cfg!(target_os = "linux") {
+        return None;
+    }
+    let program = var_os("BROWSER").filter(|name| !name.is_empty()).unwrap_or_else(|| "xdg-open".into());
+    let mut command = Command::new(program);
+    // In a process group of its own, the browser survives Ctrl-C.
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
+    if let Some(user) = invoker() {
+        let runtime = format!("/run/user/{}", user.uid);
+        command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
+        command.env("HOME", &user.dir).env("USER", &user.name).env("LOGNAME", &user.name);
+        command.env("DBUS_SESSION_BUS_ADDRESS", format!("unix:path={runtime}/bus"));
+        command.env("XDG_RUNTIME_DIR", runtime);
+    }
+    Some(command)
+}
+
+pub fn file_id(path: &Path) -> io::Result<FileId> {
+    std::fs::metadata(path).map(|metadata| (metadata.dev(), metadata.ino()))
+}
+
+pub fn is_executable(file: &Metadata) -> bool {
+    file.mode() & 0o100 != 0
+}
+
+/// The second of a file's last change since 1970, and a text that differs after any change.
+pub fn last_change(file: &Metadata) -> Option<(i64, String)> {
+    let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
+    Some((file.ctime().max(file.mtime()), format!("{} {} {times:?} ", file.ino(), file.len())))
+}
+
+/// Creates a file that its owner can read and write, whatever `mode` says, and that has no set-id bits.
+pub fn create_file(dir: &Dir, path: &Path, mode: u32) -> io::Result<cap_std::fs::File> {
+    dir.open_with(path, OpenOptions::new().write(true).create_new(true).mode(mode & 0o777 | 0o600))
+}
+
+pub fn symlink_in(dir: &Dir, target: &Path, link: &Path) -> io::Result<()> {
+    dir.symlink_contents(target, link)
+}
+
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}

@@ -1,0 +1,48 @@
+//! What the programs `gaggle` and `gaggle-client` share: parsing the command line, logging, and the runtime.
+
+use crate::{Command, Place, kubectl, workflow};
+use clap::FromArgMatches;
+use gaggle_base::LOG_VARIABLE;
+use std::io::IsTerminal;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::MakeWriter;
+
+/// Parses the command line by `cli`, which has a [`Place`] and the subcommands `C`, or as `argo` if the program has that
+/// name. Exits after printing the help, the version or a usage error.
+///
+/// # Errors
+/// For a verb that is left to kubectl.
+pub fn parse<C: FromArgMatches + From<Command>>(cli: clap::Command) -> anyhow::Result<(Place, C)> {
+    if let Some((place, args)) = workflow::parse_as_argo() {
+        return Ok((place, Command::Workflow(args.into()).into()));
+    }
+    let parsed = cli
+        .try_get_matches()
+        .and_then(|matches| Ok((Place::from_arg_matches(&matches)?, C::from_arg_matches(&matches)?)));
+    parsed.map_err(|error| kubectl::advice(&error).unwrap_or_else(|| error.exit()))
+}
+
+/// Chooses the TLS library's cryptography, once for the process.
+pub fn install_crypto() {
+    // Fails only when a provider is there already, which serves as well.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}
+
+/// Runs a command that calls a daemon.
+pub fn run_client(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    log_to(std::io::stderr, "warn");
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
+}
+
+pub fn log_to(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, default_filter: &str) {
+    let filter = EnvFilter::try_from_env(LOG_VARIABLE).unwrap_or_else(|_| EnvFilter::new(default_filter));
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(writer)
+        // No colours in a file or a journal.
+        .with_ansi(std::io::stderr().is_terminal())
+        .with_target(false)
+        // Nobody may be reading any more: a guard whose daemon died with its terminal still has to do its work.
+        .log_internal_errors(false)
+        .init();
+}
