@@ -3,6 +3,7 @@
 //! Without a registry nothing else says which of two images with one tag is newer. Each node keeps its own
 //! builds on disk and publishes any that is newer than the record, so lost records are simply written again.
 
+use crate::controller::loaded::{edit_object, set, unset};
 use crate::controller::node::{is_guest, is_guest_named, is_ready};
 use crate::state::{Expect, Key, Object, Resource, Store, Write};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -18,6 +19,12 @@ pub const PINS: &str = "gaggle.dev/image-builds";
 
 /// [`Build::id`] by architecture, for each image as the pod's containers name it.
 pub type Pins = BTreeMap<String, BTreeMap<String, String>>;
+
+/// An annotation of a Node: the images of which it has recently found no build for its architecture, separated by spaces.
+pub(crate) const UNUSABLE: &str = "gaggle.dev/unusable-images";
+
+/// Begins the message of a container that waits for such an image.
+pub const NO_BUILD: &str = "found no build for this node's architecture";
 
 /// The name of one build of an image, in the form of a digest.
 pub fn pinned_name(image: &str, id: &str) -> String {
@@ -102,6 +109,30 @@ pub fn publish(store: &Store, node: &str, own: &BTreeMap<&str, &Build>) -> Vec<W
         })
     });
     writes.collect()
+}
+
+/// Whether the cluster has builds of a tag, but none for this architecture.
+pub fn is_only_for_others(store: &Store, tag: &str, architecture: &str) -> bool {
+    record(store, tag).is_some_and(|record| !record.contains_key(architecture))
+}
+
+pub(crate) fn unusable(node: &Node) -> BTreeSet<String> {
+    let text = node.metadata.annotations.as_ref().and_then(|all| all.get(UNUSABLE));
+    text.iter().flat_map(|text| text.split(' ')).map(str::to_owned).collect()
+}
+
+/// The write that lists the images of which a node has found no build for its architecture, unless its Node lists them.
+pub fn publish_unusable(store: &Store, node: &str, images: &[&str]) -> Option<Write> {
+    let key = Key::of::<Node>("", node);
+    let object = store.get(&key)?;
+    let text = (!images.is_empty()).then(|| images.join(" "));
+    let at = ["metadata", "annotations", UNUSABLE];
+    (object.annotation(UNUSABLE) != text.as_deref()).then(|| {
+        edit_object(&key, object, |value| match text {
+            Some(text) => set(value, &at, text.into()),
+            None => unset(value, &at),
+        })
+    })
 }
 
 /// The tags that a node should copy: a user built them on a guest, and a pod names them. The guest's other images are its

@@ -153,6 +153,8 @@ fn class_of(demand: &Demand) -> ClassId {
     let claims: Vec<Key> = claims::claim_keys(pod).collect();
     let owns_claims = claims::pod_volumes(pod).any(|volume| volume.ephemeral.is_some());
     let storage = (claims, pod.metadata.uid.as_ref().filter(|_| owns_claims));
-    let needs = (&demand.requests, &demand.ports, &demand.images, &demand.required_paths, demand.violation());
+    let pins = pod.metadata.annotations.as_ref().and_then(|all| all.get(crate::images::PINS));
+    let needs =
+        (&demand.requests, &demand.ports, &demand.images, pins, &demand.required_paths, demand.violation());
     format!("{:?}", (needs, placement, storage, identity::is_single(pod), pods::is_batch(pod))).into()
 }

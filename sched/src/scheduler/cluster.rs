@@ -39,6 +39,8 @@ pub(super) struct Machine {
     pub assumed_memory: i64,
     pub ports: BTreeSet<HostPort>,
     pub images: BTreeSet<String>,
+    /// See [`crate::images::UNUSABLE`].
+    pub unusable: BTreeSet<String>,
     pub pods: Vec<Arc<Demand>>,
     pub kinds: Vec<Kind>,
     /// Those of `pods` that this call stops for others.
@@ -62,6 +64,7 @@ impl Machine {
         Self {
             offers: offers.collect(),
             images,
+            unusable: crate::images::unusable(node),
             paths: required_paths::of_node(node),
             ..Self::bare(name, node)
         }

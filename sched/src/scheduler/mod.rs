@@ -80,7 +80,7 @@ pub fn schedule(
     now: &Time,
     round: &mut Round,
 ) -> Plan {
-    let mut plan = Plan::default();
+    let mut plan = filter::Architectures::evict_misplaced(store, now);
     plan.events
         .extend(round.backlog.panicked(store).iter().map(|(pod, panic)| Note::panicked(pod, NAME, panic)));
     let backlog = round.backlog.current(store);

@@ -27,6 +27,8 @@ pub struct State {
     /// Commands that are not over yet, and those that fail.
     pub lasting: Vec<String>,
     pub failing: Vec<String>,
+    /// Images that the registry has only for other platforms.
+    pub without_variant: Vec<String>,
     /// Images whose pull never comes to its end.
     pub stuck: Vec<String>,
     /// Every call that changes something.
@@ -345,6 +347,10 @@ impl Engine for FakeEngine {
         if wanted.is_some() && wanted != credentials.map(|credentials| &credentials.password) {
             let error = EngineError::Refused("no basic auth credentials".into());
             return futures::stream::iter([Err(error)]).boxed();
+        }
+        if state.without_variant.iter().any(|known| known == image) {
+            let error = "no matching manifest for linux/amd64 in the manifest list entries";
+            return futures::stream::iter([Err(EngineError::Refused(error.into()))]).boxed();
         }
         if state.stuck.iter().any(|stuck| stuck == image) {
             let working = PullProgress {

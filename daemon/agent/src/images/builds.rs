@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 /// The catalog's file in the agent's directory.
 const FILE: &str = "images.json";
@@ -23,6 +24,10 @@ const PUBLISH_EVERY: Duration = Duration::from_secs(2);
 const MAX_WRITES: usize = 256;
 /// Transactions per attempt to publish; conflicts with other nodes use them up.
 const MAX_ROUNDS: usize = 8;
+/// How long an image stays listed as unusable. Its registry may have a variant for this architecture by then.
+const UNUSABLE_FOR: Duration = Duration::from_secs(600);
+/// Further images are listed once others have expired.
+const MAX_UNUSABLE: usize = 64;
 
 pub struct Builds {
     node: String,
@@ -35,6 +40,8 @@ pub struct Builds {
     /// Tags that the agent itself is replacing, once per transfer. Their changes are not a user's.
     transfers: Mutex<Vec<String>>,
     fetches: Mutex<Fetches>,
+    /// The images that had no build for this node's architecture, and when that was last seen.
+    unusable: Mutex<BTreeMap<String, Instant>>,
     stale: Notify,
 }
 
@@ -79,6 +86,7 @@ impl Builds {
             updating,
             transfers: Mutex::default(),
             fetches: Mutex::default(),
+            unusable: Mutex::default(),
             stale: Notify::new(),
         }
     }
@@ -90,6 +98,28 @@ impl Builds {
     /// See [`Catalog::missing`].
     pub fn missing(&self, tag: &str, id: Option<&str>) -> Option<Published> {
         self.view.read(|store| self.catalog().missing(store, tag, id))
+    }
+
+    /// Whether the cluster has builds of a tag, but none that this node can run.
+    pub fn is_only_for_others(&self, tag: &str) -> bool {
+        self.view.read(|store| images::is_only_for_others(store, tag, &self.catalog().architecture))
+    }
+
+    /// Tells the scheduler that this node has found no build of an image for its architecture.
+    pub async fn report_unusable(&self, name: &str) {
+        {
+            let mut unusable = self.unusable();
+            if unusable.len() < MAX_UNUSABLE || unusable.contains_key(name) {
+                unusable.insert(name.to_owned(), Instant::now());
+            }
+        }
+        self.publish().await;
+    }
+
+    fn unusable(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        let mut unusable = self.unusable.lock().unwrap_or_else(PoisonError::into_inner);
+        unusable.retain(|_, seen| seen.elapsed() < UNUSABLE_FOR);
+        unusable
     }
 
     /// Whether the cluster counts on this node for a build that no registry has.
@@ -202,7 +232,11 @@ impl Builds {
             let mut writes = self.view.read(|store| {
                 let catalog = self.catalog();
                 let own = catalog.shared().collect();
-                images::publish(store, &self.node, &own)
+                let mut writes = images::publish(store, &self.node, &own);
+                let unusable = self.unusable();
+                let names: Vec<_> = unusable.keys().map(String::as_str).collect();
+                writes.extend(images::publish_unusable(store, &self.node, &names));
+                writes
             });
             writes.truncate(MAX_WRITES);
             if writes.is_empty() || self.propose.propose(writes.into()).await.is_err() {

@@ -1,5 +1,6 @@
 //! The builds behind this node's tags, and the version that a changed tag gets. Pure.
 
+use super::check_architecture;
 use crate::engine::{Image, ImageDetails, PAUSE_IMAGE};
 use gaggle_sched::confinement::Confinement;
 use gaggle_sched::images::{self, Build, Published, architecture};
@@ -92,6 +93,17 @@ impl Catalog {
         shared.map(|(tag, entry)| (tag.as_str(), &entry.build))
     }
 
+    /// Whether a tag has appeared or moved since the engine's images were last listed.
+    pub fn has_yet_to_record(&self, tag: &str, id: &str) -> bool {
+        !self.architecture.is_empty() && is_tracked(tag) && self.build(tag, id).is_none()
+    }
+
+    /// The architecture of the image `id` under `tag`, if this node cannot run it.
+    pub fn foreign(&self, tag: &str, id: &str) -> Option<&str> {
+        let built = &self.build(tag, id)?.architecture;
+        check_architecture(built, &self.architecture).is_err().then_some(built)
+    }
+
     /// Whether the image `id` under `tag` is the wanted build or a newer one.
     pub fn satisfies(&self, tag: &str, id: &str, wanted: &Build) -> bool {
         id == wanted.id || self.build(tag, id).is_some_and(|own| !wanted.supersedes(own))
@@ -161,8 +173,9 @@ impl Catalog {
                 new(image.tagged.map_or(newest, millis).max(after_own), !is_from_registry(tag, image))
             }
             (Arrival::Changed, _) => new(newest, !is_from_registry(tag, image)),
-            (Arrival::Pulled, _) => new(newest, false),
-            (Arrival::Substituted, _) => new(0, false),
+            (Arrival::Pulled, _) if built_for == self.architecture => new(newest, false),
+            // No pod asked for an image of another architecture, so it supersedes no build.
+            (Arrival::Pulled | Arrival::Substituted, _) => new(0, false),
         };
         self.tags.insert(
             tag.to_owned(),

@@ -59,12 +59,15 @@ pub(crate) fn digest_alias(name: &str) -> Option<String> {
     Some(format!("{repository}:{}", digest.replace(':', "-")))
 }
 
+/// Part of the error of [`check_architecture`].
+pub(crate) const BUILT_FOR: &str = "its image is built for";
+
 /// Checks that an image built for `built` runs on `node`. An unknown architecture passes.
 pub(crate) fn check_architecture(built: &str, node: &str) -> Result<(), String> {
     if built.is_empty() || node.is_empty() || architecture(built) == architecture(node) {
         return Ok(());
     }
-    Err(format!("its image is built for {built}, not {node}"))
+    Err(format!("{BUILT_FOR} {built}, not {node}"))
 }
 
 impl Agent {

@@ -96,7 +96,7 @@ pub fn pull_policy(container: &Container) -> &str {
 
 /// For how long a failed pull is shown as such before it shows as a back-off.
 const FAILURE_SHOWN: Duration = Duration::from_secs(3);
-/// How soon a pod with a pinned build looks at the images again.
+/// How soon a pod that waits for the catalog looks at the images again.
 const LISTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The build of `image` that the pod has pinned for this node's architecture.
@@ -191,7 +191,7 @@ fn fetch(
         return Err(Waiting::new("InvalidImageName", message));
     }
     let id = input.images.find(image);
-    let present = id.is_some();
+    let present = id.is_some_and(|id| input.images.catalog.foreign(&familiar(image), id).is_none());
     // A restart does not wait for a newer build.
     let current = present
         && (restart_count > 0
@@ -204,7 +204,7 @@ fn fetch(
     let known = input.memory.pulls.get(&(container.name.clone(), restart_count));
     let Some(known) = known else {
         return match pull_policy(container) {
-            "Never" if !present => Err(Waiting::new(
+            "Never" if id.is_none() => Err(Waiting::new(
                 "ErrImageNeverPull",
                 format!("Container image \"{image}\" is not present with pull policy of Never"),
             )),
@@ -215,16 +215,21 @@ fn fetch(
             }
         };
     };
+    // The engine lists a new image before the catalog has its architecture.
+    let is_new = id.is_some_and(|id| input.images.catalog.has_yet_to_record(&familiar(image), id));
+    if is_new && known.state == PullState::Failed {
+        draft.wake(after(input.now, LISTED_WITHIN));
+    }
     match (known.state, &known.failure) {
         (PullState::Done, _) if present => Ok(()),
-        // It was there and is not any more.
+        // It was removed since, or replaced by an image of another architecture.
         (PullState::Done, _) => {
             pull(draft);
             Err(creating())
         }
         (PullState::Pending, None) => Err(creating()),
         // Somebody else has put it there.
-        (PullState::Failed, _) if current && pull_policy(container) != "Always" => Ok(()),
+        (PullState::Failed, _) if current && !is_new && pull_policy(container) != "Always" => Ok(()),
         (PullState::Failed, None) => {
             pull(draft);
             Err(creating())

@@ -1,7 +1,7 @@
 //! Which build an image name stands for, so that all tasks run it and a rebuilt image makes its results outdated.
 
 use super::MapArgs;
-use super::preflight::Preflight;
+use super::preflight::{Preflight, count_nodes};
 use crate::connection::JSON;
 use crate::target::Query;
 use crate::workflow::client::Client;
@@ -62,5 +62,23 @@ pub async fn resolve(client: &Client, args: &MapArgs, preflight: &Preflight<'_>)
     ensure!(!image.id.is_empty(), "no node reports the image {name}; see `gaggle image ls`");
     ensure!(is_complete(&image), "no node tells the entrypoint of {name}; upgrade gaggle on the nodes");
     image.tell_skipped_entrypoint(args);
+    warn_of_missing_build(client, args, &image).await?;
     Ok(image)
+}
+
+/// The tasks pin the image's builds, so nodes of another architecture run none.
+async fn warn_of_missing_build(client: &Client, args: &MapArgs, image: &Image) -> Result<()> {
+    for [built, lacking] in [["amd64", "arm64"], ["arm64", "amd64"]] {
+        if image.builds.contains_key(built)
+            && !image.builds.contains_key(lacking)
+            && let count @ 1.. = count_nodes(client, args, lacking).await?
+        {
+            eprintln!(
+                "Warning: the cluster has {} only for {built}. To use its {count} {lacking} node(s), build or pull the \
+                 image on one of them",
+                args.image
+            );
+        }
+    }
+    Ok(())
 }

@@ -10,6 +10,7 @@ use crate::workflow::{items, text};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use axum::http::Method;
 use gaggle_base::capacity::NodeCapacity;
+use gaggle_sched::images::NO_BUILD;
 use gaggle_sched::required_paths::{ABSENT, UNCHECKED};
 use gaggle_sched::scheduler::quantity;
 use indicatif::HumanBytes;
@@ -54,12 +55,19 @@ pub async fn require_quorum(client: &Client) -> Result<()> {
 
 /// `None` from a daemon of release 0.2.0.
 pub async fn nodes(client: &Client, args: &MapArgs) -> Result<Option<Vec<NodeCapacity>>> {
+    nodes_selected_by(client, &labels(args)).await
+}
+
+/// How many of the run's nodes have this architecture.
+pub async fn count_nodes(client: &Client, args: &MapArgs, architecture: &str) -> Result<usize> {
+    let mut labels = labels(args);
+    labels.push(format!("kubernetes.io/arch={architecture}"));
+    Ok(nodes_selected_by(client, &labels).await?.iter().flatten().filter(|node| node.selected).count())
+}
+
+async fn nodes_selected_by(client: &Client, labels: &[String]) -> Result<Option<Vec<NodeCapacity>>> {
     let path = format!("/gaggle/v1/namespaces/{}/capacity", client.namespace);
-    match client
-        .connection
-        .get(&Query::default().with("labels", labels(args).join(",")).on(&path), JSON)
-        .await
-    {
+    match client.connection.get(&Query::default().with("labels", labels.join(",")).on(&path), JSON).await {
         Err(RequestError::Refused(status)) if matches!(status.code, 403 | 404) => Ok(None),
         answer => Ok(Some(serde_json::from_value(answer?)?)),
     }
@@ -98,10 +106,21 @@ impl<'a> Preflight<'a> {
         let image = &self.args.image;
         self.check().await?;
         eprintln!("no node has {image} yet; pulling it");
+        match self.pull_once().await {
+            // The scheduler has learnt this too, and chooses another architecture if there is one.
+            Err(error) if format!("{error:#}").contains(NO_BUILD) => self.pull_once().await,
+            pulled => pulled,
+        }
+    }
+
+    async fn pull_once(&self) -> Result<()> {
         let name = self.start_trial().await?;
         let pulled = started(&self.client.connection, &self.pods(), &name).await;
         let pulled = pulled.with_context(|| {
-            format!("cannot get the image {image}: build it on a node, or use `gaggle image load`")
+            format!(
+                "cannot get the image {}: build it on a node, or use `gaggle image load`",
+                self.args.image
+            )
         });
         pulled.and(self.clean_up().await)
     }

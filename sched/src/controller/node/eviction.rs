@@ -257,7 +257,7 @@ pub(super) fn release_held(store: &Store, node: &str) -> impl Iterator<Item = Wr
     })
 }
 
-pub(super) fn is_remade(pod: &Pod) -> bool {
+pub(crate) fn is_remade(pod: &Pod) -> bool {
     controller_of(&pod.metadata).is_some_and(|owner| REMADE.contains(&owner.kind.as_str()))
 }
 

@@ -16,7 +16,7 @@ mod sharing;
 mod shutdown;
 mod taints;
 
-pub(crate) use eviction::disrupted;
+pub(crate) use eviction::{disrupted, is_remade};
 pub use gpus::{GPU_COUNT_LABEL, GPU_RESOURCE};
 pub(crate) use guests::lacks_fencing_for;
 pub use guests::{GUEST_LABEL, has_guest_label, is_guest, is_guest_named};

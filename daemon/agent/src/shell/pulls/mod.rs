@@ -6,6 +6,8 @@
 //! 4. Peers, if they were not asked.
 //! 5. Any build on this node or a peer, unless the current one is required.
 //! 6. The registry again, patiently, if it was only slow.
+//!
+//! An image for another architecture counts as absent.
 
 mod guests;
 mod peers;
@@ -14,12 +16,14 @@ mod registry;
 use super::Report;
 use crate::ImagePeers;
 use crate::engine::{Engine, EngineError};
-use crate::images::{Access, Arrival, Builds, Stage, digest_alias, is_tracked};
+use crate::images::{
+    Access, Arrival, BUILT_FOR, Builds, Stage, check_architecture, digest_alias, is_tracked,
+};
 use crate::planner::ImageIndex;
 use crate::spec::{ImageWish, place_of};
-use gaggle_sched::images::Published;
+use gaggle_sched::images::{NO_BUILD, Published};
 use gaggle_sched::scheduler::familiar;
-use registry::{NO_ANSWER, REGISTRY_SILENCE};
+use registry::{NO_ANSWER, REGISTRY_SILENCE, lacks_variant};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -65,7 +69,7 @@ struct Pull<'a> {
     name: &'a str,
     /// `imagePullPolicy`.
     policy: &'a str,
-    /// This node has some image of the name.
+    /// This node has some image of the name that it can run.
     present: bool,
     /// The current build, if this node lacks it.
     missing: Option<Published>,
@@ -82,10 +86,22 @@ impl Pulls {
         let waited = Instant::now();
         let Ok(_permit) = self.at_once.acquire().await else { return };
         let begun = Instant::now();
-        let result = self.find(&wish, &policy, &reports).await;
+        let result = match self.find(&wish, &policy, &reports).await {
+            Err(why) => Err(self.report_architecture(&familiar(&wish.image), why).await),
+            found => found,
+        };
         let images = if result.is_ok() { self.engine.images().await.ok() } else { None };
         let (took, with_waiting) = (begun.elapsed(), waited.elapsed());
         let _ = reports.send(Report::PullEnded { wish, result, images, took, with_waiting }).await;
+    }
+
+    /// Reports a failure to the scheduler if nodes of another architecture may succeed, and then says so in the message.
+    async fn report_architecture(&self, name: &str, why: String) -> String {
+        if !lacks_variant(&why) && !why.contains(BUILT_FOR) && !self.builds.is_only_for_others(name) {
+            return why;
+        }
+        self.builds.report_unusable(name).await;
+        format!("{NO_BUILD} ({}): {why}", self.builds.catalog().architecture)
     }
 
     async fn find(
@@ -102,11 +118,16 @@ impl Pulls {
                 ImageIndex::new(&self.builds.sync(&*self.engine).await.map_err(|error| error.to_string())?);
             let id = images.find(name);
             let missing = self.builds.missing(name, id);
+            let catalog = self.builds.catalog();
+            let foreign = id.and_then(|id| catalog.foreign(name, id));
             if let Some((source, _)) = done.filter(|(_, tried)| missing.is_none() || missing == *tried) {
-                return Ok(source);
+                // With Always, the registry's image may have replaced one that this node can run.
+                return check_architecture(foreign.unwrap_or_default(), &catalog.architecture)
+                    .map(|()| source);
             }
             let _transfer = self.builds.transfer(name);
-            let pull = Pull { pulls: self, wish, name, policy, present: id.is_some(), missing, reports };
+            let present = id.is_some() && foreign.is_none();
+            let pull = Pull { pulls: self, wish, name, policy, present, missing, reports };
             done = Some((pull.run().await?, pull.missing));
             self.builds.fetches().succeed(name);
         }
@@ -192,15 +213,28 @@ impl Pull<'_> {
         self.reach(Stage::Asking);
         let pulled = self.pulls.ask_with_each(self.wish, &registry, answer_within, self.reports).await;
         pulled.inspect_err(|_| self.reach(Stage::Searching))?;
-        match self.required().filter(|_| self.policy != "Always") {
-            None => self.record(Arrival::Pulled).await.map(drop),
-            Some(_) => {
-                let id = self.record(Arrival::Substituted).await?;
-                self.reach(Stage::Searching);
-                let missing = self.pulls.builds.missing(self.name, Some(&id));
-                missing.map_or(Ok(()), |_| Err("it has a different build".to_owned()))
-            }
+        let is_substitute = self.required().is_some() && self.policy != "Always";
+        let id = self.record(if is_substitute { Arrival::Substituted } else { Arrival::Pulled }).await?;
+        self.check_pulled().await.inspect_err(|_| self.reach(Stage::Searching))?;
+        if !is_substitute {
+            return Ok(());
         }
+        self.reach(Stage::Searching);
+        let missing = self.pulls.builds.missing(self.name, Some(&id));
+        missing.map_or(Ok(()), |_| Err("it has a different build".to_owned()))
+    }
+
+    /// Docker pulls an image that has no variants whatever its architecture.
+    async fn check_pulled(&self) -> Result<(), String> {
+        let Pulls { builds, engine, .. } = self.pulls;
+        let image = engine.image_details(self.name).await.map_err(|error| error.to_string())?;
+        let checked = check_architecture(&image.architecture, &builds.catalog().architecture);
+        // The catalog keeps pods from starting a tag, but knows no image that is named by its digest. One that was here
+        // before may be the owner's.
+        if checked.is_err() && !is_tracked(self.name) && !self.present {
+            engine.remove_image(self.name).await.map_err(|error| error.to_string())?;
+        }
+        checked
     }
 
     /// Fails on a confined node if the name is one of the owner's tags. Docker is asked, since it has more spellings of a

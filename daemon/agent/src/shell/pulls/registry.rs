@@ -127,6 +127,11 @@ impl Pulls {
     }
 }
 
+/// Whether an error says that the registry has the image only for other platforms, in the words of either image store.
+pub(super) fn lacks_variant(error: &str) -> bool {
+    error.contains("no matching manifest for") || error.contains("no match for platform")
+}
+
 /// Whether a pull failed for want of a way to the registry, as far as Docker's words tell.
 fn is_network(error: &EngineError) -> bool {
     const SIGNS: [&str; 8] = [

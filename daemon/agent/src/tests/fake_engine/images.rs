@@ -136,3 +136,95 @@ async fn a_slow_registry_is_waited_for_when_no_node_has_the_image() {
     bench.group.pod("job", one("tool:1"));
     bench.group.until_phase("job", "Running").await;
 }
+
+impl Bench {
+    fn add_node(&self) {
+        self.group.put("nodes", "", NODE, json!({"metadata": {"name": NODE, "uid": "n"}}));
+    }
+
+    fn lists_as_unusable(&self, names: &[&str]) -> bool {
+        self.group.view.read(|store| images::publish_unusable(store, NODE, names)).is_none()
+    }
+
+    async fn waits_for_a_build(&self, pod: &str) {
+        let error = self.pull_error(pod).await;
+        assert!(error.contains(&format!("{} (amd64)", images::NO_BUILD)), "{error}");
+        assert!(self.engine.ids(pod, "main").is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_registry_image_for_another_architecture_is_reported_for_a_while_and_never_started() {
+    let bench = bench();
+    bench.add_node();
+    let names = ["list:1", "single:arm64", "single@sha256:arm64"];
+    bench.engine.state().without_variant.push(names[0].into());
+    bench.engine.state().registry.extend([names[1].into(), names[2].into()]);
+    for (pod, name) in ["a", "b", "c"].into_iter().zip(names) {
+        bench.group.pod(pod, one(name));
+        bench.waits_for_a_build(pod).await;
+    }
+    bench.group.pod("typo", one("absent:1"));
+    assert!(!bench.pull_error("typo").await.contains(images::NO_BUILD));
+    assert!(bench.lists_as_unusable(&names));
+
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    for pod in ["a", "b", "c"] {
+        assert!(bench.engine.ids(pod, "main").is_empty(), "{pod}");
+        bench.group.vanish(pod);
+    }
+    tokio::time::sleep(Duration::from_secs(610)).await;
+    assert!(bench.lists_as_unusable(&[]));
+}
+
+#[tokio::test]
+async fn a_local_image_for_another_architecture_waits_for_a_native_build() {
+    for policy in ["IfNotPresent", "Always", "Never"] {
+        let bench = bench();
+        bench.add_node();
+        bench.agent.load_image(archive("tool:1=arm64")).await.unwrap();
+        let mut spec = one("tool:1");
+        spec["containers"][0]["imagePullPolicy"] = json!(policy);
+        bench.group.pod("job", spec.clone());
+        bench.waits_for_a_build("job").await;
+        assert!(bench.lists_as_unusable(&["tool:1"]), "{policy}");
+        bench.agent.load_image(archive("tool:1=native")).await.unwrap();
+        bench.group.pod("next", spec);
+        assert_eq!(bench.image_id_of("next").await, "sha256:native", "{policy}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_pod_starts_only_when_its_image_is_built_for_this_node() {
+    let bench = bench();
+    bench.group.pod("job", one("tool:1"));
+    bench.pull_error("job").await;
+    bench.engine.add_build("tool:1", "arm64");
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert!(bench.engine.ids("job", "main").is_empty());
+    bench.engine.add_build("tool:1", "native");
+    assert_eq!(bench.image_id_of("job").await, "sha256:native");
+}
+
+#[tokio::test]
+async fn a_local_image_for_another_architecture_gives_way_to_a_peers() {
+    let bench = bench_with(Arc::new(Holders(&["tool:1=native"])));
+    bench.agent.load_image(archive("tool:1=arm64")).await.unwrap();
+    bench.group.pod("job", one("tool:1"));
+    assert_eq!(bench.image_id_of("job").await, "sha256:native");
+}
+
+#[tokio::test]
+async fn a_pull_for_another_architecture_does_not_supersede_a_users_build() {
+    let bench = bench();
+    let build = Build { id: "theirs".into(), architecture: "arm64".into(), version: 1, required: true };
+    let own = [("tool:arm64", &build)].into();
+    bench.group.view.write(|store| store.apply(&images::publish(store, "bob", &own).into())).unwrap();
+    bench.engine.state().registry.push("tool:arm64".into());
+    bench.group.pod("job", one("tool:arm64"));
+    bench.waits_for_a_build("job").await;
+    assert_eq!(
+        bench.group.view.read(|store| images::current(store, "tool:arm64", "arm64")).unwrap().build,
+        build
+    );
+}
