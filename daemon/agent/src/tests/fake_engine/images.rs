@@ -142,6 +142,11 @@ impl Bench {
         self.group.put("nodes", "", NODE, json!({"metadata": {"name": NODE, "uid": "n"}}));
     }
 
+    async fn load_foreign_tool(&self) {
+        self.until_current("app:1", NODE).await;
+        self.agent.load_image(archive("tool:1=arm64")).await.unwrap();
+    }
+
     fn lists_as_unusable(&self, names: &[&str]) -> bool {
         self.group.view.read(|store| images::publish_unusable(store, NODE, names)).is_none()
     }
@@ -182,7 +187,7 @@ async fn a_local_image_for_another_architecture_waits_for_a_native_build() {
     for policy in ["IfNotPresent", "Always", "Never"] {
         let bench = bench();
         bench.add_node();
-        bench.agent.load_image(archive("tool:1=arm64")).await.unwrap();
+        bench.load_foreign_tool().await;
         let mut spec = one("tool:1");
         spec["containers"][0]["imagePullPolicy"] = json!(policy);
         bench.group.pod("job", spec.clone());
@@ -194,13 +199,13 @@ async fn a_local_image_for_another_architecture_waits_for_a_native_build() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_waiting_pod_starts_only_when_its_image_is_built_for_this_node() {
     let bench = bench();
     bench.group.pod("job", one("tool:1"));
     bench.pull_error("job").await;
     bench.engine.add_build("tool:1", "arm64");
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(bench.engine.ids("job", "main").is_empty());
     bench.engine.add_build("tool:1", "native");
     assert_eq!(bench.image_id_of("job").await, "sha256:native");
@@ -209,7 +214,7 @@ async fn a_waiting_pod_starts_only_when_its_image_is_built_for_this_node() {
 #[tokio::test]
 async fn a_local_image_for_another_architecture_gives_way_to_a_peers() {
     let bench = bench_with(Arc::new(Holders(&["tool:1=native"])));
-    bench.agent.load_image(archive("tool:1=arm64")).await.unwrap();
+    bench.load_foreign_tool().await;
     bench.group.pod("job", one("tool:1"));
     assert_eq!(bench.image_id_of("job").await, "sha256:native");
 }
