@@ -27,6 +27,7 @@ pub struct State {
     /// Commands that are not over yet, and those that fail.
     pub lasting: Vec<String>,
     pub failing: Vec<String>,
+    pub emulated: std::collections::BTreeSet<String>,
     /// Images that the registry has only for other platforms.
     pub without_variant: Vec<String>,
     /// Images whose pull never comes to its end.
@@ -145,6 +146,10 @@ impl FakeEngine {
 
 #[async_trait::async_trait]
 impl Engine for FakeEngine {
+    fn emulated_architectures(&self) -> std::collections::BTreeSet<String> {
+        self.state().emulated.clone()
+    }
+
     async fn ping(&self) -> Result<(), EngineError> {
         let state = self.here()?;
         if state.silent { Err(gone()) } else { Ok(()) }

@@ -329,6 +329,10 @@ pub trait Engine: Send + Sync + 'static {
     async fn incarnation(&self) -> Result<Option<String>, EngineError> {
         Ok(None)
     }
+    /// The architectures whose images it runs through an emulator, as Kubernetes names them.
+    fn emulated_architectures(&self) -> std::collections::BTreeSet<String> {
+        Default::default()
+    }
     /// How many NVIDIA GPUs it can give to containers. Known after [`Self::facts`].
     fn gpu_count(&self) -> usize {
         0

@@ -174,6 +174,7 @@ impl Builds {
         if *arrival != Arrival::Changed {
             catalog.architecture = architecture(&engine.facts().await?.arch).to_owned();
         }
+        catalog.emulated = engine.emulated_architectures();
         let images = engine.images().await?;
         let named =
             images.iter().flat_map(|image| image.names.iter().map(|name| (familiar(name), &image.id)));

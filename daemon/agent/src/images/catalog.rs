@@ -7,7 +7,7 @@ use gaggle_sched::images::{self, Build, Published, architecture};
 use gaggle_sched::state::Store;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
@@ -16,6 +16,9 @@ pub struct Catalog {
     pub tags: BTreeMap<String, Entry>,
     #[serde(skip)]
     pub confinement: Confinement,
+    /// The other architectures that the node can run.
+    #[serde(skip)]
+    pub emulated: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +104,15 @@ impl Catalog {
     /// The architecture of the image `id` under `tag`, if this node cannot run it.
     pub fn foreign(&self, tag: &str, id: &str) -> Option<&str> {
         let built = &self.build(tag, id)?.architecture;
-        check_architecture(built, &self.architecture).is_err().then_some(built)
+        self.check_runs(built).is_err().then_some(built)
+    }
+
+    /// Checks that this node runs images of an architecture, natively or through an emulator.
+    pub fn check_runs(&self, built: &str) -> Result<(), String> {
+        if self.emulated.contains(architecture(built)) {
+            return Ok(());
+        }
+        check_architecture(built, &self.architecture)
     }
 
     /// Whether the image `id` under `tag` is the wanted build or a newer one.

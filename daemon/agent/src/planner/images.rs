@@ -5,7 +5,7 @@ use super::{Action, Draft, Input, PullState, Waiting};
 use crate::engine::Image;
 use crate::images::{Access, Catalog, digest_alias, is_tracked};
 use crate::spec::ImageWish;
-use gaggle_sched::images::{self, PINS, Pins, pinned_name};
+use gaggle_sched::images::{self, NO_BUILD, PINS, Pins, pinned_name};
 use gaggle_sched::scheduler::familiar;
 use k8s_openapi::api::core::v1::Container;
 use std::collections::BTreeMap;
@@ -129,11 +129,16 @@ fn build_beside_owners(input: &Input, image: &str) -> Result<Option<String>, Wai
         // It is about to be recorded.
         return Err(Waiting::new("ContainerCreating", ""));
     }
-    if access == Access::Lent {
+    let foreign = catalog.foreign(&tag, id).filter(|_| access == Access::Lent);
+    if access == Access::Lent && foreign.is_none() {
         let newer = catalog.missing(input.context.store, &tag, Some(id));
         return Ok(Some(newer.map_or_else(|| id.to_owned(), |newer| newer.build.id)));
     }
     let current = images::current(input.context.store, &tag, &catalog.architecture).ok_or_else(|| {
+        if let Some(built) = foreign {
+            let message = format!("{NO_BUILD} ({}): its owner's image is built for {built}", catalog.architecture);
+            return Waiting::new("ErrImagePull", message);
+        }
         let message = format!(
             "the node is confined, and its image \"{image}\" is its owner's. Pull or load the image on another node, or \
              have the owner share it with `docker save {image} | sudo gaggle image load -`"

@@ -5,6 +5,7 @@ mod cgroup;
 mod control;
 mod copies;
 mod create;
+mod emulation;
 mod freeze;
 mod gpus;
 mod groups;
@@ -186,6 +187,10 @@ impl Engine for Docker {
             Err(error) if error.is_unreachable() => Err(error),
             network => Ok(network.ok().and_then(|network| network.id)),
         }
+    }
+
+    fn emulated_architectures(&self) -> std::collections::BTreeSet<String> {
+        if self.is_local() { emulation::architectures() } else { Default::default() }
     }
 
     fn gpu_count(&self) -> usize {

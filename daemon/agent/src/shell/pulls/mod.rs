@@ -7,7 +7,7 @@
 //! 5. Any build on this node or a peer, unless the current one is required.
 //! 6. The registry again, patiently, if it was only slow.
 //!
-//! An image for another architecture counts as absent.
+//! An image for another architecture counts as absent, unless the node has an emulator for it.
 
 mod guests;
 mod peers;
@@ -228,7 +228,7 @@ impl Pull<'_> {
     async fn check_pulled(&self) -> Result<(), String> {
         let Pulls { builds, engine, .. } = self.pulls;
         let image = engine.image_details(self.name).await.map_err(|error| error.to_string())?;
-        let checked = check_architecture(&image.architecture, &builds.catalog().architecture);
+        let checked = builds.catalog().check_runs(&image.architecture);
         // The catalog keeps pods from starting a tag, but knows no image that is named by its digest. One that was here
         // before may be the owner's.
         if checked.is_err() && !is_tracked(self.name) && !self.present {

@@ -143,7 +143,7 @@ impl Bench {
     }
 
     async fn load_foreign_tool(&self) {
-        self.until_current("app:1", NODE).await;
+        self.agent.engine().wait_for(|state| state.problem.is_none()).await.unwrap();
         self.agent.load_image(archive("tool:1=arm64")).await.unwrap();
     }
 
@@ -209,6 +209,26 @@ async fn a_waiting_pod_starts_only_when_its_image_is_built_for_this_node() {
     assert!(bench.engine.ids("job", "main").is_empty());
     bench.engine.add_build("tool:1", "native");
     assert_eq!(bench.image_id_of("job").await, "sha256:native");
+}
+
+#[tokio::test]
+async fn a_node_with_an_emulator_runs_local_and_pulled_images_of_that_architecture() {
+    let bench = bench();
+    bench.engine.state().emulated.insert("arm64".into());
+    bench.engine.state().registry.push("pulled:arm64".into());
+    bench.load_foreign_tool().await;
+    for (pod, image) in [("local", "tool:1"), ("pulled", "pulled:arm64")] {
+        bench.group.pod(pod, one(image));
+        assert!(bench.image_id_of(pod).await.ends_with("arm64"));
+    }
+}
+
+#[tokio::test]
+async fn a_confined_node_does_not_start_its_owners_image_of_another_architecture() {
+    let bench = bench_as(Confinement::Confined, Arc::new(NoPeers));
+    bench.load_foreign_tool().await;
+    bench.group.pod("job", one("tool:1"));
+    bench.waits_for_a_build("job").await;
 }
 
 #[tokio::test]
