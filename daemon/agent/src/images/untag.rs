@@ -3,14 +3,15 @@
 //! `docker load` moves every tag that an archive names. A confined node therefore loads a peer's archive without names, and
 //! sets the one tag itself. The archive is written anew, so that Docker cannot read it differently from this filter.
 
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use gaggle_base::pods::ByteStream;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufWriter, Read, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::{Component, Path};
 use tar::{EntryType, Header};
 use tokio::sync::mpsc;
+use tokio_util::io::{StreamReader, SyncIoBridge};
 
 const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_WAITING: usize = 4;
@@ -44,23 +45,6 @@ struct Descriptor {
     size: u64,
 }
 
-/// The blocking end of the incoming archive.
-struct Source {
-    chunks: mpsc::Receiver<io::Result<Vec<u8>>>,
-    current: io::Cursor<Vec<u8>>,
-}
-
-impl Read for Source {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.current.fill_buf()?.is_empty()
-            && let Some(chunk) = self.chunks.blocking_recv()
-        {
-            self.current = io::Cursor::new(chunk?);
-        }
-        self.current.read(buffer)
-    }
-}
-
 /// The blocking end of the filtered archive.
 struct Sink(mpsc::Sender<io::Result<Vec<u8>>>);
 
@@ -75,14 +59,9 @@ impl Write for Sink {
     }
 }
 
-pub(crate) fn without_names(mut archive: ByteStream) -> ByteStream {
-    let (incoming, chunks) = mpsc::channel(CHUNKS_WAITING);
-    let from = Source { chunks, current: io::Cursor::default() };
-    tokio::spawn(async move {
-        while let Some(chunk) = archive.next().await
-            && incoming.send(chunk).await.is_ok()
-        {}
-    });
+pub(crate) fn without_names(archive: ByteStream) -> ByteStream {
+    // The reader polls again after the end.
+    let from = SyncIoBridge::new(StreamReader::new(archive.fuse().map_ok(io::Cursor::new)));
     let (chunks, mut received) = mpsc::channel(CHUNKS_WAITING);
     tokio::task::spawn_blocking(move || {
         if let Err(error) = rewrite(from, BufWriter::with_capacity(CHUNK_BYTES, Sink(chunks.clone()))) {

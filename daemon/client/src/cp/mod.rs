@@ -8,14 +8,14 @@ use super::failure::{Terminated, Usage};
 use super::logs::{choose_pod, default_container};
 use super::target::{NamespaceArgs, check_name};
 use anyhow::{Context, Result, anyhow, bail};
-use futures::executor::block_on;
 use gaggle_base::platform::{to_bytes, to_path};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::AttachParams;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio_util::io::SyncIoBridge;
 
 /// Copy a file or directory to or from a pod
 ///
@@ -163,7 +163,7 @@ impl Container<'_> {
         &self,
         command: &[&str],
         flow: Flow,
-        local: impl FnOnce(Blocking) -> Result<T> + Send + 'static,
+        local: impl FnOnce(SyncIoBridge<DuplexStream>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let params = AttachParams { container: self.name.clone(), ..AttachParams::default() };
         let params = params.stdin(flow == Flow::In).stdout(flow == Flow::Out);
@@ -173,7 +173,7 @@ impl Container<'_> {
         let (mut stderr, ending) = process.stderr().zip(process.take_status()).context("no stream")?;
         let (near, far) = tokio::io::duplex(BUFFER_BYTES);
         let (mut near_reader, mut near_writer) = tokio::io::split(near);
-        let local = tokio::task::spawn_blocking(move || local(Blocking(far)));
+        let local = tokio::task::spawn_blocking(move || local(SyncIoBridge::new(far)));
 
         let (mut said, mut status) = (Vec::new(), None);
         let complaints = async {
@@ -220,25 +220,6 @@ impl Container<'_> {
                 },
             },
         }
-    }
-}
-
-/// The end of a pipe that blocking code has.
-struct Blocking(DuplexStream);
-
-impl io::Read for Blocking {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        block_on(self.0.read(buffer))
-    }
-}
-
-impl io::Write for Blocking {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        block_on(self.0.write(bytes))
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        block_on(self.0.flush())
     }
 }
 
