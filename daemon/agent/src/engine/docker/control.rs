@@ -13,7 +13,7 @@ impl Docker {
     /// Puts the containers that it creates under one cgroup with a low weight and these caps. Where that is impossible,
     /// it logs a warning and goes on without.
     pub(crate) async fn confined(mut self, caps: &Caps) -> Result<Self, EngineError> {
-        let info = self.client.info().await.map_err(self.error_of())?;
+        let (info, _) = self.info().await?.clone();
         let parent = match self.is_local() {
             true => {
                 Parent::create(caps, info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::SYSTEMD)).await

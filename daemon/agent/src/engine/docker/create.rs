@@ -92,9 +92,8 @@ impl Docker {
         if !options.needs_seccomp && !options.needs_apparmor {
             return Ok(());
         }
-        let read = async || Ok(self.client.info().await.map_err(self.error_of())?.security_options);
-        let enabled: Result<_, EngineError> = self.security_options.get_or_try_init(read).await;
-        let enabled = enabled?.as_deref().unwrap_or_default();
+        let (info, _) = self.info().await?;
+        let enabled = info.security_options.as_deref().unwrap_or_default();
         let modules = [
             (options.needs_seccomp, "seccomp", "seccompProfile"),
             (options.needs_apparmor, "apparmor", "appArmorProfile"),

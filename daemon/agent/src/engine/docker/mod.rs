@@ -25,7 +25,7 @@ use super::{
     Found, Image, ImageDetails, LogQuery, PullProgress, Running,
 };
 use bollard::exec::{StartExecOptions, StartExecResults};
-use bollard::models::ContainerSummary;
+use bollard::models::{ContainerSummary, SystemInfo};
 use bollard::query_parameters::{
     CreateImageOptions, EventsOptions, InspectContainerOptions, ListContainersOptions, ListImagesOptions,
     RemoveContainerOptions, RemoveImageOptions, RemoveVolumeOptions, StartContainerOptions, StatsOptions,
@@ -38,7 +38,7 @@ use hyper::body::Bytes;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 
@@ -68,7 +68,8 @@ pub struct Docker {
     /// See [`Docker::confined`], which sets both.
     parent: Option<Arc<cgroup::Parent>>,
     root: Option<std::path::PathBuf>,
-    security_options: Arc<tokio::sync::OnceCell<Option<Vec<String>>>>,
+    /// See [`Docker::info`].
+    info: Arc<tokio::sync::OnceCell<(SystemInfo, Instant)>>,
     /// The soft and hard limit of open files for containers, where the engine's default is too low.
     open_files: Arc<OnceLock<(i64, i64)>>,
     accounts: Arc<groups::Cache>,
@@ -122,13 +123,20 @@ impl Docker {
             client,
             parent: None,
             root: None,
-            security_options: Arc::default(),
+            info: Arc::default(),
             open_files: Arc::default(),
             accounts: Arc::default(),
             freezing: Arc::default(),
             gpus: Arc::default(),
             assigning: Arc::default(),
         })
+    }
+
+    /// The engine's description, and when it arrived. It is read once, because Docker starts several programs for it. The
+    /// agent connects anew after a restart of the engine.
+    async fn info(&self) -> Result<&(SystemInfo, Instant), EngineError> {
+        let read = || self.client.info().map_ok(|info| (info, Instant::now()));
+        self.info.get_or_try_init(read).await.map_err(self.error_of())
     }
 
     fn error(&self, error: bollard::errors::Error) -> EngineError {
@@ -154,9 +162,10 @@ impl Engine for Docker {
     }
 
     async fn facts(&self) -> Result<Facts, EngineError> {
-        let info = self.client.info().await.map_err(self.error_of())?;
+        let (info, read_at) = self.info().await?.clone();
         let root = info.docker_root_dir.clone().unwrap_or_default();
         let mut facts = translate::facts(info);
+        facts.clock = facts.clock.and_then(|then| then.checked_add(read_at.elapsed()).ok());
         facts.storage_bytes = match inside::storage_bytes(self, &root) {
             Ok(bytes) => Some(bytes),
             Err(error) => {
@@ -165,9 +174,10 @@ impl Engine for Docker {
             }
         };
         // An engine without the usual network can still run pods of the desktop's own.
-        let network = self.client.inspect_network("bridge", None).await;
+        let network = self.client.inspect_network("bridge", None).await.map_err(self.error_of());
         facts.gateway = match network {
             Ok(network) => translate::gateway(network),
+            Err(error) if error.is_unreachable() => return Err(error),
             Err(error) => {
                 tracing::info!(%error, "cannot inspect Docker's default network; pods on it get no API address");
                 None

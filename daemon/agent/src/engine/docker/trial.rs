@@ -67,10 +67,10 @@ pub(super) fn other_engine() -> Option<EngineError> {
 impl Docker {
     pub(super) async fn trial(&self, dir: &Path) -> Result<(), EngineError> {
         let version = self.client.version().await.map_err(self.error_of())?;
-        let info = self.client.info().await.map_err(self.error_of())?;
+        let (info, _) = self.info().await?;
         let enforces =
             tokio::fs::read("/sys/fs/selinux/enforce").await.is_ok_and(|mode| mode.starts_with(b"1"));
-        if let Some(why) = unsupported(&version, &info, enforces) {
+        if let Some(why) = unsupported(&version, info, enforces) {
             return Err(EngineError::Refused(why));
         }
         self.run_with_mount(&dir.join("trial")).await.map_err(|error| match error {
@@ -108,6 +108,8 @@ impl Docker {
             ..ContainerSpec::default()
         });
         body.host_config.get_or_insert_default().network_mode = Some("none".to_owned());
+        // As for pods. Even for the network `none`, Docker would run helper programs that cost as much as the container.
+        body.network_disabled = Some(true);
         // A daemon that was killed may have left one.
         self.remove(&name).await?;
         let id = self.create_from(&name, self.under_parent(body)).await?;
