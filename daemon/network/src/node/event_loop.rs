@@ -7,7 +7,7 @@
 //! There is an outage while step 1 fails, or step 2 fails and the kernel has no table.
 
 use super::Config;
-use super::recorded::saved_claim;
+use super::recorded::{has_moved, saved_claim};
 use crate::dns::{self, zone::Zone};
 use crate::host::links::{Links, Routes};
 use crate::host::monitor::Monitor;
@@ -175,7 +175,8 @@ impl Node {
             let has_policies = store.count(&resource_of::<NetworkPolicy>()) > 0;
             let has_ingresses = store.count(&resource_of::<Ingress>()) > 0;
             let matters = |change: &Arc<Change>| match change.key.resource.as_str() {
-                "services" | "nodes" | "namespaces" | "endpointslices.discovery.k8s.io" => true,
+                "services" | "namespaces" | "endpointslices.discovery.k8s.io" => true,
+                "nodes" => has_moved(change.previous.as_deref(), change.object.as_deref()),
                 "pods" => has_policies || self.with_host_ports.contains(&change.key),
                 "secrets" => has_ingresses,
                 other => other.ends_with(".networking.k8s.io"),

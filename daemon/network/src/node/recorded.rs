@@ -5,7 +5,7 @@ use crate::host::links::Routes;
 use crate::pods::{has_finished, pod_address};
 use crate::subnet::{self, Claim, Conflict, SUBNET_LABEL};
 use gaggle_sched::controller::Note;
-use gaggle_sched::state::{Key, Store, resource_of};
+use gaggle_sched::state::{Key, Object, Store, resource_of};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use std::collections::BTreeMap;
@@ -31,6 +31,14 @@ pub fn recorded_addresses(store: &Store) -> BTreeMap<String, Vec<Ipv4Addr>> {
         (node.metadata.name.clone().unwrap_or_default(), addresses.collect())
     };
     store.list_as(None).into_iter().map(entry).collect()
+}
+
+/// Whether a change of a Node affects [`recorded_subnets`] or [`recorded_addresses`].
+pub fn has_moved(before: Option<&Object>, after: Option<&Object>) -> bool {
+    before.zip(after).is_none_or(|(before, after)| {
+        before.label(SUBNET_LABEL) != after.label(SUBNET_LABEL)
+            || before.value()["status"]["addresses"] != after.value()["status"]["addresses"]
+    })
 }
 
 /// A lost file costs nothing but the claim's age: the choice starts from the node's key.
