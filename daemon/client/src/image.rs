@@ -115,7 +115,7 @@ async fn load(place: &Place, file: PathBuf) -> anyhow::Result<()> {
     let response = connection.send(request).await;
     bar.finish_and_clear();
     // The daemon has seen bytes and no name.
-    let response = response.map_err(|error| anyhow!("{}: {error:#}", file.display()))?;
+    let response = response.map_err(|error| anyhow!("{}: {:#}", file.display(), anyhow!(error)))?;
     const MAX_REPORT_BYTES: usize = 1 << 20;
     let report = axum::body::to_bytes(response.into_body(), MAX_REPORT_BYTES).await?;
     let report: Value = serde_json::from_slice(&report).context("the daemon did not answer with JSON")?;

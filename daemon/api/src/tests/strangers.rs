@@ -9,7 +9,7 @@ use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::DuplexStream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
@@ -56,4 +56,17 @@ async fn a_connection_is_kept_for_who_has_said_who_he_is_and_nobody_else() {
         let _client = ask(stream, token).await;
         assert_eq!(timeout(LONG, served).await.is_err(), is_kept, "{token:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_upload_is_read_on_for_a_while_and_not_for_ever() {
+    let server = Server::start().await;
+    let (mut stream, served) = connect(&server).await;
+    let head = "POST /api/v1/namespaces HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2000000\r\n\r\n";
+    stream.write_all(head.as_bytes()).await.unwrap();
+    stream.write_all(&vec![b' '; 1_000_000]).await.expect("the connection was closed under the upload");
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 401");
+    timeout(Duration::from_secs(30), served).await.expect("the rest is awaited for ever").unwrap();
 }

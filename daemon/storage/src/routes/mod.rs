@@ -11,7 +11,6 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use futures::TryStreamExt;
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{Error, Inode, Name, Volume};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -22,7 +21,6 @@ use std::time::{Duration, Instant};
 
 /// A write fails after this long without quorum.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(30);
-const LINGER: Duration = Duration::from_secs(5);
 const MAX_PATH_BYTES: usize = 4095;
 
 /// To be put behind the API's authentication and authorization.
@@ -99,8 +97,6 @@ async fn files(
     storage.catch_up().await;
     let answer = answer(&storage, &claim, method, &parameters, &mut body).await;
     answer.unwrap_or_else(|error| {
-        // Closing the connection under a client that is still sending would hide the refusal from it.
-        tokio::spawn(tokio::time::timeout(LINGER, body.try_for_each(|_| std::future::ready(Ok(())))));
         storage.report(&claim, &error);
         refusal(&subject, &error)
     })

@@ -2,12 +2,16 @@
 //!
 //! Knows nothing of Kubernetes: it serves whatever router it is given, which says who is no stranger ([`Visitor`]).
 
+mod linger;
 mod places;
 
 use axum::{Extension, Router};
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
+use linger::Lingering;
 use nix::sys::socket::{setsockopt, sockopt};
 use places::Places;
 use std::sync::Arc;
@@ -19,7 +23,7 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tower::Layer;
+use tower::{Layer, ServiceExt};
 
 /// Connections open at once. Each watch of an HTTP/1.1 client takes one, and one address, which may have half of them,
 /// is to have room for 500 watches beside its other requests.
@@ -164,7 +168,9 @@ pub(crate) async fn connection(
         .max_header_list_size(HEAD_BYTES as u32)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
-    let service = TowerToHyperService::new(Extension(visitor.clone()).layer(router));
+    let service = Extension(visitor.clone()).layer(router);
+    let service = service.map_request(|request: Request<Incoming>| request.map(Lingering::new));
+    let service = TowerToHyperService::new(service);
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
     // Silence before the first byte, and a client of HTTP/2 that does nothing but answer pings, have no end by themselves.
     let overstayed = async {
