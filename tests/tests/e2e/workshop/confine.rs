@@ -22,6 +22,8 @@ const ON_THE_HOST: &[Line] = &[
     line("kubectl get pod shadowed web --no-headers | grep -c Running", &["2"]),
     line("kubectl expose pod web --type=NodePort --port=80", &[]),
     line("kubectl describe service web", &["confined nodes serve only its cluster IP"]),
+    line("kubectl create ingress web --rule=/=web:80", &[]),
+    line("kubectl describe ingress web", &["confined nodes do not serve Ingresses"]),
     line("kubectl get endpoints web", &[":80"]),
     line(
         "kubectl exec shadowed -- sh -c 'until timeout 2 wget -qO- web/hostname; do sleep 1; done'",
@@ -38,10 +40,16 @@ const ON_THE_HOST: &[Line] = &[
     refused("echo | gaggle image load - --kubeconfig guest.kubeconfig", &["only from its own machine"]),
 ];
 
-/// Whether `web`'s node port answers on the guest, and whether `web` reaches the guest's own port 7475.
+/// Whether `web`'s node port answers on the guest, and whether `web` reaches the guest's own port 7475 and its owner's
+/// container.
 const NODE_PORT: &str =
     "curl -sS -m 5 $(cat guest):$(kubectl get service web -o jsonpath={..nodePort})/hostname";
 const OWN_PORT: &str = "kubectl exec web -- sh -c \"nc -w 5 $(cat guest) 7475 < /dev/null\"";
+const OWNERS_CONTAINER: &str = "kubectl exec web -- timeout 20 wget -qO- $(cat owners)/hostname";
+const OWNERS_SERVER: &[Line] = &[
+    line("docker run -d --name owners --hostname owners private:1 httpd -f -h /etc", &[]),
+    line("docker inspect -f {{.NetworkSettings.Networks.bridge.IPAddress}} owners | tee owners", &["."]),
+];
 
 fn protects_its_machine(bench: &Bench) -> Result<()> {
     let [host, guest] = [1, 2].map(|index| bench.desktop(index));
@@ -68,7 +76,14 @@ fn protects_its_machine(bench: &Bench) -> Result<()> {
         pod["spec"]["nodeName"] = json!(node);
         host.apply(&pod.to_string())?;
     }
+    play(guest, &dir, OWNERS_SERVER)?;
+    // From version 28 on, Docker itself drops packets from other networks to its bridge.
+    let version = guest.docker("version -f {{.Server.Version}}")?.ok()?;
+    let is_bridge_open = version.split('.').next().unwrap_or_default().parse::<u32>()? < 28;
     play(host, &dir, ON_THE_HOST)?;
+    if is_bridge_open {
+        play(host, &dir, &[refused(OWNERS_CONTAINER, &["refused"])])?;
+    }
     play(host, &dir, &[refused(NODE_PORT, &["connect"]), refused(OWN_PORT, &["refused"])])?;
     let owners_own = [
         line("docker inspect -f {{.Id}} private:1 shadowed:1 | uniq -c", &[" 2 sha256:"]),
@@ -83,6 +98,9 @@ fn protects_its_machine(bench: &Bench) -> Result<()> {
     host.pod_in("scheduled", &["Succeeded"])?;
     let serves = line("kubectl get endpoints web", &[":80"]);
     play(host, &dir, &[serves, line(OWN_PORT, &[])])?;
+    if is_bridge_open {
+        play(host, &dir, &[line(OWNERS_CONTAINER, &["owners"])])?;
+    }
     bench.wait_until(SOON, "the node port", || play(host, &dir, &[line(NODE_PORT, &["web"])]).map(Some))
 }
 
@@ -99,4 +117,24 @@ fn full_a_guest_protects_its_machine_with_the_containerd_image_store() -> Result
         protects_its_machine(bench)
     });
     Ok(())
+}
+
+#[test]
+fn full_a_confined_host_leads_and_runs_map() {
+    on_bench(1, |bench| {
+        let host = bench.desktop(1);
+        host.start_daemon(&Up::default().arg("--confine"))?;
+        bench.assembled(&[1])?;
+        host.make_kubeconfig()?;
+        let lines = [
+            line("docker save busybox:1.36 | gaggle image load - --data-dir data", &[]),
+            line(
+                "echo event > in.txt && gaggle map --image busybox:1.36 -o out in.txt -- cp {input} {output} && cat out/*",
+                &["event"],
+            ),
+            line("kubectl run root --image=busybox:1.36 --privileged", &[]),
+            line("kubectl describe pod root", &["1 node(s) were confined"]),
+        ];
+        play(host, &host.dir(), &lines)
+    });
 }
