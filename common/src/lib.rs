@@ -3,5 +3,6 @@
 mod formats;
 pub mod panics;
 pub mod tasks;
+pub mod ticks;
 
 pub use formats::{BadFormats, Formats};

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 const HOLD_MS: u64 = IDENTITY_HOLD.as_millis() as u64;
 /// A loop that stood still for this long (the desktop slept) cannot know whether what it hears now was said then.
@@ -22,8 +23,8 @@ const GAP_MS: u64 = (IDENTITY_FREED_AFTER.as_millis() - IDENTITY_HOLD.as_millis(
 /// How long a daemon that has just started waits for the group before it starts pods by what its disk remembers: a
 /// group is found, or founded, in a third of that.
 pub const START_PATIENCE: Duration = Duration::from_secs(20);
-/// How often the moment is written down.
-const NOTE_EVERY: Duration = Duration::from_millis(500);
+/// The least time between two writes of the moment. An idle leader asks less often, so no write waits for a timer.
+const NOTE_EVERY: Duration = Duration::from_millis(400);
 /// The file's only line has always this length, so that a full disk does not matter.
 const LINE_BYTES: usize = 64;
 
@@ -178,7 +179,12 @@ pub fn noted(file: &Path) -> u64 {
 pub async fn note_forever(file: PathBuf, mut heard: watch::Receiver<u64>) {
     let boot = boot_id();
     let mut told = false;
+    let mut earliest = Instant::now();
     while heard.changed().await.is_ok() {
+        if Instant::now() < earliest {
+            tokio::time::sleep_until(earliest).await;
+        }
+        earliest = Instant::now() + NOTE_EVERY;
         let text = line(&boot, *heard.borrow_and_update());
         let path = file.clone();
         let written = tokio::task::spawn_blocking(move || write_in_place(&path, &text)).await;
@@ -188,7 +194,6 @@ pub async fn note_forever(file: PathBuf, mut heard: watch::Receiver<u64>) {
                 "failed to save the time of the last leader contact: at-most-once pods will stop if this \
                  daemon restarts");
         }
-        tokio::time::sleep(NOTE_EVERY).await;
     }
 }
 

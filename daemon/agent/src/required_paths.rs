@@ -1,5 +1,6 @@
 //! This node's answers to pods that require host directories. [`gaggle_sched::required_paths`] has the protocol.
 
+use gaggle_common::ticks;
 use gaggle_sched::required_paths::{Findings, Wanted, publish};
 use gaggle_sched::state::{Propose, Tracked, View};
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A directory is watched for this long after the last pod that waited for it, since the next one follows soon.
@@ -47,7 +48,7 @@ pub async fn answer_forever(
     let mut wanted = Tracked::<Wanted>::default();
     let mut watched = BTreeMap::<String, Watched>::new();
     loop {
-        sleep(CHECK_EVERY).await;
+        ticks::tick(CHECK_EVERY).await;
         if !*current.borrow() {
             continue;
         }

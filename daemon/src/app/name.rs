@@ -7,6 +7,7 @@ use crate::datadir::write_atomically;
 use crate::flock::FlockStatus;
 use crate::options::{NodeName, UpOptions};
 use anyhow::Context;
+use gaggle_common::ticks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Members};
 use gaggle_sched::controller::node;
@@ -81,7 +82,7 @@ pub(super) async fn until_taken(
         tokio::select! {
             Ok(()) = members.changed() => {}
             Ok(()) = status.changed() => {}
-            () = tokio::time::sleep(CHECK_EVERY) => {}
+            () = ticks::tick(CHECK_EVERY) => {}
         }
     }
 }

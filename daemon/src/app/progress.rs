@@ -2,6 +2,7 @@
 
 use super::{Milestone, facts};
 use crate::flock::FlockStatus;
+use gaggle_common::ticks;
 use gaggle_sched::state::{Store, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,7 +97,7 @@ pub async fn report_forever(
         // Take the baseline at once, so that a node which joins right afterwards is reported.
         let formed = async { first_quorum.wait_for(|status| status.quorum && status.current).await.is_ok() };
         tokio::select! {
-            () = tokio::time::sleep(SAMPLE_INTERVAL) => {}
+            () = ticks::tick(SAMPLE_INTERVAL) => {}
             true = formed, if progress.nodes.is_none() => {}
         }
     }

@@ -3,6 +3,7 @@
 use crate::agent::{Agent, Pressure};
 use crate::owner::{Pause, Presence, Share, local_minute};
 use gaggle_common::tasks;
+use gaggle_common::ticks;
 use gaggle_sched::controller::node::{DISK_PRESSURE_LABEL, MEMORY_PRESSURE_LABEL, SHARING_LABEL, Sharing};
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;
@@ -52,7 +53,7 @@ pub async fn watch(
             tokio::select! {
                 Ok(()) = pause.changed() => {}
                 Ok(()) = pressure.changed() => {}
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = ticks::tick(LOOK_EVERY) => {}
             }
             let inputs = (*pause.borrow_and_update(), *pressure.borrow_and_update());
             let now = look(inputs.0, inputs.1).await;

@@ -9,6 +9,7 @@ use super::{Milestone, facts};
 use crate::boottime::boottime_ms;
 use crate::flock::Flock;
 use anyhow::{Context, ensure};
+use gaggle_common::ticks;
 use gaggle_sched::controller::notes;
 use gaggle_sched::scheduler::sleep::{self, Sleep, WakeAddress};
 use gaggle_sched::state::{Key, Propose, View};
@@ -180,7 +181,7 @@ pub async fn suspend(mut signals: StopSignals, report: &impl Fn(Milestone)) -> a
 /// Sends magic packets to the neighbours that the leader wants awake.
 pub async fn wake_neighbours_forever(view: View, me: String) {
     loop {
-        sleep(PACKET_EVERY).await;
+        ticks::tick(PACKET_EVERY).await;
         let waking: Vec<_> = view.read(|store| {
             let nodes = store.list(&facts::nodes(), None);
             let waking = nodes.filter(|(key, node)| key.name != me && Sleep::of(node) == Some(Sleep::Waking));

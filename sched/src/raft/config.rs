@@ -113,7 +113,8 @@ impl std::fmt::Debug for Gate {
 /// How long to wait for what.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timings {
-    /// How often a leader speaks to each voter that has answered what it said last.
+    /// How often a leader speaks to each voter that has answered what it said last. While nothing is appended, it speaks
+    /// three times per lease if that is less often.
     pub heartbeat: Duration,
     /// A voter that has heard its leader this recently votes for nobody else. On a network that lets it wait longer as a rule,
     /// it waits longer; see [`super::status::Pulse::patience`].

@@ -22,6 +22,7 @@ use super::wire::{Reply, Request};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use gaggle_common::ticks;
 use openraft::ServerState;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -71,7 +72,7 @@ pub(super) async fn run(raft: Raft, links: Links, log: Log, timings: Timings, st
         }
         let has_appended = std::mem::replace(&mut last_index, metrics.last_log_index) != last_index;
         if !has_appended && log.busy_for().is_zero() {
-            tick.reset_after(heartbeat.max(timings.lease / IDLE_BEATS));
+            tick.reset_at(ticks::next_tick(heartbeat.max(timings.lease / IDLE_BEATS)));
         }
         // A core that is busy with its disk gets to it later, and to all of them at once.
         if log.busy_for() < heartbeat && raft.trigger().heartbeat().await.is_err() {

@@ -3,6 +3,7 @@
 use super::catalog::{Arrival, Catalog, is_tracked};
 use super::fetches::Fetches;
 use crate::engine::{Engine, EngineError, Image};
+use gaggle_common::ticks;
 use gaggle_sched::confinement::Confinement;
 use gaggle_sched::images::{self, Published, architecture};
 use gaggle_sched::scheduler::familiar;
@@ -153,7 +154,8 @@ impl Builds {
     ) {
         let mut is_stale = true;
         loop {
-            is_stale |= tokio::time::timeout(PUBLISH_EVERY, self.stale.notified()).await.is_ok();
+            is_stale |=
+                tokio::time::timeout_at(ticks::next_tick(PUBLISH_EVERY), self.stale.notified()).await.is_ok();
             is_stale |= self.view.read(|store| self.catalog().equal_builds(store).next().is_some());
             let Some(engine) = engine.borrow().clone() else { continue };
             if is_stale && let Err(error) = self.sync(&*engine).await {

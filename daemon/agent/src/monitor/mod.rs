@@ -12,6 +12,7 @@ use crate::images::Builds;
 use crate::planner::Eviction;
 use crate::shell::Question;
 use eviction::{Resource, Supply};
+use gaggle_common::ticks;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use sampler::Sampler;
@@ -102,10 +103,10 @@ impl Monitor {
         _ = self.questions.send(Question::Evict { uid, eviction }).await;
     }
 
-    /// The engine, after `wait`, and later if there is none.
-    async fn engine_after(&self, wait: Duration) -> Arc<dyn Engine> {
+    /// The engine at the next tick of `period` at which there is one.
+    async fn engine_after(&self, period: Duration) -> Arc<dyn Engine> {
         loop {
-            sleep(wait).await;
+            ticks::tick(period).await;
             if let Some(engine) = self.engine.borrow().clone() {
                 return engine;
             }

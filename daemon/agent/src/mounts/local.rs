@@ -5,6 +5,7 @@
 
 use super::{Mounter, blocking};
 use crate::files;
+use gaggle_common::ticks;
 use gaggle_sched::claims::{self, LOCAL_DRIVER, VOLUMES};
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::{Key, Propose, Store, View, Write};
@@ -52,9 +53,10 @@ pub async fn reclaim_forever(
     propose: Arc<dyn Propose>,
     notes: mpsc::Sender<Note>,
 ) {
-    let mut wait = RECLAIM_EVERY;
+    let mut due = ticks::next_tick(RECLAIM_EVERY);
     loop {
-        tokio::time::sleep(std::mem::replace(&mut wait, RECLAIM_EVERY)).await;
+        tokio::time::sleep_until(due).await;
+        due = ticks::next_tick(RECLAIM_EVERY);
         if !*current.borrow() {
             continue;
         }
@@ -65,7 +67,7 @@ pub async fn reclaim_forever(
                 Err(error) => {
                     let _ =
                         notes.try_send(Note::warning(&key, "agent", "VolumeFailedDelete", error.to_string()));
-                    wait = RETRY_AFTER;
+                    due = tokio::time::Instant::now() + RETRY_AFTER;
                 }
             }
         }

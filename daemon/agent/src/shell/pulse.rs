@@ -2,6 +2,7 @@
 
 use super::Report;
 use crate::engine::Engine;
+use gaggle_common::ticks;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -12,7 +13,7 @@ const EVERY: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 5_000 
 /// Asks until it does not answer, and reports that.
 pub async fn watch(engine: Arc<dyn Engine>, reports: mpsc::Sender<Report>) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        ticks::tick(EVERY).await;
         if let Err(error) = engine.ping().await {
             // The loop that would hear it may have ended.
             let _ = reports.send(Report::Silent { engine, error }).await;

@@ -3,6 +3,7 @@
 use crate::app::sharing::Availability;
 use crate::node::logind::{self, Inhibitor, Lock, Session, Sessions};
 use crate::owner::OwnerState;
+use gaggle_common::ticks;
 use gaggle_sched::scheduler::sleep::is_unneeded;
 use gaggle_sched::state::View;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ impl KeepAwake {
                     }
                 },
             }
-            _ = tokio::time::timeout(LOOK_EVERY, self.sessions_changed.notified()).await;
+            _ = tokio::time::timeout_at(ticks::next_tick(LOOK_EVERY), self.sessions_changed.notified()).await;
         }
     }
 }

@@ -10,6 +10,7 @@ use gaggle_base::LOG_VARIABLE;
 use gaggle_base::pods::{ByteStream, PodRef};
 use gaggle_base::storage::{ArtifactError, DrainError, PodStorage};
 use gaggle_common::tasks;
+use gaggle_common::ticks;
 use gaggle_sched::storage::{Error, is_valid_handle};
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
@@ -59,7 +60,7 @@ impl PodMounts {
         let checked = mounts.clone();
         tasks::spawn("mount checks", async move {
             loop {
-                tokio::time::sleep(CHECK_EVERY).await;
+                ticks::tick(CHECK_EVERY).await;
                 if let Err(error) = checked.check(MISSING_FOR).await {
                     tracing::warn!(%error, "cannot check the volume mounts");
                 }

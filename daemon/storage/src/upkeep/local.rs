@@ -2,6 +2,7 @@
 
 use crate::Storage;
 use crate::disk::Disk;
+use gaggle_common::ticks;
 use gaggle_sched::storage::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,7 +21,7 @@ const SEEK_BYTES: u64 = 512 << 10;
 pub async fn keep_disk(storage: Arc<Storage>) {
     let mut retired = Instant::now();
     loop {
-        sleep(UNPACK_AFTER).await;
+        ticks::tick(UNPACK_AFTER).await;
         let done = if retired.elapsed() >= RETIRE_PACKS_EVERY {
             retired = Instant::now();
             storage.disk.run(Disk::retire_packs).await.and(storage.record_uptime().await)

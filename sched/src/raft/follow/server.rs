@@ -6,6 +6,7 @@ use super::super::status::{Role, Status};
 use super::frame::{self, Hello, Message, PART_BYTES};
 use super::{BEAT, SILENCE};
 use crate::state::{Change, Expired, Lineage, Revision, View};
+use gaggle_common::ticks;
 use serde_bytes::ByteBuf;
 use std::io;
 use std::sync::Arc;
@@ -102,7 +103,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Served<S> {
             let news = told.as_ref().is_none_or(|told| !told.same_but_progress(&status));
             if news || Instant::now() >= beat_due {
                 self.beat(&status).await?;
-                beat_due = Instant::now() + BEAT;
+                beat_due = ticks::next_tick(BEAT);
                 told = Some(status);
             }
             loop {

@@ -2,6 +2,7 @@
 
 use super::Pulls;
 use crate::spec::ImageWish;
+use gaggle_common::ticks;
 use gaggle_sched::images;
 use gaggle_sched::state::View;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 impl Pulls {
     pub async fn copy_from_guests(self: Arc<Self>, node: String, view: View) {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            ticks::tick(LOOK_EVERY).await;
             let mut pause = Duration::ZERO;
             for image in view.read(|store| images::to_copy_from_guests(store, &node)) {
                 let wish = ImageWish { image, credentials: Vec::new() };
