@@ -6,10 +6,12 @@
 
 mod cluster_key;
 mod node_key;
+mod peer_text;
 mod phrase;
 mod spelling;
 
 pub use cluster_key::{ClusterKey, StretchError};
 pub use node_key::{IdentityError, NodeKey};
+pub use peer_text::peer_text;
 pub use phrase::{Phrase, PhraseError, Strength};
 pub use spelling::{Typo, as_generated, spellings, typo};

@@ -61,7 +61,7 @@ impl MembershipConfig {
     #[must_use]
     pub fn lan() -> Self {
         Self {
-            interval: Duration::from_millis(200),
+            interval: Duration::from_millis(250),
             patience: Duration::from_secs(2),
             dead_kept: Duration::from_secs(3600),
         }

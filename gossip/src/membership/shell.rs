@@ -3,7 +3,7 @@
 //!
 //! Owns chitchat and every task that serves it. Decides nothing about members: the roll does.
 
-use gaggle_common::tasks;
+use gaggle_common::{tasks, ticks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use libp2p::PeerId;
 use rand::seq::IteratorRandom as _;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
+use tokio::time::{MissedTickBehavior, interval, interval_at, sleep_until, timeout};
 
 use super::diff::History;
 use super::engine::TIDIES_EVERY;
@@ -25,7 +25,7 @@ use super::facts::{
     self, ADDRESSES, GROUP, GroupFacts, IMAGES, MISSING_LINKS, MOST_ADDRESSES, NODE, NodeFacts,
 };
 use super::link::{self, Arrival, Net, Outboxes};
-use super::rhythm::{Rhythm, rhythm};
+use super::rhythm::{Rhythm, rhythm, skipped};
 use super::roll::{Look, Roll};
 use super::{Members, MembershipConfig, MembershipError, Topology, engine, place};
 use crate::transport::{Acceptor, RELAY_PROTOCOL, Refused, Stream, Transport};
@@ -161,8 +161,8 @@ impl Shell {
         let Acceptors { mut gossip, mut plain_gossip, mut relay } = acceptors;
         let mut connected = self.transport.connected();
         connected.mark_changed();
-        let mut check = interval(CHECK);
-        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut check = interval_at(ticks::next_tick(CHECK), CHECK);
+        check.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut redial = interval(REDIAL_EVERY);
         redial.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let now = tokio::time::Instant::now();
@@ -172,6 +172,8 @@ impl Shell {
         let mut addresses_change = true;
         let mut broken = false;
         let mut has_news = false;
+        let mut greeted = Vec::new();
+        let mut told_leader = None;
         let done = loop {
             tokio::select! {
                 changed = connected.changed() => {
@@ -195,6 +197,7 @@ impl Shell {
                     }
                     self.publish().await;
                     self.call_roll().await;
+                    self.tell_leader(&mut told_leader);
                     // News does not wait for the next round, unless the last one was a moment ago.
                     round = round.min(spoke + self.rhythm.turn / 2);
                     has_news = true;
@@ -220,20 +223,20 @@ impl Shell {
                 }
                 Ok(()) = self.refused.changed() => self.call_roll().await,
                 () = sleep_until(round) => {
-                    let mut skipped = self.take_greeters();
+                    let mut skipped = skipped(self.transport.local(), self.take_greeters(), &greeted);
                     if std::mem::take(&mut has_news) {
                         skipped.clear();
                     }
-                    self.speak(&skipped);
+                    greeted = self.speak(&skipped);
                     spoke = tokio::time::Instant::now();
-                    round = spoke + self.rhythm.turn;
+                    round = ticks::next_tick(self.rhythm.turn);
                     // The look shares this wake-up.
                     self.call_roll().await;
-                    look = tokio::time::Instant::now() + self.rhythm.look;
+                    look = ticks::next_tick(self.rhythm.look);
                 }
-                () = sleep_until(look) => {
+                () = sleep_until(look), if look < round => {
                     self.call_roll().await;
-                    look = tokio::time::Instant::now() + self.rhythm.look;
+                    look = ticks::next_tick(self.rhythm.look);
                 }
                 _ = redial.tick() => self.roll.repeat_unlinked_addresses(),
                 _ = check.tick() => {
@@ -307,18 +310,32 @@ impl Shell {
         }
     }
 
-    /// The peers that began an exchange since the last round. It went both ways, so another one would add little.
+    /// The peers that began an exchange since the last round.
     fn take_greeters(&self) -> BTreeSet<PeerId> {
         let greeters =
             self.readers.iter().filter(|(_, reader)| reader.has_greeted.swap(false, Ordering::Relaxed));
         greeters.map(|(peer, _)| *peer).collect()
     }
 
-    /// A round: some of those that are connected, the unknown and the seemingly dead like all others.
-    fn speak(&self, skipped: &BTreeSet<PeerId>) {
-        for peer in self.connected.difference(skipped).choose_multiple(&mut rand::rng(), self.rhythm.at_once)
-        {
-            self.greet(peer);
+    /// A round: some of those that are connected, the unknown and the seemingly dead like all others. Returns them.
+    fn speak(&self, skipped: &BTreeSet<PeerId>) -> Vec<PeerId> {
+        let candidates = self.connected.difference(skipped).copied();
+        let chosen = candidates.choose_multiple(&mut rand::rng(), self.rhythm.at_once);
+        chosen.iter().for_each(|peer| self.greet(peer));
+        chosen
+    }
+
+    /// Greets the leader if this node's facts differ from those in `told`. The leader acts on them, and in a large cluster
+    /// they would take a few rounds to reach it.
+    fn tell_leader(&self, told: &mut Option<NodeFacts>) {
+        let Own { node, group, .. } = &*self.own.borrow();
+        if node != told {
+            told.clone_from(node);
+            let leader = group.as_ref().and_then(|group| group.leader.as_ref()?.parse().ok());
+            leader
+                .iter()
+                .filter(|leader| self.connected.contains(leader))
+                .for_each(|leader| self.greet(leader));
         }
     }
 

@@ -137,7 +137,7 @@ pub(super) fn to_socket(address: &Multiaddr) -> Option<SocketAddr> {
 
 /// How a peer's address is remembered: with the peer's id, so that nobody else is mistaken for it.
 pub(super) fn remembered(peer: &PeerId, address: SocketAddr) -> String {
-    to_multiaddr(address).with(Protocol::P2p(*peer)).to_string()
+    format!("{}/p2p/{}", to_multiaddr(address), crate::identity::peer_text(*peer))
 }
 
 /// Whether an address that others told us can be dialled at all.

@@ -34,6 +34,9 @@ const REFUSALS: usize = 32;
 /// Discovery asks this often, so that desktops find each other again soon after a cable was out. Each node hears every
 /// answer, about 275 bytes per node. A node that has just started asks after half a second.
 const MDNS_INTERVAL: Duration = Duration::from_secs(5);
+/// Each node adds a random part of this. Any answer restarts every node's timer, so only the quickest node asks, unless
+/// several have nearly the same interval.
+const MDNS_JITTER: Duration = Duration::from_secs(2);
 /// How long an announcement is believed. A desktop that is gone is forgotten after it, and then seen anew.
 const MDNS_TTL: Duration = Duration::from_secs(12);
 /// Connections are kept whether or not streams are open: a cluster is a full mesh, and dialling costs more.
@@ -180,7 +183,8 @@ pub(super) fn discovery(wanted: bool, local: PeerId) -> Option<mdns::tokio::Beha
     if !wanted {
         return None;
     }
-    let config = mdns::Config { ttl: MDNS_TTL, query_interval: MDNS_INTERVAL, enable_ipv6: false };
+    let query_interval = MDNS_INTERVAL + MDNS_JITTER.mul_f64(rand::random());
+    let config = mdns::Config { ttl: MDNS_TTL, query_interval, enable_ipv6: false };
     mdns::tokio::Behaviour::new(config, local)
         .inspect_err(|error| tracing::warn!(%error, "peers cannot be found by mDNS, name one with --peer"))
         .ok()
