@@ -194,8 +194,10 @@ impl Daemon {
         let mut name_taken =
             Box::pin(name::until_taken(name, me, self.view.clone(), members, status.clone()));
         let (started_ms, file) = (self.offer.borrow().started_ms, self.dir.path("addresses"));
-        let mut cloned =
-            Box::pin(flock::until_cloned(self.transport.clone(), started_ms, file, addresses::reachable));
+        let members = self.membership.members();
+        let cloned =
+            flock::until_cloned(self.transport.clone(), members, started_ms, file, addresses::reachable);
+        let mut cloned = Box::pin(cloned);
         let (mut availability, mut sleep_request) =
             (self.availability.clone(), self.sleep_request.subscribe());
         let (sleepy_report, mut suspends) = (report.clone(), false);

@@ -5,6 +5,7 @@ use crate::pods::Connection;
 use crate::remote::data_port::{DataPort, Incoming};
 use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::{Member, Membership};
 use gaggle_network::{Carrier, Config, Network, PROTOCOL, Peer};
 use gaggle_sched::confinement::Confinement;
@@ -87,7 +88,7 @@ fn peers(membership: &Membership, me: PeerId) -> watch::Receiver<Vec<Peer>> {
     let peer = move |member: &Member| {
         let facts = member.node.as_ref().filter(|_| member.peer != me)?;
         Some(Peer {
-            id: member.peer.to_string(),
+            id: peer_text(member.peer),
             name: facts.name.clone(),
             alive: member.alive,
             addresses: facts.addresses.clone(),

@@ -2,7 +2,7 @@
 
 use crate::flock::{self, Flock, FlockStatus};
 use gaggle_base::now;
-use gaggle_common::tasks;
+use gaggle_common::{tasks, ticks};
 use gaggle_gossip::membership::Membership;
 use gaggle_sched::controller::Settings;
 use gaggle_sched::controller::node::NodeConfig;
@@ -16,6 +16,11 @@ use tokio::sync::watch;
 const QUORUM_PATIENCE: Duration = Duration::from_millis(2500);
 /// As long again if enough of them are here, and still nobody leads.
 const GATHERED_PATIENCE: Duration = Duration::from_secs(20);
+/// Node reports carry times ("dead for"), so a leader renews them this often even when nothing else changes.
+const REPORT_EVERY: Duration = Duration::from_millis(500);
+/// The same for [`FAILOVER`] after a node's death, since its pods are evicted by the first report after their grace period.
+const FAILOVER_REPORT_EVERY: Duration = Duration::from_millis(125);
+const FAILOVER: Duration = Duration::from_secs(3);
 
 /// One truth about the flock, as a watch of its own.
 pub(super) fn derived(
@@ -62,19 +67,18 @@ pub(super) fn lasting_quorum(mut status: watch::Receiver<FlockStatus>) -> watch:
 
 pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Settings) -> runner::Inputs {
     let mut members = membership.members();
-    let (status, whole) = (flock.status.clone(), flock.clone());
+    let (status, mut whole) = (flock.status.clone(), flock.clone());
     let mut lead = flock.lead.clone();
     let (nodes_tx, nodes) = watch::channel(Arc::default());
     let (images_tx, images) = watch::channel(Arc::default());
     tasks::spawn_forever("node reports", async move {
-        // Reports carry times ("dead for"), so a leader makes them anew also when nothing else changes.
-        let mut again = tokio::time::interval(Duration::from_millis(500));
-        again.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut restarts = flock::Restarts::default();
         loop {
             let group = status.borrow().group.clone();
             let reports = flock::node_reports(&members.borrow_and_update(), &group, &whole.held());
             let reports = restarts.bridge(reports, std::time::Instant::now());
+            let is_failover = reports.iter().any(|report| !report.alive && report.since < FAILOVER);
+            let period = if is_failover { FAILOVER_REPORT_EVERY } else { REPORT_EVERY };
             let held = Arc::new(flock::images_by_node(&members.borrow()));
             if nodes_tx.send(Arc::new(reports)).is_err() {
                 return;
@@ -84,7 +88,9 @@ pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Se
             tokio::select! {
                 changed = members.changed() => if changed.is_err() { return },
                 Ok(()) = lead.changed() => {}
-                _ = again.tick(), if is_leader => {}
+                // A node that gossip takes for dead is reported so once its lease has expired.
+                Ok(()) = whole.held_changed() => {}
+                () = ticks::tick(period), if is_leader => {}
             }
         }
     });

@@ -8,18 +8,25 @@
 
 use super::rpc::{Rpc, serve};
 use crate::datadir::write_atomically;
+use gaggle_common::ticks;
 use gaggle_gossip::PeerId;
+use gaggle_gossip::membership::Members;
 use gaggle_gossip::transport::Transport;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 const PROTOCOL: &str = "/gaggle/runs/1";
 const FRAME_LIMIT: usize = 1024;
 const WITNESSES: usize = 2;
+/// How often a daemon reports for [`ALERT_FOR`] after gossip has shown a new run of its key, its own included.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
+const ALERT_FOR: Duration = Duration::from_secs(10);
+/// How often it reports otherwise. With two unanswered reports, that is still within [`FORGET_AFTER`].
+const IDLE_REPORT_EVERY: Duration = Duration::from_secs(5);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Longer than the last report of a restarted daemon can be delayed.
 const MIN_OVERLAP: Duration = Duration::from_secs(3);
@@ -67,14 +74,26 @@ pub(super) async fn serve_witness(transport: Transport) {
 /// known. `file` remembers this node's addresses; `reachable` picks those that other machines can dial.
 pub(crate) async fn until_cloned(
     transport: Transport,
+    mut members: watch::Receiver<Members>,
     started_ms: u64,
     file: PathBuf,
     reachable: fn(&[IpAddr]) -> Vec<IpAddr>,
 ) -> BTreeSet<IpAddr> {
     let rpc = Rpc::new(transport.clone(), PROTOCOL, FRAME_LIMIT);
     let mut former = None;
+    let me = transport.local();
+    let newest_run = |members: &Members| members.iter().find(|one| one.peer == me).map(|own| own.generation);
+    let mut run = newest_run(&members.borrow());
+    let mut alerted = Instant::now();
     loop {
-        tokio::time::sleep(REPORT_EVERY).await;
+        let period = if alerted.elapsed() < ALERT_FOR { REPORT_EVERY } else { IDLE_REPORT_EVERY };
+        tokio::select! {
+            () = ticks::tick(period) => {}
+            Ok(now) = members.wait_for(|now| newest_run(now) != run) => {
+                run = newest_run(&now);
+                alerted = Instant::now();
+            }
+        }
         let listening = transport.listening().borrow().clone();
         let own: Vec<IpAddr> = listening.iter().map(SocketAddr::ip).collect();
         if former.is_none() {

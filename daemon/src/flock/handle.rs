@@ -249,6 +249,11 @@ impl Flock {
         self.leading.borrow().held.clone()
     }
 
+    /// Waits until [`Self::held`] may have changed.
+    pub(crate) async fn held_changed(&mut self) -> Result<(), watch::error::RecvError> {
+        self.leading.changed().await
+    }
+
     /// Goes on with those who are here although they are less than half, because people say so. Tells what was done.
     ///
     /// # Errors

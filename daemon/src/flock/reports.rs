@@ -2,6 +2,7 @@
 
 use super::returning;
 use crate::api::version::{self, kubernetes_arch};
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::Member;
 use gaggle_sched::controller::node::NodeReport;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,7 @@ pub fn node_reports(members: &[Member], group: &str, held: &BTreeSet<String>) ->
         let node = member.node.as_ref()?;
         // A member of another group is not ours to schedule on, until one of the groups yields.
         member.group.as_ref().filter(|facts| facts.group == group)?;
-        let peer = member.peer.to_string();
+        let peer = peer_text(member.peer);
         let alive = member.alive || held.contains(&peer);
         Some(NodeReport {
             name: node.name.clone(),

@@ -3,6 +3,7 @@
 use super::INTENT;
 use super::rpc::{Rpc, serve};
 use gaggle_gossip::PeerId;
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::intent::{Intent, Keeper, MAX_MESSAGE_BYTES, Peers, Syncer};
 use gaggle_gossip::transport::{ConnectedPeers as ConnectedNow, Transport};
 use std::future::Future;
@@ -34,7 +35,7 @@ impl ConnectedPeers {
 #[async_trait::async_trait]
 impl Peers for ConnectedPeers {
     fn connected(&self) -> Vec<String> {
-        self.transport.connected().borrow().keys().map(PeerId::to_string).collect()
+        self.transport.connected().borrow().keys().copied().map(peer_text).collect()
     }
 
     async fn changed(&self) {

@@ -23,8 +23,8 @@ const WRITES_PER_ROUND: usize = 1000;
 /// After a refused or unanswered write a key is tried again after this, doubling to `RETRY_MAX`.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Node reports carry times that pass without any event: look at least this often.
-pub(super) const NODES_EVERY: Duration = Duration::from_millis(500);
+/// The nodes are reconciled with each new report, and at least this often.
+pub(super) const NODES_EVERY: Duration = Duration::from_secs(1);
 /// Unschedulable pods are looked at again when something changed, and at least this often.
 const PENDING_EVERY: Duration = Duration::from_secs(30);
 

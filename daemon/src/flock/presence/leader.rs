@@ -7,8 +7,9 @@ use crate::boottime::boottime_ms;
 use crate::flock::roster;
 use crate::flock::rpc::Rpc;
 use crate::flock::tell::Tell;
-use gaggle_common::tasks;
+use gaggle_common::{tasks, ticks};
 use gaggle_gossip::PeerId;
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::{Member, Membership};
 use gaggle_gossip::transport::{ConnectedPeers, Transport};
 use gaggle_sched::electorate::presence::{self, ASK_EVERY_MS, LEASE_MS, NoLease, STEP_ASIDE_MS, Standing};
@@ -21,7 +22,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 /// A leader that may not act for this long, although more than half of the roster lives, lets the others elect another:
 /// perhaps they hear each other better than they hear it.
@@ -37,6 +38,8 @@ const CHANGE_AGAIN: Duration = Duration::from_millis(100);
 const COMMIT_MARGIN_MS: u64 = 500;
 /// How long it takes to find a running node and see it alive in gossip.
 const DISCOVERY: Duration = Duration::from_secs(4);
+/// How often a settled leader asks for leases. Otherwise it is [`ASK_EVERY_MS`].
+const SETTLED_ASK_EVERY: Duration = Duration::from_millis(LEASE_MS / 4);
 /// Far beyond anything that still matters; the timer for it is never due.
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -108,6 +111,19 @@ pub(in crate::flock) struct Leader {
     paused: watch::Sender<bool>,
 }
 
+/// When the next round of lease requests is due; see [`Leader::is_settled`].
+struct NextRound {
+    settled: Instant,
+    unsettled: Instant,
+}
+
+impl NextRound {
+    fn from_now() -> Self {
+        let unsettled = Instant::now() + Duration::from_millis(ASK_EVERY_MS);
+        Self { settled: ticks::next_tick(SETTLED_ASK_EVERY), unsettled }
+    }
+}
+
 /// What a peer answered to a question of this lead.
 struct Heard {
     peer: PeerId,
@@ -167,15 +183,15 @@ impl Leader {
     /// Runs until this node's part in the electorate has no owner any more.
     pub async fn run(mut self, promises: Promises, mut part: watch::Receiver<Option<Group>>) {
         self.promises = Some(promises);
-        let mut tick = tokio::time::interval(Duration::from_millis(ASK_EVERY_MS));
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut next_round = NextRound::from_now();
         let mut roster = self.view.subscribe_to(&Roster::key());
         let mut status = part.borrow().as_ref().map(Group::status);
         loop {
             let expiry = Instant::now() + self.left();
+            let round = if self.is_settled() { next_round.settled } else { next_round.unsettled };
             let mut ask_now = false;
             tokio::select! {
-                _ = tick.tick() => ask_now = true,
+                () = tokio::time::sleep_until(round), if self.lead.is_some() => ask_now = true,
                 Some(heard) = self.answers.join_next() => match heard {
                     Ok(heard) => self.hear(heard),
                     // Whose question ended in a panic is not known: everybody may be asked again.
@@ -204,6 +220,9 @@ impl Leader {
                 self.begin(lead);
                 ask_now = true;
             }
+            if ask_now {
+                next_round = NextRound::from_now();
+            }
             self.step_aside();
             let paused = self.lead.is_some() && self.awaits_results();
             self.paused.send_if_modified(|last| std::mem::replace(last, paused) != paused);
@@ -216,6 +235,14 @@ impl Leader {
                 self.resign_if_forlorn(&group);
             }
         }
+    }
+
+    /// Whether every member holds a lease, and nothing waits for the next round of requests.
+    fn is_settled(&self) -> bool {
+        let leading = self.leading.borrow();
+        let has_all_leases = leading.acts && leading.count.is_some_and(|count| count.there == count.of);
+        let is_changing = self.changing.is_some() || self.roster.0.before.is_some();
+        has_all_leases && self.orders && self.asking.is_empty() && !is_changing && !*self.paused.borrow()
     }
 
     /// Another lead: what was given for the last one does not count.
@@ -329,7 +356,7 @@ impl Leader {
             if !self.asking.insert(peer) {
                 continue;
             }
-            let holds = self.leases.holds(&peer.to_string(), boottime_ms());
+            let holds = self.leases.holds(&peer_text(peer), boottime_ms());
             let question = LeaseAsk { holds, ..question.clone() };
             let (lead, rpc, promises) = (lead.clone(), self.rpc.clone(), promises.clone());
             let here = peer == self.me;
@@ -349,7 +376,7 @@ impl Leader {
     }
 
     fn concerns(&self, member: &Member, lineage: &Lineage) -> bool {
-        let peer = member.peer.to_string();
+        let peer = peer_text(member.peer);
         let follows = member.group.as_ref().is_some_and(|group| group.group == lineage.group);
         follows || self.roster.0.names(&peer)
     }
@@ -359,7 +386,7 @@ impl Leader {
         if self.lead.as_ref() != Some(&heard.lead) {
             return;
         }
-        let peer = heard.peer.to_string();
+        let peer = peer_text(heard.peer);
         match heard.answer {
             Ok(Answer::Lease { merging, .. }) => self.arrivals.granted(heard.peer, merging),
             Ok(Answer::NoLease(_)) => self.arrivals.refused(heard.peer, boottime_ms()),
@@ -401,7 +428,7 @@ impl Leader {
         }
         let members = self.membership.members().borrow().clone();
         let leaving = members.iter().filter(|member| member.node.as_ref().is_some_and(|node| node.leaving));
-        let leaving: BTreeSet<String> = leaving.map(|member| member.peer.to_string()).collect();
+        let leaving: BTreeSet<String> = leaving.map(|member| peer_text(member.peer)).collect();
         let now_ms = boottime_ms();
         let step = self.view.read(|store| roster::step(store, &leaving, &self.leases, now_ms));
         let Some(step) = step else { return };

@@ -4,6 +4,7 @@ use super::{STALE, Shell};
 use crate::flock::follow::{self, Heard};
 use gaggle_common::tasks::supervised;
 use gaggle_gossip::PeerId;
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::{Member, Role as GossipRole};
 use gaggle_sched::raft;
 use gaggle_sched::state::{Lineage, Store, View};
@@ -44,7 +45,7 @@ impl Following {
 impl Shell {
     /// What is known of the group now: from our own part if it hears a leader, else from the voter that we follow.
     pub(super) fn known(&self) -> Option<raft::Status> {
-        let me = self.me.to_string();
+        let me = peer_text(self.me);
         let own = self.own_status().filter(|own| own.failed.is_none() && own.voters.contains(&me));
         if let Some(own) = own.as_ref().filter(|own| own.leader.is_some()) {
             return Some(own.clone());
@@ -86,7 +87,7 @@ impl Shell {
             }
             self.follow_after = Instant::now() + FOLLOW_AGAIN;
         }
-        let me = self.me.to_string();
+        let me = peer_text(self.me);
         let own = self.own_status();
         if own.is_some_and(|own| own.failed.is_none() && own.voters.contains(&me) && own.leader.is_some()) {
             self.stop_following();

@@ -14,6 +14,7 @@ use crate::flock::tell::Begun;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use gaggle_gossip::PeerId;
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::{GroupFacts, Member, Role};
 use gaggle_sched::electorate::attempts::Attempts;
 use gaggle_sched::electorate::founding::{self, Ask, NoPledge, Position, Situation, Step, Survivor};
@@ -109,7 +110,7 @@ impl Shell {
         }
         let Some(known) = self.best_known() else { return };
         let survivors = self.survivors(members);
-        let me = self.me.to_string();
+        let me = peer_text(self.me);
         let situation = Situation {
             me: &me,
             position: known.position,
@@ -149,7 +150,7 @@ impl Shell {
     /// Whether more than half of the voters are here and take part.
     fn can_elect(&self, members: &[Member]) -> bool {
         let Some(known) = self.known() else { return false };
-        let me = self.me.to_string();
+        let me = peer_text(self.me);
         let group = known.group.as_str();
         let takes_part = |member: &&Member| {
             let votes =
@@ -157,7 +158,7 @@ impl Shell {
             member.alive && member.connected && member.group.as_ref().is_some_and(votes)
         };
         let there: BTreeSet<String> =
-            members.iter().filter(takes_part).map(|member| member.peer.to_string()).collect();
+            members.iter().filter(takes_part).map(|member| peer_text(member.peer)).collect();
         let votes =
             |peer: &&String| if **peer == me { self.part.borrow().is_some() } else { there.contains(*peer) };
         known.voters.iter().filter(votes).count() * 2 > known.voters.len()
@@ -217,7 +218,7 @@ impl Shell {
             let facts = member.group.as_ref().filter(|facts| facts.group == of.group)?;
             let (epoch, term) = (facts.epoch, facts.revision_term);
             let said = Position { epoch, term, revision: Revision(facts.revision) };
-            let peer = member.peer.to_string();
+            let peer = peer_text(member.peer);
             let position = self.founding.corrected.get(&peer).map_or(said, |corrected| said.max(*corrected));
             Some(Survivor { peer, position })
         });
@@ -272,7 +273,7 @@ impl Shell {
                 NoPledge::OtherGroup | NoPledge::Led | NoPledge::Unsure | NoPledge::NewerRoster(_) => {}
             }
         }
-        let me = self.me.to_string();
+        let me = peer_text(self.me);
         if self.acting().is_some() || !roster.has_majority(|peer| peer == me || tally.granted.contains(peer))
         {
             return;
@@ -322,7 +323,7 @@ impl Shell {
     /// The peers of this group who are here, this node among them.
     pub(super) fn here(&self, members: &[Member]) -> BTreeSet<String> {
         let survivors = self.survivors(members).into_iter().map(|survivor| survivor.peer);
-        survivors.chain([self.me.to_string()]).collect()
+        survivors.chain([peer_text(self.me)]).collect()
     }
 
     /// Makes the newest state that this node holds its view, and brings it to the disk apart from the old log.
@@ -420,7 +421,7 @@ impl Shell {
 }
 
 fn name_of(members: &[Member], peer: &str) -> String {
-    let member = members.iter().find(|member| member.peer.to_string() == peer);
+    let member = members.iter().find(|member| peer_text(member.peer) == peer);
     let named = member.and_then(|member| Some(member.node.as_ref()?.name.clone()));
     named.unwrap_or_else(|| peer.to_owned())
 }

@@ -22,7 +22,9 @@ use super::{FlockStatus, NodeKind};
 use crate::boottime::boottime_ms;
 use following::Following;
 use founding::Founding;
+use gaggle_common::ticks;
 use gaggle_gossip::PeerId;
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::{GroupFacts, Member, Membership, Role as GossipRole};
 use gaggle_gossip::transport::Transport;
@@ -47,7 +49,7 @@ use tokio::time::Instant;
 /// The rules are asked again at least this often, since some of them speak of time that passed.
 const TICK: Duration = Duration::from_millis(100);
 /// The same while the cluster is idle: it has quorum, and nothing has changed for [`IDLE_AFTER`].
-const IDLE_TICK: Duration = Duration::from_millis(600);
+const IDLE_TICK: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(3);
 /// For this long after its start, a node without a group waits for the peers that it is connecting to.
 const MAX_DISCOVERY: Duration = Duration::from_secs(10);
@@ -276,7 +278,7 @@ impl Shell {
             }
             let now = members.borrow_and_update().clone();
             self.tick(&now).await;
-            due = Instant::now() + if self.is_idle() { IDLE_TICK } else { TICK };
+            due = if self.is_idle() { ticks::next_tick(IDLE_TICK) } else { Instant::now() + TICK };
         }
     }
 
@@ -356,7 +358,7 @@ impl Shell {
     fn decide(&mut self, members: &[Member]) -> Decision {
         let others =
             members.iter().filter(|member| member.peer != self.me && !is_guest(member)).map(|member| Seen {
-                peer: member.peer.to_string(),
+                peer: peer_text(member.peer),
                 alive: member.alive,
                 connected: member.connected,
                 group: member.group.as_ref().and_then(claim),
@@ -367,7 +369,7 @@ impl Shell {
         let known = self.of.borrow().clone().zip(self.best_known());
         let muster = |others: &[Seen]| {
             known.as_ref().map_or(Muster::Few, |(of, known)| {
-                Muster::of(&self.me.to_string(), &of.group, &known.roster, others)
+                Muster::of(&peer_text(self.me), &of.group, &known.roster, others)
             })
         };
         (self.muster, self.gathered) = (muster(&others), muster(&connected) == Muster::Together);
@@ -376,14 +378,14 @@ impl Shell {
             Muster::Scattered | Muster::Few => self.apart_since.or_else(|| Some(Instant::now())),
         };
         let of = self.of.borrow().clone();
-        let me = self.me.to_string();
+        let me = peer_text(self.me);
         let votes = |own: raft::Status| own.failed.is_none() && own.voters.contains(&me);
         let mine = of.map(|lineage| Mine {
             members: self.roster(),
             muster: self.muster,
             apart_for_ms: self.apart_since.map_or(0, millis),
             votes: self.own_status().is_some_and(votes),
-            acting: self.acting().map(|peer| peer.to_string()),
+            acting: self.acting().map(peer_text),
             heard: self.confirmed,
             holds: self.holds_anything_of(&lineage),
             lineage,

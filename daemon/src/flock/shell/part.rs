@@ -6,6 +6,7 @@ use crate::flock::presence::position_in;
 use crate::flock::raft_net::RaftNetwork;
 use crate::flock::{FlockConfig, orphans};
 use gaggle_gossip::PeerId;
+use gaggle_gossip::identity::peer_text;
 use gaggle_sched::electorate::{Own, Tenure, TenureRules, Theirs};
 use gaggle_sched::raft::{
     self, FileSystem, Gate, Group, GroupConfig, GroupError, GroupId, Retention, Salvaged, SetAside, Storage,
@@ -64,7 +65,7 @@ impl Shell {
         let config = raft_config(&self.config, self.me, self.leases.gate());
         let mut voters = status.voters.clone();
         voters.insert(from.to_string());
-        if status.voters.contains(&self.me.to_string()) {
+        if status.voters.contains(&peer_text(self.me)) {
             // It would be asked to go on with a log that is gone: it says so (see `lost`), and is voted out first.
             tracing::debug!(peer = %from, "this node is counted as a voter, and has no log");
             return None;
@@ -180,7 +181,7 @@ impl Shell {
             self.tenure = Tenure::default();
             return;
         };
-        let me = self.me.to_string();
+        let me = peer_text(self.me);
         let heard =
             self.heard.as_ref().filter(|(_, at)| at.elapsed() < STALE).map(|(heard, _)| &heard.status);
         let theirs = heard
@@ -248,7 +249,7 @@ impl Shell {
     /// The group counts this node as a voter, and there is no log here to vote with.
     pub(super) fn lost(&self) -> bool {
         let heard = self.heard.as_ref().filter(|(_, at)| at.elapsed() < STALE);
-        let me = self.me.to_string();
+        let me = peer_text(self.me);
         self.part.borrow().is_none() && heard.is_some_and(|(heard, _)| heard.status.voters.contains(&me))
     }
 

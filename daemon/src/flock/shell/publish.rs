@@ -3,6 +3,7 @@
 use super::{Shell, millis};
 use crate::flock::{FlockStatus, Part};
 use gaggle_gossip::PeerId;
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::{GroupFacts, Role as GossipRole};
 use gaggle_sched::electorate::assembly::Muster;
 use gaggle_sched::electorate::presence::LEASE_MS;
@@ -101,7 +102,7 @@ impl Shell {
     }
 
     pub(super) fn publish(&mut self) {
-        let me = self.me.to_string();
+        let me = peer_text(self.me);
         let own = self.own_status();
         let known = self.known();
         let part = match &own {
@@ -176,7 +177,7 @@ impl Shell {
                 (_, Part::Voter) => GossipRole::Voter,
                 (_, Part::Follower) => GossipRole::Follower,
             },
-            leader: status.leader.map(|leader| leader.to_string()),
+            leader: status.leader.map(peer_text),
             members: self.roster() as u32,
             quorum: status.quorum,
             lost: self.lost(),

@@ -2,6 +2,7 @@
 
 use super::recover::Cause;
 use super::{Shell, millis};
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::Member;
 use gaggle_sched::controller::node;
 use gaggle_sched::electorate::founding::Situation;
@@ -17,7 +18,7 @@ impl Shell {
             return;
         }
         let Some(known) = self.best_known() else { return };
-        let (me, here) = (self.me.to_string(), self.here(members));
+        let (me, here) = (peer_text(self.me), self.here(members));
         let recent = self.view.read(node::recently_seen);
         let quiet_ms = millis(self.without_quorum_since.max(self.live_since));
         let situation = Situation {

@@ -4,6 +4,7 @@ use super::guest::ignores_guests;
 use super::{Shell, is_guest, millis};
 use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
+use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::{Member, NodeFacts};
 use gaggle_gossip::transport::Transport;
 use gaggle_sched::controller::node;
@@ -53,8 +54,8 @@ impl Shell {
         // The whole roster, the dead and the just restarted too: an electorate does not shrink because nodes died.
         let mut roster = self.roster_peers();
         let hosts = members.iter().filter(|member| is_host(member) && is_of(member, &status));
-        roster.extend(hosts.map(|member| member.peer.to_string()));
-        roster.insert(self.me.to_string());
+        roster.extend(hosts.map(|member| peer_text(member.peer)));
+        roster.insert(peer_text(self.me));
         let spares = self.spares(members, &status.voters);
         let tending = self.tending.of_term(status.term);
         tending.steadiness.retain(|peer| roster.contains(peer));
@@ -91,7 +92,7 @@ impl Shell {
         let candidates: Vec<Candidate> = candidates.collect();
         let input = electorate::Input {
             now_ms,
-            me: &self.me.to_string(),
+            me: &peer_text(self.me),
             voters: &status.voters,
             candidates: &candidates,
             swapped_ms: tending.swapped_ms,
@@ -102,7 +103,7 @@ impl Shell {
             tending.swapped_ms = now_ms;
         }
         let present =
-            members.iter().filter(|member| stays(member) && change.voters.contains(&member.peer.to_string()));
+            members.iter().filter(|member| stays(member) && change.voters.contains(&peer_text(member.peer)));
         let present: Vec<_> = present.map(|member| member.peer).collect();
         let transport = self.transport.clone();
         let (tell, before) = (self.tell.clone(), status.voters);
@@ -125,7 +126,7 @@ impl Shell {
         let has_guests = members.iter().any(is_guest);
         let fit = members.iter().filter(|member| stays(member) && is_host(member));
         let (voting, mut others): (Vec<&Member>, Vec<_>) =
-            fit.partition(|member| voters.contains(&member.peer.to_string()));
+            fit.partition(|member| voters.contains(&peer_text(member.peer)));
         others.retain(|member| !has_guests || !ignores_guests(member));
         let peers = |members: Vec<&Member>| members.iter().map(|member| member.peer).collect::<Vec<_>>();
         self.membership.topology().extend_clique(&peers(voting), peers(others))
