@@ -93,6 +93,29 @@ fn an_image_for_another_architecture_replaces_nothing(node: &Desktop) -> Result<
     Ok(())
 }
 
+#[test]
+fn full_a_pod_waits_with_the_reason_until_its_image_has_the_architecture() {
+    on_bench(1, |bench| {
+        bench.up()?;
+        let node = bench.desktop(1);
+        node.load(&bench.image(&Image::named(&["lab/special:1"]))?)?;
+        an_image_for_another_architecture_replaces_nothing(node)?;
+        node.apply(&pod_on("foreign", None, "mac:1", "true"))?;
+        bench.wait_until(SOON, "the reason", || {
+            let status = node.get("pod", "foreign")?["status"].take();
+            let text = status.to_string();
+            ensure!(
+                status["phase"] == "Pending" && text.contains("no build for this node's architecture"),
+                "{text}"
+            );
+            Ok(Some(()))
+        })?;
+        let native = bench.image(&Image { label: "native".into(), ..Image::named(&["mac:1"]) })?;
+        node.gaggle(&format!("image load '{}'", native.display()))?.ok()?;
+        node.pod_in("foreign", &["Succeeded"]).map(drop)
+    });
+}
+
 /// The first node's data port is blocked, so its images travel over libp2p.
 fn a_rebuilt_or_loaded_tag_runs_everywhere(bench: &Bench) -> Result<()> {
     let (one, two) = (bench.desktop(1), bench.desktop(2));
