@@ -13,7 +13,8 @@ impl Docker {
     /// Puts the containers that it creates under one cgroup with a low weight and these caps. Where that is impossible,
     /// it logs a warning and goes on without.
     pub(crate) async fn confined(mut self, caps: &Caps) -> Result<Self, EngineError> {
-        let (info, _) = self.info().await?.clone();
+        let (info, read_at) = self.info().await?;
+        self.info = Some(Arc::new((info.clone(), read_at)));
         let parent = match self.is_local() {
             true => {
                 Parent::create(caps, info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::SYSTEMD)).await

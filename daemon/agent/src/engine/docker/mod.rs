@@ -69,7 +69,7 @@ pub struct Docker {
     parent: Option<Arc<cgroup::Parent>>,
     root: Option<std::path::PathBuf>,
     /// See [`Docker::info`].
-    info: Arc<tokio::sync::OnceCell<(SystemInfo, Instant)>>,
+    info: Option<Arc<(SystemInfo, Instant)>>,
     /// The soft and hard limit of open files for containers, where the engine's default is too low.
     open_files: Arc<OnceLock<(i64, i64)>>,
     accounts: Arc<groups::Cache>,
@@ -123,7 +123,7 @@ impl Docker {
             client,
             parent: None,
             root: None,
-            info: Arc::default(),
+            info: None,
             open_files: Arc::default(),
             accounts: Arc::default(),
             freezing: Arc::default(),
@@ -132,11 +132,13 @@ impl Docker {
         })
     }
 
-    /// The engine's description, and when it arrived. It is read once, because Docker starts several programs for it. The
-    /// agent connects anew after a restart of the engine.
-    async fn info(&self) -> Result<&(SystemInfo, Instant), EngineError> {
-        let read = || self.client.info().map_ok(|info| (info, Instant::now()));
-        self.info.get_or_try_init(read).await.map_err(self.error_of())
+    /// The engine's description, and when it arrived. Docker starts several programs for it, so
+    /// [`Docker::confined`] caches it for the agent, which connects anew after a restart of the engine.
+    async fn info(&self) -> Result<(SystemInfo, Instant), EngineError> {
+        match self.info.as_deref() {
+            Some(cached) => Ok(cached.clone()),
+            None => Ok((self.client.info().await.map_err(self.error_of())?, Instant::now())),
+        }
     }
 
     fn error(&self, error: bollard::errors::Error) -> EngineError {
@@ -162,7 +164,7 @@ impl Engine for Docker {
     }
 
     async fn facts(&self) -> Result<Facts, EngineError> {
-        let (info, read_at) = self.info().await?.clone();
+        let (info, read_at) = self.info().await?;
         let root = info.docker_root_dir.clone().unwrap_or_default();
         let mut facts = translate::facts(info);
         facts.clock = facts.clock.and_then(|then| then.checked_add(read_at.elapsed()).ok());

@@ -70,7 +70,7 @@ impl Docker {
         let (info, _) = self.info().await?;
         let enforces =
             tokio::fs::read("/sys/fs/selinux/enforce").await.is_ok_and(|mode| mode.starts_with(b"1"));
-        if let Some(why) = unsupported(&version, info, enforces) {
+        if let Some(why) = unsupported(&version, &info, enforces) {
             return Err(EngineError::Refused(why));
         }
         self.run_with_mount(&dir.join("trial")).await.map_err(|error| match error {
