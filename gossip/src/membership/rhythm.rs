@@ -2,9 +2,9 @@
 //!
 //! Pure. A greeting names every member, so what one costs grows with the flock, and with a fixed interval the
 //! traffic of all would grow with its square, of each in proportion. Here **each node's greetings stay within a
-//! fixed number of bytes a second**: the interval is the shortest one up to twelve nodes, 2.4 times that from thirty on, and beyond about
-//! 230 members grows in proportion to the flock. How many rounds news needs to reach everybody grows only with the logarithm,
-//! so a wait of a fixed number of rounds is honest at any size that fits into gossip's messages.
+//! fixed number of bytes a second**: the interval is the shortest one up to twelve nodes, 2.4 times that from thirty on,
+//! and beyond about 230 members grows in proportion to the flock. How many rounds news needs to reach everybody grows only
+//! with the logarithm, so a wait of a fixed number of rounds is honest at any size that fits into gossip's messages.
 //!
 //! | members | interval | wait, connected | seen by simulation: a change by all | a crash, median, all | a cut, median, all | sent a second |
 //! |--------:|---------:|----------------:|----------------:|---------------:|---------------:|--------:|

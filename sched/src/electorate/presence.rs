@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 pub const LEASE_MS: u64 = 2_000;
 /// How long a node that answered pledges itself to nobody else: a quarter longer, for clocks of different speed.
 pub const HOLD_MS: u64 = 2_500;
-/// How often the leader asks. Several times per lease, so that one lost answer is no lost lease.
+/// How often the leader asks unless all answer promptly. Several times per lease, so that one lost answer is no lost lease.
 pub const ASK_EVERY_MS: u64 = 300;
 
 /// A node that has gone beyond a leader's epoch is heard for this long before the leader steps aside: the founding that it

@@ -1,4 +1,4 @@
-//! Reading on after an early answer.
+//! Draining the request body after an early response.
 //!
 //! A request may be refused before its body is read. Closing the connection under a client that is still sending would
 //! hide the refusal from it.
