@@ -179,11 +179,13 @@ fn expand(ranges: &str) -> Vec<usize> {
 
 /// All running containers of a desktop with the moment of their start.
 fn containers(desktop: &Desktop) -> Result<BTreeMap<String, String>> {
-    let ids = desktop.docker("ps -q --no-trunc")?.ok()?;
-    if ids.trim().is_empty() {
+    let listed = desktop.docker("ps --no-trunc --format '{{.ID}} {{.Names}}'")?.ok()?;
+    // The agent runs its trial container whenever it connects to Docker, also while the node is Ready.
+    let lasting = listed.lines().filter(|line| !line.contains(" gaggle_trial_"));
+    let ids = lasting.filter_map(|line| line.split(' ').next()).collect::<Vec<_>>().join(" ");
+    if ids.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let ids = ids.split_whitespace().collect::<Vec<_>>().join(" ");
     let lines = desktop.docker(&format!("inspect -f '{{{{.Id}}}} {{{{.State.StartedAt}}}}' {ids}"))?.ok()?;
     Ok(lines
         .lines()
@@ -384,7 +386,8 @@ fn an_engine_may_die_and_come_back() {
         two.start_engine()?;
         bench.assembled(&[1, 2])?;
         one.replicas("web", 4, SOON)?;
-        ensure!(containers(two)? == before, "a short absence of the engine has cost containers");
+        let after = containers(two)?;
+        ensure!(after == before, "a short absence of the engine has cost containers: {before:?}, {after:?}");
         Ok(())
     });
 }
