@@ -2,41 +2,12 @@
 
 use crate::bench::{Bench, Desktop};
 use anyhow::{Context, Result};
-use base64::Engine;
 use kube::Config;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use nix::sched::{CloneFlags, setns};
 use std::fs::File;
-use std::path::Path;
 
-/// The connection settings in a kubeconfig with one cluster and one user, for clients other than `kube`.
-pub struct Credentials {
-    pub server: http::Uri,
-    pub server_name: String,
-    /// The cluster's certificate authority, in PEM.
-    pub authority: Vec<u8>,
-    pub token: String,
-}
-
-impl Credentials {
-    /// Parses a kubeconfig that `gaggle kubeconfig` wrote.
-    pub fn read(file: &Path) -> Result<Self> {
-        let config = Kubeconfig::read_from(file)?;
-        let missing = |field: &str| format!("{} has no {field}", file.display());
-        let cluster = config.clusters.into_iter().find_map(|named| named.cluster);
-        let cluster = cluster.with_context(|| missing("cluster"))?;
-        let authority =
-            cluster.certificate_authority_data.with_context(|| missing("certificate authority"))?;
-        // Serializing exposes the token without a dependency on the crate that wraps it.
-        let user = serde_json::to_value(config.auth_infos.into_iter().find_map(|named| named.auth_info))?;
-        Ok(Self {
-            server: cluster.server.with_context(|| missing("server"))?.parse()?,
-            server_name: cluster.tls_server_name.with_context(|| missing("tls-server-name"))?,
-            authority: base64::engine::general_purpose::STANDARD.decode(authority)?,
-            token: user["token"].as_str().with_context(|| missing("token"))?.to_owned(),
-        })
-    }
-}
+pub use gaggle_lab::credentials::Credentials;
 
 /// Runs a program that is given what it takes to reach the desktop's API. Its runtime lives on one thread, which is in that
 /// desktop's network.

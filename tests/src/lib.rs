@@ -1,22 +1,14 @@
-//! Several desktops on one machine, and what the suites need to talk to them.
+//! What the suites and benchmarks share. The test cluster is in `gaggle_lab`.
 //!
-//! A desktop is a set of Linux namespaces with its own network interface and its own Docker engine; a bench is some
-//! of them on one switch. Nothing here knows how gaggle works inside: the suites see what a user sees, the
-//! `gaggle` and `kubectl` commands, the engines and the files.
+//! Nothing here knows how gaggle works inside: the suites see what a user sees, the `gaggle` and `kubectl` commands,
+//! the engines and the files.
 
-pub mod bench;
 pub mod client;
 pub mod comparison;
 pub mod corpus;
 pub mod engine;
-pub mod history;
-pub mod http;
-pub mod kube;
-pub mod nemesis;
 pub mod network;
-mod owner;
-pub mod runs;
 pub mod script;
-pub mod seed;
-pub mod shared_volume;
-pub mod usage;
+
+pub use gaggle_lab::testing::{kube, runs, shared_volume};
+pub use gaggle_lab::{bench, history, nemesis, seed, usage};

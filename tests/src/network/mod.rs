@@ -1,8 +1,5 @@
 //! Pods and Services for network tests. The pods mount the machine's `/usr`, for Python, curl, wrk and iperf3.
 
-use crate::bench::{Desktop, poll};
-use crate::kube::{SOON, is_ready};
-use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 const SERVER: &str = include_str!("server.py");
@@ -58,31 +55,4 @@ pub fn service(name: &str, app: &str, more: Value) -> Value {
         spec[field] = value.clone();
     }
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
-}
-
-impl Desktop {
-    /// Applies the objects and waits until the pods among them are ready.
-    pub fn deploy(&self, objects: &[Value]) -> Result<()> {
-        self.apply(&json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string())?;
-        let pods = objects.iter().filter(|object| object["kind"] == "Pod");
-        pods.filter_map(|pod| pod["metadata"]["name"].as_str()).try_for_each(|name| {
-            poll(SOON, &format!("pod {name} to be ready"), || {
-                let pod = self.get("pod", name)?;
-                ensure!(is_ready(&pod), "{}", pod["status"]);
-                Ok(Some(()))
-            })
-        })
-    }
-
-    /// The output of a shell script in a pod.
-    pub fn in_pod(&self, pod: &str, script: &str) -> Result<String> {
-        self.kubectl_with(&format!("exec -i {pod} -- sh -e"), script)?.ok()
-    }
-
-    /// One text field of an object, by JSON pointer.
-    pub fn field(&self, kind: &str, name: &str, pointer: &str) -> Result<String> {
-        let object = self.get(kind, name)?;
-        let field = object.pointer(pointer).and_then(Value::as_str);
-        field.map(str::to_owned).with_context(|| format!("no {pointer} in {object}"))
-    }
 }

@@ -1,7 +1,7 @@
 //! Workloads that record each run on their node, to show that finished work is not repeated.
 
 use crate::bench::{Bench, Desktop, poll};
-use crate::kube::{RECOVERS, pod};
+use crate::testing::kube::{RECOVERS, pod};
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

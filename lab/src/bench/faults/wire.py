@@ -21,17 +21,17 @@ FRAMES_ON_A_WIRE = 20_000
 FRAMES_AT_ONCE = 64
 
 
-def tap(name):
+def tap(name: str) -> int:
     end = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
     fcntl.ioctl(end, SET_INTERFACE, struct.pack("16sH22x", name.encode(), TAP_WITHOUT_HEADER))
     return end
 
 
-def ip(line):
+def ip(line: str) -> None:
     subprocess.run(["ip", *line.split()], check=True)
 
 
-def lay(index):
+def lay(index: str) -> tuple[int, int]:
     """Two ends, each on its bridge; before the port moves, so that no frame finds a way around."""
     near, far, bridge = f"near{index}", f"far{index}", f"wire{index}"
     ends = tap(near), tap(far)
@@ -43,14 +43,15 @@ def lay(index):
     return ends
 
 
-def take_up(index):
+def take_up(index: str) -> None:
     ip(f"link set d{index} master br0")
     ip(f"link del wire{index}")
 
 
-def carry(other, delay):
+def carry(other: dict[int, int], delay: float) -> None:
     """Moves frames from each end to its other one until standard input is closed."""
-    travelling, number = [], 0
+    travelling: list[tuple[float, int, int, bytes]] = []
+    number = 0
     poll = select.poll()
     for end in [sys.stdin.fileno(), *other]:
         poll.register(end, select.POLLIN | select.POLLHUP)
@@ -79,9 +80,10 @@ def carry(other, delay):
                 pass  # The other end's queue is full, or its port is down: the frame is lost.
 
 
-def main():
+def main() -> None:
     delay, indexes = float(sys.argv[1]) / 1000, sys.argv[2:]
-    other, laid = {}, []
+    other: dict[int, int] = {}
+    laid = []
     try:
         for index in indexes:
             laid.append(index)

@@ -2,7 +2,7 @@
 
 use crate::bench::{Bench, Desktop, poll};
 use anyhow::{Context, Result, bail, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -20,12 +20,12 @@ pub fn pod(name: &str, line: &str) -> String {
 /// A pod that runs this shell line, on one desktop if it is named.
 #[must_use]
 pub fn pod_on(name: &str, node: Option<&str>, image: &str, line: &str) -> String {
-    serde_json::json!({
+    json!({
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": { "name": name, "labels": { "app": name } },
         "spec": {
-            "nodeSelector": node.map(|node| serde_json::json!({ "kubernetes.io/hostname": node })),
+            "nodeSelector": node.map(|node| json!({ "kubernetes.io/hostname": node })),
             "restartPolicy": "Never",
             "terminationGracePeriodSeconds": 1,
             "containers": [{
@@ -39,7 +39,7 @@ pub fn pod_on(name: &str, node: Option<&str>, image: &str, line: &str) -> String
 /// A Deployment of so many replicas that do nothing for long.
 #[must_use]
 pub fn deployment(name: &str, replicas: usize) -> String {
-    serde_json::json!({
+    json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": { "name": name },
@@ -65,7 +65,7 @@ pub fn deployment(name: &str, replicas: usize) -> String {
 /// outlive the restart of a daemon, however slow the machine is.
 #[must_use]
 pub fn patient_deployment(name: &str, replicas: usize) -> String {
-    let tolerations = serde_json::json!([{
+    let tolerations = json!([{
         "key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300,
     }]);
     deployment(name, replicas).replacen(
@@ -133,6 +133,31 @@ impl Desktop {
         let made = self.kubectl(&format!("create configmap {name} --from-literal=a={name}"))?;
         ensure!(made.success() && !made.stderr.contains("Warning"), "{name} was not ordered: {made}");
         Ok(())
+    }
+
+    /// Applies the objects and waits until the pods among them are ready.
+    pub fn deploy(&self, objects: &[Value]) -> Result<()> {
+        self.apply(&json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string())?;
+        let pods = objects.iter().filter(|object| object["kind"] == "Pod");
+        pods.filter_map(|pod| pod["metadata"]["name"].as_str()).try_for_each(|name| {
+            poll(SOON, &format!("pod {name} to be ready"), || {
+                let pod = self.get("pod", name)?;
+                ensure!(is_ready(&pod), "{}", pod["status"]);
+                Ok(Some(()))
+            })
+        })
+    }
+
+    /// The output of a shell script in a pod.
+    pub fn in_pod(&self, pod: &str, script: &str) -> Result<String> {
+        self.kubectl_with(&format!("exec -i {pod} -- sh -e"), script)?.ok()
+    }
+
+    /// One text field of an object, by JSON pointer.
+    pub fn field(&self, kind: &str, name: &str, pointer: &str) -> Result<String> {
+        let object = self.get(kind, name)?;
+        let field = object.pointer(pointer).and_then(Value::as_str);
+        field.map(str::to_owned).with_context(|| format!("no {pointer} in {object}"))
     }
 
     /// Waits until this exists no more.

@@ -5,7 +5,7 @@
 //! without an answer (nobody knows), and to end with the first byte that is missing.
 
 use crate::bench::Bench;
-use crate::client::Credentials;
+use crate::credentials::Credentials;
 use anyhow::{Context, Result, ensure};
 use nix::sched::{CloneFlags, setns};
 use rustls::pki_types::pem::PemObject;

@@ -5,7 +5,7 @@ use super::plan::{Fitting, Plan, Step};
 use super::repair::Repairs;
 use crate::bench::{Bench, Desktop, Flock, Up, poll};
 use crate::history::clients::Stop;
-use crate::kube::SOON;
+use crate::testing::kube::SOON;
 use anyhow::{Context, Result};
 use nix::sys::signal::Signal;
 use std::time::Duration;

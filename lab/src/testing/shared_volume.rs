@@ -1,7 +1,7 @@
 //! Pods with a shared volume, for tests and benchmarks.
 
 use crate::bench::{Desktop, poll};
-use crate::kube::{SOON, pod_on};
+use crate::testing::kube::{SOON, pod_on};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::path::PathBuf;

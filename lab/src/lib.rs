@@ -1,0 +1,12 @@
+//! A cluster on one machine, for `gaggle lab` and for the end-to-end tests.
+//!
+//! Each node is a set of Linux namespaces with its own network interface and Docker engine. This crate uses the daemon
+//! only as a program: it sees the commands, the API, the engines and the files.
+
+pub mod bench;
+pub mod credentials;
+pub mod history;
+pub mod nemesis;
+pub mod seed;
+pub mod testing;
+pub mod usage;
