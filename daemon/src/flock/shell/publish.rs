@@ -116,7 +116,9 @@ impl Shell {
         let (there, roster) = count.map_or((0, 0), |count| (count.there, count.of));
         let why = self.waits_for(known.as_ref(), count, acting.is_some());
         let peer = |name: &String| PeerId::from_str(name).ok();
-        let leader = known.as_ref().and_then(|known| known.leader.as_ref()).and_then(peer).or(acting);
+        let named = known.as_ref().and_then(|known| known.leader.as_ref()).and_then(peer);
+        // After this node has stepped down, the voter that it replicates from may still name it.
+        let leader = named.filter(|leader| *leader != self.me || part == Part::Leader).or(acting);
         let status = match (&of, known) {
             (Some(of), Some(known)) => FlockStatus {
                 group: of.group.clone(),
