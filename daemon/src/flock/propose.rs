@@ -227,11 +227,13 @@ async fn answer_one(from: &str, txn: &[u8], group: Option<&Group>, view: &View) 
 /// A report is accepted only from the desktop that it is about: the key of a pod that is reported by another.
 fn foreign_report(store: &Store, txn: &Txn, from: &str) -> Option<Key> {
     txn.writes.iter().find_map(|write| {
-        let Write::Status { key, .. } = write else { return None };
+        let Write::Status { key, uid, .. } = write else { return None };
         if key.resource != Resource::fixed("pods") {
             return None;
         }
-        let node = store.get(key)?.value().pointer("/spec/nodeName")?.as_str()?;
+        // The store ignores a report about an earlier pod of that name, which may well have been the sender's.
+        let pod = store.get(key).filter(|pod| pod.uid() == uid)?;
+        let node = pod.value().pointer("/spec/nodeName")?.as_str()?;
         let node = store.get(&Key::new(Resource::fixed("nodes"), "", node))?;
         (node.annotation("gaggle.dev/peer")? != from).then(|| key.clone())
     })
@@ -260,6 +262,12 @@ mod tests {
         let report = Write::Status { key: pod.clone(), uid: "u".into(), status: json!({}), seen: None };
         let report = Txn::from(report);
         assert_eq!(foreign_report(&store, &report, "peer-of-ada"), None);
-        assert_eq!(foreign_report(&store, &report, "peer-of-bob"), Some(pod));
+        assert_eq!(foreign_report(&store, &report, "peer-of-bob"), Some(pod.clone()));
+        let late =
+            Txn::from(Write::Status { key: pod, uid: "earlier".into(), status: json!({"a": 1}), seen: None });
+        assert_eq!(foreign_report(&store, &late, "peer-of-bob"), None);
+        let revision = store.revision();
+        store.apply(&late).unwrap();
+        assert_eq!(store.revision(), revision, "it changes nothing");
     }
 }

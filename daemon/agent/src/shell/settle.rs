@@ -419,7 +419,16 @@ impl Shell {
         }
         entry.flying = true;
         let (propose, uid) = (self.inputs.propose.clone(), uid.to_owned());
-        self.proposals.push(async move { (uid, propose.propose(Txn::from(writes)).await) }.boxed());
+        let mut revision = self.inputs.view.subscribe();
+        let proposal = async move {
+            let outcome = propose.propose(Txn::from(writes)).await;
+            // A replica that lags would produce the same proposal again at once.
+            if matches!(outcome, Ok(Err(_))) {
+                let _ = tokio::time::timeout(FIRST_RETRY, revision.changed()).await;
+            }
+            (uid, outcome)
+        };
+        self.proposals.push(proposal.boxed());
     }
 
     pub fn proposed(&mut self, (uid, outcome): Outcome) {
@@ -428,7 +437,7 @@ impl Shell {
         entry.flying = false;
         match outcome {
             Ok(Ok(_)) => entry.refusals = 0,
-            // Somebody else changed or removed it, which the view shows by now: it is planned again.
+            // Somebody else changed or removed it, so it is planned again.
             Ok(Err(refused)) => tracing::debug!(%refused, "a status came too late"),
             Err(unavailable) => {
                 tracing::debug!(%unavailable, pod = %entry.id.name, "a status waits");

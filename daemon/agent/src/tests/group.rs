@@ -6,8 +6,8 @@ use gaggle_base::pods::{ByteStream, LogOptions, PodRef};
 use gaggle_sched::state::{Applied, Expect, Key, Object, Propose, Refused, Txn, Unavailable, View, Write};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Generous: the machine may be busy. Nothing waits for it unless something is broken.
@@ -20,6 +20,8 @@ pub struct Group {
     pub view: View,
     away: Arc<AtomicBool>,
     uids: Arc<AtomicU64>,
+    /// While set, it counts statuses and refuses them, as a leader that is ahead of the view does.
+    pub refused: Arc<Mutex<Option<u32>>>,
 }
 
 #[async_trait::async_trait]
@@ -27,6 +29,12 @@ impl Propose for Group {
     async fn propose(&self, txn: Txn) -> Result<Result<Applied, Refused>, Unavailable> {
         if self.away.load(Ordering::SeqCst) {
             return Err(Unavailable::NoQuorum("cut off".into()));
+        }
+        if let Some(Write::Status { key, .. }) = txn.writes.first()
+            && let Some(count) = self.refused.lock().unwrap().as_mut()
+        {
+            *count += 1;
+            return Ok(Err(Refused::NotFound(key.clone())));
         }
         Ok(self.view.write(|store| store.apply(&txn)))
     }

@@ -6,6 +6,7 @@ use crate::tests::group::log_of;
 use futures::StreamExt;
 use gaggle_base::pods::{ByteStream, Ended, LogOptions, Output, PodRef, ProcessOptions, Stdio, StreamError};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 #[tokio::test]
 async fn a_pod_costs_as_few_calls_as_it_can() {
@@ -133,6 +134,28 @@ async fn statuses_wait_for_a_quorum() {
     bench.until_engine("the container", |engine| engine.ids("web", "main").len() == 1).await;
     assert_eq!(bench.group.object("web").unwrap().value()["status"]["phase"], "Pending");
     bench.group.set_away(false);
+    bench.group.until_phase("web", "Running").await;
+    bench.agent.stop().await;
+}
+
+#[tokio::test]
+async fn a_refused_status_is_repeated_only_after_a_pause() {
+    const REFUSALS: u32 = 10;
+    let bench = bench();
+    bench.group.pod("first", one("app:1"));
+    bench.group.until_phase("first", "Running").await;
+    *bench.group.refused.lock().unwrap() = Some(0);
+    let began = std::time::Instant::now();
+    bench.group.pod("web", one("app:1"));
+    within("the refusals", async {
+        while *bench.group.refused.lock().unwrap() < Some(REFUSALS) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    // A pause lasts 200 ms unless the view changes. A slow machine only makes this longer.
+    assert!(began.elapsed() >= Duration::from_millis(400), "{:?}", began.elapsed());
+    *bench.group.refused.lock().unwrap() = None;
     bench.group.until_phase("web", "Running").await;
     bench.agent.stop().await;
 }
