@@ -15,6 +15,7 @@ mod logs;
 mod multiplex;
 mod pod_cgroup;
 mod process;
+mod source;
 mod translate;
 mod trial;
 
@@ -428,6 +429,9 @@ impl Engine for Docker {
         image: &str,
         credentials: Option<&Credentials>,
     ) -> BoxStream<'static, Result<PullProgress, EngineError>> {
+        if let Some(copy) = source::pull(self, image) {
+            return copy;
+        }
         let options = CreateImageOptions { from_image: Some(image.to_owned()), ..Default::default() };
         let mut client = self.client.clone();
         if let Some(shown) = credentials.and_then(translate::registry_auth) {
