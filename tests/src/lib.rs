@@ -7,8 +7,9 @@ pub mod client;
 pub mod comparison;
 pub mod corpus;
 pub mod engine;
+pub mod history;
 pub mod network;
 pub mod script;
 
 pub use gaggle_lab::testing::{kube, runs, shared_volume};
-pub use gaggle_lab::{bench, history, nemesis, seed, usage};
+pub use gaggle_lab::{bench, nemesis, seed, usage};

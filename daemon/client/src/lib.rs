@@ -42,6 +42,7 @@ mod wait;
 mod workflow;
 
 pub use follow::lines;
+pub use platform::{create_dir_all, give_to_invoker};
 
 use clap::{Args, Subcommand};
 use failure::Usage;

@@ -7,7 +7,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Get started", &["up", "map", "status", "dashboard"]),
     ("Run other work", &["run", "workflow", "apply", "scale", "wait", "delete"]),
     ("Move data and images", &["volume", "image", "cp", "backup", "restore"]),
-    ("Inspect and debug", &["get", "describe", "logs", "exec", "port-forward", "top", "usage"]),
+    ("Inspect and debug", &["get", "describe", "logs", "exec", "port-forward", "top", "usage", "lab"]),
     ("Look after this node", &["doctor", "pause", "resume", "down", "reset"]),
     ("Administer the cluster", &["kubeconfig", "invite", "evict", "recover", "completion", "version"]),
 ];

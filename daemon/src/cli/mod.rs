@@ -45,6 +45,7 @@ const FORMATS_VARIABLE: &str = "GAGGLE_FORMATS";
 #[derive(Debug, Subcommand)]
 enum Command {
     Up(up::UpArgs),
+    Lab(gaggle_lab::cli::LabArgs),
     Completion(completion::CompletionArgs),
     /// Write the man pages into a directory; used for packaging
     #[command(hide = true)]
@@ -110,6 +111,7 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
             lines.finish();
             ended.map_err(|error| up::restart_if_asked(error, &place, args))
         }
+        Command::Lab(args) => gaggle_lab::cli::run(&place, args),
         Command::Completion(args) => completion::run(&args),
         Command::ManPages { dir } => completion::write_man_pages(&dir),
         Command::Guard(args) => {

@@ -22,6 +22,15 @@ pub fn is_unified() -> bool {
     Path::new(ROOT).join("cgroup.controllers").exists()
 }
 
+/// Whether cgroup v2 is mounted, alone or beside v1.
+pub fn has_v2() -> bool {
+    unified_root().join("cgroup.controllers").exists()
+}
+
+fn unified_root() -> PathBuf {
+    if is_unified() { PathBuf::from(ROOT) } else { Path::new(ROOT).join("unified") }
+}
+
 /// The mounts of all hierarchies.
 fn hierarchies() -> Result<Vec<PathBuf>> {
     if is_unified() {
@@ -41,8 +50,7 @@ fn hierarchies() -> Result<Vec<PathBuf>> {
 
 /// The desktop's group in the hierarchy that can kill and freeze.
 fn unified(layout: &Layout, index: usize) -> PathBuf {
-    let root = if is_unified() { PathBuf::from(ROOT) } else { Path::new(ROOT).join("unified") };
-    root.join(&layout.name).join(Layout::port(index))
+    unified_root().join(&layout.name).join(Layout::port(index))
 }
 
 /// Makes the desktop's groups.
@@ -112,8 +120,7 @@ pub fn entrances(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
 
 /// The file to write a process's id into so that it ends with the bench, though it is on no desktop.
 pub fn visitors(layout: &Layout) -> Result<PathBuf> {
-    let root = if is_unified() { PathBuf::from(ROOT) } else { Path::new(ROOT).join("unified") };
-    let group = root.join(&layout.name).join("visitors");
+    let group = unified_root().join(&layout.name).join("visitors");
     std::fs::create_dir_all(&group).with_context(|| format!("making {}", group.display()))?;
     Ok(group.join("cgroup.procs"))
 }
@@ -171,6 +178,10 @@ pub fn freeze(layout: &Layout, index: usize, freeze: Freeze) -> Result<()> {
         Freeze::Thawed => "0",
     };
     std::fs::write(&file, value).with_context(|| format!("writing {}", file.display()))
+}
+
+pub fn is_frozen(layout: &Layout, index: usize) -> bool {
+    std::fs::read(unified(layout, index).join("cgroup.freeze")).is_ok_and(|state| state.starts_with(b"1"))
 }
 
 /// Gives all processes of the desktop together so many hundredths of one processor, or takes the bound away.

@@ -177,7 +177,7 @@ impl Desktop {
 }
 
 /// A file that only its owner reads.
-fn write_secret(file: &Path, text: &str) -> Result<()> {
+pub fn write_secret(file: &Path, text: &str) -> Result<()> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
     std::fs::OpenOptions::new()

@@ -95,6 +95,11 @@ impl Desktop {
         !self.processes().is_empty()
     }
 
+    /// Whether it is suspended.
+    pub(crate) fn is_suspended(&self) -> bool {
+        cgroup::is_frozen(&self.layout, self.index)
+    }
+
     /// Switches it on and waits until its engine answers. Its disk is as it was left.
     pub fn on(&self) -> Result<()> {
         self.on_without_engine()?;
@@ -133,9 +138,9 @@ impl Desktop {
             if ended.get().is_some() {
                 return Ok(Some(None));
             }
-            // It is process 1 in there, and past its mounts, when it has become tini.
+            // It is process 1 in there, and past its mounts, once it has renamed itself.
             let init = process::children(outer).into_iter().next();
-            Ok(init.filter(|pid| comm(*pid).as_deref() == Some("tini")).map(Some))
+            Ok(init.filter(|pid| comm(*pid).as_deref() == Some("node-init")).map(Some))
         })?;
         let init =
             init.with_context(|| format!("{} ended at its start: {}", self.name(), self.init_log()))?;

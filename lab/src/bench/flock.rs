@@ -98,28 +98,35 @@ impl Bench {
         let mut names: Vec<_> = members.iter().map(|&index| self.desktop(index).name()).collect();
         names.sort();
         self.wait_until(ASSEMBLES_WITHIN, &format!("{names:?} to be one flock"), || {
-            let mut first: Option<Flock> = None;
-            for &index in members {
-                let seen = self.desktop(index).status()?;
-                ensure!(seen.quorum, "d{index} sees no quorum: {seen:?}");
-                ensure!(seen.leader.is_some(), "d{index} sees no leader: {seen:?}");
-                // Those who died still belong.
-                ensure!(seen.roster >= members.len(), "d{index} counts {} who belong: {seen:?}", seen.roster);
-                ensure!(seen.ready() == names, "d{index} sees {:?} ready", seen.ready());
-                ensure!(
-                    seen.voters.len() == electorate(members.len()),
-                    "d{index} sees {} voters: {:?}",
-                    seen.voters.len(),
-                    seen.voters
-                );
-                match &first {
-                    None => first = Some(seen),
-                    Some(first) => {
-                        ensure!(first.agreed() == seen.agreed(), "d{index} sees {seen:?}, another {first:?}");
-                    }
-                }
-            }
-            Ok(first)
+            agree(members, members.len(), |index| self.desktop(index).status()).map(Some)
         })
     }
+}
+
+/// Succeeds if every member sees the same leader, exactly the members as ready, and a full voter set for so many hosts.
+pub(crate) fn agree(
+    members: &[usize],
+    hosts: usize,
+    status: impl Fn(usize) -> Result<Flock>,
+) -> Result<Flock> {
+    let mut names: Vec<_> = members.iter().map(|index| format!("d{index}")).collect();
+    names.sort();
+    let mut first: Option<Flock> = None;
+    for &index in members {
+        let seen = status(index).with_context(|| format!("d{index} does not answer"))?;
+        ensure!(seen.quorum, "d{index} sees no quorum");
+        ensure!(seen.leader.is_some(), "d{index} sees no leader");
+        // Dead nodes are still members.
+        ensure!(seen.roster >= hosts, "d{index} counts {} of {hosts} members", seen.roster);
+        ensure!(seen.ready() == names, "d{index} sees {:?} as ready", seen.ready());
+        ensure!(seen.voters.len() == electorate(hosts), "d{index} sees the voters {:?}", seen.voters);
+        let first = first.get_or_insert_with(|| seen.clone());
+        ensure!(
+            first.agreed() == seen.agreed(),
+            "d{index} sees {:?}, another node {:?}",
+            seen.agreed(),
+            first.agreed()
+        );
+    }
+    first.context("no nodes")
 }

@@ -1,6 +1,6 @@
 //! Test cluster setup and teardown. A test fails if its cluster cannot be started.
 
-use super::{Bench, BenchConfig, Desktop, Image};
+use super::{Bench, BenchConfig, Desktop, Image, machine};
 use anyhow::{Context, Result};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
@@ -9,23 +9,8 @@ use std::time::Duration;
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 const MAX_EVENTS: usize = 60;
 
-/// What a bench needs on the machine.
-const PROGRAMS: [&str; 14] = [
-    "dockerd",
-    "docker",
-    "docker-registry",
-    "ip",
-    "tc",
-    "ebtables",
-    "iptables",
-    "mkfs.ext4",
-    "losetup",
-    "tini",
-    "unshare",
-    "nsenter",
-    "setsid",
-    "kubectl",
-];
+/// What tests need beyond a cluster.
+const PROGRAMS: [&str; 3] = ["docker-registry", "tc", "kubectl"];
 
 /// Runs a test on so many desktops, with busybox on their engines and the daemons not yet started.
 ///
@@ -87,16 +72,11 @@ fn pods_and_events(bench: &Bench) -> String {
     report
 }
 
-/// Why no bench can be made here, if so.
+/// Why no test can run here, if so.
 fn missing() -> Option<String> {
-    if !nix::unistd::Uid::effective().is_root() {
-        return Some("it needs root, for namespaces and engines".to_owned());
+    if let Err(error) = machine::check() {
+        return Some(format!("{error} (scripts/setup installs packages)"));
     }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let lacking: Vec<_> = PROGRAMS
-        .iter()
-        .filter(|program| !std::env::split_paths(&path).any(|dir| dir.join(program).is_file()))
-        .copied()
-        .collect();
+    let lacking: Vec<_> = PROGRAMS.into_iter().filter(|program| machine::find(program).is_none()).collect();
     (!lacking.is_empty()).then(|| format!("no {} on the PATH: run scripts/setup", lacking.join(", ")))
 }

@@ -1,7 +1,7 @@
 //! Images without a registry: a layer with busybox, and more if one likes, under any names.
 
 use super::desktop::Desktop;
-use super::{Bench, outcome};
+use super::{Bench, machine, outcome};
 use anyhow::{Context, Result, ensure};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
@@ -112,8 +112,7 @@ impl Bench {
         if file.exists() {
             return Ok(file);
         }
-        let busybox = ["/bin/busybox", "/usr/bin/busybox"].iter().find(|path| Path::new(path).is_file());
-        let busybox = busybox.context("no busybox here: run scripts/setup")?;
+        let busybox = &machine::require("busybox", "busybox-static")?;
         let root = tempfile::tempdir_in(&images)?;
         for dir in ["bin", "tmp", "etc", "root", "var", "usr"] {
             std::fs::create_dir(root.path().join(dir))?;

@@ -9,7 +9,15 @@ mount -t tmpfs -o size=64m,mode=755 tmpfs /run
 mkdir -p /run/lock
 # Nobody answers names at its own address, and that it learns at once: a look-up in vain costs nothing.
 echo "nameserver $address" > /run/resolv.conf
-mount --bind /run/resolv.conf /etc/resolv.conf
+# With systemd-resolved or NetworkManager, the file is a link into /run.
+resolver=$(realpath -m /etc/resolv.conf)
+case $resolver in /run/*) mkdir -p "${resolver%/*}"; touch "$resolver" ;; esac
+[ ! -e "$resolver" ] || mount --bind /run/resolv.conf "$resolver"
+# The machine's settings could conflict with the flags of the node's engine.
+echo '{}' > /run/daemon.json
+[ ! -e /etc/docker/daemon.json ] || mount --bind /run/daemon.json /etc/docker/daemon.json
+# libfaketime would leave files in the machine's own.
+mount -t tmpfs tmpfs /dev/shm
 
 if [ "$(stat -fc %T $groups)" = cgroup2fs ]; then
     mount -t sysfs sysfs /sys
@@ -35,4 +43,5 @@ fi
 
 # As on a desktop where nobody has set it: Docker then makes FORWARD drop.
 sysctl -qw net.ipv4.ip_forward=0
-exec tini -g -- sleep infinity
+# bash reaps orphans while it waits. Its new name says that the node is set up.
+exec bash -c 'printf node-init > /proc/1/comm; while :; do sleep 1d; done'

@@ -1,15 +1,13 @@
 //! The names of everything that a bench makes, so that any process can find it or take it away.
 
 use super::address::Subnet;
+use super::site::Site;
 use super::{BenchConfig, Engines};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
-
-/// Every name that a bench uses begins with this, and nothing else is ever swept away.
-pub const PREFIX: &str = "gagglebench-";
 
 /// Desktops of one bench: their addresses must fit into one subnet beside the gateway.
 const MAX_DESKTOPS: usize = 200;
@@ -32,6 +30,10 @@ pub struct Layout {
 impl Layout {
     /// Picks a name that no other bench has and makes the directory.
     pub fn create(config: &BenchConfig) -> Result<Self> {
+        Self::create_at(&Site::of_tests(), config)
+    }
+
+    pub(super) fn create_at(site: &Site, config: &BenchConfig) -> Result<Self> {
         static COUNTER: AtomicU32 = AtomicU32::new(0);
         ensure!(
             (1..=MAX_DESKTOPS).contains(&config.desktops),
@@ -39,8 +41,8 @@ impl Layout {
             config.desktops
         );
         let (pid, counter) = (std::process::id(), COUNTER.fetch_add(1, Ordering::Relaxed));
-        let name = format!("{PREFIX}{pid}-{counter}");
-        let dir = base().join(&name);
+        let name = format!("{}{pid}-{counter}", site.prefix);
+        let dir = site.base.join(&name);
         let binary = match &config.binary {
             Some(binary) => binary.clone(),
             None => default_binary()?,
@@ -63,7 +65,7 @@ impl Layout {
     /// Reads what [`Layout::create`] wrote.
     pub fn read(dir: &Path) -> Result<Self> {
         let file = dir.join("bench.json");
-        let text = std::fs::read(&file).with_context(|| format!("no bench in {}", dir.display()))?;
+        let text = std::fs::read(&file).with_context(|| format!("no cluster in {}", dir.display()))?;
         serde_json::from_slice(&text).with_context(|| format!("reading {}", file.display()))
     }
 
@@ -108,13 +110,6 @@ impl Layout {
     pub fn desktop(&self, index: usize) -> PathBuf {
         self.dir.join(format!("d{index}"))
     }
-}
-
-/// Where benches are kept: on disk, since engines cannot stack their layers on every tmpfs.
-#[must_use]
-pub fn base() -> PathBuf {
-    std::env::var_os("GAGGLE_BENCH_BASE")
-        .map_or_else(|| PathBuf::from("/var/tmp/gaggle-bench"), PathBuf::from)
 }
 
 /// `GAGGLE_BINARY`, or the one that cargo put beside this test or tool.

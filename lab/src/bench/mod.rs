@@ -12,12 +12,14 @@ mod flock;
 mod harness;
 mod image;
 mod layout;
+pub(crate) mod machine;
 mod outcome;
 mod private;
 mod process;
 mod reaper;
 mod registry;
 mod service;
+mod site;
 mod switch;
 mod systemd;
 mod wait;
@@ -34,9 +36,15 @@ pub use reaper::{live, sweep};
 pub use registry::{LOGIN, Registry};
 pub use wait::{poll, poll_timed};
 
+pub(crate) use daemon::{PHRASE, write_secret};
+pub(crate) use faults::DISK_MEGABYTES;
+pub(crate) use flock::agree;
+pub(crate) use outcome::run;
+pub(crate) use site::Site;
+
 use anyhow::{Context, Result};
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -83,8 +91,12 @@ pub struct Bench {
 impl Bench {
     /// Makes the switch and the desktops, and starts the engines side by side.
     pub fn new(config: BenchConfig) -> Result<Self> {
-        reaper::sweep().context("clearing what killed benches left behind")?;
-        let layout = Arc::new(Layout::create(&config)?);
+        Self::new_at(&Site::of_tests(), config)
+    }
+
+    pub(crate) fn new_at(site: &Site, config: BenchConfig) -> Result<Self> {
+        site.sweep().context("removing what an earlier cluster left behind")?;
+        let layout = Arc::new(Layout::create_at(site, &config)?);
         let reaper = reaper::Reaper::start(&layout)?;
         let desktops = (1..=config.desktops).map(|index| Desktop::new(Arc::clone(&layout), index)).collect();
         let bench = Self { layout, desktops, reaper: Some(reaper) };
@@ -96,10 +108,28 @@ impl Bench {
     }
 
     /// A second handle on a bench that another process owns; dropping it changes nothing.
-    pub fn attach(dir: &std::path::Path) -> Result<Self> {
+    pub fn attach(dir: &Path) -> Result<Self> {
         let layout = Arc::new(Layout::read(dir)?);
         let desktops = (1..=layout.desktops).map(|index| Desktop::new(Arc::clone(&layout), index)).collect();
         Ok(Self { layout, desktops, reaper: None })
+    }
+
+    /// Leaves the cluster to a new process. It is removed when that ends.
+    pub(crate) fn hand_over(&mut self, mut owner: Command) -> Result<Child> {
+        let owner = self.reaper.as_mut().context("the cluster has another owner")?.hand_over(&mut owner)?;
+        self.reaper = None;
+        Ok(owner)
+    }
+
+    /// A command on the machine's own network that ends with the cluster.
+    pub(crate) fn companion(&self, program: &Path) -> Result<Command> {
+        let mut command = Command::new("sh");
+        command
+            .args(["-c", desktop::JOIN, "join"])
+            .arg(cgroup::visitors(&self.layout)?)
+            .arg("--")
+            .arg(program);
+        Ok(command)
     }
 
     /// The names, addresses and paths in use.
@@ -149,12 +179,8 @@ impl Bench {
     /// A command with the machine's files and the bench's network, as one more computer on the same switch.
     /// It ends with the bench.
     pub fn visitor(&self, line: &str) -> Result<Command> {
-        let mut command = Command::new("sh");
-        command
-            .args(["-c", desktop::JOIN, "join"])
-            .arg(cgroup::visitors(&self.layout)?)
-            .args(["--", "nsenter", &format!("--net=/run/netns/{}", self.layout.switch())])
-            .args(["--", "bash", "-c", line]);
+        let mut command = self.companion(Path::new("nsenter"))?;
+        command.arg(format!("--net=/run/netns/{}", self.layout.switch())).args(["--", "bash", "-c", line]);
         Ok(command)
     }
 

@@ -148,6 +148,10 @@ impl Running {
         }
     }
 
+    pub(crate) fn has_ended(&mut self) -> bool {
+        !matches!(self.child.try_wait(), Ok(None))
+    }
+
     /// Closes its standard input, if that was piped.
     pub fn end_input(&mut self) {
         drop(self.child.stdin.take());

@@ -44,6 +44,9 @@ impl Desktop {
     /// A power cut after which the disk is empty: keys, state, volume data and images are gone.
     pub fn lose_disk(&self) -> Result<()> {
         self.power_cut()?;
+        if self.disk_file().exists() {
+            fs::remove_file(self.disk_file())?;
+        }
         // The directories themselves stay, since removing one would uncover it on the other nodes.
         for part in DISK {
             for entry in fs::read_dir(self.dir().join(part))? {

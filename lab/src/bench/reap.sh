@@ -1,7 +1,7 @@
 #!/bin/bash
 # Takes away everything of one bench, once its owner is gone: reap.sh NAME DIRECTORY < a pipe that the owner holds.
 name=$1 dir=$2 groups=/sys/fs/cgroup
-case $name in gagglebench-*) ;; *) echo "not a bench: $name" >&2; exit 2 ;; esac
+case $name in gagglebench-* | gagglelab-*) ;; *) echo "not a bench: $name" >&2; exit 2 ;; esac
 cat > /dev/null
 
 if [ -e $groups/cgroup.controllers ]; then unified=$groups hierarchies=$groups

@@ -4,8 +4,10 @@
 //! closes and the shell takes everything away. Should it be killed too, the next bench sweeps: a bench is abandoned
 //! when nobody holds the lock in its directory.
 
-use super::layout::{Layout, PREFIX, base};
-use anyhow::{Context, Result, ensure};
+use super::layout::Layout;
+use super::site::Site;
+use anyhow::{Context, Result, bail};
+use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -19,7 +21,7 @@ const YOUNG: std::time::Duration = std::time::Duration::from_secs(10);
 pub struct Reaper {
     child: Child,
     // Held as long as the owner lives, so that nobody else sweeps its bench.
-    _lock: File,
+    lock: File,
 }
 
 impl Reaper {
@@ -29,7 +31,13 @@ impl Reaper {
         lock.try_lock().context("locking the bench")?;
         let child =
             reap(&layout.name, &layout.dir).stdin(Stdio::piped()).spawn().context("starting the reaper")?;
-        Ok(Self { child, _lock: lock })
+        Ok(Self { child, lock })
+    }
+
+    /// Starts a process as the new owner. It holds the lock as its standard input and the pipe as its standard output.
+    pub fn hand_over(&mut self, owner: &mut Command) -> Result<Child> {
+        let pipe = self.child.stdin.take().context("the cluster has another owner")?;
+        Ok(owner.stdin(self.lock.try_clone()?).stdout(pipe).spawn()?)
     }
 
     /// Takes the bench away and waits for that.
@@ -41,54 +49,75 @@ impl Reaper {
     }
 }
 
-/// The directories of benches whose owners are alive.
+/// The directories of the tests' clusters whose owners are alive.
 pub fn live() -> Result<Vec<PathBuf>> {
-    Ok(benches()?.into_iter().filter(|dir| !is_abandoned(dir)).collect())
+    Site::of_tests().live()
 }
 
-/// Takes away what killed benches left behind, and nothing else; returns their names.
+/// Removes what killed tests left behind, and returns the clusters' names.
 pub fn sweep() -> Result<Vec<String>> {
-    let mut swept = Vec::new();
-    for dir in benches()? {
-        if is_abandoned(&dir) {
-            swept.push(take_away(&dir)?);
-        }
+    Site::of_tests().sweep()
+}
+
+impl Site {
+    pub fn live(&self) -> Result<Vec<PathBuf>> {
+        Ok(self.directories()?.into_iter().filter(|dir| !is_abandoned(dir)).collect())
     }
-    // Namespaces whose directory somebody has removed by hand.
-    for entry in std::fs::read_dir("/run/netns").into_iter().flatten().flatten() {
-        let file = entry.file_name().to_string_lossy().into_owned();
-        if let Some((name, _)) = file.rsplit_once('-')
-            && let Some(pid) = name.strip_prefix(PREFIX).and_then(|rest| rest.split('-').next())
-            && !Path::new("/proc").join(pid).exists()
-            && !base().join(name).exists()
-            && !swept.iter().any(|done| done == name)
-        {
-            swept.push(take_away(&base().join(name))?);
-        }
+
+    /// Removes the clusters that have no owner.
+    pub fn sweep(&self) -> Result<Vec<String>> {
+        let abandoned = self.directories()?.into_iter().filter(|dir| is_abandoned(dir));
+        // Somebody may have removed a directory by hand.
+        let is_orphan =
+            |(dir, pid): &(PathBuf, u32)| !dir.exists() && !Path::new(&format!("/proc/{pid}")).exists();
+        let orphans = self.namespaces().filter(is_orphan).map(|(dir, _)| dir);
+        abandoned.chain(orphans).collect::<BTreeSet<_>>().iter().map(|dir| take_away(dir)).collect()
     }
-    Ok(swept)
+
+    /// Removes every cluster, and returns whether there was one.
+    pub fn remove_all(&self) -> Result<bool> {
+        let found = self.all()?;
+        for dir in &found {
+            take_away(dir)?;
+        }
+        if let Some(left) = self.all()?.first() {
+            bail!(
+                "cannot remove {}; a process may be stuck in the kernel. Try again, or reboot",
+                left.display()
+            );
+        }
+        Ok(!found.is_empty())
+    }
+
+    fn all(&self) -> Result<BTreeSet<PathBuf>> {
+        Ok(self.directories()?.into_iter().chain(self.namespaces().map(|(dir, _)| dir)).collect())
+    }
+
+    /// For each network namespace, the directory of its cluster and the process that created it.
+    fn namespaces(&self) -> impl Iterator<Item = (PathBuf, u32)> {
+        let entries = std::fs::read_dir("/run/netns").into_iter().flatten().flatten();
+        let clusters = entries.filter_map(|entry| self.cluster_of(entry.file_name().to_str()?));
+        clusters.map(|(name, pid)| (self.base.join(name), pid))
+    }
+
+    fn directories(&self) -> Result<Vec<PathBuf>> {
+        let entries = match std::fs::read_dir(&self.base) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) => return Err(error).with_context(|| format!("listing {}", self.base.display())),
+        };
+        let own =
+            entries.flatten().filter(|entry| entry.file_name().to_string_lossy().starts_with(&self.prefix));
+        let mut found: Vec<_> = own.map(|entry| entry.path()).collect();
+        found.sort();
+        Ok(found)
+    }
 }
 
 fn take_away(dir: &Path) -> Result<String> {
     let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    ensure!(name.starts_with(PREFIX), "{name} is no bench");
-    reap(&name, dir).stdin(Stdio::null()).status().with_context(|| format!("taking {name} away"))?;
+    reap(&name, dir).stdin(Stdio::null()).status().with_context(|| format!("removing {name}"))?;
     Ok(name)
-}
-
-fn benches() -> Result<Vec<PathBuf>> {
-    let entries = match std::fs::read_dir(base()) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(error).with_context(|| format!("listing {}", base().display())),
-    };
-    let mut found: Vec<_> = entries
-        .flatten()
-        .map(|entry| entry.path())
-        .filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX)))
-        .collect();
-    found.sort();
-    Ok(found)
 }
 
 fn is_abandoned(dir: &Path) -> bool {

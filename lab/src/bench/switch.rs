@@ -159,6 +159,6 @@ fn add_bridge(layout: &Layout, bridge: &str) -> Result<()> {
 fn ip(arguments: &str) -> Result<()> {
     let mut command = Command::new("ip");
     command.args(arguments.split_whitespace());
-    outcome::run(command, b"", DEADLINE)?.ok().context("arranging the bench's network")?;
+    outcome::run(command, b"", DEADLINE)?.ok().context("configuring the cluster's network")?;
     Ok(())
 }

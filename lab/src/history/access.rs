@@ -33,6 +33,8 @@ pub struct Access {
     server_name: ServerName<'static>,
     token: String,
     desktops: Vec<(File, SocketAddr)>,
+    /// The network namespace to which a thread returns after it has connected.
+    home: File,
 }
 
 /// An answer that came whole.
@@ -52,12 +54,25 @@ pub enum Failure {
     NoAnswer(String),
 }
 
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (Self::NotSent(why) | Self::NoAnswer(why)) = self;
+        f.write_str(why)
+    }
+}
+
+impl std::error::Error for Failure {}
+
 impl Access {
     /// Reads the kubeconfig of the first desktop: its certificate and its token are the whole cluster's.
     pub fn to(bench: &Bench) -> Result<Self> {
-        let first = bench.desktop(1);
-        first.make_kubeconfig()?;
-        let credentials = Credentials::read(&first.kubeconfig_file())?;
+        // The copy stays when the node is off, or has lost its disk.
+        let kubeconfig = bench.layout().dir.join("kubeconfig");
+        if !kubeconfig.exists() {
+            bench.desktop(1).make_kubeconfig()?;
+            std::fs::copy(bench.desktop(1).kubeconfig_file(), &kubeconfig)?;
+        }
+        let credentials = Credentials::read(&kubeconfig)?;
         let mut roots = RootCertStore::empty();
         roots.add(
             CertificateDer::from_pem_slice(&credentials.authority).context("the cluster's certificate")?,
@@ -79,6 +94,7 @@ impl Access {
             server_name: ServerName::try_from(credentials.server_name)?,
             token: credentials.token,
             desktops: desktops.collect::<Result<_>>()?,
+            home: File::open("/proc/thread-self/ns/net")?,
         })
     }
 
@@ -88,7 +104,7 @@ impl Access {
         self.desktops.len()
     }
 
-    /// Asks one desktop. The calling thread belongs to that desktop's network afterwards.
+    /// Asks one desktop.
     pub fn ask(
         &self,
         desktop: usize,
@@ -96,13 +112,29 @@ impl Access {
         path: &str,
         body: Option<(&str, &Value)>,
     ) -> Result<Answer, Failure> {
-        let mut stream = self.connect(desktop, ANSWERS).map_err(|error| not_sent(&error))?;
+        self.ask_within(ANSWERS, desktop, method, path, body)
+    }
+
+    pub(crate) fn ask_within(
+        &self,
+        timeout: Duration,
+        desktop: usize,
+        method: &str,
+        path: &str,
+        body: Option<(&str, &Value)>,
+    ) -> Result<Answer, Failure> {
+        let mut stream = self.connect(desktop, timeout).map_err(|error| not_sent(&error))?;
         let no_answer = |error: anyhow::Error| Failure::NoAnswer(format!("{error:#}"));
         self.send(&mut stream, method, path, body).map_err(no_answer)?;
         let mut reader = BufReader::new(stream);
         let head = Head::read(&mut reader).map_err(no_answer)?;
         let bytes = head.body(reader).map_err(no_answer)?;
+        // gaggle's own routes refuse in plain text.
+        let refusal = || serde_json::json!({"message": String::from_utf8_lossy(&bytes).trim()});
         let body = serde_json::from_slice(&bytes)
+            .or_else(|error| {
+                if path.starts_with("/gaggle/") && head.code >= 400 { Ok(refusal()) } else { Err(error) }
+            })
             .with_context(|| format!("{} with a body that is not JSON", head.code))
             .map_err(no_answer)?;
         Ok(Answer { code: head.code, warnings: head.warnings, body })
@@ -118,16 +150,24 @@ impl Access {
         Ok(Watching { code: head.code, reader })
     }
 
-    fn connect(&self, desktop: usize, silence: Duration) -> Result<Stream> {
+    /// A TCP connection to a node's API.
+    pub(crate) fn dial(&self, desktop: usize) -> Result<TcpStream> {
         let (namespace, address) = &self.desktops[desktop - 1];
-        setns(namespace, CloneFlags::CLONE_NEWNET).context("entering a desktop's network")?;
-        let mut socket = TcpStream::connect_timeout(address, CONNECTS).context("connecting")?;
+        setns(namespace, CloneFlags::CLONE_NEWNET).context("entering a node's network namespace")?;
+        let socket = TcpStream::connect_timeout(address, CONNECTS);
+        setns(&self.home, CloneFlags::CLONE_NEWNET).context("leaving a node's network namespace")?;
+        let socket = socket.context("connecting")?;
         socket.set_nodelay(true)?;
+        Ok(socket)
+    }
+
+    fn connect(&self, desktop: usize, silence: Duration) -> Result<Stream> {
+        let mut socket = self.dial(desktop)?;
         socket.set_read_timeout(Some(silence))?;
         socket.set_write_timeout(Some(silence))?;
         let mut tls = ClientConnection::new(Arc::clone(&self.tls), self.server_name.clone())?;
         while tls.is_handshaking() {
-            tls.complete_io(&mut socket).context("shaking hands")?;
+            tls.complete_io(&mut socket).context("TLS handshake")?;
         }
         Ok(StreamOwned::new(tls, socket))
     }

@@ -18,7 +18,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Where all of it is; a namespace of its own keeps other objects out of lists and watches.
-pub const NAMESPACE: &str = "history";
+pub const NAMESPACE: &str = "gaggle-chaos-writes";
 /// Objects of the contended kinds.
 const REGISTERS: usize = 3;
 const LOGS: usize = 2;
@@ -46,6 +46,10 @@ impl Stop {
     pub fn stop(&self) {
         *self.stopped.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.rung.notify_all();
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.wait(Duration::ZERO)
     }
 
     /// Waits so long, or until the end of the run; whether that has come.

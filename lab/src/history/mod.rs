@@ -5,9 +5,11 @@
 //! recorded. Judging is pure: a history in a file can be judged again.
 
 pub mod access;
+mod api;
 pub mod check;
 pub mod clients;
+pub(crate) mod fixture;
 pub mod record;
-pub mod run;
+pub mod tally;
 pub mod watchers;
 pub mod work;

@@ -1,7 +1,7 @@
 //! The watchers: each lists once and then follows every change, through whatever desktop chance names, going on from
 //! the last revision that it was told wherever a stream ends.
 
-use super::access::{Access, Failure};
+use super::access::Access;
 use super::clients::{NOT_OURS, Stop, collection, listed, version};
 use super::record::{Recorder, Told, Version};
 use crate::seed::Seed;
@@ -59,7 +59,7 @@ impl<'a> Watcher<'a> {
     }
 
     fn list(&mut self, desktop: usize, last: &str) -> Result<bool> {
-        let answer = self.access.ask(desktop, "GET", &collection(), None).map_err(describe)?;
+        let answer = self.access.ask(desktop, "GET", &collection(), None)?;
         let Some((revision, items)) = listed(&answer.body) else {
             bail!("listing: {} {}", answer.code, answer.body["message"]);
         };
@@ -71,7 +71,7 @@ impl<'a> Watcher<'a> {
 
     fn follow(&mut self, desktop: usize, after: u64, last: &str) -> Result<bool> {
         let path = format!("{}?watch=true&resourceVersion={after}&timeoutSeconds={STREAM_S}", collection());
-        let mut stream = self.access.watch(desktop, &path, SILENCE).map_err(describe)?;
+        let mut stream = self.access.watch(desktop, &path, SILENCE)?;
         if stream.code == 200 {
             self.note(desktop, Told::Opened { after });
         }
@@ -119,15 +119,9 @@ fn event(line: &Value) -> Result<(String, Told)> {
     })
 }
 
-fn describe(failure: Failure) -> anyhow::Error {
-    match failure {
-        Failure::NotSent(why) | Failure::NoAnswer(why) => anyhow::anyhow!(why),
-    }
-}
-
 /// What one desktop holds, for the end of a history.
 pub fn holds(access: &Access, desktop: usize) -> Result<BTreeMap<String, Version>> {
-    let answer = access.ask(desktop, "GET", &collection(), None).map_err(describe)?;
+    let answer = access.ask(desktop, "GET", &collection(), None)?;
     match listed(&answer.body) {
         Some((_, items)) => Ok(items),
         None => bail!("listing on d{desktop}: {} {}", answer.code, answer.body["message"]),

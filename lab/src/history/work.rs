@@ -5,11 +5,13 @@ use super::access::Access;
 use super::check::lives::lives;
 use super::check::work::{Evidence, expand};
 use super::clients::Stop;
-use crate::bench::Bench;
+use super::fixture::{self, FINISHES_WITHIN, apps, core};
+use crate::bench::{Bench, poll};
+use crate::pods::{PodExt, PodState};
 use crate::seed::Seed;
-use crate::testing::kube::{RECOVERS, SOON, deployment, node_of};
 use anyhow::{Context, Result, bail, ensure};
 use gaggle_sched::scheduler::ATTEMPT;
+use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -22,6 +24,7 @@ const SINGLE: &str = "single";
 /// The Deployment and its replicas.
 const WEB: &str = "web";
 const REPLICAS: usize = 3;
+const IDLE: &str = "sleep 987654";
 /// The StatefulSet and its members.
 const SET: &str = "db";
 const MEMBERS: usize = 2;
@@ -64,39 +67,26 @@ struct Seen {
 impl Work {
     /// Starts as much as a run of this length can carry.
     pub fn start(bench: &Bench, run: Duration) -> Result<Self> {
-        let (dir, identities) = (bench.layout().dir.join("work"), bench.layout().dir.join("identities"));
-        std::fs::create_dir_all(&dir)?;
-        std::fs::create_dir_all(&identities)?;
-        let completions = usize::try_from(run.as_secs() / INDEX.as_secs())?.max(4);
-        let work = Self { dir, identities, completions, seen: Mutex::default() };
-        let first = bench.desktop(1);
-        first.apply(&deployment(WEB, REPLICAS))?;
-        first.apply(&work.stateful_set())?;
-        first.apply(&work.job())?;
+        let access = Access::to(bench)?;
+        fixture::prepare(bench, &access)?;
+        let work = Self {
+            dir: fixture::evidence(bench, "work")?,
+            identities: fixture::evidence(bench, "identities")?,
+            completions: usize::try_from(run.as_secs() / INDEX.as_secs())?.max(4),
+            seen: Mutex::default(),
+        };
+        let idle = fixture::pod(&format!("exec {IDLE}"), &work.dir);
+        access.create(&apps("deployments"), &fixture::controller("Deployment", WEB, Some(REPLICAS), idle))?;
+        let mut set =
+            fixture::controller("StatefulSet", SET, Some(MEMBERS), fixture::pod(ALIVE, &work.identities));
+        set["spec"]["serviceName"] = SET.into();
+        set["spec"]["podManagementPolicy"] = "Parallel".into();
+        access.create(&apps("statefulsets"), &set)?;
+        access.create(&jobs(), &work.job())?;
         Ok(work)
     }
 
-    fn stateful_set(&self) -> String {
-        json!({
-            "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": SET},
-            "spec": {
-                "serviceName": SET, "replicas": MEMBERS, "podManagementPolicy": "Parallel",
-                "selector": {"matchLabels": {"app": SET}},
-                "template": {"metadata": {"labels": {"app": SET}}, "spec": {
-                    "terminationGracePeriodSeconds": 1,
-                    "volumes": [{"name": "out", "hostPath": {"path": self.identities, "type": "Directory"}}],
-                    "containers": [{
-                        "name": "main", "image": "busybox", "imagePullPolicy": "IfNotPresent",
-                        "command": ["sh", "-c", ALIVE],
-                        "volumeMounts": [{"name": "out", "mountPath": "/out"}],
-                    }],
-                }},
-            },
-        })
-        .to_string()
-    }
-
-    fn job(&self) -> String {
+    fn job(&self) -> Value {
         let index = json!({"fieldRef": {
             "fieldPath": "metadata.annotations['batch.kubernetes.io/job-completion-index']",
         }});
@@ -108,25 +98,18 @@ impl Work {
                 "template": {"spec": self.pod(json!({"name": "WHAT", "valueFrom": index}))},
             },
         })
-        .to_string()
     }
 
     fn pod(&self, what: Value) -> Value {
         let attempt = json!({"fieldRef": {"fieldPath": format!("metadata.annotations['{ATTEMPT}']")}});
-        json!({
-            "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
-            "volumes": [{"name": "out", "hostPath": {"path": self.dir, "type": "Directory"}}],
-            "containers": [{
-                "name": "main", "image": "busybox", "imagePullPolicy": "IfNotPresent",
-                "command": ["sh", "-c", LINE],
-                "env": [
-                    {"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
-                    {"name": "ATTEMPT", "valueFrom": attempt},
-                    what,
-                ],
-                "volumeMounts": [{"name": "out", "mountPath": "/out"}],
-            }],
-        })
+        let mut pod = fixture::pod(LINE, &self.dir);
+        pod["restartPolicy"] = "Never".into();
+        pod["containers"][0]["env"] = json!([
+            {"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+            {"name": "ATTEMPT", "valueFrom": attempt},
+            what,
+        ]);
+        pod
     }
 
     /// Makes single pods through any desktop, until the run ends. Whether one is made is not what is judged, but
@@ -141,22 +124,15 @@ impl Work {
             let spec = self.pod(json!({"name": "WHAT", "value": name}));
             let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
             let desktop = 1 + seed.below(access.desktops());
-            let _ = access.ask(
-                desktop,
-                "POST",
-                "/api/v1/namespaces/default/pods",
-                Some(("application/json", &pod)),
-            );
+            let _ = access.ask(desktop, "POST", &core("pods"), Some(("application/json", &pod)));
         }
     }
 
     /// Follows the Job and its pods through any desktop, until the run ends.
     pub fn follow(&self, access: &Access, seed: &Seed, stop: &Stop) {
         std::thread::scope(|scope| {
-            scope.spawn(|| {
-                self.follow_kind(access, "/apis/batch/v1/namespaces/default/jobs", seed.part("jobs", 0), stop)
-            });
-            self.follow_kind(access, "/api/v1/namespaces/default/pods", seed.part("pods", 0), stop);
+            scope.spawn(|| self.follow_kind(access, &jobs(), seed.part("jobs", 0), stop));
+            self.follow_kind(access, &core("pods"), seed.part("pods", 0), stop);
         });
     }
 
@@ -173,14 +149,13 @@ impl Work {
     }
 
     fn stream(&self, access: &Access, desktop: usize, path: &str, after: &mut Option<u64>) -> Result<()> {
-        let failed = |failure| anyhow::anyhow!("{failure:?}");
         let Some(from) = *after else {
-            let list = access.ask(desktop, "GET", path, None).map_err(failed)?.body;
+            let list = access.ask(desktop, "GET", path, None)?.body;
             *after = list["metadata"]["resourceVersion"].as_str().and_then(|revision| revision.parse().ok());
             return Ok(());
         };
         let path = format!("{path}?watch=true&resourceVersion={from}&timeoutSeconds={STREAM_S}");
-        let mut stream = access.watch(desktop, &path, SILENCE).map_err(failed)?;
+        let mut stream = access.watch(desktop, &path, SILENCE)?;
         while let Some(line) = stream.line()? {
             if stream.code == 410 || line["object"]["code"] == 410 {
                 *after = None;
@@ -213,23 +188,22 @@ impl Work {
 
     /// Waits until all of it has come to its end, and says what it left behind.
     pub fn end(&self, bench: &Bench) -> Result<Evidence> {
-        let first = bench.desktop(1);
-        let job = bench.wait_until(RECOVERS, "the Job to complete", || {
-            let job = first.get("job", JOB)?;
+        let access = Access::to(bench)?;
+        let job = poll(FINISHES_WITHIN, "the Job to complete", || {
+            let job: Value = access.get(&format!("{}/{JOB}", jobs()))?;
             let complete = job["status"]["conditions"].as_array().is_some_and(|conditions| {
                 conditions.iter().any(|one| one["type"] == "Complete" && one["status"] == "True")
             });
             ensure!(complete, "it says {}", job["status"]);
             Ok(Some(job))
         })?;
-        first.replicas(WEB, REPLICAS, RECOVERS)?;
-        first.replicas(SET, MEMBERS, RECOVERS)?;
-        bench.wait_until(SOON, "containers and pods to agree everywhere", || {
-            let pods = first.list("pods", &format!("-l app={WEB}"))?;
+        poll(FINISHES_WITHIN, "containers and pods to agree everywhere", || {
+            let pods = replicas(&access, WEB, REPLICAS)?;
+            replicas(&access, SET, MEMBERS)?;
             for desktop in bench.desktops() {
-                let bound = pods.iter().filter(|pod| node_of(pod) == desktop.name()).count();
+                let bound = pods.iter().filter(|pod| pod.node() == desktop.name()).count();
                 let commands = desktop.docker("ps --no-trunc --format '{{.Command}}'")?.ok()?;
-                let running = commands.lines().filter(|line| line.contains("sleep 100000")).count();
+                let running = commands.lines().filter(|line| line.contains(IDLE)).count();
                 ensure!(running == bound, "{} runs {running} containers of {bound} pods", desktop.name());
             }
             Ok(Some(()))
@@ -273,4 +247,16 @@ impl Work {
         }
         Ok(evidence)
     }
+}
+
+fn jobs() -> String {
+    format!("/apis/batch/v1/namespaces/{}/jobs", fixture::NAMESPACE)
+}
+
+/// The pods of an app, if exactly so many exist and all are ready.
+fn replicas(access: &Access, app: &str, wanted: usize) -> Result<Vec<Pod>> {
+    let pods: Vec<Pod> = access.list(&format!("{}?labelSelector=app%3D{app}", core("pods")))?;
+    let ready = pods.iter().filter(|pod| pod.state() == PodState::Ready).count();
+    ensure!(ready == wanted && pods.len() == wanted, "{app} has {} pods, {ready} of them ready", pods.len());
+    Ok(pods)
 }

@@ -1,209 +1,213 @@
-//! Carrying a plan out. Whatever happens, all is made whole again at the end.
+//! Fault injection. What a fault needs for its repair is saved first, so that any process can heal the cluster.
 
 use super::fault::{Fault, Who};
-use super::plan::{Fitting, Plan, Step};
-use super::repair::Repairs;
-use crate::bench::{Bench, Desktop, Flock, Up, poll};
+use super::plan::{Fitting, Plan};
+use super::repair::{Repairs, heal};
+use crate::bench::{Bench, DISK_MEGABYTES, Desktop, Flock, poll};
+use crate::cluster::{Cluster, Setup};
 use crate::history::clients::Stop;
-use crate::testing::kube::SOON;
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
-/// How long a flapping cable is out, and in.
+/// How long a flapping link is down, and up.
 const FLAP: Duration = Duration::from_millis(700);
-/// Added to a desktop's number, it is the end of the address that a desktop has after a change.
+/// Added to a node's number, it is the last byte of its address after a change.
 const OTHER_ADDRESSES: usize = 100;
+const SETTLES_WITHIN: Duration = Duration::from_secs(90);
 
-/// Starts all daemons, on desktops that have what the plan needs.
+/// Starts all daemons, on nodes that have what the plan needs.
 ///
 /// # Errors
-/// When the bench cannot give it to them, or they do not become one flock.
+/// If the machine cannot provide that, or the nodes do not form one cluster.
 pub fn fit(bench: &Bench, fitting: Fitting) -> Result<Flock> {
-    bench.each(|desktop| {
-        if fitting.own_disk {
-            desktop.failing_disk()?;
-        }
-        let up = Up::default();
-        desktop.start_daemon(&if fitting.own_clock { desktop.with_own_clock(up)? } else { up })
-    })?;
-    bench.assembled(&(1..=bench.desktops().len()).collect::<Vec<_>>())
+    let setup = Setup {
+        own_clock: fitting.own_clock,
+        disk_mib: fitting.own_disk.then_some(DISK_MEGABYTES),
+        ..Setup::default()
+    };
+    Cluster::start(bench, setup).map(|(_, status)| status)
 }
 
-/// Does to the bench what the plan says and tells each thing as it is done. Ends early when `stop` rings.
+/// Injects a plan's faults into a running cluster, with no workload or report. Ends early at `stop`.
 ///
 /// # Errors
-/// When the bench cannot do it, or the flock is not whole again afterwards.
+/// If a fault cannot be injected, or the cluster does not recover.
 pub fn carry_out(bench: &Bench, plan: &Plan, stop: &Stop, tell: &dyn Fn(&str)) -> Result<()> {
-    let mut nemesis = Nemesis { bench, stop, tell, repairs: Repairs::default() };
-    let done = plan.steps.iter().try_for_each(|step| nemesis.step(step));
-    nemesis.repair()?;
-    done?;
-    bench.assembled(&nemesis.all())?;
-    tell("whole again");
+    let cluster = Cluster::attach(bench)?;
+    let recover =
+        || poll(SETTLES_WITHIN, "the cluster to recover", || cluster.check_nodes().map(Some)).map(drop);
+    for step in plan.steps.iter().take_while(|_| !stop.is_stopped()) {
+        let roles = Roles::of(&cluster)?;
+        tell(&roles.describe(&step.faults));
+        let injected = step.faults.iter().try_for_each(|fault| inject(&cluster, fault, &roles));
+        stop.wait(step.holds);
+        injected.and(heal(&cluster))?;
+        if step.whole {
+            recover()?;
+        }
+        stop.wait(step.calm);
+    }
+    recover()
+}
+
+/// Which node has which role at one moment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Roles {
+    pub leader: usize,
+    pub hosts: usize,
+}
+
+impl Roles {
+    /// Waits for a leader.
+    pub fn of(cluster: &Cluster) -> Result<Self> {
+        let leader = poll(SETTLES_WITHIN, "a leader", || cluster.leader().map(Some))?;
+        Ok(Self { leader, hosts: cluster.hosts() })
+    }
+
+    pub fn node(&self, who: &Who) -> usize {
+        match *who {
+            Who::Leader => self.leader,
+            Who::Other(number) if number + 1 < self.leader => number + 1,
+            Who::Other(number) => number + 2,
+            Who::Guest(number) => self.hosts + number + 1,
+            Who::Node(number) => number,
+        }
+    }
+
+    pub fn describe(&self, faults: &[Fault]) -> String {
+        let faults: Vec<_> =
+            faults.iter().map(|fault| fault.describe(|who| format!("d{}", self.node(who)))).collect();
+        faults.join(" + ")
+    }
+}
+
+/// Injects a fault, which lasts until [`heal`].
+pub(crate) fn inject(cluster: &Cluster, fault: &Fault, roles: &Roles) -> Result<()> {
+    let bench = cluster.bench;
+    let numbers = |who: &[Who]| who.iter().map(|who| roles.node(who)).collect::<Vec<_>>();
+    let nodes = numbers(&fault.of());
+    let mut repairs = Repairs::load(bench)?;
+    check_possible(cluster, fault, &nodes, &repairs)?;
+    match fault {
+        Fault::Cut(_) | Fault::OneWay(..) | Fault::Flap(..) => repairs.partition = true,
+        Fault::Lossy(_) => repairs.loss = true,
+        Fault::Delay(_) => repairs.delay = true,
+        Fault::Readdress(_) => repairs.addresses.extend(&nodes),
+        Fault::Clock(..) => repairs.clocks.extend(&nodes),
+        Fault::FullDisk(_) => repairs.full_disks.extend(&nodes),
+        Fault::ReadOnlyDisk(_) => repairs.failed_disks.extend(&nodes),
+        Fault::LoseDisk(_) => repairs.lost_disks.extend(&nodes),
+        Fault::Starve(..) => repairs.starved.extend(&nodes),
+        Fault::Shutdown(_, order) => repairs.start_order.extend(numbers(order)),
+        _ => {}
+    }
+    repairs.faults.push(roles.describe(std::slice::from_ref(fault)));
+    repairs.save(bench)?;
+
+    let each = |action: &(dyn Fn(&Desktop) -> Result<()> + Sync)| bench.each_of(&nodes, action);
+    match fault {
+        Fault::Kill(_) => each(&|node| end_daemon(node, Desktop::kill_daemon)),
+        Fault::KillAll => bench.each(|node| end_daemon(node, Desktop::kill_daemon)),
+        Fault::Crash(_) => each(&Desktop::crash),
+        Fault::PowerCut(_) => each(&Desktop::power_cut),
+        Fault::Leave(_) => each(&|node| end_daemon(node, Desktop::stop_daemon)),
+        Fault::Sleep(_) => each(&Desktop::suspend),
+        Fault::Cut(groups) => {
+            let groups: Vec<_> = groups.iter().skip(1).map(|group| numbers(group)).collect();
+            partition(cluster, &groups)
+        }
+        Fault::OneWay(from, to) => numbers(from)
+            .into_iter()
+            .try_for_each(|from| numbers(to).into_iter().try_for_each(|to| bench.cut_one_way(from, to))),
+        Fault::Flap(who, times) => (0..*times).try_for_each(|_| {
+            partition(cluster, &[vec![roles.node(who)]])?;
+            std::thread::sleep(FLAP);
+            partition(cluster, &[])?;
+            std::thread::sleep(FLAP);
+            Ok(())
+        }),
+        Fault::Lossy(percent) => {
+            bench.heal_cables().and_then(|()| bench.lose_packets(*percent as f64 / 100.0))
+        }
+        Fault::Delay(time) => bench.delay(*time),
+        Fault::Readdress(_) => each(&|node| node.readdress(u8::try_from(OTHER_ADDRESSES + node.index())?)),
+        Fault::Clock(_, minutes) => each(&|node| node.set_clock(minutes * 60)),
+        Fault::FullDisk(_) => each(&Desktop::fill_disk),
+        Fault::ReadOnlyDisk(_) => each(&Desktop::fail_disk),
+        Fault::LoseDisk(_) => each(&Desktop::lose_disk),
+        Fault::StuckEngine(_) => each(&|node| node.engine().signal(Signal::SIGSTOP)),
+        Fault::StopEngine(_) => each(&Desktop::kill_engine),
+        Fault::Starve(_, percent) => each(&|node| node.starve(*percent)),
+        Fault::Shutdown(..) => nodes.iter().map(|node| bench.desktop(*node)).try_for_each(|node| {
+            end_daemon(node, Desktop::stop_daemon)?;
+            node.power_cut()
+        }),
+    }
+}
+
+/// Refuses a fault that would hang, do nothing, or undo another.
+fn check_possible(cluster: &Cluster, fault: &Fault, nodes: &[usize], repairs: &Repairs) -> Result<()> {
+    const REMEDY: &str = "run `gaggle lab heal` first";
+    let cuts_power = matches!(fault, Fault::Crash(_) | Fault::PowerCut(_) | Fault::LoseDisk(_));
+    for node in nodes.iter().map(|node| cluster.bench.desktop(*node)) {
+        ensure!(node.is_on() || matches!(fault, Fault::LoseDisk(_)), "{} is off: {REMEDY}", node.name());
+        ensure!(cuts_power || !node.is_suspended(), "{} is suspended: {REMEDY}", node.name());
+    }
+    let conflicts = match fault {
+        Fault::Cut(_) | Fault::Flap(..) => repairs.delay || repairs.partition,
+        Fault::OneWay(..) => repairs.delay,
+        Fault::Delay(_) => repairs.partition,
+        _ => false,
+    };
+    ensure!(!conflicts, "this cannot be combined with the network fault in effect: {REMEDY}");
+    match fault {
+        Fault::Readdress(_) => {
+            ensure!(
+                nodes.iter().all(|node| *node <= cluster.hosts()),
+                "a guest behind NAT keeps its address"
+            );
+        }
+        Fault::Clock(..) => check_clocks(cluster)?,
+        Fault::Delay(_) => drop(crate::bench::machine::require("python3", "python3")?),
+        _ => {}
+    }
     Ok(())
 }
 
-struct Nemesis<'a> {
-    bench: &'a Bench,
-    stop: &'a Stop,
-    tell: &'a dyn Fn(&str),
-    /// What has to be undone.
-    repairs: Repairs,
+pub(crate) fn check_clocks(cluster: &Cluster) -> Result<()> {
+    ensure!(
+        cluster.setup.own_clock,
+        "clock jumps need the package libfaketime: install it and start a new lab"
+    );
+    Ok(())
 }
 
-impl Nemesis<'_> {
-    fn all(&self) -> Vec<usize> {
-        (1..=self.bench.desktops().len()).collect()
-    }
-
-    fn step(&mut self, step: &Step) -> Result<()> {
-        if self.stop.wait(Duration::ZERO) {
-            return Ok(());
-        }
-        let order = self.order()?;
-        for fault in &step.faults {
-            self.inflict(fault, &order)?;
-        }
-        self.stop.wait(step.holds);
-        self.repair()?;
-        if step.whole {
-            self.bench.assembled(&self.all())?;
-            (self.tell)("the flock is whole");
-        }
-        self.stop.wait(step.calm);
-        Ok(())
-    }
-
-    /// The desktops by their part: the leader first.
-    fn order(&self) -> Result<Vec<usize>> {
-        let leader = poll(SOON, "somebody to say who leads", || {
-            for desktop in self.bench.desktops() {
-                if let Ok(flock) = desktop.status()
-                    && flock.quorum
-                    && let Some(leader) = flock.leader
-                {
-                    return Ok(self.bench.desktops().iter().find(|desktop| desktop.name() == leader));
-                }
-            }
-            Ok(None)
-        })?;
-        let mut order = self.all();
-        order.retain(|index| *index != leader.index());
-        order.insert(0, leader.index());
-        Ok(order)
-    }
-
-    fn inflict(&mut self, fault: &Fault, order: &[usize]) -> Result<()> {
-        let one = |who: &Who| match who {
-            Who::Leader => order[0],
-            Who::Other(number) => order[number + 1],
-        };
-        let some = |who: &[Who]| who.iter().map(one).collect::<Vec<_>>();
-        let bench = self.bench;
-        let tell = |what: String| (self.tell)(&format!("{what} (d{} leads)", order[0]));
-        match fault {
-            Fault::Kill(who) => {
-                tell(format!("kill the daemons of {:?}", some(who)));
-                bench.each_of(&some(who), |desktop| end(desktop.kill_daemon(), desktop))
-            }
-            Fault::KillAll => {
-                tell("kill all daemons".into());
-                bench.each(|desktop| end(desktop.kill_daemon(), desktop))
-            }
-            Fault::Crash(who) => {
-                tell(format!("crash {:?}", some(who)));
-                bench.each_of(&some(who), Desktop::crash)
-            }
-            Fault::PowerCut(who) => {
-                tell(format!("cut the power of {:?}", some(who)));
-                bench.each_of(&some(who), Desktop::power_cut)
-            }
-            Fault::Leave(who) => {
-                tell(format!("d{} leaves", one(who)));
-                end(bench.desktop(one(who)).stop_daemon(), bench.desktop(one(who)))
-            }
-            Fault::Sleep(who) => {
-                tell(format!("close the lids of {:?}", some(who)));
-                self.repairs.wake.extend(some(who));
-                bench.each_of(&some(who), Desktop::suspend)
-            }
-            Fault::Cut(groups) => {
-                let groups: Vec<Vec<usize>> = groups.iter().map(|group| some(group)).collect();
-                tell(format!("cut into {groups:?}"));
-                bench.cut(&groups.iter().map(Vec::as_slice).collect::<Vec<_>>())
-            }
-            Fault::OneWay(from, to) => {
-                tell(format!("nothing from {:?} reaches {:?}", some(from), some(to)));
-                for &from in &some(from) {
-                    for &to in &some(to) {
-                        bench.cut_one_way(from, to)?;
-                    }
-                }
-                Ok(())
-            }
-            Fault::Flap(who, times) => {
-                let flapping = one(who);
-                let rest: Vec<usize> = order.iter().copied().filter(|index| *index != flapping).collect();
-                tell(format!("the cable of d{flapping} goes out and in {times} times"));
-                for _ in 0..*times {
-                    bench.cut(&[&rest, &[flapping]])?;
-                    self.stop.wait(FLAP);
-                    bench.heal()?;
-                    self.stop.wait(FLAP);
-                }
-                Ok(())
-            }
-            Fault::Lossy(percent) => {
-                tell(format!("{percent} of a hundred packets are lost"));
-                self.repairs.cables = true;
-                bench.lose_packets(*percent as f64 / 100.0)
-            }
-            Fault::Readdress(who) => {
-                tell(format!("{:?} get other addresses", some(who)));
-                self.repairs.addresses.extend(some(who));
-                bench.each_of(&some(who), |desktop| {
-                    desktop.readdress(u8::try_from(OTHER_ADDRESSES + desktop.index())?)
-                })
-            }
-            Fault::Clock(who, minutes) => {
-                tell(format!("the clock of d{} jumps by {minutes} minutes", one(who)));
-                self.repairs.clocks.insert(one(who));
-                bench.desktop(one(who)).set_clock(minutes * 60)
-            }
-            Fault::FullDisk(who) => {
-                tell(format!("the disks of {:?} are full", some(who)));
-                self.repairs.fillers.extend(some(who));
-                bench.each_of(&some(who), Desktop::fill_disk)
-            }
-            Fault::ReadOnlyDisk(who) => {
-                tell(format!("the disk of d{} can only be read", one(who)));
-                self.repairs.disks.insert(one(who));
-                bench.desktop(one(who)).fail_disk()
-            }
-            Fault::StuckEngine(who) => {
-                tell(format!("the engine of d{} is stuck", one(who)));
-                self.repairs.engines.insert(one(who));
-                bench.desktop(one(who)).engine().signal(Signal::SIGSTOP)
-            }
-            Fault::Starve(who, percent) => {
-                tell(format!("d{} has {percent} hundredths of a processor", one(who)));
-                self.repairs.hungry.insert(one(who));
-                bench.desktop(one(who)).starve(*percent)
-            }
-        }
-    }
-
-    fn repair(&mut self) -> Result<()> {
-        (self.tell)("repair all");
-        std::mem::take(&mut self.repairs).carry_out(self.bench)
-    }
+/// Cuts each group off from all other nodes.
+fn partition(cluster: &Cluster, groups: &[Vec<usize>]) -> Result<()> {
+    let mut rest = cluster.nodes();
+    rest.retain(|node| !groups.iter().any(|group| group.contains(node)));
+    cluster.bench.cut(&std::iter::once(&rest).chain(groups).map(Vec::as_slice).collect::<Vec<_>>())
 }
 
-/// A daemon that is gone already (its part changed between asking and acting) is as it should be.
-fn end(ended: Result<()>, desktop: &Desktop) -> Result<()> {
-    match ended {
-        Err(_) if desktop.daemon().pid().is_none() => Ok(()),
-        other => other.with_context(|| format!("ending the daemon of {}", desktop.name())),
+/// It is no error if the daemon has ended already.
+fn end_daemon(node: &Desktop, end: fn(&Desktop) -> Result<()>) -> Result<()> {
+    end(node).or_else(|error| if node.daemon().pid().is_none() { Ok(()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_role_is_another_node() {
+        for leader in 1..=3 {
+            let roles = Roles { leader, hosts: 3 };
+            let mut nodes =
+                [Who::Leader, Who::Other(0), Who::Other(1), Who::Guest(0)].map(|who| roles.node(&who));
+            assert_eq!(nodes[0], leader);
+            nodes.sort_unstable();
+            assert_eq!(nodes, [1, 2, 3, 4]);
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
 /// A desktop by its part in the flock at the moment of the fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -9,6 +10,10 @@ pub enum Who {
     Leader,
     /// The others in order, from 0.
     Other(usize),
+    /// The guests in order, from 0.
+    Guest(usize),
+    /// The node with this number, whatever its role.
+    Node(usize),
 }
 
 /// One thing that goes wrong.
@@ -46,6 +51,14 @@ pub enum Fault {
     StuckEngine(Who),
     /// It has so many hundredths of a processor.
     Starve(Who, u32),
+    /// Every frame between two nodes takes this long.
+    Delay(Duration),
+    /// A power cut after which the node's disk is empty.
+    LoseDisk(Who),
+    /// Docker is killed, and its containers go on.
+    StopEngine(Who),
+    /// Nodes shut down cleanly, one after another. They start again in the second order, or else together.
+    Shutdown(Vec<Who>, Vec<Who>),
 }
 
 impl Fault {
@@ -57,15 +70,18 @@ impl Fault {
             | Self::Crash(who)
             | Self::PowerCut(who)
             | Self::Sleep(who)
-            | Self::FullDisk(who) => who.len(),
+            | Self::FullDisk(who)
+            | Self::Shutdown(who, _) => who.iter().filter(|who| !matches!(who, Who::Guest(_))).count(),
             Self::KillAll => desktops,
-            Self::Leave(_) | Self::ReadOnlyDisk(_) | Self::Starve(..) => 1,
+            Self::Leave(_) | Self::ReadOnlyDisk(_) | Self::Starve(..) | Self::LoseDisk(_) => 1,
             Self::Cut(_)
             | Self::OneWay(..)
             | Self::Flap(..)
             | Self::Lossy(_)
             | Self::Readdress(_)
             | Self::Clock(..)
+            | Self::Delay(_)
+            | Self::StopEngine(_)
             | Self::StuckEngine(_) => 0,
         }
     }
@@ -79,27 +95,38 @@ impl Fault {
             | Self::PowerCut(who)
             | Self::Sleep(who)
             | Self::Readdress(who)
+            | Self::Shutdown(who, _)
             | Self::FullDisk(who) => who.clone(),
             Self::Leave(who)
             | Self::Clock(who, _)
             | Self::ReadOnlyDisk(who)
             | Self::StuckEngine(who)
+            | Self::LoseDisk(who)
+            | Self::StopEngine(who)
             | Self::Starve(who, _) => vec![*who],
-            Self::KillAll | Self::Cut(_) | Self::OneWay(..) | Self::Flap(..) | Self::Lossy(_) => Vec::new(),
+            Self::KillAll
+            | Self::Cut(_)
+            | Self::OneWay(..)
+            | Self::Flap(..)
+            | Self::Lossy(_)
+            | Self::Delay(_) => Vec::new(),
         }
     }
 
     /// Whether it is done to the network.
     #[must_use]
     pub fn is_of_network(&self) -> bool {
-        matches!(self, Self::Cut(_) | Self::OneWay(..) | Self::Flap(..) | Self::Lossy(_))
+        matches!(self, Self::Cut(_) | Self::OneWay(..) | Self::Flap(..) | Self::Lossy(_) | Self::Delay(_))
     }
 
     /// Whether the desktop goes on with its containers and cannot end them in time. What has to run at most once in the
     /// whole flock is safe only while such a desktop is heard.
     #[must_use]
     pub fn hinders_ending(&self) -> bool {
-        matches!(self, Self::Kill(_) | Self::KillAll | Self::StuckEngine(_) | Self::Starve(..))
+        matches!(
+            self,
+            Self::Kill(_) | Self::KillAll | Self::StuckEngine(_) | Self::StopEngine(_) | Self::Starve(..)
+        )
     }
 
     /// Whether the two can be there together: one desktop does not fail twice at once, a second fault of the network
@@ -110,17 +137,53 @@ impl Fault {
         let disjoint = ours.iter().collect::<BTreeSet<_>>().is_disjoint(&theirs.iter().collect());
         let of_network = [self, other].iter().filter(|fault| fault.is_of_network()).count();
         let hindered = self.hinders_ending() || other.hinders_ending();
-        let all = [self, other].iter().any(|fault| matches!(fault, Self::KillAll));
+        // Files survive the loss of one disk, but not together with any other fault.
+        let comes_alone =
+            [self, other].iter().any(|fault| matches!(fault, Self::KillAll | Self::LoseDisk(_)));
         let network_bears_it = of_network == 0 || (of_network == 1 && !hindered);
-        disjoint && !all && network_bears_it
+        disjoint && !comes_alone && network_bears_it
+    }
+
+    /// The fault in the words of `gaggle lab fault`.
+    pub(crate) fn describe(&self, name: impl Fn(&Who) -> String) -> String {
+        let join = |who: &[Who], separator| who.iter().map(&name).collect::<Vec<_>>().join(separator);
+        let nodes = join(&self.of(), " ");
+        match self {
+            Self::Kill(_) => format!("kill {nodes}"),
+            Self::KillAll => "kill all".to_owned(),
+            Self::Crash(_) => format!("crash {nodes}"),
+            Self::PowerCut(_) => format!("power-cut {nodes}"),
+            Self::Leave(_) => format!("stop {nodes}"),
+            Self::Sleep(_) => format!("suspend {nodes}"),
+            // The first group is the rest.
+            Self::Cut(groups) => {
+                let groups: Vec<_> = groups.iter().skip(1).map(|group| join(group, ",")).collect();
+                format!("partition {}", groups.join(" "))
+            }
+            Self::OneWay(from, to) => format!("one-way {} {}", join(from, ","), join(to, ",")),
+            Self::Flap(who, times) => format!("flap {} {times}", name(who)),
+            Self::Lossy(percent) => format!("loss {percent}"),
+            Self::Readdress(_) => format!("readdress {nodes}"),
+            Self::Clock(_, minutes) => format!("clock-jump {nodes} {minutes:+}m"),
+            Self::FullDisk(_) => format!("full-disk {nodes}"),
+            Self::ReadOnlyDisk(_) => format!("read-only-disk {nodes}"),
+            Self::StuckEngine(_) => format!("hang-docker {nodes}"),
+            Self::Starve(_, percent) => format!("starve {nodes} {percent}"),
+            Self::Delay(time) => format!("delay {}ms", time.as_millis()),
+            Self::LoseDisk(_) => format!("lose-disk {nodes}"),
+            Self::StopEngine(_) => format!("stop-docker {nodes}"),
+            Self::Shutdown(..) => format!("shutdown {nodes}"),
+        }
     }
 }
 
 impl fmt::Display for Who {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Leader => f.write_str("the leader"),
-            Self::Other(number) => write!(f, "follower {number}"),
+            Self::Leader => f.write_str("leader"),
+            Self::Other(number) => write!(f, "other{}", number + 1),
+            Self::Guest(number) => write!(f, "guest{}", number + 1),
+            Self::Node(number) => write!(f, "d{number}"),
         }
     }
 }

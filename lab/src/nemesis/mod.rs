@@ -3,4 +3,4 @@
 pub mod act;
 pub mod fault;
 pub mod plan;
-mod repair;
+pub(crate) mod repair;

@@ -3,6 +3,7 @@
 
 use super::fault::{Fault, Who};
 use crate::seed::Seed;
+use clap::ValueEnum;
 use std::time::Duration;
 
 /// How long a fault lasts, and how long the bench is left alone afterwards.
@@ -27,44 +28,69 @@ const HASTY: usize = 40;
 const OWN_CLOCKS: usize = 35;
 const OWN_DISKS: usize = 35;
 
-/// The kinds of faults and how often each comes, compared with the others.
-const KINDS: [(Kind, usize); 16] = [
-    (Kind::Kill, 3),
-    (Kind::KillAll, 1),
-    (Kind::Crash, 2),
-    (Kind::PowerCut, 3),
-    (Kind::Leave, 1),
-    (Kind::Sleep, 3),
-    (Kind::Cut, 3),
-    (Kind::OneWay, 2),
-    (Kind::Flap, 1),
-    (Kind::Lossy, 1),
-    (Kind::Readdress, 1),
-    (Kind::Clock, 4),
-    (Kind::FullDisk, 3),
-    (Kind::ReadOnlyDisk, 2),
-    (Kind::StuckEngine, 1),
-    (Kind::Starve, 1),
-];
+/// The one-way delay of a slow network.
+const DELAYS_MS: (u64, u64) = (20, 200);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+/// A kind of fault in a random schedule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Kind {
     Kill,
     KillAll,
     Crash,
     PowerCut,
+    #[value(name = "stop")]
     Leave,
+    #[value(name = "suspend")]
     Sleep,
+    #[value(name = "partition")]
     Cut,
     OneWay,
     Flap,
+    #[value(name = "loss")]
     Lossy,
     Readdress,
+    #[value(name = "clock-jump")]
     Clock,
     FullDisk,
     ReadOnlyDisk,
+    #[value(name = "hang-docker")]
     StuckEngine,
     Starve,
+    Delay,
+    LoseDisk,
+    #[value(name = "stop-docker")]
+    StopEngine,
+    Shutdown,
+    Guests,
+}
+
+impl Kind {
+    /// How often it comes, compared with the others.
+    fn weight(self) -> usize {
+        match self {
+            Self::Clock => 4,
+            Self::Kill
+            | Self::PowerCut
+            | Self::Sleep
+            | Self::Cut
+            | Self::FullDisk
+            | Self::Shutdown
+            | Self::Guests => 3,
+            Self::Crash | Self::OneWay | Self::ReadOnlyDisk | Self::LoseDisk => 2,
+            _ => 1,
+        }
+    }
+}
+
+/// What a schedule is drawn from.
+#[derive(Debug, Clone)]
+pub(crate) struct Choices {
+    pub hosts: usize,
+    pub guests: usize,
+    /// Not empty.
+    pub kinds: Vec<Kind>,
+    /// The time that is set aside for each recovery.
+    pub recovery: Duration,
 }
 
 /// What desktops have to be given before their daemons start, for what the plan does to them.
@@ -79,6 +105,8 @@ impl Fitting {
         match kind {
             Kind::Clock => self.own_clock,
             Kind::FullDisk | Kind::ReadOnlyDisk => self.own_disk,
+            // The seeds of this schedule are older than these kinds, and keep their faults.
+            Kind::Delay | Kind::LoseDisk | Kind::StopEngine | Kind::Shutdown | Kind::Guests => false,
             _ => true,
         }
     }
@@ -94,6 +122,13 @@ pub struct Step {
     pub whole: bool,
 }
 
+impl Step {
+    /// Its faults, with nodes named by their role.
+    pub(crate) fn describe(&self) -> String {
+        self.faults.iter().map(|fault| fault.describe(Who::to_string)).collect::<Vec<_>>().join(" + ")
+    }
+}
+
 /// What is done in one trial.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
@@ -106,21 +141,36 @@ pub struct Plan {
 pub fn plan(seed: &Seed, desktops: usize, time: Duration) -> Plan {
     let mut seed = seed.part("nemesis", desktops);
     let fitting = Fitting { own_clock: seed.percent(OWN_CLOCKS), own_disk: seed.percent(OWN_DISKS) };
-    let (mut steps, mut filled) = (Vec::new(), Duration::ZERO);
-    while steps.is_empty() || filled < time {
-        let step = step(&mut seed, desktops, fitting);
-        filled += step.holds + step.calm;
-        steps.push(step);
-    }
-    Plan { fitting, steps }
+    let kinds = Kind::value_variants().iter().copied().filter(|kind| fitting.allows(*kind)).collect();
+    let choices = Choices { hosts: desktops, guests: 0, kinds, recovery: Duration::ZERO };
+    Plan { fitting, steps: steps(&mut seed, &choices, time) }
 }
 
-fn step(seed: &mut Seed, desktops: usize, fitting: Fitting) -> Step {
-    let mut faults = vec![fault(seed, desktops, fitting)];
+/// Steps until their times fill `time`, at least one. A longer schedule begins with the same faults.
+pub(crate) fn steps(seed: &mut Seed, choices: &Choices, time: Duration) -> Vec<Step> {
+    let mut steps: Vec<Step> = Vec::new();
+    let mut filled = Duration::ZERO;
+    while steps.is_empty() || filled < time {
+        let mut step = step(seed, choices);
+        filled += step.holds + step.calm + choices.recovery;
+        // Every file needs its second copy before a disk is lost, and again afterwards.
+        if matches!(step.faults[0], Fault::LoseDisk(_)) {
+            step.whole = true;
+            if let Some(previous) = steps.last_mut() {
+                previous.whole = true;
+            }
+        }
+        steps.push(step);
+    }
+    steps
+}
+
+fn step(seed: &mut Seed, choices: &Choices) -> Step {
+    let mut faults = vec![fault(seed, choices)];
     if seed.percent(DOUBLE) {
-        let more = fault(seed, desktops, fitting);
-        let taken: usize = faults.iter().chain([&more]).map(|fault| fault.takes(desktops)).sum();
-        if taken <= minority(desktops) && faults[0].goes_with(&more) {
+        let more = fault(seed, choices);
+        let taken: usize = faults.iter().chain([&more]).map(|fault| fault.takes(choices.hosts)).sum();
+        if taken <= minority(choices.hosts) && faults[0].goes_with(&more) {
             faults.push(more);
         }
     }
@@ -139,11 +189,10 @@ fn minority(desktops: usize) -> usize {
     (desktops.max(1) - 1) / 2
 }
 
-fn kind(seed: &mut Seed, fitting: Fitting) -> Kind {
-    let kinds: Vec<(Kind, usize)> = KINDS.into_iter().filter(|(kind, _)| fitting.allows(*kind)).collect();
-    let mut at = seed.below(kinds.iter().map(|(_, weight)| weight).sum());
-    for (kind, weight) in kinds {
-        match at.checked_sub(weight) {
+fn kind(seed: &mut Seed, kinds: &[Kind]) -> Kind {
+    let mut at = seed.below(kinds.iter().map(|kind| kind.weight()).sum());
+    for &kind in kinds {
+        match at.checked_sub(kind.weight()) {
             Some(left) => at = left,
             None => return kind,
         }
@@ -151,7 +200,8 @@ fn kind(seed: &mut Seed, fitting: Fitting) -> Kind {
     Kind::Kill
 }
 
-fn fault(seed: &mut Seed, desktops: usize, fitting: Fitting) -> Fault {
+fn fault(seed: &mut Seed, choices: &Choices) -> Fault {
+    let desktops = choices.hosts;
     let everybody: Vec<Who> = std::iter::once(Who::Leader).chain((0..desktops - 1).map(Who::Other)).collect();
     // Half of the faults that pick single desktops pick the leader among them.
     let few = |seed: &mut Seed| {
@@ -166,7 +216,7 @@ fn fault(seed: &mut Seed, desktops: usize, fitting: Fitting) -> Fault {
         picked
     };
     let from = |seed: &mut Seed, (least, most): (usize, usize)| least + seed.below(most - least + 1);
-    match kind(seed, fitting) {
+    match kind(seed, &choices.kinds) {
         Kind::Kill => Fault::Kill(few(seed)),
         Kind::KillAll => Fault::KillAll,
         Kind::Crash => Fault::Crash(few(seed)),
@@ -207,6 +257,17 @@ fn fault(seed: &mut Seed, desktops: usize, fitting: Fitting) -> Fault {
         Kind::StuckEngine => Fault::StuckEngine(few(seed)[0]),
         Kind::Starve => {
             Fault::Starve(few(seed)[0], u32::try_from(from(seed, HUNDREDTHS)).unwrap_or(u32::MAX))
+        }
+        Kind::Delay => Fault::Delay(seed.between(DELAYS_MS.0, DELAYS_MS.1)),
+        Kind::LoseDisk => Fault::LoseDisk(few(seed)[0]),
+        Kind::StopEngine => Fault::StopEngine(few(seed)[0]),
+        Kind::Shutdown => {
+            let some = if seed.percent(50) { everybody } else { few(seed) };
+            Fault::Shutdown(seed.shuffled(some.clone()), seed.shuffled(some))
+        }
+        Kind::Guests => {
+            let guests = (0..choices.guests).map(Who::Guest).collect();
+            if seed.percent(50) { Fault::PowerCut(guests) } else { Fault::Sleep(guests) }
         }
     }
 }

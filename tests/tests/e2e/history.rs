@@ -1,5 +1,5 @@
 //! Short trials with fixed seeds: what clients were answered while desktops died, judged. The long form is
-//! `cargo run -p gaggle-tests --bin torture`.
+//! `gaggle lab chaos`.
 
 use anyhow::ensure;
 use gaggle_tests::bench::on_bench;

@@ -29,6 +29,7 @@ mod intent;
 mod joined;
 mod joining;
 mod kinds;
+mod lab;
 mod lesson;
 mod membership;
 mod network;

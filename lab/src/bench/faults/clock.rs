@@ -3,28 +3,20 @@
 //! Only the daemon's wall clock is another: libfaketime stands between it and the kernel, and leaves the monotonic
 //! clock as it is, as setting a real clock does.
 
-use super::super::{Desktop, Up};
+use super::super::{Desktop, Up, machine};
 use anyhow::{Context, Result, ensure};
-use std::path::{Path, PathBuf};
-
-/// Where Debian puts the library on the architectures that it has.
-const LIBRARIES: [&str; 3] = [
-    "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
-    "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
-    "/usr/lib/faketime/libfaketimeMT.so.1",
-];
+use std::path::PathBuf;
 
 impl Desktop {
     /// What lets [`Desktop::set_clock`] set the clock of a daemon that is started with it.
     pub fn with_own_clock(&self, up: Up) -> Result<Up> {
-        let library = LIBRARIES.iter().find(|path| Path::new(path).exists());
-        let library = library.context("no libfaketime: run scripts/setup")?;
+        let library = machine::faketime()?;
         if !self.clock_file().exists() {
             self.set_clock(0)?;
         }
         let file = self.clock_file().display().to_string();
         let variables = [
-            ("LD_PRELOAD", *library),
+            ("LD_PRELOAD", library),
             ("FAKETIME_TIMESTAMP_FILE", file.as_str()),
             ("FAKETIME_NO_CACHE", "1"),
             ("DONT_FAKE_MONOTONIC", "1"),

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 /// The size of a disk that can fail: sparse, so that only what is written to it takes place on the machine's own.
-const DISK_MEGABYTES: u32 = 96;
+pub(crate) const DISK_MEGABYTES: u64 = 96;
 /// The kernel's own threads let go of a file system in milliseconds; this only bounds a wedged one.
 const LET_GO_WITHIN: Duration = Duration::from_secs(20);
 
@@ -25,9 +25,10 @@ impl Desktop {
     /// Fills the data directory's disk to the last byte.
     pub fn fill_disk(&self) -> Result<()> {
         // It ends with "no space left", which is what is wanted. What the daemon frees meanwhile is filled, too; a page or two
-        // it may free at any moment.
+        // it may free at any moment. fallocate fills a large sparse disk without taking the machine's own space.
         self.exec(&format!(
-            "for _ in $(seq 50); do cat /dev/zero >> '{0}/filler'; [ $(df -k --output=avail '{0}' | tail -n 1) -ge 8 ] || exit 0; done; exit 1",
+            "fallocate -l $(df -B1 --output=avail '{0}' | tail -n 1 | tr -d ' ') '{0}/filler'
+             for _ in $(seq 50); do cat /dev/zero >> '{0}/filler'; [ $(df -k --output=avail '{0}' | tail -n 1) -ge 8 ] || exit 0; done; exit 1",
             self.data_dir().display()
         ))?
         .ok()?;
@@ -36,17 +37,25 @@ impl Desktop {
 
     /// Makes room again.
     pub fn empty_disk(&self) -> Result<()> {
-        self.exec(&format!("rm '{}/filler'", self.data_dir().display()))?.ok()?;
+        self.exec(&format!("rm -f '{}/filler'", self.data_dir().display()))?.ok()?;
         Ok(())
     }
 
     /// Gives the daemon, which must not run, a disk with a file system that turns read-only after an error, and
     /// copies what is in the data directory there. It is there again whenever the desktop is switched on.
     pub fn failing_disk(&self) -> Result<()> {
+        self.own_disk(DISK_MEGABYTES)
+    }
+
+    /// As [`Desktop::failing_disk`], of any size. Does nothing if the node has such a disk.
+    pub(crate) fn own_disk(&self, megabytes: u64) -> Result<()> {
+        if self.disk_file().exists() {
+            return Ok(());
+        }
         let (data, disk, dir) = (self.data_dir(), self.disk_file(), self.dir());
         let (data, disk, dir) = (data.display(), disk.display(), dir.display());
         self.exec(&format!(
-            "set -e; truncate -s {DISK_MEGABYTES}M '{disk}'; mkfs.ext4 -q -F -O ^has_journal '{disk}'; mkdir -p '{dir}/mounted' '{data}'
+            "set -e; truncate -s {megabytes}M '{disk}'; mkfs.ext4 -q -F -m 0 -O ^has_journal '{disk}'; mkdir -p '{dir}/mounted' '{data}'
              mount -o loop,errors=remount-ro '{disk}' '{dir}/mounted'
              cp -a '{data}/.' '{dir}/mounted/'; sync -f '{dir}/mounted'; mount --move '{dir}/mounted' '{data}'"
         ))?
@@ -80,7 +89,7 @@ impl Desktop {
         Ok(())
     }
 
-    fn disk_file(&self) -> PathBuf {
+    pub(in crate::bench) fn disk_file(&self) -> PathBuf {
         self.dir().join("disk")
     }
 

@@ -11,5 +11,6 @@ mod disk;
 mod files;
 mod wire;
 
+pub(crate) use disk::DISK_MEGABYTES;
 pub use files::Damage;
 pub use wire::LongWires;

@@ -1,4 +1,4 @@
-"""Long wires: wire.py DELAY_MS INDEX... in the switch's network namespace, until its input ends.
+"""Long wires: wire.py DELAY_MS INDEX... in the switch's network namespace, until its input is readable.
 
 Each desktop's port goes onto a bridge of its own, from which every frame travels to the switch's bridge, and back,
 in DELAY_MS. Says "laid" when all are there. This is done here, frame by frame, because not every kernel has netem.
@@ -49,7 +49,7 @@ def take_up(index: str) -> None:
 
 
 def carry(other: dict[int, int], delay: float) -> None:
-    """Moves frames from each end to its other one until standard input is closed."""
+    """Moves frames from each end to its other one until standard input is readable."""
     travelling: list[tuple[float, int, int, bytes]] = []
     number = 0
     poll = select.poll()

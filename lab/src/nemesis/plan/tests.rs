@@ -120,3 +120,43 @@ fn every_kind_of_fault_occurs() {
     assert!(many().any(|(_, _, step)| step.faults.len() == 2));
     assert!(many().any(|(_, _, step)| !step.whole) && many().any(|(_, _, step)| step.whole));
 }
+
+fn with_all_kinds(seed: u64, minutes: u64) -> Vec<Step> {
+    let kinds = Kind::value_variants().to_vec();
+    let choices = Choices { hosts: 5, guests: 2, kinds, recovery: Duration::from_secs(5) };
+    steps(&mut Seed::new(seed), &choices, Duration::from_secs(60 * minutes))
+}
+
+#[test]
+fn a_longer_run_begins_with_the_same_faults() {
+    for seed in 0..50 {
+        let short = with_all_kinds(seed, 2);
+        let long = with_all_kinds(seed, 10);
+        assert!(long.len() > short.len());
+        assert!(short.iter().zip(&long).all(|(a, b)| a.faults == b.faults && a.holds == b.holds));
+    }
+}
+
+#[test]
+fn a_disk_is_lost_alone_and_between_full_recoveries() {
+    let mut losses = 0;
+    for pair in with_all_kinds(1, 600).windows(2) {
+        if pair[1].faults.iter().any(|fault| matches!(fault, Fault::LoseDisk(_))) {
+            assert!(pair[1].faults.len() == 1 && pair[0].whole && pair[1].whole, "{pair:?}");
+            losses += 1;
+        }
+    }
+    assert!(losses > 10);
+}
+
+#[test]
+fn every_node_that_shuts_down_starts_again() {
+    let mut orders = BTreeSet::new();
+    for step in with_all_kinds(2, 600) {
+        if let [Fault::Shutdown(off, on)] = step.faults.as_slice() {
+            assert_eq!(BTreeSet::from_iter(off), BTreeSet::from_iter(on));
+            orders.insert((off.clone(), on.clone()));
+        }
+    }
+    assert!(orders.iter().filter(|(off, _)| off.len() == 5).count() > 10);
+}

@@ -55,6 +55,28 @@ fn full_the_skim_reads_real_files() -> Result<()> {
 }
 
 #[test]
+fn full_a_lab_has_the_machines_images_and_leaves_nothing() -> Result<()> {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let script = r#"
+        # As on a desktop with systemd-resolved, and with settings that the nodes' engines must not read.
+        ln -sf /run/systemd/resolve/stub-resolv.conf /etc/resolv.conf
+        mkdir -p /etc/docker; echo '{"live-restore": false}' > /etc/docker/daemon.json
+        systemctl start docker
+        tar -c -C /usr bin/busybox | docker import - own:1
+        gaggle lab up --nodes 1
+        export KUBECONFIG=/var/lib/gaggle-lab/lab.kubeconfig
+        gaggle lab fault power-cut d1
+        gaggle lab heal
+        gaggle run hello --attach --image own:1 -- /bin/busybox echo from the lab
+        gaggle lab fault suspend d1
+        gaggle lab down
+        ! ls -d /var/lib/gaggle-lab && ! ls -d /sys/fs/cgroup/gagglelab-* && [ -z "$(ip netns)" ]"#;
+    let output = in_guest(dir.path(), script)?;
+    ensure!(output.contains("from the lab\n") && output.contains("the lab is removed"), "{output}");
+    Ok(())
+}
+
+#[test]
 fn full_faults_that_use_cgroups_work() -> Result<()> {
     const TESTS: [&str; 3] = [
         "faults::a_leader_that_loses_its_power_is_replaced",

@@ -1,0 +1,213 @@
+//! The result of a run, as `report.json` has it.
+
+use super::check::{Check, CheckResult};
+use super::timeline::Timeline;
+use crate::bench::Bench;
+use crate::cluster::Cluster;
+use crate::nemesis::act::Roles;
+use crate::nemesis::plan::Step;
+use anyhow::{Context, Result};
+use k8s_openapi::jiff::Timestamp;
+use serde::Serialize;
+use std::fmt;
+use std::path::Path;
+
+/// The violations of one checker that are kept. The first ones say most.
+const MAX_VIOLATIONS: usize = 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Verdict {
+    Passed,
+    Failed,
+    Interrupted,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Report {
+    pub(crate) verdict: Verdict,
+    /// Why the run ended early.
+    pub(super) error: Option<String>,
+    pub(super) version: &'static str,
+    pub(super) seed: u64,
+    pub(super) nodes: usize,
+    pub(super) guests: usize,
+    pub(super) check: Option<Vec<String>>,
+    pub(super) started: String,
+    pub(super) duration_s: f64,
+    pub(super) faults: Vec<StepReport>,
+    pub(super) checks: Vec<CheckerReport>,
+    #[serde(flatten)]
+    pub(super) timeline: Timeline,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct StepReport {
+    /// By role, and so the same in every run of the seed.
+    pub planned: String,
+    pub hold_s: f64,
+    /// By node.
+    pub injected: String,
+    pub at_s: f64,
+    pub healed_at_s: f64,
+    pub leader_back_s: Option<f64>,
+    pub replicas_back_s: Option<f64>,
+    pub recovery_s: Option<f64>,
+    pub check: Option<CheckResult>,
+}
+
+impl StepReport {
+    pub fn new(step: &Step, roles: &Roles, at_s: f64) -> Self {
+        Self {
+            planned: step.describe(),
+            hold_s: step.holds.as_secs_f64(),
+            injected: roles.describe(&step.faults),
+            at_s,
+            healed_at_s: at_s,
+            leader_back_s: None,
+            replicas_back_s: None,
+            recovery_s: None,
+            check: None,
+        }
+    }
+}
+
+/// What a checker has looked at, and what it found wrong.
+#[derive(Debug, Serialize)]
+pub(super) struct Findings {
+    pub summary: String,
+    pub violations: Vec<String>,
+}
+
+impl Findings {
+    pub fn of_error(error: &anyhow::Error) -> Self {
+        Self { summary: "did not finish".to_owned(), violations: vec![format!("{error:#}")] }
+    }
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct CheckerReport {
+    pub name: String,
+    pub passed: bool,
+    #[serde(flatten)]
+    pub findings: Findings,
+}
+
+impl Report {
+    pub(super) fn new(seed: u64, cluster: &Cluster, check: Option<&Check>) -> Self {
+        Self {
+            nodes: cluster.nodes().len(),
+            guests: cluster.setup.guests,
+            check: check.map(|check| check.command.clone()),
+            ..Self::empty(seed)
+        }
+    }
+
+    pub(super) fn empty(seed: u64) -> Self {
+        Self {
+            verdict: Verdict::Passed,
+            error: None,
+            version: env!("CARGO_PKG_VERSION"),
+            seed,
+            nodes: 0,
+            guests: 0,
+            check: None,
+            started: format!("{:.0}", Timestamp::now()),
+            duration_s: 0.0,
+            faults: Vec::new(),
+            checks: Vec::new(),
+            timeline: Timeline::default(),
+        }
+    }
+
+    #[must_use]
+    pub fn has_passed(&self) -> bool {
+        self.verdict == Verdict::Passed
+    }
+
+    pub(super) fn fail(&mut self, error: String) {
+        self.verdict = Verdict::Failed;
+        self.error = Some(error);
+    }
+
+    pub(super) fn add(&mut self, name: String, mut findings: Findings) {
+        let passed = findings.violations.is_empty();
+        if !passed {
+            self.verdict = Verdict::Failed;
+        }
+        if let Some(more @ 1..) = findings.violations.len().checked_sub(MAX_VIOLATIONS) {
+            findings.violations.truncate(MAX_VIOLATIONS);
+            findings.violations.push(format!("and {more} more"));
+        }
+        self.checks.push(CheckerReport { name, passed, findings });
+    }
+
+    /// Adds the timeline, and the figures that each fault takes from it.
+    pub(super) fn finish(&mut self, duration_s: f64, timeline: Timeline) {
+        let mut until_s = duration_s;
+        for fault in self.faults.iter_mut().rev() {
+            fault.leader_back_s = timeline.leader_back(fault.at_s, until_s);
+            // Replicas that a workload removes after its last fault are not missing.
+            let recovered_s = fault.recovery_s.map_or(until_s, |recovery_s| fault.healed_at_s + recovery_s);
+            fault.replicas_back_s = timeline.replicas_back(fault.at_s, recovered_s);
+            until_s = fault.at_s;
+        }
+        self.duration_s = duration_s;
+        self.timeline = timeline;
+    }
+
+    /// Writes the JSON, the page and the daemons' logs.
+    pub(super) fn write(&self, dir: &Path, bench: &Bench) -> Result<()> {
+        let logs = bench.desktops().iter().map(|node| (format!("{}.log", node.name()), node.daemon_log()));
+        let reports = [
+            ("report.json", serde_json::to_string_pretty(self)? + "\n"),
+            ("report.html", super::page::render(self)),
+        ];
+        for (name, text) in reports.into_iter().map(|(name, text)| (name.to_owned(), text)).chain(logs) {
+            let file = dir.join(name);
+            std::fs::write(&file, text).with_context(|| format!("writing {}", file.display()))?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Passed => "passed",
+            Self::Failed => "failed",
+            Self::Interrupted => "interrupted",
+        })
+    }
+}
+
+/// The summary for a terminal.
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for check in &self.checks {
+            writeln!(
+                f,
+                "{:<7}{:<11}{}",
+                if check.passed { "ok" } else { "FAILED" },
+                check.name,
+                check.findings.summary
+            )?;
+            check.findings.violations.iter().try_for_each(|violation| writeln!(f, "    {violation}"))?;
+        }
+        if let Some(error) = &self.error {
+            writeln!(f, "{error}")?;
+        }
+        write!(
+            f,
+            "{}: {} fault(s) of seed {} in {:.0} s",
+            self.verdict,
+            self.faults.len(),
+            self.seed,
+            self.duration_s
+        )?;
+        match self.faults.iter().filter_map(|fault| fault.recovery_s).reduce(f64::max) {
+            Some(slowest) => write!(f, "; the slowest recovery took {slowest:.1} s"),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Counts of what a history holds.
+
+use super::check::operations::Operations;
+use super::record::{Entry, History, Outcome};
+
+/// The operations of a history, by outcome.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub ordered: usize,
+    pub kept: usize,
+    pub refused: usize,
+    pub unknown: usize,
+    pub reads: usize,
+    pub events: usize,
+    pub faults: usize,
+}
+
+impl std::fmt::Display for Tally {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{} writes committed, {} stored without quorum, {} refused, {} unknown; {} reads; {} watch events; {} faults",
+            self.ordered, self.kept, self.refused, self.unknown, self.reads, self.events, self.faults
+        )
+    }
+}
+
+impl Tally {
+    /// Counts what a history holds.
+    #[must_use]
+    pub fn of(history: &History) -> Self {
+        let mut tally = Self::default();
+        if let Ok(operations) = Operations::of(history) {
+            for operation in &operations.all {
+                let count = match operation.outcome {
+                    _ if !operation.action.writes() => &mut tally.reads,
+                    Some(Outcome::Ordered { .. }) => &mut tally.ordered,
+                    Some(Outcome::Kept { .. }) => &mut tally.kept,
+                    Some(Outcome::Refused { .. }) => &mut tally.refused,
+                    _ => &mut tally.unknown,
+                };
+                *count += 1;
+            }
+        }
+        for entry in &history.entries {
+            tally.events += usize::from(matches!(entry, Entry::Watch { .. }));
+            tally.faults += usize::from(matches!(entry, Entry::Fault { .. }));
+        }
+        tally
+    }
+}

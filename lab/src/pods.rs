@@ -1,0 +1,115 @@
+//! What the lab reads from a Pod.
+
+use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PodState {
+    Pending,
+    /// Running, but not ready.
+    Unready,
+    Ready,
+    Terminating,
+    Succeeded,
+    Failed,
+    Deleted,
+}
+
+impl PodState {
+    pub fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    pub fn has_ended(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Failed | Self::Deleted)
+    }
+}
+
+pub trait PodExt {
+    /// Empty until the pod is scheduled.
+    fn node(&self) -> &str;
+    fn state(&self) -> PodState;
+    /// Whether a controller replaces it when its node is lost.
+    fn is_replica(&self) -> bool;
+    /// Whether its work is no result, however it ends: the cluster has given it up, or its outputs were not stored.
+    fn is_void(&self) -> bool;
+    /// The workflow node that it runs, without the number of the attempt.
+    fn task(&self) -> Option<&str>;
+}
+
+impl PodExt for Pod {
+    fn node(&self) -> &str {
+        self.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default()
+    }
+
+    fn state(&self) -> PodState {
+        match self.status.as_ref().and_then(|status| status.phase.as_deref()) {
+            Some("Succeeded") => PodState::Succeeded,
+            Some("Failed") => PodState::Failed,
+            _ if self.metadata.deletion_timestamp.is_some() => PodState::Terminating,
+            Some("Running") if condition(self, "Ready").is_some() => PodState::Ready,
+            Some("Running") => PodState::Unready,
+            _ => PodState::Pending,
+        }
+    }
+
+    fn is_void(&self) -> bool {
+        let outputs =
+            condition(self, "gaggle.dev/WorkflowOutputs").and_then(|outputs| outputs.message.as_deref());
+        let outputs = outputs.and_then(|message| serde_json::from_str::<Outputs>(message).ok());
+        condition(self, "DisruptionTarget").is_some()
+            || outputs.is_some_and(|outputs| outputs.error.is_some())
+    }
+
+    fn is_replica(&self) -> bool {
+        let mut owners = self.metadata.owner_references.iter().flatten();
+        owners.any(|owner| matches!(owner.kind.as_str(), "ReplicaSet" | "StatefulSet"))
+    }
+
+    fn task(&self) -> Option<&str> {
+        let name = self.metadata.annotations.as_ref()?.get("workflows.argoproj.io/node-name")?;
+        let attempt = name.strip_suffix(')').and_then(|name| name.rsplit_once('('));
+        Some(attempt.filter(|(_, number)| number.parse::<u32>().is_ok()).map_or(name, |(task, _)| task))
+    }
+}
+
+/// The message of the condition in which the agent reports a step's outputs.
+#[derive(Deserialize)]
+struct Outputs {
+    error: Option<String>,
+}
+
+/// The condition, if it is true.
+fn condition<'a>(pod: &'a Pod, name: &str) -> Option<&'a PodCondition> {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.find(|condition| condition.type_ == name && condition.status == "True")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_pod_that_was_given_up_or_lost_its_outputs_has_no_result() {
+        let is_void = |name: &str, message: &str| {
+            let pod =
+                json!({"status": {"conditions": [{"type": name, "status": "True", "message": message}]}});
+            serde_json::from_value::<Pod>(pod).unwrap().is_void()
+        };
+        assert!(is_void("DisruptionTarget", ""));
+        assert!(is_void("gaggle.dev/WorkflowOutputs", r#"{"error": "No space left on device"}"#));
+        assert!(!is_void("gaggle.dev/WorkflowOutputs", r#"{"outputs": {"result": "error"}}"#));
+    }
+
+    #[test]
+    fn attempts_belong_to_one_task_and_items_do_not() {
+        for (node, task) in
+            [("w.a(2)", "w.a"), ("w.a(0:x)(1)", "w.a(0:x)"), ("w.a(0:1)", "w.a(0:1)"), ("w.a", "w.a")]
+        {
+            let pod = json!({"metadata": {"annotations": {"workflows.argoproj.io/node-name": node}}});
+            assert_eq!(serde_json::from_value::<Pod>(pod).unwrap().task(), Some(task));
+        }
+    }
+}
