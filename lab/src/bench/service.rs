@@ -5,7 +5,8 @@
 use super::desktop::Desktop;
 use super::process;
 use anyhow::{Context, Result, bail};
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::{Pid, getpgid};
 use std::ffi::OsStr;
 use std::fs::OpenOptions;
 use std::io::{Read, Seek, SeekFrom};
@@ -97,6 +98,13 @@ impl<'a> Service<'a> {
             .pid()
             .with_context(|| format!("the {} of {} does not run", self.name, self.desktop.name()))?;
         process::signal(pid, signal)
+    }
+
+    /// Continues it after SIGSTOP. Its parent `nsenter` has stopped with it, and would never reap it.
+    pub(crate) fn resume(&self) -> Result<()> {
+        let Some(pid) = self.pid() else { return Ok(()) };
+        let group = getpgid(Some(Pid::from_raw(i32::try_from(pid)?)))?;
+        Ok(killpg(group, Signal::SIGCONT)?)
     }
 
     /// Kills its process, not what that has started, and waits until it is gone.

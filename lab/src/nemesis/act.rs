@@ -137,7 +137,7 @@ pub(crate) fn inject(cluster: &Cluster, fault: &Fault, roles: &Roles) -> Result<
         Fault::ReadOnlyDisk(_) => each(&Desktop::fail_disk),
         Fault::LoseDisk(_) => each(&Desktop::lose_disk),
         Fault::StuckEngine(_) => each(&|node| node.engine().signal(Signal::SIGSTOP)),
-        Fault::StopEngine(_) => each(&Desktop::kill_engine),
+        Fault::StopEngine(_) => each(&|node| node.engine().resume().and_then(|()| node.kill_engine())),
         Fault::Starve(_, percent) => each(&|node| node.starve(*percent)),
         Fault::Shutdown(..) => nodes.iter().map(|node| bench.desktop(*node)).try_for_each(|node| {
             end_daemon(node, Desktop::stop_daemon)?;

@@ -3,7 +3,6 @@
 use crate::bench::{Bench, Desktop, poll};
 use crate::cluster::Cluster;
 use anyhow::{Context, Result};
-use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -74,7 +73,7 @@ impl Repairs {
             node.empty_disk()?;
         }
         match node.engine().pid() {
-            Some(_) => node.engine().signal(Signal::SIGCONT)?,
+            Some(_) => node.engine().resume()?,
             None => node.start_engine()?,
         }
         if node.daemon().pid().is_none() {

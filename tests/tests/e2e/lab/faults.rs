@@ -29,8 +29,8 @@ const EFFECTS: [(&str, &str); 18] = [
     ("readdress d2", "address d2 | grep '\\.102$' && ping2 -c 1"),
     ("full-disk d2", "writes 2>&1 | grep 'No space left'"),
     ("read-only-disk d2", "writes 2>&1 | grep 'Read-only file system'"),
-    ("stop-docker d2", "state 'no Docker' && not_ready"),
     ("hang-docker d2", "on d2 timeout 2 docker ps; [ $? = 124 ]"),
+    ("stop-docker d2", "state 'no Docker' && not_ready"),
     (
         "clock-jump d2 -3650d",
         "on d2 sh -c 'gaggle run p$$ --image none > /dev/null; gaggle get pod p$$ -o yaml' | grep -v $(date +%Y) | grep creationTimestamp",
