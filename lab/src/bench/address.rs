@@ -8,11 +8,11 @@ use std::net::Ipv4Addr;
 pub struct Subnet([u8; 3]);
 
 impl Subnet {
-    /// A subnet of 10.64.0.0/10, which Docker's own bridges do not use.
+    /// A subnet of 10.64.0.0/11, which neither Docker's bridges nor Services and pods use.
     #[must_use]
     pub fn pick(pid: u32, counter: u32) -> Self {
         let bytes = pid.wrapping_mul(31).wrapping_add(counter).to_le_bytes();
-        Self([10, 64 + bytes[1] % 64, bytes[0]])
+        Self([10, 64 + bytes[1] % 32, bytes[0]])
     }
 
     /// A desktop's address.
