@@ -37,6 +37,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(45);
+const MEMBERSHIP_LAG: Duration = Duration::from_secs(1);
 const MAX_LIST_BYTES: usize = 4 << 20;
 
 #[derive(Serialize, Deserialize)]
@@ -106,17 +107,27 @@ impl ClusterImages {
         timeout(LIST_TIMEOUT, answers.filter_map(std::future::ready).next()).await.ok()?
     }
 
-    /// Asks all reachable peers to remove an image. Returns whether each had it, by node.
+    /// Asks all reachable peers to remove an image. Returns whether each had it, by node. A peer that turns out to be
+    /// unreachable is left out.
     pub async fn remove(&self, name: &str) -> Vec<(String, Result<bool, String>)> {
         let removals = self.peers().into_iter().map(|(peer, node)| async move {
-            let asked = async {
-                let mut stream = self.transport.open(peer, PROTOCOL).await.ok()?;
-                call(&mut stream, &Request::Remove(name.into()), HEAD_LIMIT).await.ok()
+            let mut stream = match timeout(REMOVE_TIMEOUT, self.transport.open(peer, PROTOCOL)).await.ok()? {
+                Ok(stream) => stream,
+                Err(OpenError::Unsupported { .. }) => {
+                    return Some((node, Err("it runs an older gaggle".into())));
+                }
+                Err(_) => return None,
             };
-            let answer = timeout(REMOVE_TIMEOUT, asked).await.ok().flatten();
-            (node, answer.unwrap_or_else(|| Err("it did not answer, or runs an older gaggle".into())))
+            let request = Request::Remove(name.into());
+            if let Ok(Ok(answer)) = timeout(REMOVE_TIMEOUT, call(&mut stream, &request, HEAD_LIMIT)).await {
+                return Some((node, answer));
+            }
+            // A broken connection ends its streams just before the membership shows it.
+            tokio::time::sleep(MEMBERSHIP_LAG).await;
+            let is_reachable = self.peers().iter().any(|(other, _)| *other == peer);
+            is_reachable.then(|| (node, Err("it did not answer, or runs an older gaggle".into())))
         });
-        futures::future::join_all(removals).await
+        futures::future::join_all(removals).await.into_iter().flatten().collect()
     }
 
     /// `None` if the peer speaks only version 1.
