@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 const TRACKING: &str = "batch.kubernetes.io/job-tracking";
+const NODE_UNREACHABLE: &str = "NodeUnreachable";
 
 /// How long after its time a pod is given up whose node has no engine to end it.
 const OVERDUE: Duration = Duration::from_secs(60);
@@ -117,9 +118,12 @@ impl Eviction {
             if pods::is_finished(&pod) && !pods::is_terminating(&pod) {
                 continue;
             }
-            let Some(patience) = self.patience(&pod, now) else { continue };
-            if let Some(wait) = patience.checked_sub(self.since).filter(|wait| !wait.is_zero()) {
-                plan.requeue(wait);
+            let patience = self.patience(&pod, now);
+            if patience.is_none_or(|patience| patience > self.since) {
+                patience.into_iter().for_each(|patience| plan.requeue(patience - self.since));
+                if self.manner == Manner::Forced && self.since >= self.grace && pods::is_ready(&pod) {
+                    plan.write(with_conditions(&pod, &not_ready(&pod, NODE_UNREACHABLE, now)));
+                }
                 continue;
             }
             if self.manner == Manner::Forced
@@ -232,16 +236,16 @@ fn hold(pod: &Loaded<Pod>, node: &str, now: &Time) -> Plan {
         "node {node} does not answer and may still run it; it is recreated elsewhere {} s after the last contact with the node",
         IDENTITY_FREED_AFTER.as_secs()
     );
-    let mut conditions = pod.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
+    let mut conditions = not_ready(pod, NODE_UNREACHABLE, now);
     conditions.push(PodCondition {
         type_: HELD.into(),
         status: "True".into(),
-        reason: Some("NodeUnreachable".into()),
+        reason: Some(NODE_UNREACHABLE.into()),
         message: Some(why.clone()),
         last_transition_time: Some(now.clone()),
         ..PodCondition::default()
     });
-    plan.write(pod.edit(|value| set(value, &["status", "conditions"], to_json(&conditions))));
+    plan.write(with_conditions(pod, &conditions));
     let message = format!("Pod {} waits: {why}", pod.key.name);
     plan.events.push(Note::warning(&pod.key, NAME, "IdentityHeld", message));
     plan
@@ -317,11 +321,14 @@ fn end_containers(value: &mut Value, now: &Time) {
     }
 }
 
-/// DisruptionTarget True, Ready False.
-fn set_conditions(value: &mut Value, pod: &Pod, reason: &str, why: &str, now: &Time) {
+fn with_conditions(pod: &Loaded<Pod>, conditions: &[PodCondition]) -> Write {
+    pod.edit(|value| set(value, &["status", "conditions"], to_json(&conditions)))
+}
+
+/// The pod's conditions with Ready False. If its agent returns, it writes its own again.
+fn not_ready(pod: &Pod, reason: &str, now: &Time) -> Vec<PodCondition> {
     let status = pod.status.as_ref();
     let mut conditions = status.and_then(|status| status.conditions.clone()).unwrap_or_default();
-    conditions.retain(|condition| condition.type_ != DISRUPTION_TARGET);
     for condition in &mut conditions {
         if matches!(condition.type_.as_str(), "Ready" | "ContainersReady") && condition.status == "True" {
             condition.status = "False".into();
@@ -329,6 +336,13 @@ fn set_conditions(value: &mut Value, pod: &Pod, reason: &str, why: &str, now: &T
             condition.last_transition_time = Some(now.clone());
         }
     }
+    conditions
+}
+
+/// DisruptionTarget True, Ready False.
+fn set_conditions(value: &mut Value, pod: &Pod, reason: &str, why: &str, now: &Time) {
+    let mut conditions = not_ready(pod, reason, now);
+    conditions.retain(|condition| condition.type_ != DISRUPTION_TARGET);
     conditions.push(PodCondition {
         type_: DISRUPTION_TARGET.into(),
         status: "True".into(),

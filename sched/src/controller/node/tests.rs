@@ -207,6 +207,32 @@ fn a_bare_pod_of_a_dead_desktop_fails_after_five_minutes_and_says_why() {
 }
 
 #[test]
+fn pods_that_stay_on_a_dead_node_are_not_ready() {
+    let mut world = World::with_nodes(4, 1);
+    let tolerations = json!([{"operator": "Exists"}]);
+    let held = json!([{"operator": "Exists", "tolerationSeconds": 0}]);
+    let keys = [
+        pod(&mut world, "bare", json!({})),
+        pod(&mut world, "tolerant", json!({"tolerations": tolerations})),
+        pod(&mut world, "single", json!({"tolerations": held})),
+    ];
+    world.edit(&keys[2], |pod| pod["metadata"]["annotations"] = json!({identity::AT_MOST_ONCE: "true"}));
+    world.run();
+    let ready =
+        |world: &World| keys.each_ref().map(|key| pods::is_ready(&Loaded::get(&world.store, key).unwrap()));
+    world.kill_node("desk-0");
+    for (silent_ms, is_ready) in [(500, true), (1000, false)] {
+        world.reports.get_mut("desk-0").unwrap().since = Duration::from_millis(silent_ms);
+        world.reconcile_nodes();
+        assert_eq!(ready(&world), [is_ready; 3], "after {silent_ms} ms");
+    }
+    assert!(keys.iter().all(|key| world.value(key)["status"]["phase"] == "Running"));
+    let revision = world.store.revision();
+    world.reconcile_nodes();
+    assert_eq!(world.store.revision(), revision, "they are marked once");
+}
+
+#[test]
 fn a_desktop_without_an_engine_holds_no_deleted_pod_for_ever_but_an_identity() {
     let mut world = World::with_nodes(17, 1);
     let plain = pod(&mut world, "plain", json!({}));
