@@ -6,7 +6,7 @@
 
 use super::codec::{seal, unseal};
 use super::files;
-use super::log::{Identity, Log, LogFault};
+use super::log::{Identity, Log, LogError, LogFault};
 use super::storage::Storage;
 use super::types::{Ballot, GroupId};
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,12 @@ pub(super) fn note(storage: &Arc<dyn Storage>, dir: &Path, log: &Path) -> io::Re
         // would be in the way of every later part.
         Err(error) if matches!(error.source, LogFault::InUse) => {
             return Err(io::Error::other(error));
+        }
+        // The log is intact, and could be removed as soon as the disk is writable again.
+        Err(LogError { source: LogFault::Io(error), .. })
+            if error.kind() == io::ErrorKind::ReadOnlyFilesystem =>
+        {
+            return Err(error);
         }
         Err(error) => {
             tracing::warn!(%error, "the term that this node had reached is lost with its log");

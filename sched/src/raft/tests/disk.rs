@@ -255,6 +255,8 @@ enum Does {
     /// Nothing ends.
     Hang,
     Fail,
+    /// No file opens for writing.
+    ReadOnly,
 }
 
 /// A file system whose disk hangs or fails from some moment on.
@@ -312,6 +314,9 @@ impl Storage for Failing {
     }
 
     fn open_alone(&self, path: &std::path::Path) -> std::io::Result<Box<dyn Pages>> {
+        if *self.does.borrow() == Does::ReadOnly {
+            return Err(std::io::ErrorKind::ReadOnlyFilesystem.into());
+        }
         let pages = FileSystem.open_alone(path)?;
         Ok(Box::new(Counted { pages, written: AtomicU64::new(0), flushed: self.flushed.clone() }))
     }
@@ -419,4 +424,18 @@ async fn nothing_is_acknowledged_that_two_of_two_disks_do_not_hold() {
         proposal.await.unwrap().unwrap();
     }
     bench.end([leader, voter]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_whose_term_a_read_only_disk_hides_is_not_removed() {
+    let mut bench = Bench::new();
+    bench.found("a").await;
+    bench.kill("a").await;
+    let disk = Arc::new(Failing::default());
+    let storage: Arc<dyn Storage> = disk.clone();
+    disk.does.send_replace(Does::ReadOnly);
+    assert!(Group::forget(&storage, &bench.dir("a")).is_err());
+    disk.does.send_replace(Does::Work);
+    Group::forget(&storage, &bench.dir("a")).unwrap();
+    assert!(bench.dir("a").join("raft.left").exists());
 }
