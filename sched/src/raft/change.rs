@@ -1,6 +1,7 @@
 //! Changing the voters: newcomers catch up first, then all of the change happens at once, or none.
 
 use super::group::GroupError;
+use super::network::Links;
 use super::types::{NodeId, Raft, RaftPeer, node_id};
 use openraft::{ChangeMembers, RaftMetrics};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,10 +10,14 @@ use tokio::time::Instant;
 
 /// Time to take newcomers that did not catch up back out of the membership.
 const CLEAN_UP: Duration = Duration::from_secs(1);
+/// The longest wait for newcomers that make progress. By then they give up themselves; see
+/// [`crate::electorate::TenureRules::never_voted_after_ms`].
+const MAX_CATCH_UP: Duration = Duration::from_secs(60);
 
 /// Makes exactly `voters` the voters. Only on a leader that hears a quorum.
 pub(super) async fn set_voters(
     raft: &Raft,
+    links: &Links,
     voters: &BTreeSet<String>,
     limit: Duration,
 ) -> Result<(), GroupError> {
@@ -31,10 +36,10 @@ pub(super) async fn set_voters(
             for (id, node) in &newcomers {
                 within(deadline, "adding a learner", raft.add_learner(*id, node.clone(), false)).await?;
             }
-            caught_up(raft, &newcomers, deadline).await?;
+            caught_up(raft, links, &newcomers, limit).await?;
         }
         let ids: BTreeSet<NodeId> = wanted.keys().copied().collect();
-        within(deadline, "changing the voters", raft.change_membership(ids, false)).await
+        within(Instant::now() + limit, "changing the voters", raft.change_membership(ids, false)).await
     };
     let changed = changed.await;
     drop_learners(raft).await;
@@ -71,24 +76,32 @@ async fn hide_origin(raft: &Raft, deadline: Instant) -> Result<(), GroupError> {
     Ok(())
 }
 
-/// Waits until each newcomer has what the log held when it was added.
+/// Waits until each newcomer has what the log held when it was added, or one of them has made no progress for `patience`.
 async fn caught_up(
     raft: &Raft,
+    links: &Links,
     newcomers: &BTreeMap<NodeId, RaftPeer>,
-    deadline: Instant,
+    patience: Duration,
 ) -> Result<(), GroupError> {
+    let began = Instant::now();
     let goal = raft.metrics().borrow().last_log_index;
     let matched = |metrics: &RaftMetrics<NodeId, RaftPeer>, id: &NodeId| {
         let matched = metrics.replication.as_ref().and_then(|all| *all.get(id)?);
         matched.map(|id| id.index) >= goal
     };
     let all = |metrics: &RaftMetrics<NodeId, RaftPeer>| newcomers.keys().all(|id| matched(metrics, id));
-    if wait(raft, deadline, "catching up", all).await.is_ok() {
-        return Ok(());
+    let mut deadline = began + patience;
+    while let Err(error) = wait(raft, deadline, "catching up", all).await {
+        let metrics = raft.metrics().borrow().clone();
+        let behind = newcomers.iter().filter(|(id, _)| !matched(&metrics, id));
+        let Some(slowest) = behind.clone().map(|(id, _)| links.last_progress(*id)).min() else { break };
+        deadline = slowest.map_or(began, |progress| progress + patience).min(began + MAX_CATCH_UP);
+        if deadline <= Instant::now() || matches!(error, GroupError::Stopped) {
+            let peers: Vec<&str> = behind.map(|(_, node)| node.peer.as_str()).collect();
+            return Err(GroupError::NotCaughtUp(peers.join(", ")));
+        }
     }
-    let metrics = raft.metrics().borrow().clone();
-    let behind = newcomers.iter().filter(|(id, _)| !matched(&metrics, id)).map(|(_, node)| node.peer.clone());
-    Err(GroupError::NotCaughtUp(behind.collect::<Vec<_>>().join(", ")))
+    Ok(())
 }
 
 async fn drop_learners(raft: &Raft) {

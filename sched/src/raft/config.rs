@@ -125,7 +125,7 @@ pub struct Timings {
     pub quorum_timeout: Duration,
     /// How long a transaction waits to be committed.
     pub propose_deadline: Duration,
-    /// How long a change of the voters may take, newcomers' catching up included.
+    /// How long a step of a change of the voters may take, and how long a newcomer may make no progress in catching up.
     pub change_deadline: Duration,
 }
 

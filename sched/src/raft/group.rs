@@ -246,6 +246,7 @@ impl Group {
                 pulse: pulse.clone(),
                 flushed: log.flushed(),
                 resigned_until: Arc::default(),
+                progress: Arc::default(),
             };
             let raft = Raft::new(config.id(), settings, links.clone(), log.clone(), machine)
                 .await
@@ -379,7 +380,7 @@ impl Group {
         let limit = self.inner.config.timings.change_deadline;
         tokio::select! {
             () = self.inner.stop.cancelled() => Err(GroupError::Stopped),
-            changed = change::set_voters(&self.inner.raft, &voters, limit) => changed,
+            changed = change::set_voters(&self.inner.raft, &self.inner.links, &voters, limit) => changed,
         }
     }
 

@@ -13,6 +13,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -47,9 +48,15 @@ pub(super) struct Links {
     pub flushed: Arc<Flushed>,
     /// Until then this node asks nobody for anything; see [`super::Group::resign`].
     pub resigned_until: Arc<Mutex<Option<Instant>>>,
+    /// When each peer last took entries or a part of a snapshot.
+    pub progress: Arc<Mutex<HashMap<NodeId, Instant>>>,
 }
 
 impl Links {
+    pub fn last_progress(&self, peer: NodeId) -> Option<Instant> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner).get(&peer).copied()
+    }
+
     pub fn resign(&self, pause: Duration) {
         *self.resigned_until.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now() + pause);
     }
@@ -94,6 +101,14 @@ impl Link {
         self.links.pulse.counts(self.target)
     }
 
+    fn note_progress(&self) {
+        self.links
+            .progress
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(self.target, Instant::now());
+    }
+
     async fn ask<E: std::error::Error>(&self, request: Request) -> Result<Reply, CallError<E>> {
         let reply = self.links.ask(&self.peer, request).await;
         reply.map_err(|error| RPCError::Unreachable(Unreachable::new(&CallFailed(error))))
@@ -123,10 +138,14 @@ impl RaftNetwork<Types> for Link {
             on_disk.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
         }
         let (quorum, counted) = (self.links.pulse.leads_with_quorum(), self.counted());
+        let has_entries = !rpc.entries.is_empty();
         match self.ask(Request::Append { rpc, quorum, counted }).await? {
             Reply::Append(result) => {
                 if !matches!(result, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
                     self.links.pulse.answered(self.target);
+                }
+                if has_entries && matches!(result, Ok(AppendEntriesResponse::Success)) {
+                    self.note_progress();
                 }
                 self.remote(result)
             }
@@ -140,7 +159,7 @@ impl RaftNetwork<Types> for Link {
         _option: RPCOption,
     ) -> Result<InstallSnapshotResponse<NodeId>, CallError<InstallSnapshotError>> {
         match self.ask(Request::Snapshot { part: rpc.into(), counted: self.counted() }).await? {
-            Reply::Snapshot(result) => self.remote(result),
+            Reply::Snapshot(result) => self.remote(result).inspect(|_| self.note_progress()),
             _ => Err(confused()),
         }
     }

@@ -61,6 +61,34 @@ async fn a_newcomer_on_a_slow_network_catches_up_and_large_objects_are_ordered()
     bench.end([leader, voter, newcomer]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_newcomer_whose_snapshot_takes_longer_than_the_deadline_becomes_a_voter() {
+    const DEADLINE: Duration = Duration::from_secs(4);
+    let mut bench = Bench::new();
+    let mut config = bench.config("a");
+    config.timings.change_deadline = DEADLINE;
+    let leader = Group::found(config, bench.hub.port("a"), bench.view("a"), group_id(), 1).await.unwrap();
+    bench.hub.put("a", &leader);
+    until(&leader, |status| status.quorum).await;
+    for n in 0..12 {
+        leader.propose(large(&format!("x{n}"), 512)).await.unwrap().unwrap();
+    }
+    let raft = &leader.inner.raft;
+    let last = raft.metrics().borrow().last_applied.unwrap();
+    raft.trigger().snapshot().await.unwrap();
+    raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.snapshot >= Some(last), "snapshot").await.unwrap();
+    raft.trigger().purge_log(last.index).await.unwrap();
+    raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.purged.is_some(), "purge").await.unwrap();
+
+    bench.hub.slow_down(Duration::from_millis(1));
+    let newcomer = bench.join("b", "a").await;
+    let began = tokio::time::Instant::now();
+    leader.set_voters(set(&["a", "b"])).await.unwrap();
+    assert!(began.elapsed() > DEADLINE, "the snapshot is too small for this test");
+    until(&newcomer, |status| status.role == Role::Voter).await;
+    bench.end([leader, newcomer]).await;
+}
+
 /// A batch takes so long that another group may have been founded: its writers are not told that it counts.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_ordered_late_is_acknowledged_only_by_a_leader_that_may_still_act() {
