@@ -1,6 +1,7 @@
 //! The agent's interface to shared volumes.
 
 use crate::pods::{ByteStream, PodRef};
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 /// The reason of the Event of a pod that waits, in a read, for nodes that are off.
@@ -33,10 +34,12 @@ pub enum ArtifactError {
 
 impl From<std::io::Error> for ArtifactError {
     fn from(error: std::io::Error) -> Self {
-        if error.kind() == std::io::ErrorKind::NotFound {
-            Self::NotFound
-        } else {
-            Self::Failed(error.to_string())
+        match error.kind() {
+            ErrorKind::NotFound => Self::NotFound,
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::Failed(
+                "the node's disk is full; free space in its data directory, then retry the workflow".into(),
+            ),
+            _ => Self::Failed(error.to_string()),
         }
     }
 }
@@ -67,5 +70,16 @@ pub trait PodStorage: Send + Sync + 'static {
     /// Stores a workflow artifact, replacing one of the same name. Returns once it is committed.
     async fn write_artifact(&self, _name: &str, _content: ByteStream) -> Result<(), ArtifactError> {
         Err(ArtifactError::NoStorage)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_is_named_with_the_remedy() {
+        let error = ArtifactError::from(std::fs::write("/dev/full", "x").unwrap_err());
+        assert!(error.to_string().starts_with("the node's disk is full; free space"), "{error}");
     }
 }
