@@ -88,7 +88,8 @@ impl FlockDocuments {
             }
         };
         if tokio::time::timeout(patience, wait).await.is_err() {
-            tracing::warn!(%key, "the document and the object differ; a change may be refused");
+            // Usual just after a restart or a partition. The API repeats a change that is refused for this.
+            tracing::debug!(%key, "the document and the object differ; a change may be refused");
         }
     }
 }

@@ -38,7 +38,7 @@ fn one_state(operations: &Operations) -> Vec<Violation> {
             let names: BTreeSet<&String> = items.keys().chain(others.keys()).collect();
             let name = names.into_iter().find(|name| items.get(*name) != others.get(*name))?;
             let what = format!(
-                "desktops do not agree at the end: of {name} d{first} holds {:?} and d{desktop} {:?}",
+                "nodes do not agree at the end: of {name} d{first} holds {:?} and d{desktop} {:?}",
                 items.get(name),
                 others.get(name)
             );

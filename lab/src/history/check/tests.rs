@@ -415,7 +415,7 @@ fn desktops_that_differ_at_the_end_are_seen() {
     let mut story = register().ends_with(&[("r", version(6, "b"))]);
     let at_us = story.now();
     story.history.entries.push(Entry::Final { at_us, desktop: 3, items: BTreeMap::new() });
-    assert_wrong(&story, "desktops do not agree at the end: of r d1 holds");
+    assert_wrong(&story, "nodes do not agree at the end: of r d1 holds");
     assert_wrong(&register(), "nobody looked");
 }
 
