@@ -21,6 +21,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const RETRY_RESERVED_AFTER: Duration = Duration::from_millis(10);
 /// How long the local replica may take to reach the leader's revision.
 const CATCH_UP: Duration = Duration::from_secs(5);
+/// A commit may take this long on a busy leader, however short the grace period is.
+const MIN_SUBMIT_PATIENCE: Duration = Duration::from_secs(5);
 /// The most operations in one message.
 pub const BATCH_OPERATIONS: usize = 256;
 /// A message takes no further operation beyond this many extents.
@@ -30,6 +32,17 @@ const DELETIONS_PER_TRANSACTION: usize = 512;
 pub enum Submission {
     Batch(Arc<Batch>),
     Request(Arc<Request>),
+}
+
+impl Submission {
+    fn has_new_pieces(&self) -> bool {
+        match self {
+            Self::Batch(batch) => !batch.placed.is_empty(),
+            Self::Request(request) => {
+                matches!(&**request, Request::Files { placed, .. } if !placed.is_empty())
+            }
+        }
+    }
 }
 
 /// The leader's answer.
@@ -204,11 +217,21 @@ impl Storage {
         timeout(CATCH_UP, self.config.view.reached(revision)).await.ok().map(|()| outcome)
     }
 
+    /// New pieces were stored up to half a grace period ago. Their submission is given up well before they can be
+    /// collected, or a late commit would record holders that have no copy.
     async fn submit_to_leader(&self, submission: Submission) -> Option<Applied> {
-        match self.config.cluster.leader()? {
-            leader if leader == self.config.id => self.submit_here(submission).await,
-            leader => self.submit_to(leader, submission).await,
-        }
+        let leader = self.config.cluster.leader()?;
+        let patience = match submission.has_new_pieces() {
+            true => (self.config.grace / 4).max(MIN_SUBMIT_PATIENCE),
+            false => Duration::MAX,
+        };
+        let submitted = async {
+            match leader == self.config.id {
+                true => self.submit_here(submission).await,
+                false => self.submit_to(leader, submission).await,
+            }
+        };
+        timeout(patience, submitted).await.ok()?
     }
 
     pub(crate) async fn submit_here(&self, submission: Submission) -> Option<Applied> {
