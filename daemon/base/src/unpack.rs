@@ -138,4 +138,13 @@ mod tests {
             .unwrap_err();
         assert!(error.to_string().contains("exceeds"), "{error}");
     }
+
+    #[test]
+    fn fuzz_artifact_archives() {
+        use gaggle_fuzz::archive::{assert_confined, seeds, with_checksums};
+        gaggle_fuzz::run(seeds(), |bytes| {
+            let parent = tempfile::tempdir().unwrap();
+            assert_confined(parent.path(), |target| _ = unpack(&with_checksums(bytes)[..], target)).unwrap();
+        });
+    }
 }

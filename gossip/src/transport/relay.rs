@@ -191,3 +191,45 @@ async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> 
     let frame = read_frame(stream, MAX_FRAME_BYTES).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
     rmp_serde::from_slice(&frame).map_err(io::Error::other)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::MemoryHub;
+    use futures::FutureExt;
+    use libp2p::identity::Keypair;
+    use std::sync::Arc;
+
+    /// A hop and the node behind it read the bytes. Both must end, and hand no stream to a protocol.
+    #[test]
+    fn fuzz_relayed_streams() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let _context = runtime.enter();
+        let hub = MemoryHub::new();
+        let [hop, end] = [1, 2].map(|seed| {
+            let key = Keypair::ed25519_from_bytes([seed; 32]).unwrap();
+            let relay = Arc::new(Relay::new(noise::Config::new(&key).unwrap()));
+            Transport { relay, ..hub.transport(key.public().to_peer_id()) }
+        });
+        let mut accepted = [&hop, &end].map(|node| node.relay.accept("/test/1"));
+        let mut forwarded = end.accept(PROTOCOL, 1).unwrap();
+        let forward =
+            |node: &Transport| Request::Forward { to: node.local.to_bytes().into(), relays_left: 1 };
+        let seeds = [forward(&hop), forward(&end), Request::Neighbours].map(|request| {
+            let mut bytes = Vec::new();
+            runtime.block_on(send(&mut bytes, &request)).unwrap();
+            // The first message of Noise: a length and a public key.
+            [bytes, vec![0, 32], vec![9; 32]].concat()
+        });
+        runtime.spawn(async move {
+            while let Some((_, stream)) = forwarded.next().await {
+                _ = end.serve_relayed(stream).await;
+            }
+        });
+        gaggle_fuzz::run(seeds, |bytes| {
+            let stream = Stream::new(tokio::io::join(io::Cursor::new(bytes.to_vec()), tokio::io::sink()));
+            _ = runtime.block_on(hop.serve_relayed(stream));
+            assert!(accepted.iter_mut().all(|streams| streams.recv().now_or_never().is_none()));
+        });
+    }
+}

@@ -182,4 +182,16 @@ mod tests {
             assert!(linked.unwrap_err().to_string().contains("unexpected entry"));
         }
     }
+
+    #[test]
+    fn fuzz_image_archives() {
+        gaggle_fuzz::run(gaggle_fuzz::archive::seeds(), |bytes| {
+            let mut once = Vec::new();
+            if rewrite(&gaggle_fuzz::archive::with_checksums(bytes)[..], &mut once).is_ok() {
+                let mut twice = Vec::new();
+                rewrite(&once[..], &mut twice).unwrap();
+                assert!(once == twice, "the filter reads its own output as another archive");
+            }
+        });
+    }
 }

@@ -155,4 +155,16 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&target).unwrap(), "old");
         assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 1);
     }
+
+    #[test]
+    fn fuzz_cp_archives() {
+        use gaggle_fuzz::archive::{assert_confined, seeds, with_checksums};
+        gaggle_fuzz::run(seeds(), |bytes| {
+            let parent = tempfile::tempdir().unwrap();
+            assert_confined(parent.path(), |target| {
+                _ = unpack(&with_checksums(bytes)[..], "d".as_ref(), target)
+            })
+            .unwrap();
+        });
+    }
 }

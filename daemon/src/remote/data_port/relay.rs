@@ -102,3 +102,35 @@ async fn take(port: &DataPort, tunnel: Box<dyn Connection>) -> io::Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gaggle_gossip::transport::MemoryHub;
+
+    /// Whatever a peer sends, the relay must end, and hand no connection to a protocol.
+    #[test]
+    fn fuzz_relayed_connections() {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+        let _context = runtime.enter();
+        let transport = MemoryHub::new().transport(PeerId::random());
+        let port =
+            runtime.block_on(DataPort::start(transport, &[7; 32], [127, 0, 0, 1].into(), Some(0))).unwrap();
+        let mut incoming = port.accept("/test/1", 1).unwrap();
+        let seeds = [port.0.transport.local(), PeerId::random()].map(|to| {
+            let mut bytes = Vec::new();
+            runtime
+                .block_on(write_frame(&mut bytes, &Forward { to: to.to_string(), relays_left: 1 }))
+                .unwrap();
+            // Gets as far as its ClientHello.
+            _ = runtime.block_on(port.0.tls.connect(to, tokio::io::join(tokio::io::empty(), &mut bytes)));
+            bytes
+        });
+        gaggle_fuzz::run(seeds, |bytes| {
+            let connection = tokio::io::join(io::Cursor::new(bytes.to_vec()), tokio::io::sink());
+            assert!(runtime.block_on(pass_on(&port, Box::new(connection))).is_err());
+            assert!(incoming.direct.try_recv().is_err());
+        });
+    }
+}

@@ -11,6 +11,8 @@ mod client;
 mod content;
 mod file;
 mod fuse;
+#[cfg(test)]
+mod fuzz;
 mod inodes;
 mod layout;
 mod lease;

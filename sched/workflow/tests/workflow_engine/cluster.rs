@@ -27,7 +27,7 @@ impl ApiRules for NoRules {
     }
 
     fn parse_yaml(&self, text: &str) -> Result<Value, String> {
-        Ok(yaml(text))
+        try_yaml(text)
     }
 
     fn prepare(&self, _: &str, object: Value) -> Result<Value, String> {
@@ -35,8 +35,13 @@ impl ApiRules for NoRules {
     }
 }
 
+fn try_yaml(text: &str) -> Result<Value, String> {
+    let options = serde_saphyr::options! { strict_booleans: true };
+    serde_saphyr::from_str_with_options(text, options).map_err(|error| error.to_string())
+}
+
 pub fn yaml(text: &str) -> Value {
-    serde_saphyr::from_str_with_options(text, serde_saphyr::options! { strict_booleans: true }).unwrap()
+    try_yaml(text).unwrap()
 }
 
 /// A Workflow `w` with the entrypoint `main` and the template `run`. In tasks, `RUN(x)` calls it with `x`.

@@ -7,6 +7,7 @@ mod data_flow;
 mod expressions;
 mod external;
 mod faults;
+mod fuzz;
 mod options;
 mod validation;
 mod values;
