@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 /// Tasks of one run. A cluster's volumes could not hold the results of more.
 pub const MAX_TASKS: usize = 100_000;
+const MAX_PADDED_DIGITS: usize = 64;
 
 #[derive(Clone, Debug)]
 pub struct Param {
@@ -72,6 +73,7 @@ fn range(text: &str) -> Result<Option<Vec<String>>> {
     let is_padded =
         |part: &&str| part.trim_start_matches('-').starts_with('0') && part.trim_start_matches('-').len() > 1;
     let width = if parts[..2].iter().any(is_padded) { parts[0].len().max(parts[1].len()) } else { 0 };
+    ensure!(width <= MAX_PADDED_DIGITS, "the numbers of a range have at most {MAX_PADDED_DIGITS} digits");
     let step = i128::from(if last < first { -step } else { step });
     Ok(Some(
         (0..=i128::from(steps))
@@ -118,6 +120,7 @@ mod tests {
             "n={1..3}",
             "n=1..3..0",
             "n=1..1000000000",
+            &format!("n={}..1", "0".repeat(70_000)),
         ] {
             assert!(values(wrong).is_err(), "{wrong}");
         }

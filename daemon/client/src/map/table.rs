@@ -3,6 +3,7 @@
 use super::args::repeated;
 use anyhow::{Context, Result, anyhow, ensure};
 use gaggle_model::format::document;
+use std::cmp::Reverse;
 
 const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
 /// For a table of one column, whose cells may contain any of the others.
@@ -24,10 +25,12 @@ pub struct Row {
 pub fn parse(bytes: &[u8]) -> Result<Table> {
     let text = document::decode(bytes).map_err(|why| anyhow!("{why}; save a spreadsheet as CSV"))?;
     let text = text.check().map_err(|why| anyhow!(why))?.replace("\r\n", "\n").replace('\r', "\n");
+    // Some programs add a byte order mark to a file that has one.
+    let text = text.trim_start_matches('\u{feff}');
     // Excel's way to name the delimiter.
     let (text, delimiter) = match text.as_bytes() {
         [b's', b'e', b'p', b'=', delimiter, b'\n', ..] => (&text[5..], *delimiter),
-        _ => (text.as_str(), delimiter_of(&text)),
+        _ => (text, delimiter_of(text)),
     };
     let mut rows = rows(text, delimiter);
     let header = rows.next().context("the table is empty")??;
@@ -55,15 +58,29 @@ pub fn parse(bytes: &[u8]) -> Result<Table> {
     }
 }
 
-/// The one that gives the header the most columns.
+/// The one that explains most of the header's quotes, and then gives it the most columns.
 fn delimiter_of(text: &str) -> u8 {
-    let columns =
-        |delimiter: &u8| rows(text, *delimiter).next().and_then(Result::ok).map_or(0, |row| row.cells.len());
-    DELIMITERS
-        .into_iter()
-        .filter(|delimiter| columns(delimiter) > 1)
-        .max_by_key(columns)
-        .unwrap_or(NO_DELIMITER)
+    let rank = |delimiter: u8| {
+        let names = rows(text, delimiter).next()?.ok()?.cells;
+        let quotes_left = names.iter().flat_map(|name| name.matches('"')).count();
+        (names.len() > 1).then_some(((Reverse(quotes_left), names.len()), delimiter))
+    };
+    let best = DELIMITERS.into_iter().filter_map(rank).max_by_key(|(rank, _)| *rank);
+    best.map_or(NO_DELIMITER, |(_, delimiter)| delimiter)
+}
+
+/// Takes the text of `cell` and its delimiter off the start of `raw`, and returns the cell's value. `None` if it is
+/// misquoted, which the library would repair in silence.
+fn take_cell(raw: &mut &str, cell: &str) -> Option<String> {
+    let is_quoted = raw.starts_with('"');
+    let length = cell.len() + if is_quoted { cell.matches('"').count() + 2 } else { 0 };
+    let (text, rest) = raw.split_at_checked(length)?;
+    *raw = rest.get(1..).unwrap_or_default();
+    if !is_quoted {
+        return (!text.trim_start().starts_with('"')).then(|| text.trim().to_owned());
+    }
+    let value = text.trim_end().strip_prefix('"')?.strip_suffix('"')?.replace("\"\"", "\"");
+    cell.strip_prefix(&value)?.trim().is_empty().then_some(value)
 }
 
 /// The rows that are not blank. Spaces around a cell count only inside quotes.
@@ -81,21 +98,17 @@ fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = Result<Row>> {
         }
         let with_blank_lines =
             &text[usize::try_from(start.byte())?..usize::try_from(reader.position().byte())?];
-        let raw = with_blank_lines.trim_start_matches('\n');
+        let mut raw = with_blank_lines.trim_start_matches('\n');
         let line = usize::try_from(start.line())? + with_blank_lines.len() - raw.len();
         ensure!(
             !raw.starts_with('#'),
             "line {line}: a table has no comments; remove the line, or put the cell in quotes"
         );
-        let cells = record.iter().map(|cell| {
-            if raw.contains(&format!("\"{}\"", cell.replace('"', "\"\""))) {
-                return Ok(cell.to_owned());
-            }
-            let is_misquoted = cell.contains('\n') || cell.trim_start().starts_with('"');
-            ensure!(!is_misquoted, "line {line}: a quote is not closed, or does not enclose the whole cell");
-            Ok(cell.trim().to_owned())
-        });
-        Ok(Some(Row { line, cells: cells.collect::<Result<_>>()? }))
+        let cells: Option<_> = record.iter().map(|cell| take_cell(&mut raw, cell)).collect();
+        let cells = cells.with_context(|| {
+            format!("line {line}: a quote is not closed, or does not enclose the whole cell")
+        })?;
+        Ok(Some(Row { line, cells }))
     };
     let rows = std::iter::from_fn(move || next().transpose());
     rows.filter(|row: &Result<Row>| !row.as_ref().is_ok_and(|row| row.cells.iter().all(String::is_empty)))
@@ -133,8 +146,18 @@ mod tests {
     }
 
     #[test]
+    fn a_delimiter_inside_quotes_is_not_the_tables() {
+        for table in ["a,\"b;c\"\n1,\"2;3\"\n", "\"a\",\"b;c\"\n\"1\" ,\"2;3\"\n"] {
+            assert_eq!(read(table).unwrap(), ["a|b;c", "1|2;3"], "{table}");
+        }
+        assert_eq!(read("a;b\n\" 1\"; 1\n5\" disk;2").unwrap(), ["a|b", " 1|1", "5\" disk|2"]);
+    }
+
+    #[test]
     fn a_broken_line_is_named() {
-        for line in [&b"1"[..], b"1,2,3", b"# note,", b"1,\"2\n3,4\n", b"1, \"2\"", b"1,\xe9"] {
+        for line in
+            [&b"1"[..], b"1,2,3", b"# note,", b"1,\"2\n3,4\n", b"1, \"2\"", b"1,\xe9", b"1,\"2", b"\"1\"0,2"]
+        {
             let told = read([&b"a,b\n\n0,0\n"[..], line].concat()).unwrap_err().to_string();
             assert!(told.starts_with("line 4: "), "{told}");
         }
@@ -143,5 +166,26 @@ mod tests {
         {
             assert!(read(table).unwrap_err().to_string().contains(why), "{table}");
         }
+    }
+
+    /// A table that is accepted must read the same when it is saved with every cell quoted.
+    #[test]
+    fn fuzz_tables() {
+        let seeds: [&[u8]; 4] = [
+            b"mass,note\n1.0,007\n1e3,\"a, \"\"b\"\"\n \"\n",
+            b"sep=;\r\na;b;;\r\n 1 ;\xc3\xa9;;\r\n",
+            b"\xff\xfea\0\t\0b\0\r\0x\0\t\0y\0",
+            b"n=098..101,7,0..-10..5",
+        ];
+        gaggle_fuzz::run(seeds, |bytes| {
+            _ = super::super::params::Param::parse(&String::from_utf8_lossy(bytes));
+            let Ok(Table { columns, rows }) = parse(bytes) else { return };
+            assert!(rows.iter().all(|row| row.cells.len() == columns.len()));
+            let mut saved =
+                csv::WriterBuilder::new().quote_style(csv::QuoteStyle::Always).from_writer(Vec::new());
+            saved.write_record(&columns).unwrap();
+            rows.iter().for_each(|row| saved.write_record(&row.cells).unwrap());
+            assert_eq!(read(saved.into_inner().unwrap()).unwrap(), read(bytes).unwrap());
+        });
     }
 }
