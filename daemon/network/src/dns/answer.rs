@@ -23,7 +23,8 @@ pub async fn answer(zone: &Zone, upstreams: &Upstreams, bytes: &[u8], protocol: 
     let mut response = Message::response(request.metadata.id, request.metadata.op_code);
     response.metadata = Metadata::response_from_request(&request.metadata);
     response.metadata.recursion_available = true;
-    response.queries.clone_from(&request.queries);
+    // Several questions are refused, and might not fit the datagram.
+    response.queries.extend(request.queries.first().cloned());
     if request.edns.is_some() {
         response.edns.insert(Edns::new()).set_max_payload(MAX_DATAGRAM_BYTES);
     }

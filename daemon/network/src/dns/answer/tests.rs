@@ -84,3 +84,43 @@ async fn a_later_version_of_edns_is_refused() {
     assert_eq!(u16::from(response.metadata.response_code), u16::from(ResponseCode::BADVERS));
     assert_eq!((response.version(), response.answers.len()), (0, 0));
 }
+
+#[tokio::test]
+async fn a_query_with_many_questions_is_refused_within_its_datagram() {
+    let mut many = query("pc1", RecordType::A);
+    many.queries = vec![many.queries[0].clone(); 200];
+    let response = ask(&zone(0), &many).await;
+    assert_eq!(response.metadata.response_code, ResponseCode::FormErr);
+    assert!(response.to_vec().unwrap().len() <= 512);
+}
+
+#[test]
+fn fuzz_dns() {
+    let zone = zone(40);
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let mut seeds = [
+        query("web.default.svc.cluster.local", RecordType::A),
+        query("_http._tcp.web.default.svc.cluster.local", RecordType::SRV),
+        query("10-112-1-1.default.pod.cluster.local", RecordType::ANY),
+        query("1.1.112.10.in-addr.arpa", RecordType::PTR),
+        query("pc1", RecordType::A),
+    ];
+    seeds[1].edns = Some(Edns::new());
+    seeds[4].answers.push(Record::from_rdata(Name::root(), 0, RData::A(A(OWN_HOST))));
+    gaggle_fuzz::run(seeds.map(|seed| seed.to_vec().unwrap()), |bytes| {
+        _ = with_own_address(bytes, NODE);
+        let Ok(request) = Message::from_vec(bytes) else { return };
+        // It would be sent to this machine's resolvers.
+        if let [asked] = &request.queries[..]
+            && matches!(zone.lookup(&asked.name, asked.query_type), Lookup::Outside)
+        {
+            return;
+        }
+        let response = runtime.block_on(answer(&zone, &Upstreams::default(), bytes, Protocol::Udp));
+        assert_eq!(response.is_some(), request.metadata.message_type == MessageType::Query);
+        if let Some(response) = response {
+            assert!(response.len() <= request.max_payload().into(), "{} bytes", response.len());
+            assert_eq!(Message::from_vec(&response).unwrap().metadata.id, request.metadata.id);
+        }
+    });
+}
