@@ -36,6 +36,11 @@ impl Dice {
     }
 }
 
+/// The node controller has marked the pod, which its agent undoes when it is back.
+fn was_unreachable(pod: &Pod) -> bool {
+    pods::condition(pod, "Ready").is_some_and(|ready| ready.reason.as_deref() == Some("NodeUnreachable"))
+}
+
 pub struct World {
     pub store: Store,
     pub now: Time,
@@ -269,7 +274,8 @@ impl World {
         for (key, pod) in self.pods().into_iter().filter(|(_, pod)| alive(pod)) {
             let act = act(&pod);
             let runs = pods::phase(&pod) == "Running";
-            let done = pods::is_finished(&pod) || act == Act::Hang || (runs && act == Act::Serve);
+            let is_idle = act == Act::Hang || (runs && act == Act::Serve);
+            let done = pods::is_finished(&pod) || (is_idle && !was_unreachable(&pod));
             let done = if pods::is_terminating(&pod) {
                 deletion::finish(&key, self.store.get(&key).unwrap()).is_none()
             } else {
@@ -290,7 +296,7 @@ impl World {
         }
         let now = serde_json::to_value(&self.now).unwrap();
         let mut status = serde_json::to_value(&pod.status).unwrap();
-        if pods::phase(&pod) == "Pending" {
+        if pods::phase(&pod) == "Pending" || was_unreachable(&pod) {
             status["phase"] = json!("Running");
             status["conditions"] = json!([{"type": "Ready", "status": "True", "lastTransitionTime": now}]);
         } else {
