@@ -27,6 +27,8 @@ const MAX_CONNECTIONS: usize = 1024;
 const WAITING_CONNECTIONS: usize = 64;
 /// Overrides the storage grace period, in seconds.
 const GRACE_VARIABLE: &str = "GAGGLE_STORAGE_GRACE";
+/// Four times the shortest wait for a commit of new pieces.
+const MIN_SAFE_GRACE_S: u64 = 20;
 /// How long a stopping daemon spends on storing logs, and on unmounting.
 const AT_SHUTDOWN: Duration = Duration::from_secs(10);
 /// How long a node that is switched off spends on handing over its last copies.
@@ -113,9 +115,12 @@ impl Service {
 fn grace() -> anyhow::Result<Duration> {
     let Ok(text) = std::env::var(GRACE_VARIABLE) else { return Ok(DEFAULT_GRACE) };
     let seconds = text.parse().ok().filter(|seconds| *seconds > 0);
-    seconds
-        .map(Duration::from_secs)
-        .with_context(|| format!("{GRACE_VARIABLE}={text} is not a positive number of seconds"))
+    let seconds =
+        seconds.with_context(|| format!("{GRACE_VARIABLE}={text} is not a positive number of seconds"))?;
+    if seconds < MIN_SAFE_GRACE_S {
+        tracing::warn!("with {GRACE_VARIABLE} below {MIN_SAFE_GRACE_S}, a stalled commit can lose its data");
+    }
+    Ok(Duration::from_secs(seconds))
 }
 
 /// The first node label says whether pods can mount shared volumes here. With either value, it also tells other nodes
