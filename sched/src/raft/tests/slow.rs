@@ -75,8 +75,14 @@ async fn a_newcomer_whose_snapshot_takes_longer_than_the_deadline_becomes_a_vote
     }
     let raft = &leader.inner.raft;
     let last = raft.metrics().borrow().last_applied.unwrap();
-    raft.trigger().snapshot().await.unwrap();
-    raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.snapshot >= Some(last), "snapshot").await.unwrap();
+    // openraft ignores the trigger while it builds a snapshot that the keeper has asked for.
+    let covered = async {
+        while raft.metrics().borrow().snapshot < Some(last) {
+            raft.trigger().snapshot().await.unwrap();
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, covered).await.unwrap();
     raft.trigger().purge_log(last.index).await.unwrap();
     raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.purged.is_some(), "purge").await.unwrap();
 
