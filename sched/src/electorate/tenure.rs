@@ -5,6 +5,8 @@
 //! change of the voters that is committed has voted anybody out. One that is in a log and not committed may be replaced by
 //! another leader's, who then counts on every voter of before.
 
+pub(crate) const NEVER_VOTED_AFTER_MS: u64 = 60_000;
+
 /// How patient to be before a part that is not named is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TenureRules {
@@ -16,7 +18,7 @@ pub struct TenureRules {
 
 impl Default for TenureRules {
     fn default() -> Self {
-        Self { voted_out_after_ms: 500, never_voted_after_ms: 60_000 }
+        Self { voted_out_after_ms: 500, never_voted_after_ms: NEVER_VOTED_AFTER_MS }
     }
 }
 

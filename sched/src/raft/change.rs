@@ -3,6 +3,7 @@
 use super::group::GroupError;
 use super::network::Links;
 use super::types::{NodeId, Raft, RaftPeer, node_id};
+use crate::electorate::NEVER_VOTED_AFTER_MS;
 use openraft::{ChangeMembers, RaftMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,9 +11,8 @@ use tokio::time::Instant;
 
 /// Time to take newcomers that did not catch up back out of the membership.
 const CLEAN_UP: Duration = Duration::from_secs(1);
-/// The longest wait for newcomers that make progress. By then they give up themselves; see
-/// [`crate::electorate::TenureRules::never_voted_after_ms`].
-const MAX_CATCH_UP: Duration = Duration::from_secs(60);
+/// The longest wait for newcomers that make progress. By then they give up themselves.
+const MAX_CATCH_UP: Duration = Duration::from_millis(NEVER_VOTED_AFTER_MS);
 
 /// Makes exactly `voters` the voters. Only on a leader that hears a quorum.
 pub(super) async fn set_voters(
