@@ -15,7 +15,7 @@ use gaggle_sched::controller::node::{PEER, has_guest_label, is_guest};
 use gaggle_sched::state::View;
 use gaggle_sched::storage::{FEATURES_LABEL, NodeId};
 use gaggle_storage::mount::PodMounts;
-use gaggle_storage::{Cluster, Config, DEFAULT_GRACE, Peer, PodLogs, Storage};
+use gaggle_storage::{Cluster, Config, DEFAULT_GRACE, MIN_SAFE_GRACE, Peer, PodLogs, Storage};
 use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,8 +27,6 @@ const MAX_CONNECTIONS: usize = 1024;
 const WAITING_CONNECTIONS: usize = 64;
 /// Overrides the storage grace period, in seconds.
 const GRACE_VARIABLE: &str = "GAGGLE_STORAGE_GRACE";
-/// Four times the shortest wait for a commit of new pieces.
-const MIN_SAFE_GRACE_S: u64 = 20;
 /// How long a stopping daemon spends on storing logs, and on unmounting.
 const AT_SHUTDOWN: Duration = Duration::from_secs(10);
 /// How long a node that is switched off spends on handing over its last copies.
@@ -117,8 +115,9 @@ fn grace() -> anyhow::Result<Duration> {
     let seconds = text.parse().ok().filter(|seconds| *seconds > 0);
     let seconds =
         seconds.with_context(|| format!("{GRACE_VARIABLE}={text} is not a positive number of seconds"))?;
-    if seconds < MIN_SAFE_GRACE_S {
-        tracing::warn!("with {GRACE_VARIABLE} below {MIN_SAFE_GRACE_S}, a stalled commit can lose its data");
+    let safe = MIN_SAFE_GRACE.as_secs();
+    if seconds < safe {
+        tracing::warn!("with {GRACE_VARIABLE} below {safe}, a stalled commit can lose its data");
     }
     Ok(Duration::from_secs(seconds))
 }

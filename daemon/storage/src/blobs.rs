@@ -1,5 +1,6 @@
 //! The blob store: getting a piece onto two nodes.
 
+use crate::moment::Moment;
 use crate::packs::hash_of;
 use crate::storage::locked;
 use crate::{Peer, Storage};
@@ -25,7 +26,7 @@ pub struct Transfers {
     /// Indexed by the first byte of the hash, so that concurrent readers fetch a piece once.
     fetching: [tokio::sync::Mutex<()>; 256],
     /// The nodes that have recently stored a piece for this node, which a record may not name yet.
-    copies: Mutex<HashMap<Hash, (Vec<NodeId>, Instant)>>,
+    copies: Mutex<HashMap<Hash, (Vec<NodeId>, Moment)>>,
     /// The order of nodes for each file that was recently written or repaired here, by its seed.
     orders: Mutex<HashMap<Hash, (Vec<NodeId>, Instant)>>,
 }
@@ -46,6 +47,16 @@ impl Transfers {
     /// The nodes that have stored a piece for this node, however long ago.
     pub fn stored_on(&self, hash: Hash) -> Vec<NodeId> {
         locked(&self.copies).get(&hash).map(|(nodes, _)| nodes.clone()).unwrap_or_default()
+    }
+
+    /// The time since a piece was stored, including suspends.
+    fn age(&self, hash: Hash) -> Option<Duration> {
+        locked(&self.copies).get(&hash).map(|(_, at)| at.elapsed())
+    }
+
+    #[cfg(test)]
+    pub fn suspend(&self, length: Duration) {
+        locked(&self.copies).values_mut().for_each(|(_, at)| *at = at.after_suspend(length));
     }
 }
 
@@ -165,7 +176,7 @@ impl Storage {
                 }
             }
         }
-        let stored = payload.hashes().into_iter().map(|hash| (hash, (holders.clone(), Instant::now())));
+        let stored = payload.hashes().into_iter().map(|hash| (hash, (holders.clone(), Moment::now())));
         locked(&self.transfers.copies).extend(stored);
         Ok(holders)
     }
@@ -236,7 +247,7 @@ impl Storage {
         let copies = locked(&self.transfers.copies);
         copies
             .get(&hash)
-            .filter(|(_, at)| self.is_recent(*at))
+            .filter(|(_, at)| self.is_recent(at.elapsed_awake()))
             .map(|(nodes, _)| nodes.clone())
             .unwrap_or_default()
     }
@@ -256,9 +267,16 @@ impl Storage {
         self.store(&Payload::Piece(hash, &path), &self.order_nodes(hash, &holders).await, Room::Check).await
     }
 
-    /// Asks the holders of these pieces whether they still have them. A guest's clock may have stood still during a long
-    /// sleep, so it cannot tell by their age.
-    pub(crate) async fn confirm_copies(&self, hashes: &[Hash], peers: &[Peer]) -> Result<(), Error> {
+    /// Asks the holders of these pieces whether they still have them, if this node may have been suspended for long
+    /// since it stored them. A guest always asks, as all clocks of a virtual machine may have stood still.
+    pub(crate) async fn confirm_copies(&self, mut hashes: Vec<Hash>, peers: &[Peer]) -> Result<(), Error> {
+        if !self.is_guest() {
+            hashes.retain(|hash| self.transfers.age(*hash).is_some_and(|age| !self.is_recent(age)));
+            // Until all nodes can be asked, a host keeps one of the copies itself.
+            if hashes.is_empty() || !self.is_upgraded() {
+                return Ok(());
+            }
+        }
         for peer in peers.iter().filter(|peer| peer.is_reachable() && peer.id != self.config.id) {
             let is_there = |hash: &Hash| self.transfers.stored_on(*hash).contains(&peer.id);
             let asked: Vec<_> = hashes.iter().copied().filter(is_there).collect();
@@ -286,7 +304,7 @@ impl Storage {
                 by_node.entry(node).or_default().push(*hash);
             }
         }
-        let asked = Instant::now();
+        let asked = Moment::now();
         let mut renewed: HashMap<Hash, Vec<NodeId>> = HashMap::new();
         for (node, hashes) in by_node {
             let kept = match node == self.config.id {
@@ -309,13 +327,13 @@ impl Storage {
             .await
     }
 
-    fn is_recent(&self, copied: Instant) -> bool {
-        copied.elapsed() < self.config.grace / 2
+    fn is_recent(&self, age: Duration) -> bool {
+        age < self.config.grace / 2
     }
 
     /// To be called with quorum only: without it no node collects, and a waiting write still needs its holders.
     pub(crate) fn forget_old_copies(&self) {
-        locked(&self.transfers.copies).retain(|_, (_, at)| at.elapsed() < self.config.grace + PATIENCE);
-        locked(&self.transfers.orders).retain(|_, (_, at)| self.is_recent(*at));
+        locked(&self.transfers.copies).retain(|_, (_, at)| at.elapsed_awake() < self.config.grace + PATIENCE);
+        locked(&self.transfers.orders).retain(|_, (_, at)| self.is_recent(at.elapsed()));
     }
 }

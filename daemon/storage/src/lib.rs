@@ -13,6 +13,7 @@ mod files;
 mod handover;
 mod health;
 mod logs;
+mod moment;
 pub mod mount;
 mod outline;
 mod packs;
@@ -28,6 +29,7 @@ mod unapplied;
 mod upkeep;
 
 pub use cluster::{Cluster, Peer};
+pub use commit::MIN_SAFE_GRACE;
 pub use gaggle_base::health::{Health, VolumeHealth};
 pub use gaggle_base::listing;
 pub use handover::LastCopies;

@@ -2,6 +2,7 @@
 //! transaction. Writers therefore never contend for a directory or an appended file.
 
 use crate::Storage;
+use crate::moment::Moment;
 use crate::storage::now_ns;
 use crate::unapplied::can_defer;
 use gaggle_sched::state::{Revision, Unavailable, Write};
@@ -21,8 +22,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const RETRY_RESERVED_AFTER: Duration = Duration::from_millis(10);
 /// How long the local replica may take to reach the leader's revision.
 const CATCH_UP: Duration = Duration::from_secs(5);
-/// A commit may take this long on a busy leader, however short the grace period is.
-const MIN_SUBMIT_PATIENCE: Duration = Duration::from_secs(5);
+/// A commit may take a quarter of this time on a busy leader. With a shorter grace period, its pieces can be collected first.
+pub const MIN_SAFE_GRACE: Duration = Duration::from_secs(20);
 /// The most operations in one message.
 pub const BATCH_OPERATIONS: usize = 256;
 /// A message takes no further operation beyond this many extents.
@@ -32,17 +33,6 @@ const DELETIONS_PER_TRANSACTION: usize = 512;
 pub enum Submission {
     Batch(Arc<Batch>),
     Request(Arc<Request>),
-}
-
-impl Submission {
-    fn has_new_pieces(&self) -> bool {
-        match self {
-            Self::Batch(batch) => !batch.placed.is_empty(),
-            Self::Request(request) => {
-                matches!(&**request, Request::Files { placed, .. } if !placed.is_empty())
-            }
-        }
-    }
 }
 
 /// The leader's answer.
@@ -146,16 +136,15 @@ impl Storage {
         new: &HashSet<Hash>,
     ) -> Option<Outcome> {
         self.config.cluster.leader()?;
+        let began = Moment::now();
         let rejected = |rejection| Some(Outcome { done: 0, rejection: Some(rejection) });
         let is_upgraded = self.is_upgraded();
         let mut operations = &operations[..if is_upgraded { batch_length(operations) } else { 1 }];
         let mut placed: Vec<(Hash, Vec<NodeId>)> = Vec::new();
         let peers = if new.is_empty() { Vec::new() } else { self.config.cluster.peers() };
-        if self.is_guest() {
-            let pieces = operations.iter().flat_map(|operation| pieces_of(operation.extents()));
-            let hashes: Vec<_> = pieces.map(|(hash, _)| hash).filter(|hash| new.contains(hash)).collect();
-            self.confirm_copies(&hashes, &peers).await.ok()?;
-        }
+        let pieces = operations.iter().flat_map(|operation| pieces_of(operation.extents()));
+        let hashes = pieces.map(|(hash, _)| hash).filter(|hash| new.contains(hash));
+        self.confirm_copies(hashes.collect(), &peers).await.ok()?;
         'operations: for (index, operation) in operations.iter().enumerate() {
             let hashes: HashSet<Hash> = pieces_of(operation.extents()).map(|(hash, _)| hash).collect();
             for hash in hashes.into_iter().filter(|hash| new.contains(hash)) {
@@ -169,20 +158,23 @@ impl Storage {
                 }
             }
         }
+        // New pieces were stored up to half a grace period before this attempt. It is given up well before they can be
+        // collected, or a late commit would record holders that have no copy.
+        let patience = match placed.is_empty() {
+            true => Duration::MAX,
+            false => self.config.grace.max(MIN_SAFE_GRACE) / 4,
+        };
         let session = session.clone();
+        let volume = volume.to_owned();
         if is_upgraded {
-            let operations = operations.to_vec();
-            return self
-                .submit_batch(
-                    Batch { volume: volume.into(), session, operations, placed, now_ns: now_ns() }.into(),
-                )
-                .await;
+            let batch = Batch { volume, session, operations: operations.to_vec(), placed, now_ns: now_ns() };
+            return began.within(patience, self.submit_batch(batch.into())).await?;
         }
         self.catch_up().await;
-        match self.read(|records| for_older_leader(records.tree(volume), &operations[0])) {
+        match self.read(|records| for_older_leader(records.tree(&volume), &operations[0])) {
             Ok(op) => {
-                let request = Request::Files { volume: volume.into(), session, op, placed, now_ns: now_ns() };
-                self.submit(Submission::Request(request.into())).await
+                let request = Request::Files { volume, session, op, placed, now_ns: now_ns() };
+                began.within(patience, self.submit(Submission::Request(request.into()))).await?
             }
             Err(rejection) => rejected(rejection),
         }
@@ -217,21 +209,12 @@ impl Storage {
         timeout(CATCH_UP, self.config.view.reached(revision)).await.ok().map(|()| outcome)
     }
 
-    /// New pieces were stored up to half a grace period ago. Their submission is given up well before they can be
-    /// collected, or a late commit would record holders that have no copy.
     async fn submit_to_leader(&self, submission: Submission) -> Option<Applied> {
         let leader = self.config.cluster.leader()?;
-        let patience = match submission.has_new_pieces() {
-            true => (self.config.grace / 4).max(MIN_SUBMIT_PATIENCE),
-            false => Duration::MAX,
-        };
-        let submitted = async {
-            match leader == self.config.id {
-                true => self.submit_here(submission).await,
-                false => self.submit_to(leader, submission).await,
-            }
-        };
-        timeout(patience, submitted).await.ok()?
+        match leader == self.config.id {
+            true => self.submit_here(submission).await,
+            false => self.submit_to(leader, submission).await,
+        }
     }
 
     pub(crate) async fn submit_here(&self, submission: Submission) -> Option<Applied> {
@@ -340,3 +323,6 @@ pub async fn run(storage: Arc<Storage>, mut queue: mpsc::Receiver<Queued>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
