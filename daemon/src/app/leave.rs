@@ -76,6 +76,9 @@ pub async fn leave(
             LeaveProgress::InRoster => tell("waiting to be removed from the member list".into()),
         }
         told = Some(progress);
+        if ending && !has_unfinished_pods(view, node) {
+            deadline = deadline.min(Instant::now() + LET_GO_WITHIN);
+        }
         tokio::select! {
             _ = status.changed() => {}
             _ = revisions.changed() => {}
@@ -85,6 +88,13 @@ pub async fn leave(
     }
     clear(agent, tell).await;
     Left::Gone(departure)
+}
+
+fn has_unfinished_pods(view: &View, node: &str) -> bool {
+    view.read(|store| {
+        let mut pods = store.on_node(node).filter_map(|key| store.get(key));
+        pods.any(|pod| !matches!(pod.phase(), "Succeeded" | "Failed"))
+    })
 }
 
 /// Gives a merge that is under way time to finish. Otherwise it continues at the next start.

@@ -14,6 +14,8 @@ use std::time::Duration;
 const FLAP: Duration = Duration::from_millis(700);
 /// Added to a node's number, it is the last byte of its address after a change.
 const OTHER_ADDRESSES: usize = 100;
+/// The `TimeoutStopSec` of the systemd unit.
+const STOPS_WITHIN: Duration = Duration::from_secs(120);
 const SETTLES_WITHIN: Duration = Duration::from_secs(90);
 
 /// Starts all daemons, on nodes that have what the plan needs.
@@ -111,7 +113,7 @@ pub(crate) fn inject(cluster: &Cluster, fault: &Fault, roles: &Roles) -> Result<
         Fault::KillAll => bench.each(|node| end_daemon(node, Desktop::kill_daemon)),
         Fault::Crash(_) => each(&Desktop::crash),
         Fault::PowerCut(_) => each(&Desktop::power_cut),
-        Fault::Leave(_) => each(&|node| end_daemon(node, Desktop::stop_daemon)),
+        Fault::Leave(_) => each(&|node| end_daemon(node, stop_as_service)),
         Fault::Sleep(_) => each(&Desktop::suspend),
         Fault::Cut(groups) => {
             let groups: Vec<_> = groups.iter().skip(1).map(|group| numbers(group)).collect();
@@ -140,7 +142,7 @@ pub(crate) fn inject(cluster: &Cluster, fault: &Fault, roles: &Roles) -> Result<
         Fault::StopEngine(_) => each(&|node| node.engine().resume().and_then(|()| node.kill_engine())),
         Fault::Starve(_, percent) => each(&|node| node.starve(*percent)),
         Fault::Shutdown(..) => nodes.iter().map(|node| bench.desktop(*node)).try_for_each(|node| {
-            end_daemon(node, Desktop::stop_daemon)?;
+            end_daemon(node, stop_as_service)?;
             node.power_cut()
         }),
     }
@@ -188,6 +190,11 @@ fn partition(cluster: &Cluster, groups: &[Vec<usize>]) -> Result<()> {
     let mut rest = cluster.nodes();
     rest.retain(|node| !groups.iter().any(|group| group.contains(node)));
     cluster.bench.cut(&std::iter::once(&rest).chain(groups).map(Vec::as_slice).collect::<Vec<_>>())
+}
+
+fn stop_as_service(node: &Desktop) -> Result<()> {
+    node.daemon().signal(Signal::SIGTERM)?;
+    node.daemon().wait_end(STOPS_WITHIN)
 }
 
 /// It is no error if the daemon has ended already.

@@ -7,6 +7,7 @@ use gaggle_tests::runs::{counted_job, counted_pod};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Leaves a complete Job, a half-done Job and a finished bare pod. Returns the uids of the finished pods.
 fn start_work(node: &Desktop) -> Result<BTreeSet<String>> {
@@ -252,5 +253,23 @@ fn full_results_in_the_lost_tail_of_an_epoch_are_merged() {
         ensure!(others[0].succeeded_pods()?.is_empty());
         voter.restart_daemon()?;
         finish_work(bench, others[0], &finished)
+    });
+}
+
+#[test]
+fn full_a_node_that_cannot_leave_does_not_wait_for_pods_that_have_ended() {
+    on_bench(3, |bench| {
+        let one = bench.desktop(1);
+        bench.up()?;
+        one.apply(&pod_on("finished", Some("d1"), "busybox", "true"))?;
+        one.pod_in("finished", &["Succeeded"])?;
+        bench.desktop(3).power_cut()?;
+        status_says(one, &["is working: 2 of 3"])?;
+        one.daemon().signal(Signal::SIGTERM)?;
+        // Pods may take 45 s.
+        one.daemon().wait_end(Duration::from_secs(40))?;
+        let log = one.daemon_log();
+        ensure!(log.contains("stopping this node's pods") && log.contains("stopped without leaving"));
+        Ok(())
     });
 }
