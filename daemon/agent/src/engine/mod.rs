@@ -329,6 +329,10 @@ pub trait Engine: Send + Sync + 'static {
     async fn incarnation(&self) -> Result<Option<String>, EngineError> {
         Ok(None)
     }
+    /// Changes at every start of the engine, also with live restore. `None` if it cannot be told.
+    fn run_id(&self) -> Option<String> {
+        None
+    }
     /// The architectures whose images it runs through an emulator, as Kubernetes names them.
     fn emulated_architectures(&self) -> std::collections::BTreeSet<String> {
         Default::default()

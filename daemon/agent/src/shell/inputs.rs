@@ -1,5 +1,6 @@
 //! Taking in what tasks and the engine tell: state changes only, nothing is begun but looks at the engine.
 
+use super::engine_run::EngineRun;
 use super::entry::Entry;
 use super::link::{self, Listing};
 use super::pulls::{Pulls, Source};
@@ -47,6 +48,8 @@ impl Shell {
         self.out_of_memory.clear();
         self.killed.clear();
         self.early_ends.clear();
+        self.engine_run =
+            Some(EngineRun::find(self.engine_run.take(), engine.run_id(), &containers, &self.inputs.dir));
         for observed in containers {
             self.observe(observed);
         }

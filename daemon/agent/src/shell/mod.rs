@@ -7,6 +7,7 @@ mod attend;
 mod confine;
 mod confirm;
 mod control;
+mod engine_run;
 mod entry;
 mod grpc;
 mod halt;
@@ -128,6 +129,8 @@ pub struct Shell {
     /// On a confined node.
     gate: Option<confine::Gate>,
     linked: Option<Linked>,
+    /// `None` until the engine has first answered.
+    engine_run: Option<engine_run::EngineRun>,
     /// By pod uid: pods bound here, and those that containers of ours belong to.
     entries: BTreeMap<String, Entry>,
     /// Which pod a container belongs to.
@@ -265,6 +268,7 @@ impl Shell {
             gate: inputs.confinement.is_confined().then(|| confine::Gate::new(Layouts::new(&inputs.dir))),
             inputs,
             linked: None,
+            engine_run: None,
             entries: BTreeMap::new(),
             pod_of: BTreeMap::new(),
             out_of_memory: BTreeSet::new(),

@@ -1,10 +1,11 @@
 //! Holds a workflow's pod back: its containers until its inputs are staged, its end until its outputs are read.
 
+use super::control::is_finished;
 use super::entry::Entry;
 use super::{Report, Shell};
 use crate::identity::Role;
 use crate::monitor::Total;
-use crate::planner::{Action, Plan, PodNote};
+use crate::planner::{Action, Eviction, Plan, PodNote};
 use crate::workflow::{Stores, inputs, outputs};
 use gaggle_base::storage::ArtifactError;
 use gaggle_base::web::{Client, Origin, Waiting};
@@ -13,6 +14,7 @@ use gaggle_workflow::task::{self, CONDITION, PodTask};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +23,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(3);
 const UNAVAILABLE: &str = "ArtifactUnavailable";
 /// Keeps the report over a restart of the daemon, after which the pod's volumes may be gone.
 const REPORT_FILE: &str = "outputs.json";
+const RESULT_LOST: &str =
+    "Docker restarted during the step, and may have lost some of the output that is its result";
 /// The condition in which a finished pod states the most that one of its containers used.
 const PEAK_USE: &str = "gaggle.dev/PeakUse";
 
@@ -46,12 +50,35 @@ pub enum TaskProgress {
     Waits,
 }
 
+fn saved_report(pod_dir: &Path) -> Option<String> {
+    let report = std::fs::read_to_string(pod_dir.join(REPORT_FILE)).ok()?;
+    serde_json::from_str::<task::Report>(&report).is_ok().then_some(report)
+}
+
 impl Shell {
     /// Whether the pod has outputs that are still to be read.
     pub(super) fn awaits_outputs(&mut self, uid: &str, pod: &Pod) -> bool {
         let Some(state) = self.entries.get_mut(uid).map(|entry| &mut entry.workflow) else { return false };
         let task = state.task.get_or_insert_with(|| PodTask::of(pod).unwrap_or_default().into());
-        task.has_outputs() && state.report.is_none() && pod.metadata.deletion_timestamp.is_none()
+        let awaits =
+            task.has_outputs() && state.report.is_none() && pod.metadata.deletion_timestamp.is_none();
+        awaits && !(task.result && self.interrupt_if_result_is_lost(uid, pod))
+    }
+
+    /// A result is read from the engine's log, so the step runs again if that may be incomplete.
+    fn interrupt_if_result_is_lost(&mut self, uid: &str, pod: &Pod) -> bool {
+        let (Some(run), Some(entry)) = (&self.engine_run, self.entries.get(uid)) else { return false };
+        let is_lost = entry.containers.values().any(|observed| {
+            matches!(&observed.role, Role::Container(name) if name == task::MAIN)
+                && run.has_inherited(&observed.id)
+        });
+        if !is_lost || is_finished(pod) || saved_report(&self.pod_dir(uid)).is_some() {
+            return false;
+        }
+        if let Some(entry) = self.entries.get_mut(uid) {
+            entry.control.eviction.get_or_insert(Eviction { message: RESULT_LOST.into(), disrupted: true });
+        }
+        true
     }
 
     pub(super) fn sampled(&mut self, samples: Vec<(String, Total)>) {
@@ -145,14 +172,12 @@ impl Shell {
         let (task, stores) = (entry.workflow.task.clone().unwrap_or_default(), self.stores(entry));
         let (engine, mounter, dir) = (linked.engine.clone(), self.inputs.mounter.clone(), self.pod_dir(uid));
         self.work_on_task(uid, async move {
-            let file = dir.join(REPORT_FILE);
-            let kept = tokio::fs::read_to_string(&file).await.ok();
-            if let Some(report) = kept.filter(|report| serde_json::from_str::<task::Report>(report).is_ok()) {
+            if let Some(report) = saved_report(&dir) {
                 return Ok(TaskProgress::Reported(report));
             }
             let outputs = outputs::collect(&*engine, &ids, &task, &stores, &mounter.dir, &dir).await?;
             let report = compact(&task::Report { outputs, error: None }).to_string();
-            tokio::fs::write(file, &report).await?;
+            tokio::fs::write(dir.join(REPORT_FILE), &report).await?;
             Ok(TaskProgress::Reported(report))
         });
     }

@@ -3,6 +3,7 @@
 mod buckets;
 mod cloud;
 mod corpus;
+mod docker_restart;
 mod inputs;
 mod kills;
 pub mod lesson;

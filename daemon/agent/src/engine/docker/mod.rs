@@ -202,6 +202,13 @@ impl Engine for Docker {
         }
     }
 
+    /// The API does not tell. Docker writes `docker.pid` beside its socket, unless it is configured otherwise.
+    fn run_id(&self) -> Option<String> {
+        let file = std::path::Path::new(self.host.strip_prefix("unix://")?).with_extension("pid");
+        let written = file.metadata().and_then(|file| file.modified()).ok()?;
+        Some(Timestamp::try_from(written).ok()?.to_string())
+    }
+
     fn emulated_architectures(&self) -> std::collections::BTreeSet<String> {
         if self.is_local() { emulation::architectures() } else { Default::default() }
     }
