@@ -12,6 +12,9 @@ struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
+    /// The size of the cluster. Each node gets two replicas.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=200))]
+    nodes: u8,
     /// How often each fault is tried.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=100))]
     rounds: u16,
@@ -41,7 +44,7 @@ fn compare(arguments: &Arguments) -> Result<usize> {
         let tell = |quantity: Quantity, seconds: f64| {
             eprintln!("{}: {}: {seconds:.2} s", contender.name(), quantity.what());
         };
-        time(contender, arguments.binary.clone(), arguments.rounds.into(), &tell)
+        time(contender, arguments.binary.clone(), arguments.nodes.into(), arguments.rounds.into(), &tell)
     };
     let gaggle = run(&Gaggle)?;
     let swarm = if arguments.alone { Times::new() } else { run(&Swarm)? };

@@ -34,10 +34,11 @@ impl Contender for Gaggle {
         ask.status()?.leader.context("no leader")
     }
 
-    fn is_ready(&self, ask: &Desktop, desktop: &Desktop) -> Result<bool> {
-        let node = ask.fetch(&format!("/api/v1/nodes/{}", desktop.name()))?;
-        let conditions = node["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        Ok(conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True"))
+    fn ready(&self, ask: &Desktop) -> Result<Vec<String>> {
+        names(&ask.fetch("/api/v1/nodes")?, |node| {
+            let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+            conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+        })
     }
 
     fn deploy(&self, ask: &Desktop, replicas: usize) -> Result<()> {
@@ -61,14 +62,17 @@ impl Contender for Gaggle {
     }
 
     fn written(&self, ask: &Desktop) -> Result<Vec<String>> {
-        let list = ask.fetch(CONFIG_MAPS)?;
-        let name = |item: &Value| item["metadata"]["name"].as_str().map(str::to_owned);
-        Ok(list["items"].as_array().context("a list without items")?.iter().filter_map(name).collect())
+        names(&ask.fetch(CONFIG_MAPS)?, |_| true)
     }
 
     fn knows_it_is_alone(&self, ask: &Desktop) -> Result<bool> {
         Ok(!ask.status()?.quorum)
     }
+}
+
+fn names(list: &Value, wanted: impl Fn(&Value) -> bool) -> Result<Vec<String>> {
+    let items = list["items"].as_array().context("a list without items")?.iter().filter(|item| wanted(item));
+    Ok(items.filter_map(|item| item["metadata"]["name"].as_str().map(str::to_owned)).collect())
 }
 
 fn post_config_map(ask: &Desktop, name: &str) -> Result<String> {

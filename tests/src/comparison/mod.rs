@@ -15,8 +15,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-const DESKTOPS: usize = 3;
-const REPLICAS: usize = 6;
+const REPLICAS_PER_NODE: usize = 2;
 /// The slowest recovery of any contender takes about a minute.
 const PATIENCE: Duration = Duration::from_secs(240);
 const IMAGE: &str = "busybox";
@@ -31,8 +30,8 @@ pub trait Contender: Sync {
     fn boot(&self, desktop: &Desktop) -> Result<()>;
     /// Who leads, by its name.
     fn leader(&self, ask: &Desktop) -> Result<String>;
-    /// Whether `desktop` is taken for alive and able to run something.
-    fn is_ready(&self, ask: &Desktop, desktop: &Desktop) -> Result<bool>;
+    /// The names of the nodes that `ask` considers ready.
+    fn ready(&self, ask: &Desktop) -> Result<Vec<String>>;
     /// Wants so many replicas of a container that sleeps.
     fn deploy(&self, ask: &Desktop, replicas: usize) -> Result<()>;
     fn remove(&self, ask: &Desktop) -> Result<()>;
@@ -93,10 +92,11 @@ pub type Times = BTreeMap<Quantity, Vec<f64>>;
 pub fn time(
     contender: &dyn Contender,
     binary: Option<PathBuf>,
+    nodes: usize,
     rounds: usize,
     tell: &dyn Fn(Quantity, f64),
 ) -> Result<Times> {
-    let config = BenchConfig { binary, engines: contender.engines(), ..BenchConfig::desktops(DESKTOPS) };
+    let config = BenchConfig { binary, engines: contender.engines(), ..BenchConfig::desktops(nodes) };
     let bench = Bench::new(config)?;
     let image = bench.image(&Image::busybox())?;
     bench.each(|desktop| desktop.load(&image))?;
@@ -151,9 +151,10 @@ impl Race<'_> {
         let survivors: Vec<&Desktop> =
             bench.desktops().iter().filter(|desktop| desktop.name() != dead.name()).collect();
         let ask = survivors[0];
-        contender.deploy(ask, REPLICAS)?;
+        let replicas = REPLICAS_PER_NODE * bench.desktops().len();
+        contender.deploy(ask, replicas)?;
         let all: Vec<&Desktop> = bench.desktops().iter().collect();
-        running(&all, |count| count == REPLICAS)?;
+        running(&all, |count| count == replicas)?;
         ensure!(Engine::at(dead.engine_socket()).running(IMAGE)? > 0, "{} has nothing to lose", dead.name());
 
         let began = Instant::now();
@@ -170,7 +171,7 @@ impl Race<'_> {
                 poll_timed(PATIENCE, "a write", || contender.write(ask, &name).map(Some))?;
                 Ok(began.elapsed().as_secs_f64())
             });
-            let run = running(&survivors, |count| count >= REPLICAS).map(|()| began.elapsed().as_secs_f64());
+            let run = running(&survivors, |count| count >= replicas).map(|()| began.elapsed().as_secs_f64());
             (writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), run)
         });
         let (write, run) = (write?, run?);
@@ -185,7 +186,7 @@ impl Race<'_> {
             }
         };
         poll_timed(PATIENCE, "the dead desktop to be known as dead", || {
-            Ok((!contender.is_ready(ask, dead)?).then_some(()))
+            Ok((!contender.ready(ask)?.contains(&dead.name())).then_some(()))
         })?;
         let began = Instant::now();
         // Engine and daemon start side by side, as at a desktop's boot.
@@ -196,7 +197,7 @@ impl Race<'_> {
             engine.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(boot)
         })?;
         poll_timed(PATIENCE, "the returned desktop to be ready", || {
-            Ok(contender.is_ready(ask, dead)?.then_some(()))
+            Ok(contender.ready(ask)?.contains(&dead.name()).then_some(()))
         })?;
         figures.push((Quantity::Return, began.elapsed().as_secs_f64()));
         self.clear()?;
@@ -208,11 +209,10 @@ impl Race<'_> {
         let Self { bench, contender } = *self;
         self.all_ready()?;
         let leader = contender.leader(bench.desktop(1))?;
-        let indexes: Vec<usize> = bench.desktops().iter().map(Desktop::index).collect();
-        let (with, without): (Vec<usize>, Vec<usize>) =
-            indexes.into_iter().partition(|index| bench.desktop(*index).name() == leader);
-        let (alone, other) = (bench.desktop(without[0]), bench.desktop(without[1]));
-        bench.cut(&[&[with[0], other.index()], &[alone.index()]])?;
+        let followers: Vec<&Desktop> = bench.desktops().iter().filter(|node| node.name() != leader).collect();
+        let (alone, other) = (followers[0], followers[1]);
+        let rest: Vec<usize> = (1..=bench.desktops().len()).filter(|index| *index != alone.index()).collect();
+        bench.cut(&[&rest, &[alone.index()]])?;
         poll_timed(PATIENCE, "the one to know that it is alone", || {
             Ok(contender.knows_it_is_alone(alone)?.then_some(()))
         })?;
@@ -236,11 +236,9 @@ impl Race<'_> {
 
     fn all_ready(&self) -> Result<()> {
         poll_timed(PATIENCE, "all desktops to be ready", || {
-            for desktop in self.bench.desktops() {
-                for ask in self.bench.desktops() {
-                    let ready = self.contender.is_ready(ask, desktop)?;
-                    ensure!(ready, "{} is not ready for {}", desktop.name(), ask.name());
-                }
+            for ask in self.bench.desktops() {
+                let ready = self.contender.ready(ask)?;
+                ensure!(ready.len() == self.bench.desktops().len(), "ready for {} are {ready:?}", ask.name());
             }
             Ok(Some(()))
         })

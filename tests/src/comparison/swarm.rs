@@ -41,12 +41,10 @@ impl Contender for Swarm {
         Ok(leader.with_context(|| format!("no leader: {nodes}"))?.to_owned())
     }
 
-    fn is_ready(&self, ask: &Desktop, desktop: &Desktop) -> Result<bool> {
+    fn ready(&self, ask: &Desktop) -> Result<Vec<String>> {
         let nodes = ask.docker("node ls --format '{{.Hostname}} {{.Status}} {{.ManagerStatus}}'")?.ok()?;
-        let name = desktop.name();
-        let line = nodes.lines().find(|line| line.split(' ').next() == Some(&name));
-        let line = line.with_context(|| format!("no node {name}: {nodes}"))?;
-        Ok(line.contains(" Ready ") && !line.contains("Unreachable"))
+        let reachable = nodes.lines().filter(|line| !line.contains("Unreachable"));
+        Ok(reachable.filter_map(|line| Some(line.split_once(" Ready ")?.0.to_owned())).collect())
     }
 
     fn deploy(&self, ask: &Desktop, replicas: usize) -> Result<()> {
