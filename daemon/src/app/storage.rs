@@ -69,7 +69,7 @@ impl Service {
     }
 
     pub async fn store_logs(&self) {
-        if tokio::time::timeout(AT_SHUTDOWN, self.logs.store_pending()).await != Ok(true) {
+        if tokio::time::timeout(AT_SHUTDOWN, self.logs.store_before_stop()).await != Ok(true) {
             tracing::warn!("some logs of finished pods were not copied to other nodes");
         }
     }

@@ -1,6 +1,7 @@
 //! Before a node stops: copying the pieces that no other running node holds, and saying what remains.
 
 use crate::Storage;
+use crate::retry::Retry;
 use crate::storage::{blocking, load_json, save_json};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
@@ -83,6 +84,7 @@ impl Storage {
     pub async fn hand_over(&self, progress: &(dyn Fn(String) + Sync)) -> Result<(), Error> {
         let me = self.config.id;
         let mut next_report = Instant::now();
+        let mut retry = Retry::default();
         // Pods go on writing meanwhile, and a node that has taken copies may begin to stop.
         while self.config.cluster.peers().iter().any(|peer| peer.id != me) {
             let staying = self.staying().await;
@@ -117,8 +119,10 @@ impl Storage {
                     None => break,
                 }
             }
-            if let Some(error) = failure.filter(|_| done == 0) {
-                return Err(error);
+            match failure.filter(|_| done == 0) {
+                Some(error) if staying.is_empty() || !retry.wait().await => return Err(error),
+                Some(_) => {}
+                None => retry = Retry::default(),
             }
         }
         Ok(())

@@ -21,10 +21,13 @@ mod partial;
 mod peers;
 mod placement;
 mod quota;
+mod retry;
 mod routes;
 mod snapshots;
 mod status;
 mod storage;
+#[cfg(test)]
+mod test_cluster;
 mod unapplied;
 mod upkeep;
 

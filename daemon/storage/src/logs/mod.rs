@@ -5,6 +5,7 @@ mod filter;
 
 use crate::Storage;
 use crate::files::reader;
+use crate::retry::Retry;
 use filter::{Filter, Joiner};
 use futures::{StreamExt, TryStreamExt, future};
 use gaggle_base::pods::{
@@ -67,6 +68,17 @@ impl PodLogs {
                 return;
             }
         }
+    }
+
+    /// Like [`Self::store_pending`], but retries for the length of an election.
+    pub async fn store_before_stop(&self) -> bool {
+        let mut retry = Retry::default();
+        while !self.store_pending().await {
+            if !retry.wait().await {
+                return false;
+            }
+        }
+        true
     }
 
     /// Stores the logs of the pods that have finished on this node. Returns whether none is left.

@@ -1,0 +1,100 @@
+//! Three storage nodes in one process, for unit tests.
+
+use crate::{Cluster, Config, Peer, Storage};
+use gaggle_base::pods::Connection;
+use gaggle_sched::state::{self, Expect, Key, Propose, Refused, Resource, Txn, Unavailable, View, Write};
+use gaggle_sched::storage::{FEATURES_LABEL, NodeId};
+use serde_json::{Value, json};
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::sync::mpsc;
+
+pub const GRACE: Duration = Duration::from_secs(40);
+const NAMES: [&str; 3] = ["writer", "first", "second"];
+
+/// Nodes that are connected in memory. A leader that is not among them never answers.
+pub struct Network {
+    nodes: OnceLock<Vec<Arc<Storage>>>,
+    leader: &'static str,
+    has_leader: AtomicBool,
+    view: View,
+}
+
+impl Network {
+    pub fn start(dir: &TempDir, leader: &'static str) -> Arc<Self> {
+        let network =
+            Arc::new(Self { nodes: OnceLock::new(), leader, has_leader: true.into(), view: View::default() });
+        network.put("nodes", "", "writer", json!({"metadata": {"labels": {FEATURES_LABEL: "2"}}}));
+        let start = |name: &str| {
+            let config = Config {
+                id: NodeId::of(name),
+                node: name.into(),
+                dir: dir.path().join(name),
+                grace: GRACE,
+                view: network.view.clone(),
+                propose: network.clone(),
+                cluster: network.clone(),
+                events: mpsc::channel(1).0,
+            };
+            Storage::start(config).unwrap()
+        };
+        network.nodes.get_or_init(|| NAMES.map(start).into());
+        network
+    }
+
+    pub fn nodes(&self) -> &[Arc<Storage>] {
+        self.nodes.wait()
+    }
+
+    pub fn set_has_leader(&self, has_leader: bool) {
+        self.has_leader.store(has_leader, Ordering::Relaxed);
+    }
+
+    pub fn put(&self, resource: &'static str, namespace: &str, name: &str, value: Value) {
+        let key = Key::new(Resource::fixed(resource), namespace, name);
+        let write = Write::Put { key, value, expect: Expect::Any, intent: None };
+        self.view.write(|store| store.apply(&write.into())).unwrap();
+    }
+}
+
+#[async_trait::async_trait]
+impl Cluster for Network {
+    fn peers(&self) -> Vec<Peer> {
+        let peer = |name: &str| Peer {
+            id: NodeId::of(name),
+            name: name.into(),
+            away: None,
+            takes_copies: NAMES.contains(&name),
+            on_battery: false,
+        };
+        NAMES.into_iter().chain(["stalled"]).map(peer).collect()
+    }
+
+    fn leader(&self) -> Option<NodeId> {
+        self.has_leader.load(Ordering::Relaxed).then(|| NodeId::of(self.leader))
+    }
+
+    /// Keeps the nodes' own garbage collection out of the tests.
+    fn is_merging(&self) -> bool {
+        true
+    }
+
+    async fn connect(&self, id: NodeId) -> io::Result<Box<dyn Connection>> {
+        let Some(node) = self.nodes().iter().find(|node| node.config.id == id).cloned() else {
+            return std::future::pending().await;
+        };
+        let (near, far) = tokio::io::duplex(1 << 16);
+        tokio::spawn(async move { node.serve(Box::new(far)).await });
+        Ok(Box::new(near))
+    }
+}
+
+#[async_trait::async_trait]
+impl Propose for Network {
+    async fn propose(&self, txn: Txn) -> Result<Result<state::Applied, Refused>, Unavailable> {
+        Ok(self.view.write(|store| store.apply(&txn)))
+    }
+}
