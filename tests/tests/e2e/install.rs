@@ -77,9 +77,14 @@ fn full_the_deb_and_the_tarball_install_and_run_the_skim() -> Result<()> {
 #[test]
 fn full_cargo_install_from_git_runs_the_skim() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let install = r#"cargo install --quiet --locked --debug --git "file://$1" --rev "$(git -C "$1" rev-parse HEAD)" gaggle \
-        --root . --target-dir "${CARGO_TARGET_DIR:-$1/target}/install" && ls bin"#;
-    let installed = shell(dir.path(), install, dir.path())?;
+    // Cargo does not look for changes in its own Git checkouts, and would reuse the build of an earlier commit.
+    let install = r#"target=${CARGO_TARGET_DIR:-$1/target}/install
+        cargo clean --quiet --locked --workspace --manifest-path "$1/Cargo.toml" --target-dir "$target"
+        cargo install --color never --locked --debug --git "file://$1" --rev "$(git -C "$1" rev-parse HEAD)" gaggle \
+            --root . --target-dir "$target" 2>&1"#;
+    let log = shell(dir.path(), install, dir.path())?;
+    ensure!(log.contains("Compiling gaggle v"), "cargo reused an earlier build: {log}");
+    let installed = shell(dir.path(), "ls bin", dir.path())?;
     ensure!(installed.trim() == "gaggle", "{installed}");
     skim_with(dir.path().join("bin/gaggle"));
     Ok(())
