@@ -1,5 +1,8 @@
 //! The way to the local daemon's API: finds it through the data directory, sends, and explains failures.
 
+mod contexts;
+mod proxy;
+
 use super::Place;
 use super::failure::Usage;
 use anyhow::Context;
@@ -96,40 +99,43 @@ pub struct Connection {
     transport: Transport,
     address: String,
     namespace: String,
+    /// Advice to start a daemon would be wrong.
+    is_foreign: bool,
 }
 
 impl Connection {
     /// Reads the kubeconfig that the daemon left; nothing is sent yet.
     pub async fn open(place: &Place) -> anyhow::Result<Self> {
         let file = kubeconfig_file(place)?;
-        let text = read_kubeconfig(place, &file)?;
-        let unusable = || format!("the kubeconfig {} cannot be used", file.display());
-        let kubeconfig = Kubeconfig::from_yaml(&text).with_context(unusable)?;
-        let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
-            .await
-            .with_context(unusable)?;
-        config.connect_timeout = Some(CONNECT_TIMEOUT);
-        // The daemon is on this desktop: a proxy of the environment has nothing to do here.
-        config.proxy_url = None;
-        Self::with_config(&config).with_context(unusable)
+        let opened = Self::with_kubeconfig(contexts::read(place, &file)?).await;
+        opened.with_context(|| format!("the kubeconfig {} cannot be used", file.display()))
     }
 
-    fn with_config(config: &kube::Config) -> Result<Self, kube::Error> {
-        let mut connector = legacy::connect::HttpConnector::new();
-        connector.enforce_http(false);
-        connector.set_connect_timeout(config.connect_timeout);
-        connector.set_nodelay(true);
+    /// The same for a context, which is looked for where kubectl would.
+    pub(crate) async fn open_context(place: &Place, context: &str) -> anyhow::Result<Self> {
+        let opened = Self::with_kubeconfig(contexts::select(place, context)?).await;
+        opened.with_context(|| format!("the context {context} cannot be used"))
+    }
+
+    async fn with_kubeconfig(kubeconfig: Kubeconfig) -> anyhow::Result<Self> {
+        let proxy_url = contexts::proxy_url(&kubeconfig);
+        let mut config =
+            kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+        config.connect_timeout = Some(CONNECT_TIMEOUT);
+        let connector = proxy::connector(&config, proxy::choose(&config, proxy_url)?)?;
         let connector = config.rustls_https_connector_with_connector(connector)?;
         let client: legacy::Client<_, Body> = legacy::Client::builder(TokioExecutor::new()).build(connector);
         let transport = ServiceBuilder::new()
             .layer(config.base_uri_layer())
             .option_layer(config.auth_layer()?)
+            .layer(config.extra_headers_layer()?)
             .map_err(BoxError::from)
             .service(client);
         Ok(Self {
             transport: BoxCloneSyncService::new(transport),
             address: config.cluster_url.to_string().trim_end_matches('/').to_owned(),
             namespace: config.default_namespace.clone(),
+            is_foreign: proxy::is_foreign(&config),
         })
     }
 
@@ -250,7 +256,7 @@ impl Connection {
     fn transport_error(&self, source: BoxError) -> RequestError {
         let address = self.address.clone();
         match source.downcast_ref::<legacy::Error>() {
-            Some(error) if error.is_connect() && !mentions_tls(error) => {
+            Some(error) if error.is_connect() && !mentions_tls(error) && !self.is_foreign => {
                 RequestError::Unreachable { address, source }
             }
             _ => RequestError::Broken { address, source },
