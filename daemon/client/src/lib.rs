@@ -116,7 +116,9 @@ pub enum Command {
 pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
     // These two act on the node that answers, which must not be someone else's by accident.
     let is_local = matches!(command, Command::Pause(_) | Command::Resume(_));
-    let place = &match place.has_no_daemon() && !is_local {
+    // A context is looked for in all files of the variable.
+    let has_context = matches!(&command, Command::Map(args) if args.context.is_some());
+    let place = &match place.has_no_daemon() && !is_local && !has_context {
         true => place.clone().with_kubeconfig_variable(),
         false => place.clone(),
     };

@@ -78,7 +78,7 @@ pub struct MapArgs {
     /// Stop the run once this many tasks have failed
     #[arg(long, value_name = "N", conflicts_with = "detach", value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) max_fails: Option<u32>,
-    /// The most containers at a time [default: as many as fit]
+    /// The most containers at a time [default: as many as fit; on Kubernetes, at most 100]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) parallel: Option<u32>,
     /// Run this many tasks one after another in each container; much faster for short tasks
@@ -96,14 +96,34 @@ pub struct MapArgs {
     /// Print the Argo Workflow for all the tasks, and change nothing
     #[arg(long, conflicts_with = "detach")]
     pub(super) dry_run: bool,
-    /// The shared volume that keeps inputs and results; created if missing
+    /// The shared volume that keeps inputs and results; created if missing. On Kubernetes, a claim
     #[arg(long, value_name = "NAME", default_value = "gaggle-map", value_parser = parse_volume)]
     pub(super) volume: String,
+    #[command(flatten)]
+    pub(super) storage: Storage,
+    /// Run on the cluster of this context, from --kubeconfig, $KUBECONFIG or ~/.kube/config
+    #[arg(long, value_name = "NAME")]
+    pub(crate) context: Option<String>,
     #[command(flatten)]
     pub(super) namespace: NamespaceArgs,
     /// The command and its arguments, after --
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(super) command: Vec<String>,
+}
+
+/// How a missing claim is created on another Kubernetes cluster.
+#[derive(clap::Args, Debug)]
+pub struct Storage {
+    /// On Kubernetes: create a missing --volume in this class
+    #[arg(long, value_name = "NAME", requires = "storage_size")]
+    pub storage_class: Option<String>,
+    /// On Kubernetes: the size of that claim, such as 100Gi
+    #[arg(long, value_name = "SIZE", requires = "storage_class", value_parser = parse_memory)]
+    pub storage_size: Option<String>,
+    /// On Kubernetes: its access mode. ReadWriteOnce keeps all tasks on one node
+    #[arg(long, value_name = "MODE", requires = "storage_class", default_value = "ReadWriteMany",
+          value_parser = ["ReadWriteMany", "ReadWriteOnce"])]
+    pub access_mode: String,
 }
 
 const EXAMPLES: &str = "\

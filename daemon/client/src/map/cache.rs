@@ -1,6 +1,6 @@
 //! The stored results that a run can rely on.
 //!
-//! A marker in the volume is not enough: a pod fails after its command has succeeded if its files could not be stored.
+//! A marker in a shared volume is not enough: a pod fails after its command has succeeded if its files could not be stored.
 
 use super::batch::journal::{End, Failure};
 use super::batch::store::{Batches, Found};
@@ -152,7 +152,7 @@ impl<'a> Cache<'a> {
     }
 
     async fn admit(&self, found: Vec<Stored>) -> Result<()> {
-        let can_write = has_quorum(self.client).await?;
+        let can_write = !self.store.is_shared() || has_quorum(self.client).await?;
         let mut workflows = HashMap::new();
         let mut accepted = Vec::new();
         for stored in found {
@@ -166,7 +166,10 @@ impl<'a> Cache<'a> {
                 }
                 continue;
             }
-            if stored.seal() == Seal::Missing && !workflows.contains_key(&stored.workflow) {
+            if self.store.is_shared()
+                && stored.seal() == Seal::Missing
+                && !workflows.contains_key(&stored.workflow)
+            {
                 workflows.insert(stored.workflow.clone(), self.states(&stored.workflow).await?);
             }
             let state = workflows.get(&stored.workflow).and_then(|states| states.get(&stored.key));

@@ -1,20 +1,18 @@
-//! Following one workflow until it ends.
+//! Following one Workflow or Job until it ends.
 
 use super::MapArgs;
 use super::plan::Plan;
-use super::preflight::has_quorum;
 use super::progress::Display;
+use super::runner::{Lifecycle, Runner, Submission};
 use super::tracker::{Stage, Tracker};
 use super::waiting::Waiting;
 use crate::connection::{JSON, RequestError};
 use crate::follow::{self, Seen};
 use crate::target::Query;
-use crate::workflow::client::{Client, WORKFLOWS};
-use crate::workflow::watch::{POLL, is_finished};
-use crate::workflow::{items, text};
+use crate::workflow::client::Client;
+use crate::workflow::items;
+use crate::workflow::watch::POLL;
 use anyhow::{Context, Result};
-use gaggle_workflow::names::WORKFLOW;
-use gaggle_workflow::submit::Change;
 use indicatif::ProgressBar;
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize;
@@ -33,6 +31,7 @@ pub struct Follower<'a> {
     pub client: &'a Client,
     pub args: &'a MapArgs,
     pub plan: &'a Plan,
+    pub runner: &'a dyn Runner,
     pub tracker: &'a RefCell<Tracker>,
     /// Counts the bytes of the inputs that this command uploads meanwhile.
     pub upload: Option<&'a ProgressBar>,
@@ -40,21 +39,14 @@ pub struct Follower<'a> {
     pub max_fails: Option<usize>,
 }
 
-pub async fn terminate(client: &Client, name: &str) -> Result<()> {
-    client
-        .patch(WORKFLOWS, name, &Change::default().patch("terminate").map_err(anyhow::Error::msg)?)
-        .await
-        .map(drop)
-}
-
 impl Follower<'_> {
-    /// Returns the finished workflow with its nodes.
-    pub async fn run(&self, workflow: &Value) -> Result<Value> {
-        let name = text(&workflow["metadata"]["name"]);
+    /// Returns the finished object.
+    pub async fn run(&self, submission: &Submission) -> Result<Value> {
+        let name = &submission.name;
         let ended = tokio::select! {
             biased;
             never = self.watch_pods(name) => match never {},
-            ended = self.poll(name, Display::new(self.plan, workflow, self.upload)?) => ended,
+            ended = self.poll(submission, Display::new(self.plan, submission, self.upload)?) => ended,
         };
         ended.with_context(|| format!("lost track of {name}; repeat the command to continue"))
     }
@@ -62,7 +54,7 @@ impl Follower<'_> {
     /// A daemon that stays away ends [`Self::poll`].
     async fn watch_pods(&self, name: &str) -> Infallible {
         let path = format!("/api/v1/namespaces/{}/pods", self.client.namespace);
-        let query = Query::default().with("labelSelector", format!("{WORKFLOW}={name}"));
+        let query = Query::default().with("labelSelector", format!("{}={name}", self.runner.pod_label()));
         loop {
             let watched = follow::follow(&self.client.connection, &path, &query, JSON, |seen| {
                 let mut tracker = self.tracker.borrow_mut();
@@ -83,13 +75,15 @@ impl Follower<'_> {
         }
     }
 
-    async fn poll(&self, name: &str, mut display: Display<'_>) -> Result<Value> {
-        let mut waiting = Waiting::new(self.client, self.args, name);
+    async fn poll(&self, submission: &Submission, mut display: Display<'_>) -> Result<Value> {
+        let name = &submission.name;
+        let mut max_fails = self.max_fails.filter(|_| submission.stage == Lifecycle::Running);
+        let mut waiting = Waiting::new(self.client, self.args, self.runner, name);
         let mut answered = Instant::now();
         let mut explained = Instant::now();
         loop {
             sleep(POLL).await;
-            match self.look(name, &display).await {
+            match self.look(name, &mut max_fails, &display).await {
                 Ok(Some(workflow)) => {
                     display.show(&self.tracker.borrow());
                     return Ok(workflow);
@@ -97,7 +91,7 @@ impl Follower<'_> {
                 Ok(None) => answered = Instant::now(),
                 Err(error) if is_transient(&error) && answered.elapsed() < PATIENCE => continue,
                 // A workflow that was submitted just as quorum was lost appears when that returns.
-                Err(_) if !has_quorum(self.client).await? => {}
+                Err(_) if !self.runner.has_quorum().await? => {}
                 Err(error) => return Err(error),
             }
             display.show(&self.tracker.borrow());
@@ -111,15 +105,20 @@ impl Follower<'_> {
         }
     }
 
-    /// The workflow, if it has ended.
-    async fn look(&self, name: &str, display: &Display<'_>) -> Result<Option<Value>> {
-        let summary = self.client.summary(name).await?;
-        if is_finished(&summary) {
-            return self.client.get(WORKFLOWS, name).await.map(Some);
+    /// The object, if it has ended. Clears `max_fails` once it has acted on it.
+    async fn look(
+        &self,
+        name: &str,
+        max_fails: &mut Option<usize>,
+        display: &Display<'_>,
+    ) -> Result<Option<Value>> {
+        if let Some(ended) = self.runner.ended(name).await? {
+            return Ok(Some(ended));
         }
         let failed = self.tracker.borrow().failed();
-        if self.max_fails.is_some_and(|limit| failed >= limit) && summary["spec"]["shutdown"].is_null() {
-            terminate(self.client, name).await?;
+        if max_fails.is_some_and(|limit| failed >= limit) {
+            self.runner.terminate(name).await?;
+            *max_fails = None;
             display.say(&format!("stopping {name}: --max-fails is reached"));
         }
         Ok(None)
@@ -127,5 +126,5 @@ impl Follower<'_> {
 }
 
 fn is_transient(error: &anyhow::Error) -> bool {
-    !matches!(error.downcast_ref(), Some(RequestError::Refused(status)) if status.code < 500)
+    !matches!(error.downcast_ref(), Some(RequestError::Refused(status)) if status.code < 500 && status.code != 429)
 }

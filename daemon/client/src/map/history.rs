@@ -4,12 +4,8 @@ use super::batch::{self, store::Members};
 use super::cache::Outcome;
 use super::plan::Plan;
 use super::tracker::{Stage, Tracker};
-use super::workflow::{self, State};
-use crate::usage;
-use crate::workflow::client::Client;
-use crate::workflow::text;
+use super::workflow::State;
 use gaggle_workflow::record::Phase;
-use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 
 /// Up to this run time, a container's start and end take a good part of a task's place.
@@ -27,28 +23,16 @@ pub struct History {
     pub restarts: BTreeMap<String, Vec<String>>,
     /// Seconds, and the task.
     pub longest: Option<(i64, String)>,
-    pub peak_bytes: u64,
+    /// `None` if the cluster does not measure it.
+    pub peak_bytes: Option<u64>,
     /// The run time of each task that succeeded in a container of its own.
     seconds: Vec<i64>,
 }
 
 impl History {
-    pub async fn of(client: &Client, plan: &Plan, workflow: &Value, tracker: Tracker) -> Self {
+    /// Without states.
+    pub fn of(plan: &Plan, tracker: Tracker) -> Self {
         let mut history = Self::default();
-        let mut states = workflow::states(workflow);
-        history
-            .states
-            .extend(workflow::keys(workflow).map(|key| (key.into(), states.remove(key).unwrap_or_default())));
-        let status = &workflow["status"];
-        if workflow["spec"]["shutdown"].is_string()
-            || status["phase"] == "Error" && history.states.values().any(State::was_stopped)
-        {
-            history.stop = Some(format!(
-                "{} ended first ({})",
-                text(&workflow["metadata"]["name"]),
-                text(&status["message"])
-            ));
-        }
         for (key, why) in tracker.lost.into_values() {
             let name = match plan.task(&key) {
                 Some(task) => task.item.to_string(),
@@ -63,25 +47,26 @@ impl History {
         });
         history.seconds = times.clone().map(|(seconds, _)| seconds).collect();
         history.longest = times.max();
-        let totals = usage::of_owner(&client.connection, workflow).await.items;
-        history.peak_bytes = totals.iter().map(|item| item.total.peak_bytes).max().unwrap_or_default();
         history
     }
 
     /// Replaces the state of each batch by those of its tasks.
     pub fn open_batches(&mut self, plan: &Plan, members: Members, outcomes: &HashMap<String, Outcome>) {
         for (index, keys) in members.into_iter().enumerate() {
-            let batch = self.states.remove(&batch::key(index)).unwrap_or_default();
+            let batch = self.states.remove(&batch::key(index));
             for key in keys {
                 let state = match outcomes.get(&key) {
                     Some(Ok(_)) => State { phase: Phase::Succeeded, ..State::default() },
                     Some(Err(failure)) => State {
                         phase: Phase::Failed,
-                        pod: batch.pod.clone(),
+                        pod: batch.as_ref().and_then(|batch| batch.pod.clone()),
                         message: failure.cause.message(),
                         log: Some(failure.log.clone()),
                     },
-                    None => batch.clone(),
+                    None => match &batch {
+                        Some(batch) => batch.clone(),
+                        None => continue,
+                    },
                 };
                 self.states.insert(key, state);
             }

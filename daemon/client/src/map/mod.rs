@@ -1,15 +1,15 @@
-//! `gaggle map`: one container per file or parameter value. The client uploads, submits a Workflow and downloads. All state
-//! is in a shared volume, under hashes of what each result depends on.
+//! `gaggle map`: one container per file or parameter value. The client uploads, submits a Workflow (on Kubernetes, a Job) and
+//! downloads. All state is in a volume, under hashes of what each result depends on.
 //!
 //! | Stage | Modules |
 //! |---|---|
 //! | The command line, lists and tables | `args`, `command`, `inputs`, `params`, `table`, `grid`, `includes` |
 //! | Tasks and their keys | `image`, `digest`, `plan` |
-//! | Stored and local results | `store`, `cache`, `results`, `origins` |
-//! | Submitting | `preflight`, `related`, `stopping`, `lock`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
+//! | Stored and local results | `location`, `store`, `cache`, `results`, `origins` |
+//! | Submitting | `runner`, `workflows`, `preflight`, `stopping`, `lock`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
 //! | Following | `follow`, `tracker`, `progress`, `waiting`, `history`, `report` |
 //!
-//! `session` puts them in order.
+//! `session` puts them in order. `kubernetes` is the store and the runner for other clusters.
 
 mod args;
 mod batch;
@@ -22,6 +22,8 @@ mod history;
 mod image;
 mod includes;
 mod inputs;
+mod kubernetes;
+mod location;
 mod lock;
 mod origins;
 mod params;
@@ -30,9 +32,9 @@ mod pod;
 mod preflight;
 mod prepare;
 mod progress;
-mod related;
 mod report;
 mod results;
+mod runner;
 mod secrets;
 mod session;
 mod stopping;
@@ -43,35 +45,50 @@ mod tests;
 mod tracker;
 mod waiting;
 mod workflow;
+mod workflows;
 
 pub use args::MapArgs;
 pub(crate) use args::{parse_cpu, parse_memory};
 
 use super::Place;
+use super::connection::Connection;
 use super::failure::{Killed, Signal, Usage};
 use super::platform::{self, CtrlC};
 use super::target::check_name;
 use super::workflow::client::Client;
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use cache::Cache;
 use command::Command;
 use gaggle_model::format::yaml;
 use grid::Item;
 use image::Image;
+use kubernetes::{Cluster, Helper, Jobs};
 use lock::Lock;
 use plan::{Environment, Plan};
 use preflight::Preflight;
 use results::Target;
+use runner::Runner;
 use secrets::Secrets;
 use session::{Session, SessionState};
 use std::io::Write;
 use store::Store;
+use workflows::Workflows;
 
 pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
     check_name(&args.volume)?;
     args.check().map_err(Usage)?;
-    let client = Client::open(place, args.namespace.namespace.clone()).await;
-    let (command, items) = grid::gather(&args, &client).await?;
+    let (client, cluster) = match connect(place, &args).await {
+        Ok((client, cluster)) => (Ok(client), cluster),
+        // A context that does not exist, or an option that the named cluster cannot serve.
+        Err(error) if error.is::<Usage>() && (args.context.is_some() || place.kubeconfig.is_some()) => {
+            return Err(error);
+        }
+        // Mistakes in the command line are reported first, and a dry run needs no cluster.
+        Err(error) => (Err(error), Cluster::Gaggle),
+    };
+    let no_volumes = Err(anyhow!("only a gaggle cluster has shared volumes; name local files or addresses"));
+    let (command, items) =
+        grid::gather(&args, if cluster == Cluster::Gaggle { &client } else { &no_volumes }).await?;
     let target = Target::new(&args.output, &items)?;
     let secrets = Secrets::read(&args, &target)?;
     if args.dry_run {
@@ -82,32 +99,66 @@ pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
     target.create()?;
     let included = includes::list(args)?;
     let preflight = &Preflight::new(client, args);
+    let helper = (cluster == Cluster::Kubernetes).then(|| Helper::new(client, args));
     let mut interrupts = Interrupts { signal: platform::ctrl_c()?, preflight };
-    let prepared = interrupts.allow(async {
-        let environment = Environment::new(args, image::resolve(client, args, preflight).await?);
-        // A thread of its own, which the process does not wait for after Ctrl-C.
-        let (sender, plan) = tokio::sync::oneshot::channel();
-        std::thread::spawn(move || drop(sender.send(Plan::new(command, environment, items, included))));
-        Ok((plan.await??, Store::open(client, &args.volume).await?))
-    });
-    let (plan, store) = prepared.await?;
-    let cache = Cache::new(client, &plan, store);
-    let session = Session {
-        client,
-        args,
-        plan: &plan,
-        preflight,
-        target: &target,
-        secrets: &secrets,
-        cache,
-        lock: Lock::new(client),
-        state: SessionState::default(),
+    let work = async {
+        let prepared = interrupts.allow(async {
+            let image = match &helper {
+                Some(helper) => helper.start().await?,
+                None => image::resolve(client, args, preflight).await?,
+            };
+            let environment = Environment::new(args, image);
+            // A thread of its own, which the process does not wait for after Ctrl-C.
+            let (sender, plan) = tokio::sync::oneshot::channel();
+            std::thread::spawn(move || drop(sender.send(Plan::new(command, environment, items, included))));
+            let plan = plan.await??;
+            let store = match &helper {
+                Some(helper) => Store::in_claim(helper),
+                None => Store::open(client, &args.volume).await?,
+            };
+            Ok((plan, store))
+        });
+        let (plan, store) = prepared.await?;
+        let plan = &plan;
+        let runner: &dyn Runner = match &helper {
+            Some(helper) => &Jobs::new(client, args, plan, helper),
+            None => &Workflows { client, args, plan, preflight },
+        };
+        let session = Session {
+            client,
+            args,
+            plan,
+            runner,
+            target: &target,
+            secrets: &secrets,
+            cache: Cache::new(client, plan, store),
+            lock: Lock::new(client),
+            state: SessionState::default(),
+        };
+        run_session(&session, &mut interrupts).await
     };
+    match &helper {
+        Some(helper) => helper.attend(Box::pin(work)).await,
+        None => Box::pin(work).await,
+    }
+}
+
+async fn connect(place: &Place, args: &MapArgs) -> Result<(Client, Cluster)> {
+    let connection = match &args.context {
+        Some(context) => Connection::open_context(place, context).await?,
+        None => Connection::open(place).await?,
+    };
+    let client = Client::on(connection, args.namespace.namespace.clone())?;
+    let cluster = kubernetes::identify(&client, args).await?;
+    Ok((client, cluster))
+}
+
+async fn run_session(session: &Session<'_>, interrupts: &mut Interrupts<'_>) -> Result<()> {
     let ended = interrupts.allow(session.run()).await;
     if ended.as_ref().is_err_and(anyhow::Error::is::<Killed>) {
         interrupts.allow(session.stop()).await?;
         eprintln!("interrupted; finished tasks are kept, so repeat the command to continue");
-        if !args.detach {
+        if !session.args.detach {
             eprintln!("downloading the finished results; Ctrl-C again skips that");
             interrupts.allow(session.download_rest()).await?;
         }

@@ -4,9 +4,11 @@
 
 use super::cache::Cache;
 use super::digest::digest;
+use super::location::Location;
 use super::plan::{Plan, Task};
 use super::results::{Target, files};
-use crate::volume::{Remote, printable};
+use crate::volume::content::has_content;
+use crate::volume::printable;
 use anyhow::Result;
 use gaggle_base::listing::{Kind, escape};
 use gaggle_base::platform::to_bytes;
@@ -65,7 +67,7 @@ pub async fn check(plan: &Plan, cache: &Cache<'_>, target: &Target, can_write: b
     Ok(())
 }
 
-async fn read(file: &Remote<'_>) -> Result<Record> {
+async fn read(file: &Location<'_>) -> Result<Record> {
     Ok(serde_json::from_slice(&file.read().await?)?)
 }
 
@@ -73,7 +75,9 @@ async fn read(file: &Remote<'_>) -> Result<Record> {
 fn is_in_place(task: &Task, cache: &Cache<'_>, target: &Target) -> bool {
     cache.result_of(task).is_some_and(|stored| {
         files(Some(task), &stored).filter(|(entry, _)| entry.kind == Kind::File).all(|(entry, path)| {
-            File::open(target.root.join(path)).ok().is_none_or(|file| entry.matches(file).unwrap_or(false))
+            File::open(target.root.join(path))
+                .ok()
+                .is_none_or(|file| has_content(entry, file).unwrap_or(false))
         })
     })
 }

@@ -29,6 +29,7 @@ pub const PACKED_DIRECTORY: &str = "/gaggle/packed";
 pub const BATCH: &str = "gaggle.dev/map-batch";
 /// The pod's volume of the Secret.
 pub const SECRETS: &str = "secrets";
+const WORKFLOW_NAME: &str = "{{workflow.name}}";
 
 /// As process 1 the script ends the container on SIGTERM, so that a program that is told to stop cannot pass for finished.
 /// Its arguments are [`escape`]d: the file for standard output or `-`, `{output}`, variables, `--`, and the command.
@@ -73,8 +74,8 @@ impl Step {
     }
 }
 
-/// Runs the command in a clean task directory, and marks that done if it succeeds.
-fn script(args: &MapArgs, plan: &Plan, step: Step) -> String {
+/// Runs the command in a clean task directory, and marks that done if it succeeds. `owner` names the Workflow or Job.
+pub fn script(args: &MapArgs, plan: &Plan, step: Step, owner: &str) -> String {
     let mut script = format!(
         "{BEGIN}rm -rf {TASK_DIRECTORY}/{DONE}* {TASK_DIRECTORY}/{OUTPUT} && mkdir -p \"$gaggle_dir\" || exit\n"
     );
@@ -87,20 +88,20 @@ fn script(args: &MapArgs, plan: &Plan, step: Step) -> String {
              (sleep {seconds} && kill -USR1 $$) &\n"
         );
     }
-    format!("{script}{RUN}: > {TASK_DIRECTORY}/{DONE}{{{{workflow.name}}}}\n").replace('$', "$$")
+    format!("{script}{RUN}: > {TASK_DIRECTORY}/{DONE}{owner}\n")
 }
 
 /// The parts of a pod that decide where it runs.
-struct Placement {
+pub struct Placement {
     container: Value,
-    mounts: Vec<Value>,
+    pub mounts: Vec<Value>,
     volumes: Vec<Value>,
     annotations: Value,
     selector: Value,
 }
 
 impl Placement {
-    fn new(args: &MapArgs) -> Self {
+    pub fn new(args: &MapArgs) -> Self {
         let mut resources = json!({"requests": {"cpu": args.cpu}});
         if let Some(memory) = &args.memory {
             resources["requests"]["memory"] = json!(memory);
@@ -124,7 +125,7 @@ impl Placement {
         placement
     }
 
-    fn add(&mut self, name: &str, mut volume: Value, mut mount: Value) {
+    pub fn add(&mut self, name: &str, mut volume: Value, mut mount: Value) {
         volume["name"] = name.into();
         mount["name"] = name.into();
         self.volumes.push(volume);
@@ -169,8 +170,19 @@ pub fn before_command(plan: &Plan) -> impl Iterator<Item = String> {
 }
 
 /// A read-only mount of a directory of the run's volume.
-fn of_run(at: &str, from: &str) -> Value {
+pub fn of_run(at: &str, from: &str) -> Value {
     json!({"name": "data", "mountPath": format!("/gaggle/{at}"), "subPath": from, "readOnly": true})
+}
+
+/// The `{output}` of a task whose result has this name.
+pub fn output(name: &str) -> String {
+    format!("{TASK_DIRECTORY}/{OUTPUT}/{name}")
+}
+
+/// The arguments of [`script`]. `output` and `words` are escaped.
+pub fn arguments(plan: &Plan, step: Step, output: &str, words: Vec<String>) -> Vec<String> {
+    let stdout = if plan.command.writes_output(step) { "-" } else { output };
+    [stdout.into(), output.into()].into_iter().chain(before_command(plan)).chain(words).collect()
 }
 
 /// The pod's part of a step's template. It has the input parameter `key`. `output` and `words` are escaped.
@@ -185,34 +197,44 @@ pub fn template(args: &MapArgs, plan: &Plan, step: Step, output: &str, words: Ve
         pod.mounts.push(of_run(TASKS, TASKS));
         pod.add("packed", json!({"emptyDir": {}}), json!({"mountPath": PACKED_DIRECTORY}));
     }
-    let stdout = if plan.command.writes_output(step) { "-" } else { output };
-    let arguments = [stdout.into(), output.into()].into_iter().chain(before_command(plan)).chain(words);
-    let command = json!(["sh", "-c", script(args, plan, step), step.name()]);
-    complete(args, plan, step, pod, command, arguments.collect())
+    let command =
+        json!(["sh", "-c", script(args, plan, step, WORKFLOW_NAME).replace('$', "$$"), step.name()]);
+    complete(args, plan, step, WORKFLOW_NAME, pod, command, arguments(plan, step, output, words).into())
 }
 
-/// The same for a batch, whose key is the parameter.
-pub fn batch_template(args: &MapArgs, plan: &Plan) -> Value {
+/// The mounts of a batch of the Workflow or Job `owner`.
+pub fn batch_placement(args: &MapArgs, plan: &Plan, owner: &str) -> Placement {
     let mut pod = Placement::new(args);
     pod.add("task", json!({"emptyDir": {}}), json!({"mountPath": TASK_DIRECTORY}));
     pod.add(INPUTS, json!({"emptyDir": {}}), json!({"mountPath": format!("/gaggle/{INPUTS}")}));
-    let own = format!("{BATCHES}/{}/{{{{workflow.name}}}}", plan.recipe);
+    let own = format!("{BATCHES}/{}/{owner}", plan.recipe);
     pod.mounts.extend([
         json!({"name": "data", "mountPath": BATCH_DIRECTORY, "subPath": own}),
         json!({"name": "data", "mountPath": STORED_DIRECTORY, "subPath": INPUTS, "readOnly": true}),
         json!({"name": "data", "mountPath": format!("/gaggle/{TASKS}"), "subPath": TASKS}),
     ]);
+    pod
+}
+
+/// Runs a batch's script. Its arguments are that script's path without the suffix, the owner's name, and the attempt.
+pub fn batch_script() -> String {
+    // Every process would inherit a script that is open in the volume, and ask the mount to flush it.
+    format!(
+        "trap 'exit 143' TERM INT; gaggle_journal=$1{JOURNAL} gaggle_workflow=$2 gaggle_attempt=$3\n\
+         command -v cp > /dev/null || ! echo '--batch needs cp in the image' > /dev/termination-log || exit\n\
+         cp \"$1{SCRIPT}\" {TASK_DIRECTORY}/script && . {TASK_DIRECTORY}/script"
+    )
+}
+
+/// As [`template`] for a batch, whose key is the parameter.
+pub fn batch_template(args: &MapArgs, plan: &Plan) -> Value {
+    let mut pod = batch_placement(args, plan, WORKFLOW_NAME);
     let key = "{{inputs.parameters.key}}";
     pod.annotations[BATCH] = key.into();
-    // Every process would inherit a script that is open in the volume, and ask the mount to flush it.
-    let script = format!(
-        "trap 'exit 143' TERM INT; gaggle_journal=$$1{JOURNAL} gaggle_workflow=$$2 gaggle_attempt=$$3\n\
-         command -v cp > /dev/null || ! echo '--batch needs cp in the image' > /dev/termination-log || exit\n\
-         cp \"$$1{SCRIPT}\" {TASK_DIRECTORY}/script && . {TASK_DIRECTORY}/script"
-    );
     let attempt = if args.retries > 0 { "{{retries}}" } else { "0" };
-    let arguments = json!([format!("{BATCH_DIRECTORY}/{key}"), "{{workflow.name}}", attempt]);
-    let mut template = complete(args, plan, Step::Map, pod, json!(["sh", "-c", script, "batch"]), arguments);
+    let arguments = json!([format!("{BATCH_DIRECTORY}/{key}"), WORKFLOW_NAME, attempt]);
+    let command = json!(["sh", "-c", batch_script().replace('$', "$$"), "batch"]);
+    let mut template = complete(args, plan, Step::Map, WORKFLOW_NAME, pod, command, arguments);
     // A pod waits for a silent node according to its run time, but a batch loses only its current task.
     template["tolerations"] = json!([
         {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 0},
@@ -221,10 +243,11 @@ pub fn batch_template(args: &MapArgs, plan: &Plan) -> Value {
 }
 
 /// Adds the environment that all pods of a run share.
-fn complete(
+pub fn complete(
     args: &MapArgs,
     plan: &Plan,
     step: Step,
+    owner: &str,
     mut pod: Placement,
     command: Value,
     arguments: Value,
@@ -249,7 +272,7 @@ fn complete(
         copier["command"] = json!(["sh", "-c", COPY_SECRETS]);
         copier["volumeMounts"] = json!([{"name": SECRETS, "mountPath": "/gaggle/secrets"}, {"name": "private", "mountPath": "/gaggle/private"}]);
         template["initContainers"] = json!([copier]);
-        pod.volumes.push(json!({"name": SECRETS, "secret": {"secretName": "{{workflow.name}}"}}));
+        pod.volumes.push(json!({"name": SECRETS, "secret": {"secretName": owner}}));
         pod.volumes.push(json!({"name": "private", "emptyDir": {}}));
         let copies = args.secret.iter().enumerate();
         pod.mounts.extend(copies.map(|(index, secret)| json!({"name": "private", "mountPath": secret.path, "subPath": index.to_string()})));

@@ -4,7 +4,8 @@ use super::batch::store::Members;
 use super::cache::Cache;
 use super::inputs::Source;
 use super::plan::{Plan, Reduce, Task};
-use super::store::NewInputs;
+use super::runner::Prepared;
+use super::store::{NewInputs, input_path};
 use super::{MapArgs, batch, preflight, workflow};
 use crate::volume::Remote;
 use crate::workflow::client::Client;
@@ -18,14 +19,6 @@ use std::collections::BTreeSet;
 const PARALLEL: usize = 8;
 /// A smaller input is fetched about as fast as its holders are looked up.
 const MIN_LOCATED_BYTES: u64 = 256 << 10;
-
-/// A workflow whose inputs are being uploaded.
-pub struct Prepared<'a> {
-    pub workflow: Value,
-    pub tasks: Vec<&'a Task>,
-    pub members: Option<Members>,
-    pub rest: NewInputs<'a>,
-}
 
 #[derive(Clone, Copy)]
 pub struct Preparer<'a> {
@@ -42,8 +35,8 @@ impl<'a> Preparer<'a> {
         let tasks = open[..list.len()].to_vec();
         reduce.take_if(|_| tasks.len() < open.len());
         Ok(Prepared {
-            rest: self.cache.store.begin_upload(self.plan, &tasks, reduce.as_ref()).await?,
-            workflow: workflow::build(self.args, self.plan, list, reduce.as_ref()),
+            rest: Some(self.cache.store.begin_upload(self.plan, &tasks, reduce.as_ref()).await?),
+            object: workflow::build(self.args, self.plan, list, reduce.as_ref()),
             tasks,
             members: None,
         })
@@ -65,8 +58,8 @@ impl<'a> Preparer<'a> {
         let members: Members = batches.iter().map(keys).collect();
         self.cache.batches.write_members(name, &members).await?;
         Ok(Prepared {
-            rest: self.upload_batches(name, &members).await?,
-            workflow: workflow::build(self.args, self.plan, list, None),
+            rest: Some(self.upload_batches(name, &members).await?),
+            object: workflow::build(self.args, self.plan, list, None),
             tasks: batches.concat(),
             members: Some(members),
         })
@@ -100,16 +93,16 @@ impl<'a> Preparer<'a> {
     /// The nodes that store a task's input already.
     async fn holders(self, task: &Task) -> Result<BTreeSet<String>> {
         let Some(input) = &task.item.input else { return Ok(BTreeSet::new()) };
-        let stored = match &input.source {
+        let (volume, path) = match &input.source {
             Source::File(path) if self.plan.hashed.size(path) >= Some(MIN_LOCATED_BYTES) => {
-                self.cache.store.input(self.plan, task, input)
+                (&self.args.volume, input_path(self.plan, task, input))
             }
-            Source::Volume(file) => {
-                Remote::parse(&self.client.connection, &self.client.namespace, file.volume.as_ref())?
-                    .join(&file.path)
-            }
+            Source::Volume(file) => (&file.volume, file.path.clone()),
             Source::File(_) | Source::Address(_) => return Ok(BTreeSet::new()),
         };
-        stored.holders().await
+        Remote::parse(&self.client.connection, &self.client.namespace, volume.as_ref())?
+            .join(path)
+            .holders()
+            .await
     }
 }

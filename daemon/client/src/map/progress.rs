@@ -2,13 +2,13 @@
 
 use super::batch;
 use super::plan::Plan;
+use super::runner::Submission;
 use super::tracker::{Counts, Stage, Tracker};
 use crate::describe::age::span;
 use crate::workflow::watch::printable;
 use anyhow::Result;
 use indicatif::{HumanBytes, HumanDuration, ProgressBar, ProgressFinish, ProgressStyle};
 use k8s_openapi::jiff::Timestamp;
-use serde_json::Value;
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
@@ -34,11 +34,12 @@ pub struct Display<'a> {
 }
 
 impl<'a> Display<'a> {
-    pub fn new(plan: &'a Plan, workflow: &Value, upload: Option<&'a ProgressBar>) -> Result<Self> {
-        let keys: HashSet<_> = super::workflow::task_keys(workflow).map(str::to_owned).collect();
+    pub fn new(plan: &'a Plan, submission: &Submission, upload: Option<&'a ProgressBar>) -> Result<Self> {
+        let keys: HashSet<_> = submission.keys.iter().cloned().collect();
         let bar = ProgressBar::new(keys.len() as u64).with_finish(ProgressFinish::AndClear);
         bar.set_style(ProgressStyle::with_template("{bar:20} {elapsed_precise} {wide_msg}")?);
-        let created = workflow["metadata"]["creationTimestamp"].as_str().and_then(|at| at.parse().ok());
+        let created =
+            submission.object["metadata"]["creationTimestamp"].as_str().and_then(|at| at.parse().ok());
         let age = created.and_then(|created| Timestamp::now().duration_since(created).try_into().ok());
         let head_start = age.unwrap_or_default();
         Ok(Self {

@@ -103,17 +103,17 @@ impl Report<'_> {
         let is_killed = self.history.states.values().any(|state| state.message.contains("OOMKilled"));
         let memory = match peak_bytes {
             _ if is_killed => {
-                format!("more than {}", self.args.memory.as_deref().unwrap_or("a node had free"))
+                Some(format!("more than {}", self.args.memory.as_deref().unwrap_or("a node had free")))
             }
-            0 => "too short to measure".into(),
-            bytes => format!("{} MiB", bytes.div_ceil(1 << 20)),
+            Some(0) => longest.as_ref().map(|_| "too short to measure".into()),
+            bytes => bytes.map(|bytes| format!("{} MiB", bytes.div_ceil(1 << 20))),
         };
-        match longest {
-            Some((seconds, name)) => {
-                eprintln!("peak memory: {memory}; longest time: {} ({name})", span(*seconds))
-            }
-            None if *peak_bytes > 0 || is_killed => eprintln!("peak memory: {memory}"),
-            None => {}
+        let memory = memory.map(|memory| format!("peak memory: {memory}"));
+        let time =
+            longest.as_ref().map(|(seconds, name)| format!("longest time: {} ({name})", span(*seconds)));
+        let figures: Vec<_> = memory.into_iter().chain(time).collect();
+        if !figures.is_empty() {
+            eprintln!("{}", figures.join("; "));
         }
         for (why, names) in restarts {
             let what = match names.iter().all(|name| batch::is_key(name)) {
@@ -169,7 +169,7 @@ impl Report<'_> {
     async fn warn_of_image(&self) {
         let name = &self.args.image;
         let before = &self.plan.environment.image;
-        if self.history.states.is_empty() {
+        if self.history.states.is_empty() || !self.cache.store.is_shared() {
             return;
         }
         let Ok(now) = image::look_up(self.client, name).await else { return };

@@ -2,12 +2,13 @@
 
 use super::grid::Item;
 use super::inputs::{Source, file_id};
+use super::location::Location;
 use super::plan::Task;
 use super::store::{Store, Stored};
 use super::workflow::REDUCED;
 use crate::failure::Usage;
 use crate::platform::{self, FileId};
-use crate::volume::{self, Progress, Remote, below, download_into, path_of, printable, walk};
+use crate::volume::{self, Progress, below, download_into, path_of, printable, walk};
 use anyhow::{Context, Result, bail};
 use gaggle_base::listing::{Entry, Kind};
 use gaggle_base::platform::{DistinctNames, to_bytes, to_path};
@@ -33,14 +34,14 @@ pub struct Target {
 pub type Delivery<'a> = (Option<&'a Task>, Rc<Stored>);
 
 enum Content<'a> {
-    File(Remote<'a>),
+    File(Location<'a>, &'a Entry),
     Packed(&'a [u8]),
 }
 
 impl fmt::Display for Content<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File(file) => file.fmt(f),
+            Self::File(file, _) => file.fmt(f),
             Self::Packed(_) => f.write_str("a result"),
         }
     }
@@ -49,7 +50,7 @@ impl fmt::Display for Content<'_> {
 impl volume::Source for Content<'_> {
     async fn copy_to(&self, to: &mut impl Write) -> Result<()> {
         match self {
-            Self::File(file) => file.copy_to(to).await,
+            Self::File(file, entry) => file.download(entry, to).await,
             Self::Packed(bytes) => Ok(to.write_all(bytes)?),
         }
     }
@@ -125,7 +126,7 @@ impl Target {
                 );
                 let content = match &stored.packed {
                     Some(bytes) => Content::Packed(bytes),
-                    None => Content::File(store.output(&stored.key).join(path_of(&entry.path))),
+                    None => Content::File(store.output(&stored.key).join(path_of(&entry.path)), entry),
                 };
                 copies.push((content, entry, path));
             }

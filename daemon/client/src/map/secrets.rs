@@ -1,4 +1,4 @@
-//! `--secret`: files that reach the tasks in a Secret. It has its workflow's name, and is deleted with that at the latest.
+//! `--secret`: files that reach the tasks in a Secret. It has the name of its Workflow or Job, and is deleted with that at the latest.
 
 use super::MapArgs;
 use super::results::Target;
@@ -47,7 +47,7 @@ impl Secrets {
             return Ok(());
         }
         let name = &workflow["metadata"]["name"];
-        let owner = json!({"apiVersion": workflow["apiVersion"], "kind": "Workflow", "name": name, "uid": workflow["metadata"]["uid"]});
+        let owner = json!({"apiVersion": workflow["apiVersion"], "kind": workflow["kind"], "name": name, "uid": workflow["metadata"]["uid"]});
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "ownerReferences": [owner]}, "data": self.0});
         client
             .connection

@@ -1,30 +1,25 @@
 //! One run from start to end: attach to earlier workflows, submit what is left, download and report.
 
-use super::batch::store::Members;
 use super::cache::Cache;
-use super::follow::{Follower, terminate};
+use super::follow::Follower;
 use super::history::History;
-use super::inputs::Source;
 use super::lock::Lock;
 use super::plan::{Plan, Task};
-use super::preflight::{self, Preflight, has_quorum, require_quorum};
-use super::prepare::{Prepared, Preparer};
-use super::related::{self, Related};
+use super::preflight::require_quorum;
 use super::report::Report;
 use super::results::{Delivery, Target};
+use super::runner::{Lifecycle, Prepared, Runner, Submission};
 use super::secrets::{self, Secrets};
 use super::store::NewInputs;
 use super::tracker::{Counts, Tracker};
-use super::{MapArgs, origins, stopping, workflow};
+use super::{MapArgs, origins, workflow};
 use crate::connection::RequestError;
-use crate::target::Query;
 use crate::volume::Progress;
 use crate::workflow::client::Client;
-use crate::workflow::watch::{POLL, is_finished};
-use crate::workflow::{say, text};
+use crate::workflow::say;
+use crate::workflow::watch::POLL;
 use anyhow::Result;
 use indicatif::ProgressDrawTarget;
-use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
@@ -39,7 +34,7 @@ pub struct Session<'a> {
     pub client: &'a Client,
     pub args: &'a MapArgs,
     pub plan: &'a Plan,
-    pub preflight: &'a Preflight<'a>,
+    pub runner: &'a dyn Runner,
     pub target: &'a Target,
     pub secrets: &'a Secrets,
     pub cache: Cache<'a>,
@@ -68,7 +63,7 @@ impl Default for SessionState {
 impl Session<'_> {
     pub async fn run(&self) -> Result<()> {
         self.cache.refresh().await?;
-        origins::check(self.plan, &self.cache, self.target, has_quorum(self.client).await?).await?;
+        origins::check(self.plan, &self.cache, self.target, self.runner.has_quorum().await?).await?;
         if self.attach().await?.is_break() || self.submit_missing().await?.is_break() {
             return Ok(());
         }
@@ -85,7 +80,7 @@ impl Session<'_> {
     pub async fn stop(&self) -> Result<()> {
         self.lock.release().await;
         let Some(name) = self.state.own.take() else { return Ok(()) };
-        match terminate(self.client, &name).await {
+        match self.runner.terminate(&name).await {
             Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => return Ok(()),
             stopped => stopped?,
         }
@@ -108,30 +103,23 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn preparer(&self) -> Preparer<'_> {
-        Preparer { client: self.client, args: self.args, plan: self.plan, cache: &self.cache }
-    }
-
     fn stored_results(&self) -> Vec<Delivery<'_>> {
         self.plan.tasks.iter().filter_map(|task| Some((Some(task), self.cache.result_of(task)?))).collect()
     }
 
-    async fn related(&self) -> Result<Vec<Related>> {
-        related::list(self.client, &self.args.volume, self.plan, &self.cache).await
-    }
-
     /// Follows the workflows that are at work on these tasks.
     async fn attach(&self) -> Result<ControlFlow<()>> {
-        for Related { name, workflow, members } in self.related().await? {
+        for submission in self.runner.related(&self.cache).await? {
+            let name = &submission.name;
             self.state.known.borrow_mut().insert(name.clone());
-            if is_finished(&workflow) {
+            if submission.stage == Lifecycle::Finished {
                 // One that was detached has nobody else to do this.
-                if workflow::has_secret(&workflow) && has_quorum(self.client).await? {
-                    secrets::delete(self.client, &name).await?;
+                if submission.has_secret && self.runner.has_quorum().await? {
+                    secrets::delete(self.client, name).await?;
                 }
                 continue;
             }
-            let rest = self.preparer().resume_upload(&workflow, members.as_ref()).await?;
+            let rest = self.runner.resume_upload(&self.cache, &submission).await?;
             if self.args.detach {
                 if let Some(rest) = rest {
                     rest.send().await?;
@@ -140,11 +128,12 @@ impl Session<'_> {
                 return Ok(ControlFlow::Break(()));
             }
             eprintln!(
-                "{name} is at work on these files; following it. To end it: gaggle workflow terminate {name}"
+                "{name} is at work on these files; following it. To end it: {}",
+                self.runner.stop_command(name)
             );
-            let history = self.follow(&workflow, members, rest).await?;
+            let history = self.follow(&submission, rest).await?;
             // What a workflow leaves undone that is being stopped already is for this run to do.
-            if workflow["spec"]["shutdown"].is_null() {
+            if submission.stage == Lifecycle::Running {
                 self.state.history.borrow_mut().merge(history);
             }
         }
@@ -153,30 +142,12 @@ impl Session<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Whether these tasks can be submitted before their inputs are in the volume. One whose input is in another volume
-    /// would wait in vain if that file were removed.
-    async fn can_await_inputs(&self, tasks: &[&Task]) -> Result<bool> {
-        let mut inputs = tasks.iter().filter_map(|task| task.item.input.as_deref());
-        if self.args.detach || inputs.any(|input| matches!(input.source, Source::Volume(_))) {
-            return Ok(false);
-        }
-        let nodes = preflight::nodes(self.client, self.args).await?;
-        Ok(nodes.is_some_and(|nodes| nodes.iter().all(|node| node.awaits_reads)))
-    }
-
-    /// Refuses a run that could never start, and waits until it is the only writer of its results.
-    async fn before_first_change(&self) -> Result<()> {
-        self.preflight.check().await?;
-        let reduce = self.cache.reduce("").map(|reduce| reduce.key);
-        stopping::wait(self.client, &self.args.volume, self.plan, reduce.as_deref()).await
-    }
-
     /// Runs the tasks without a result, in as many workflows as they need.
     async fn submit_missing(&self) -> Result<ControlFlow<()>> {
         let is_watched = |key: &str| self.state.history.borrow().states.contains_key(key);
         let mut is_checked = self.args.force;
         if self.args.force {
-            self.before_first_change().await?;
+            self.runner.check(&self.cache).await?;
             self.cache
                 .discard(self.plan.tasks.iter().flat_map(Task::keys).filter(|key| !is_watched(key)).collect())
                 .await?;
@@ -193,48 +164,41 @@ impl Session<'_> {
             if open.is_empty() && reduce.is_none() {
                 break;
             }
-            match std::mem::replace(&mut is_checked, true) {
-                true => require_quorum(self.client).await?,
-                false => self.before_first_change().await?,
+            if !std::mem::replace(&mut is_checked, true) {
+                self.runner.check(&self.cache).await?;
+            } else if !self.runner.has_quorum().await? {
+                require_quorum(self.client).await?;
             }
             if size.is_none() && open.len() >= MANY_TASKS && self.state.history.borrow().states.is_empty() {
                 eprintln!(
                     "Each of these tasks gets a container. If they are short, --batch auto is much faster."
                 );
             }
-            let Prepared { mut workflow, tasks, members, rest } = match size {
-                Some(size) => self.preparer().batches(&name, &open, size).await?,
-                None => self.preparer().tasks(&open, &mut reduce).await?,
-            };
-            let rest = if !rest.is_empty() && self.can_await_inputs(&tasks).await? {
-                workflow::await_inputs(&mut workflow);
-                Some(rest)
-            } else {
-                rest.send().await?;
-                None
-            };
-            let Some(created) = self.submit(&name, workflow).await? else {
+            let prepared = self.runner.prepare(&self.cache, &name, &open, &mut reduce).await?;
+            let Some(created) = self.submit(&name, &prepared).await? else {
                 if self.attach().await?.is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
                 is_checked = false;
                 continue;
             };
+            let Prepared { tasks, members, rest, .. } = prepared;
+            let noun = self.runner.noun();
             let then = match open.len() - tasks.len() {
                 0 => reduce.map_or("", |_| ", then --reduce").to_owned(),
-                more => format!("; {more} more do not fit one workflow, and follow it"),
+                more => format!("; {more} more do not fit one {noun}, and follow it"),
             };
             let batches = members.as_ref().map_or(String::new(), |members| match members.len() {
                 1 => " in 1 batch".into(),
                 count => format!(" in {count} batches"),
             });
-            eprintln!("workflow {name}: {}{batches}{then}", self.plan.count(tasks.len()));
+            eprintln!("{noun} {name}: {}{batches}{then}", self.plan.count(tasks.len()));
             if self.args.detach {
                 let flags = if self.args.force { "--detach and --force" } else { "--detach" };
                 eprintln!("repeat the command without {flags} to follow it and download the results");
                 return say(name).map(ControlFlow::Break);
             }
-            let history = self.follow(&created, members, rest).await?;
+            let history = self.follow(&created, rest).await?;
             self.state.own.take();
             self.state.history.borrow_mut().merge(history);
         }
@@ -242,21 +206,26 @@ impl Session<'_> {
     }
 
     /// `None` if another command has submitted some of the tasks since [`Self::attach`].
-    async fn submit(&self, name: &str, mut workflow: Value) -> Result<Option<Value>> {
-        workflow["metadata"]["name"] = name.into();
+    async fn submit(&self, name: &str, prepared: &Prepared<'_>) -> Result<Option<Submission>> {
         let created = async {
             self.lock.acquire().await?;
-            if self.related().await?.iter().any(|other| !self.state.known.borrow().contains(&other.name)) {
+            if self
+                .runner
+                .related(&self.cache)
+                .await?
+                .iter()
+                .any(|other| !self.state.known.borrow().contains(&other.name))
+            {
                 return Ok(None);
             }
             self.state.known.borrow_mut().insert(name.into());
             self.state.own.replace(Some(name.into()));
-            anyhow::Ok(Some(self.client.create(&workflow, Query::default()).await?))
+            anyhow::Ok(Some(self.runner.create(&self.cache, prepared).await?))
         };
         let created = created.await;
         self.lock.release().await;
         let Some(created) = created? else { return Ok(None) };
-        if let Err(error) = self.secrets.create(self.client, &created).await {
+        if let Err(error) = self.secrets.create(self.client, &created.object).await {
             self.stop().await?;
             return Err(error);
         }
@@ -271,15 +240,10 @@ impl Session<'_> {
     }
 
     /// Uploads the `rest` of the inputs and downloads results while the workflow runs.
-    async fn follow(
-        &self,
-        workflow: &Value,
-        members: Option<Members>,
-        rest: Option<NewInputs<'_>>,
-    ) -> Result<History> {
-        let Self { client, args, plan, .. } = *self;
-        let name = text(&workflow["metadata"]["name"]);
-        let tracker = RefCell::new(Tracker::new(workflow::retries(workflow)));
+    async fn follow(&self, submission: &Submission, rest: Option<NewInputs<'_>>) -> Result<History> {
+        let Self { client, args, plan, runner, .. } = *self;
+        let Submission { name, members, .. } = submission;
+        let tracker = RefCell::new(runner.tracker(submission));
         tracker.borrow_mut().batched = members.as_ref().map(|members| Counts {
             total: members.iter().flatten().filter(|key| plan.task(key).is_some()).count(),
             ..Counts::default()
@@ -293,8 +257,15 @@ impl Session<'_> {
             }
             std::future::pending::<Result<Infallible>>().await
         };
-        let follower =
-            Follower { client, args, plan, tracker: &tracker, upload, max_fails: self.failures_left() };
+        let follower = Follower {
+            client,
+            args,
+            plan,
+            runner,
+            tracker: &tracker,
+            upload,
+            max_fails: self.failures_left(),
+        };
         let following = async {
             let ended = tokio::select! {
                 biased;
@@ -305,7 +276,7 @@ impl Session<'_> {
                     }
                     Err(error)
                 }
-                ended = follower.run(workflow) => ended,
+                ended = follower.run(submission) => ended,
             };
             end.cancel();
             ended
@@ -319,12 +290,12 @@ impl Session<'_> {
         };
         let (ended, ()) = tokio::join!(following, downloading);
         let ended = ended?;
-        if workflow::has_secret(&ended) {
+        if submission.has_secret {
             secrets::delete(client, name).await?;
         }
         self.cache.refresh().await?;
-        let mut history = History::of(client, plan, &ended, tracker.take()).await;
-        if let Some(members) = members {
+        let mut history = runner.history(submission, &ended, tracker.take()).await?;
+        if let Some(members) = members.clone() {
             history.open_batches(plan, members, self.cache.outcomes().get(name).unwrap_or(&HashMap::new()));
         }
         Ok(history)

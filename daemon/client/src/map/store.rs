@@ -1,4 +1,4 @@
-//! The shared volume of `gaggle map`:
+//! The volume of `gaggle map`:
 //!
 //! | Path | Contents |
 //! |---|---|
@@ -8,6 +8,7 @@
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
 //! | `batches/RECIPE/WORKFLOW/` | The [scripts and journals](super::batch) of batches |
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
+//! | `partial/`, `tasks/.attempts/` | Unfinished uploads and outputs, in a Kubernetes claim |
 //!
 //! Once its pod is known to have succeeded, a result is sealed: `done-WORKFLOW` becomes a link to the hash of the output.
 
@@ -15,6 +16,8 @@ use super::batch::script::{for_unpacking, packed_input};
 use super::batch::store::{Batches, Pending};
 use super::digest::{digest, of_entry};
 use super::inputs::{Input, Source};
+use super::kubernetes::{ClaimPath, Helper};
+use super::location::Location;
 use super::plan::{Plan, Reduce, Task};
 use super::preflight::require_quorum;
 use super::workflow::result_patterns;
@@ -24,11 +27,11 @@ use crate::volume::{
 };
 use crate::workflow::client::Client;
 use anyhow::{Result, bail, ensure};
-use axum::http::Method;
 use futures::TryStreamExt;
 use gaggle_base::listing::{Entry, Kind, escape};
 use gaggle_base::platform::to_bytes;
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::path::{Path, PathBuf};
 
 pub const INPUTS: &str = "inputs";
 pub const INCLUDES: &str = "includes";
@@ -42,7 +45,7 @@ const ORIGINS: &str = "origins";
 /// A limit, not a reservation.
 const SIZE: &str = "1Ti";
 
-pub struct Store<'a>(Remote<'a>);
+pub struct Store<'a>(Location<'a>);
 
 /// What a task left whose command has succeeded.
 #[derive(Clone, Default)]
@@ -135,15 +138,20 @@ impl<'a> Store<'a> {
             }
             Err(error) => return Err(error.into()),
         }
-        Ok(Self(root))
+        Ok(Self(Location::Shared(root)))
     }
 
-    /// Where a task's local input is uploaded to.
-    pub fn input(&self, plan: &Plan, task: &Task, input: &Input) -> Remote<'a> {
-        self.0.join(INPUTS).join(&task.content).join(plan.command.path_inside(&input.relative))
+    /// The helper must have started.
+    pub fn in_claim(helper: &'a Helper<'a>) -> Self {
+        Self(Location::Claim(ClaimPath::root(helper)))
     }
 
-    pub fn output(&self, key: &str) -> Remote<'a> {
+    /// Whether it is a shared volume of gaggle.
+    pub fn is_shared(&self) -> bool {
+        matches!(self.0, Location::Shared(_))
+    }
+
+    pub fn output(&self, key: &str) -> Location<'a> {
         self.0.join(TASKS).join(key).join(OUTPUT)
     }
 
@@ -151,15 +159,22 @@ impl<'a> Store<'a> {
         Batches::new(self.0.join(BATCHES).join(&plan.recipe))
     }
 
-    pub fn origins(&self, hash: &str) -> Remote<'a> {
+    pub fn origins(&self, hash: &str) -> Location<'a> {
         self.0.join(ORIGINS).join(format!("{hash}.json"))
     }
 
     /// The results whose keys are wanted.
     pub async fn list(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Stored>> {
+        let dir = self.0.join(TASKS);
+        let mut entries = dir.list(u32::MAX).await?;
+        let paths = entries.iter().filter_map(|entry| entry.path.split_once('/'));
+        let marked = paths.filter(|(key, path)| path.starts_with(DONE) && is_wanted(key));
+        let marked: HashSet<_> = marked.map(|(key, _)| key.to_owned()).collect();
+        entries.retain(|entry| entry.path.split_once('/').is_some_and(|(key, _)| marked.contains(key)));
+        dir.complete(&mut entries).await?;
         let mut tasks = HashMap::<String, Stored>::new();
-        for entry in self.0.join(TASKS).list_if_present(u32::MAX).await? {
-            if let Some((key, path)) = entry.path.split_once('/').filter(|(key, _)| is_wanted(key)) {
+        for entry in entries {
+            if let Some((key, path)) = entry.path.split_once('/') {
                 tasks
                     .entry(key.into())
                     .or_insert_with(|| Stored { key: key.into(), ..Stored::default() })
@@ -171,7 +186,10 @@ impl<'a> Store<'a> {
 
     pub async fn get(&self, key: &str) -> Result<Option<Stored>> {
         let mut stored = Stored { key: key.into(), ..Stored::default() };
-        for entry in self.0.join(TASKS).join(key).list_if_present(u32::MAX).await? {
+        let dir = self.0.join(TASKS).join(key);
+        let mut entries = dir.list(u32::MAX).await?;
+        dir.complete(&mut entries).await?;
+        for entry in entries {
             stored.add(&entry.path, &entry);
         }
         Ok(stored.is_done().then_some(stored))
@@ -179,14 +197,14 @@ impl<'a> Store<'a> {
 
     pub async fn seal(&self, stored: &Stored) -> Result<()> {
         let marker = self.0.join(TASKS).join(&stored.key).join(format!("{DONE}{}", stored.workflow));
-        marker.change(Method::PUT, marker.query().with("target", stored.hash())).await
+        marker.link(&stored.hash()).await
     }
 
     pub async fn discard(&self, key: &str) -> Result<()> {
-        remove(&self.0.join(TASKS).join(key)).await
+        self.0.join(TASKS).join(key).remove().await
     }
 
-    /// Uploads what the tasks need and the volume lacks, except new inputs.
+    /// Uploads what the tasks need and the volume lacks, except new inputs to a shared volume.
     pub async fn begin_upload(
         &self,
         plan: &Plan,
@@ -198,25 +216,38 @@ impl<'a> Store<'a> {
         for task in tasks {
             if let Some(input) = &task.item.input
                 && let Source::File(path) = &input.source
-                && let target = self.input(plan, task, input)
-                && seen.insert(target.path.clone())
+                && let target = input_path(plan, task, input)
+                && seen.insert(target.clone())
             {
                 inputs.push((target, walk(path)?));
             }
         }
         let includes = plan.includes.iter();
         let includes: Vec<_> = includes
-            .map(|includes| (self.0.join(INCLUDES).join(&includes.hash), includes.files.clone()))
+            .map(|includes| (Path::new(INCLUDES).join(&includes.hash), includes.files.clone()))
             .collect();
         let mut files = inputs.iter().chain(&includes).flat_map(|(_, files)| files);
         if let Some(file) = files.find(|file| plan.hashed.has_changed(&file.source)) {
             bail!("{} changed while it was read; repeat the command", printable(&file.source));
         }
-        let mut first = list_uploads(&inputs, Sources::Listed).await?;
-        let uploads: Vec<_> = first.extract_if(.., |upload| upload.is_new()).collect();
-        first.extend(list_uploads(&includes, Sources::Listed).await?);
-        let progress = Progress::new(first.iter().chain(&uploads).map(Upload::bytes).sum());
-        send_all(&first, &progress).await?;
+        let has_files = !inputs.is_empty() || !includes.is_empty();
+        let progress = Progress::new(0);
+        let mut uploads = Vec::new();
+        match &self.0 {
+            Location::Shared(root) => {
+                let below_root = |trees: Vec<_>| {
+                    Vec::from_iter(trees.into_iter().map(|(top, files)| (root.join(top), files)))
+                };
+                let mut first = list_uploads(&below_root(inputs), Sources::Listed).await?;
+                uploads.extend(first.extract_if(.., |upload| upload.is_new()));
+                first.extend(list_uploads(&below_root(includes), Sources::Listed).await?);
+                progress.bar.inc_length(first.iter().chain(&uploads).map(Upload::bytes).sum());
+                send_all(&first, &progress).await?;
+            }
+            Location::Claim(root) => {
+                root.upload(&[includes, inputs].concat(), &plan.hashed, &progress).await?
+            }
+        }
         if let Some(reduce) = reduce {
             let dir = self.0.join(INPUTS).join(&reduce.list);
             dir.join(LIST).write(result_patterns(reduce).into()).await?;
@@ -224,7 +255,6 @@ impl<'a> Store<'a> {
                 dir.join(UNPACK).write(for_unpacking(reduce.packed.values().map(|stored| &**stored))).await?;
             }
         }
-        let has_files = !first.is_empty() || !uploads.is_empty();
         Ok(NewInputs { has_files, uploads, scripts: Vec::new(), progress })
     }
 
@@ -286,9 +316,7 @@ impl NewInputs<'_> {
     }
 }
 
-async fn remove(path: &Remote<'_>) -> Result<()> {
-    match path.change(Method::DELETE, path.query().with("recursive", "true")).await {
-        Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => Ok(()),
-        removed => removed,
-    }
+/// Where in the volume a task's local input is uploaded to.
+pub fn input_path(plan: &Plan, task: &Task, input: &Input) -> PathBuf {
+    Path::new(INPUTS).join(&task.content).join(plan.command.path_inside(&input.relative))
 }

@@ -1,4 +1,4 @@
-//! What a workflow's pods say about its tasks. Pure.
+//! What the pods of a Workflow or Job say about its tasks. Pure.
 //!
 //! Pods tell more than the Workflow does, and sooner: a large one is published only every few seconds.
 
@@ -10,6 +10,10 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::HashMap;
 use std::time::Instant;
+
+/// Annotations of the pods of an Indexed Job.
+const INDEX: &str = "batch.kubernetes.io/job-completion-index";
+pub const FAILURE_COUNT: &str = "batch.kubernetes.io/job-index-failure-count";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
@@ -47,6 +51,8 @@ pub struct Counts {
 #[derive(Default)]
 pub struct Tracker {
     pub retries: u32,
+    /// The key of each index, if the pods are a Job's.
+    pub indexed: Vec<String>,
     /// Set if its pods are batches, from their journals.
     pub batched: Option<Counts>,
     /// By key.
@@ -77,18 +83,28 @@ impl Tracker {
     }
 
     pub fn observe(&mut self, pod: &Pod, now: Instant) {
-        let Some((key, status)) = key_of(pod).zip(pod.status.as_ref()) else { return };
+        let indexed = index_of(pod).and_then(|index| self.indexed.get(index));
+        let key = indexed.map(String::as_str).or_else(|| key_of(pod));
+        let Some((key, status)) = key.zip(pod.status.as_ref()) else { return };
         let uid = pod.metadata.uid.clone().unwrap_or_default();
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default();
         let condition =
             |name: &str| status.conditions.iter().flatten().find(|condition| condition.type_ == name);
         let earlier = self.attempts.get(key).filter(|earlier| earlier.uid == uid);
         let disruption = condition(DISRUPTION_TARGET).filter(|condition| condition.status == "True");
+        // Kubernetes sets no condition on a pod that a user deletes.
+        let is_deleted = indexed.is_some()
+            && pod.metadata.deletion_timestamp.is_some()
+            && status.phase.as_deref() != Some("Succeeded")
+            && earlier.is_none_or(|earlier| earlier.stage != Stage::Failed);
+        let disruption = disruption
+            .map(|condition| condition.message.as_deref().unwrap_or_default())
+            .or(is_deleted.then_some("the pod was deleted"));
         if let Some(disruption) =
             disruption.filter(|_| !matches!(earlier.map(|earlier| &earlier.stage), Some(Stage::Succeeded(_))))
             && !node.is_empty()
         {
-            let why = format!("on {node}: {}", disruption.message.as_deref().unwrap_or_default());
+            let why = format!("on {node}: {disruption}");
             self.lost.insert(uid.clone(), (key.into(), why));
         }
         let stage = match status.phase.as_deref() {
@@ -119,7 +135,7 @@ impl Tracker {
 }
 
 fn key_of(pod: &Pod) -> Option<&str> {
-    if let Some(batch) = pod.metadata.annotations.as_ref().and_then(|all| all.get(BATCH)) {
+    if let Some(batch) = annotation(pod, BATCH) {
         return Some(batch);
     }
     let mut mounts = pod.spec.as_ref()?.containers.first()?.volume_mounts.iter().flatten();
@@ -131,10 +147,19 @@ fn key_of(pod: &Pod) -> Option<&str> {
         .strip_prefix('/')
 }
 
-/// The node of an attempt has its number at the end of its name.
-fn attempt_of(pod: &Pod) -> u32 {
-    let name = pod.metadata.annotations.as_ref().and_then(|all| all.get(NODE_NAME));
-    name.and_then(|name| name.strip_suffix(')')?.rsplit_once('(')?.1.parse().ok()).unwrap_or(0)
+fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
+    pod.metadata.annotations.as_ref()?.get(name).map(String::as_str)
+}
+
+/// Of a pod of an Indexed Job.
+pub fn index_of(pod: &Pod) -> Option<usize> {
+    annotation(pod, INDEX)?.parse().ok()
+}
+
+/// Counted from 0. In a Workflow, the node of an attempt has its number at the end of its name.
+pub fn attempt_of(pod: &Pod) -> u32 {
+    let in_name = || Some(annotation(pod, NODE_NAME)?.strip_suffix(')')?.rsplit_once('(')?.1);
+    annotation(pod, FAILURE_COUNT).or_else(in_name).and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
 /// Also of a container that has ended while its files are still being stored.

@@ -1,13 +1,13 @@
 //! What a run waits for: quorum, a silent node, an image, an input, or a free place.
 
 use super::MapArgs;
-use super::preflight::{self, NO_QUORUM};
+use super::preflight::NO_QUORUM;
 use super::progress::Display;
+use super::runner::Runner;
 use super::tracker::{Attempt, Stage};
-use super::workflow;
 use crate::connection::JSON;
 use crate::target::Query;
-use crate::workflow::client::{Client, WORKFLOWS};
+use crate::workflow::client::Client;
 use crate::workflow::items;
 use anyhow::Result;
 use gaggle_base::capacity::NodeCapacity;
@@ -28,6 +28,7 @@ const SUPERSEDED: &str = "the build of the image that this run began with is out
 pub struct Waiting<'a> {
     client: &'a Client,
     args: &'a MapArgs,
+    runner: &'a dyn Runner,
     workflow: &'a str,
     /// When a task last had a node.
     active: Instant,
@@ -46,10 +47,11 @@ pub fn without_preemption(message: &str) -> &str {
 }
 
 impl<'a> Waiting<'a> {
-    pub fn new(client: &'a Client, args: &'a MapArgs, workflow: &'a str) -> Self {
+    pub fn new(client: &'a Client, args: &'a MapArgs, runner: &'a dyn Runner, workflow: &'a str) -> Self {
         Self {
             client,
             args,
+            runner,
             workflow,
             active: Instant::now(),
             inquired: None,
@@ -65,7 +67,7 @@ impl<'a> Waiting<'a> {
         if placed().next().is_some() {
             self.active = Instant::now();
         }
-        let nodes = preflight::nodes(self.client, self.args).await?.unwrap_or_default();
+        let nodes = self.runner.nodes().await?;
         let mut reasons = BTreeMap::new();
         for node in nodes.iter().filter(|node| !node.ready).map(|node| &node.name) {
             let mut names: Vec<_> = placed()
@@ -83,7 +85,7 @@ impl<'a> Waiting<'a> {
             self.explain_reads(open, display).await?;
         }
         let is_stalled = self.active.elapsed() > STALL;
-        if !preflight::has_quorum(self.client).await? {
+        if !self.runner.has_quorum().await? {
             reasons.insert("quorum".into(), format!("waiting: {NO_QUORUM}"));
         } else if is_stalled {
             reasons.extend(
@@ -104,7 +106,8 @@ impl<'a> Waiting<'a> {
         } else if self.inquired.is_none_or(|at| at.elapsed() > INQUIRE_EVERY) {
             self.inquired = Some(Instant::now());
             self.details = if has_no_pod {
-                self.without_pod().await?
+                let why = self.runner.why_no_pod(self.workflow).await?;
+                why.map(|why| ("pod".into(), format!("waiting: {why}"))).into_iter().collect()
             } else {
                 self.starting(slow.into_values()).await?
             };
@@ -152,8 +155,12 @@ impl<'a> Waiting<'a> {
                 continue;
             }
             let events = self.events(format!("involvedObject.name={pod}")).await?;
-            let has = |reason: &str| events.iter().any(|event| event.reason.as_deref() == Some(reason));
-            if has("Pulling") && !has("Pulled") {
+            let find = |reason: &str| events.iter().find(|event| event.reason.as_deref() == Some(reason));
+            if let Some(event) = find("FailedMount").or(find("FailedAttachVolume")) {
+                let why = event.message.as_deref().unwrap_or_default();
+                reasons.insert(format!("mount on {node}"), format!("waiting on node {node}: {why}"));
+            }
+            if find("Pulling").is_some() && find("Pulled").is_none() {
                 reasons.insert(
                     format!("image on {node}"),
                     format!("waiting for the image {}: node {node} is fetching it", self.args.image),
@@ -161,16 +168,6 @@ impl<'a> Waiting<'a> {
             }
         }
         Ok(reasons)
-    }
-
-    /// Why the workflow creates no pod, such as a full quota.
-    async fn without_pod(&self) -> Result<BTreeMap<String, String>> {
-        let states = workflow::states(&self.client.get(WORKFLOWS, self.workflow).await?).into_values();
-        let why = states
-            .filter(|state| !state.phase.is_finished() && !state.message.is_empty())
-            .map(|state| state.message)
-            .min();
-        Ok(why.map(|why| ("pod".into(), format!("waiting: {why}"))).into_iter().collect())
     }
 }
 

@@ -5,7 +5,7 @@ use super::batch::script::stored_input;
 use super::batch::{self, store::SCRIPT};
 use super::command::escape;
 use super::plan::{Plan, Reduce, Task};
-use super::pod::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, SECRETS, Step, TASK_DIRECTORY};
+use super::pod::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, SECRETS, Step};
 use super::store::{INPUTS, LIST, OUTPUT, TASKS, UNPACK};
 use crate::workflow::{items, text};
 use gaggle_base::platform::to_bytes;
@@ -22,15 +22,15 @@ pub const LABEL: &str = "gaggle.dev/map";
 /// Annotations that the dashboard shows.
 const TITLE: &str = "workflows.argoproj.io/title";
 const COMMAND: &str = "gaggle.dev/command";
-/// The annotation of a workflow of batches with its [recipe](Plan::recipe).
-const RECIPE: &str = "gaggle.dev/map-recipe";
+/// The annotation of a workflow of batches, or of a Job, with its [recipe](Plan::recipe).
+pub const RECIPE: &str = "gaggle.dev/map-recipe";
 /// The inputs by which a batch is placed. They are evenly spaced, and include its last.
 const MAX_READS: usize = 8;
 const MAX_SHOWN_CHARS: usize = 1000;
 /// The name of the reduce step's `{output}`.
 pub const REDUCED: &str = "reduced";
 /// Finished workflows are kept for their logs. Results outlive them.
-const KEPT_SECONDS: u32 = 7 * 86_400;
+pub const KEPT_SECONDS: u32 = 7 * 86_400;
 /// Leaves room for the rest of a pod's name.
 const MAX_PREFIX_CHARS: usize = 30;
 
@@ -57,6 +57,13 @@ pub fn result_patterns(reduce: &Reduce) -> String {
         format!("{root}/{key}/{OUTPUT}/{}* ", "*/".repeat(*depth))
     });
     patterns.collect::<String>() + "\n"
+}
+
+/// The escaped command of the reduce step.
+pub fn reduce_words(plan: &Plan, reduce: &Reduce) -> Vec<String> {
+    let file = |name: &str| format!("/gaggle/{INPUTS}/{}/{name}", reduce.list);
+    let unpack = (!reduce.packed.is_empty()).then(|| file(UNPACK));
+    plan.command.reduce_words(&file(LIST), unpack.as_deref(), &pod::output(REDUCED))
 }
 
 /// The loop items of as many of the first tasks as one workflow takes.
@@ -108,9 +115,8 @@ pub fn build(args: &MapArgs, plan: &Plan, list: Vec<Value>, reduce: Option<&Redu
     let mut steps = Vec::new();
     let mut templates = Vec::new();
     let tag = |name: &str| format!("{{{{inputs.parameters.{name}}}}}");
-    let output = |name: &str| format!("{TASK_DIRECTORY}/{OUTPUT}/{name}");
     if let Some(fields) = list.first().and_then(Value::as_object) {
-        let output = output(&tag("name"));
+        let output = pod::output(&tag("name"));
         let words = plan.command.map_words(&tag("input"), &output, |index| tag(&format!("p{index}")));
         let mut template = match args.batch {
             Some(_) => pod::batch_template(args, plan),
@@ -129,11 +135,8 @@ pub fn build(args: &MapArgs, plan: &Plan, list: Vec<Value>, reduce: Option<&Redu
         templates.push(template);
     }
     if let Some(reduce) = reduce {
-        let output = output(REDUCED);
-        let file = |name: &str| format!("/gaggle/{INPUTS}/{}/{name}", reduce.list);
-        let unpack = (!reduce.packed.is_empty()).then(|| file(UNPACK));
-        let words = plan.command.reduce_words(&file(LIST), unpack.as_deref(), &output);
-        let mut template = pod::template(args, plan, Step::Reduce, &output, words);
+        let words = reduce_words(plan, reduce);
+        let mut template = pod::template(args, plan, Step::Reduce, &pod::output(REDUCED), words);
         steps.push([call(args, Step::Reduce, &mut template, &[("key".into(), reduce.key.clone())])]);
         templates.push(template);
     }
@@ -171,7 +174,7 @@ fn call(args: &MapArgs, step: Step, template: &mut Value, parameters: &[(String,
     json!({"name": step.name(), "template": step.name(), "arguments": {"parameters": arguments}})
 }
 
-fn annotations(args: &MapArgs) -> Value {
+pub fn annotations(args: &MapArgs) -> Value {
     let quote = |word: &String| match !word.is_empty()
         && word.chars().all(|c| c.is_alphanumeric() || "{}._-+/:=,@%".contains(c))
     {

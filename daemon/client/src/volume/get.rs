@@ -1,6 +1,7 @@
 //! `gaggle volume get`. All writes go through a handle on the target directory, so no name or link leads out of it.
 
 use super::PARALLEL;
+use super::content::has_content;
 use super::progress::Progress;
 use super::remote::{Remote, below, own_name, path_of, printable};
 use crate::platform;
@@ -166,7 +167,7 @@ impl<S: Source> Download<'_, S> {
             return Ok(false);
         }
         let (entry, file) = (self.entry.clone(), self.dir.open(self.path)?.into_std());
-        Ok(tokio::task::spawn_blocking(move || entry.matches(file)).await??)
+        Ok(tokio::task::spawn_blocking(move || has_content(&entry, file)).await??)
     }
 
     async fn replace(&self) -> anyhow::Result<()> {

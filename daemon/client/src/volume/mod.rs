@@ -2,6 +2,7 @@
 
 mod check;
 pub mod claims;
+pub mod content;
 mod get;
 mod health;
 mod ls;

@@ -27,7 +27,10 @@ pub struct Client {
 
 impl Client {
     pub async fn open(place: &Place, asked: Option<String>) -> Result<Self> {
-        let connection = Connection::open(place).await?;
+        Self::on(Connection::open(place).await?, asked)
+    }
+
+    pub fn on(connection: Connection, asked: Option<String>) -> Result<Self> {
         let namespace = asked.clone().unwrap_or_else(|| connection.namespace().into());
         check_name(&namespace)?;
         Ok(Self { connection, namespace, asked })

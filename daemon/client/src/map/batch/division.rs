@@ -55,7 +55,8 @@ impl Size {
         order.chunks(size).map(<[_]>::to_vec).collect()
     }
 
-    fn of_each(self, tasks: usize, places: usize) -> usize {
+    /// The number of tasks in a batch, if `places` containers run at a time.
+    pub fn of_each(self, tasks: usize, places: usize) -> usize {
         match self {
             Self::Tasks(size) => size,
             Self::Auto => {

@@ -12,7 +12,7 @@ pub use division::Size;
 
 /// Inputs and results up to about this size are packed.
 pub const SMALL_BYTES: u64 = 4096;
-const KEY_PREFIX: &str = "batch-";
+pub const KEY_PREFIX: &str = "batch-";
 
 /// What stands for a batch where a pod of one task has that task's key. Also the name of its files.
 pub fn key(index: usize) -> String {

@@ -1,6 +1,7 @@
 #!/bin/sh
 # The functions with which a batch's script runs its tasks, as process 1 of the container. The script sets the variables
 # gaggle_journal, gaggle_attempt, gaggle_workflow, gaggle_timeout and gaggle_small, and defines gaggle_prepare.
+# gaggle_sync is set where closing a file does not make it durable.
 # shellcheck disable=SC2154
 
 gaggle_output=/gaggle/task/output
@@ -116,7 +117,9 @@ gaggle_keep() {
     fi
     gaggle_task=/gaggle/tasks/$gaggle_key
     gaggle_remove "$gaggle_task"/done-* "$gaggle_task"/output
-    mkdir -p "$gaggle_task" && cp -RP $gaggle_output "$gaggle_task"/ && : > "$gaggle_task/done-$gaggle_workflow" || exit
+    mkdir -p "$gaggle_task" && cp -RP $gaggle_output "$gaggle_task"/ || exit
+    [ -z "$gaggle_sync" ] || find "$gaggle_task" -type f -exec sync {} + || exit
+    : > "$gaggle_task/done-$gaggle_workflow" || exit
     gaggle_what=stored,,
 }
 

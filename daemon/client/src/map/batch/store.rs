@@ -3,8 +3,8 @@
 use super::journal::Record;
 use super::{key, script};
 use crate::map::MapArgs;
+use crate::map::location::Location;
 use crate::map::plan::{Plan, Task};
-use crate::volume::Remote;
 use anyhow::{Context, Result};
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
@@ -19,7 +19,7 @@ pub type Members = Vec<Vec<String>>;
 
 /// The batches of all runs with one [recipe](Plan::recipe).
 pub struct Batches<'a> {
-    root: Remote<'a>,
+    root: Location<'a>,
     /// How many bytes of each journal have been read.
     read: RefCell<HashMap<String, u64>>,
 }
@@ -34,7 +34,7 @@ pub struct Found {
 /// A script that has yet to be uploaded. Its pod may start as soon as it is there.
 pub struct Pending<'a> {
     pub tasks: Vec<&'a Task>,
-    target: Remote<'a>,
+    target: Location<'a>,
     args: &'a MapArgs,
     plan: &'a Plan,
 }
@@ -51,17 +51,22 @@ impl Pending<'_> {
 }
 
 impl<'a> Batches<'a> {
-    pub fn new(root: Remote<'a>) -> Self {
+    pub fn new(root: Location<'a>) -> Self {
         Self { root, read: RefCell::default() }
+    }
+
+    /// A file beside a workflow's scripts.
+    pub fn file(&self, workflow: &str, name: &str) -> Location<'a> {
+        self.root.join(workflow).join(name)
     }
 
     pub async fn write_members(&self, workflow: &str, members: &Members) -> Result<()> {
         let lines: String = members.iter().map(|keys| keys.join(" ") + "\n").collect();
-        self.root.join(workflow).join(KEYS).write(lines.into()).await
+        self.file(workflow, KEYS).write(lines.into()).await
     }
 
     pub async fn members(&self, workflow: &str) -> Result<Members> {
-        let bytes = self.root.join(workflow).join(KEYS).read().await;
+        let bytes = self.file(workflow, KEYS).read().await;
         let text = String::from_utf8(bytes.with_context(|| format!("cannot read the tasks of {workflow}"))?)?;
         Ok(text.lines().map(|line| line.split(' ').map(str::to_owned).collect()).collect())
     }
@@ -88,7 +93,7 @@ impl<'a> Batches<'a> {
 
     /// Passes on the records that were added since the last call.
     pub async fn read_new(&self, mut take: impl FnMut(Found)) -> Result<()> {
-        for entry in self.root.list_if_present(2).await? {
+        for entry in self.root.list(2).await? {
             let Some((workflow, _)) = entry.path.split_once('/').filter(|(_, name)| name.ends_with(JOURNAL))
             else {
                 continue;
@@ -110,8 +115,7 @@ impl<'a> Batches<'a> {
 
     /// Takes the records of these keys out of all journals.
     pub async fn discard(&self, keys: &HashSet<&str>) -> Result<()> {
-        for entry in self.root.list_if_present(2).await?.iter().filter(|entry| entry.path.ends_with(JOURNAL))
-        {
+        for entry in self.root.list(2).await?.iter().filter(|entry| entry.path.ends_with(JOURNAL)) {
             let journal = self.root.join(&entry.path);
             let before = journal.read().await?;
             let is_kept = |line: &&[u8]| {

@@ -1,0 +1,94 @@
+//! The PersistentVolumeClaim that keeps inputs and results.
+
+use super::api;
+use crate::connection::JSON;
+use crate::failure::Usage;
+use crate::map::MapArgs;
+use crate::map::workflow::LABEL;
+use crate::workflow::client::Client;
+use anyhow::{Context, Result, bail, ensure};
+use axum::http::Method;
+use gaggle_sched::scheduler::quantity;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use serde_json::json;
+
+/// What pods must know of the claim.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Claim {
+    /// Only one node can mount it at a time.
+    pub is_single_node: bool,
+    /// `gaggle map` created it, so pods may change the group of its files.
+    pub is_own: bool,
+}
+
+/// Creates the claim if it is missing and the options say how.
+pub async fn open(client: &Client, args: &MapArgs) -> Result<Claim> {
+    let name = &args.volume;
+    let collection = api::core(client, "persistentvolumeclaims");
+    let claim: PersistentVolumeClaim = loop {
+        match api::get(client, &collection, name).await? {
+            Some(claim) => break claim,
+            None => create(client, args, &collection).await?,
+        }
+    };
+    ensure!(
+        claim.metadata.deletion_timestamp.is_none(),
+        "the claim {name} is being deleted; delete the Jobs that use it, or pass another --volume"
+    );
+    let spec = claim.spec.unwrap_or_default();
+    let modes = spec.access_modes.unwrap_or_default();
+    let has = |mode: &str| modes.iter().any(|it| it == mode);
+    ensure!(
+        has("ReadWriteMany") || has("ReadWriteOnce"),
+        "the claim {name} is {}, but several pods must write to it; pass another --volume",
+        modes.join(", ")
+    );
+    let size = spec.resources.and_then(|resources| resources.requests?.remove("storage")).map(|size| size.0);
+    let bytes = |size: &Option<String>| quantity::units(size.as_deref()?).ok();
+    let asked = &args.storage;
+    if asked.storage_class.is_some()
+        && (spec.storage_class_name != asked.storage_class
+            || bytes(&size) != bytes(&asked.storage_size)
+            || !has(&asked.access_mode))
+    {
+        eprintln!(
+            "Warning: the claim {name} exists already, and stays {} of {} in the class {}",
+            modes.join(", "),
+            size.unwrap_or_default(),
+            spec.storage_class_name.unwrap_or_default()
+        );
+    }
+    let is_single_node = !has("ReadWriteMany");
+    if is_single_node {
+        eprintln!("only one node can mount the claim {name} (ReadWriteOnce), so all tasks run on that node");
+    }
+    Ok(Claim {
+        is_single_node,
+        is_own: claim.metadata.labels.is_some_and(|labels| labels.contains_key(LABEL)),
+    })
+}
+
+async fn create(client: &Client, args: &MapArgs, collection: &str) -> Result<()> {
+    let name = &args.volume;
+    let storage = &args.storage;
+    let Some((class, size)) = storage.storage_class.as_ref().zip(storage.storage_size.as_ref()) else {
+        bail!(Usage(format!(
+            "the namespace {} has no claim {name}; name an existing one with --volume, or create it with \
+             --storage-class NAME --storage-size 100Gi (`kubectl get storageclasses` lists the classes)",
+            client.namespace
+        )));
+    };
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name, "labels": {LABEL: name}},
+        "spec": {
+            "accessModes": [storage.access_mode], "storageClassName": class,
+            "resources": {"requests": {"storage": size}},
+        },
+    });
+    match client.connection.write(Method::POST, collection, JSON, &claim).await {
+        Ok(_) => eprintln!("claim {name} created ({size})"),
+        Err(error) if error.reason() == "AlreadyExists" => {}
+        Err(error) => return Err(error).with_context(|| format!("cannot create the claim {name}")),
+    }
+    Ok(())
+}

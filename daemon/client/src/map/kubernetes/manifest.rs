@@ -1,0 +1,226 @@
+//! The Jobs and pod templates of a run on Kubernetes, and the task list that they read. Pure.
+
+use super::claim::Claim;
+use super::shell::{SCRIPT, SCRIPT_VARIABLE};
+use crate::map::MapArgs;
+use crate::map::batch::KEY_PREFIX;
+use crate::map::command::escape;
+use crate::map::plan::{Plan, Reduce, Task};
+use crate::map::pod::{self, BATCH_DIRECTORY, Placement, Step, TASK_DIRECTORY};
+use crate::map::store::{BATCHES, DONE, INPUTS, OUTPUT, TASKS};
+use crate::map::tracker::FAILURE_COUNT;
+use crate::map::workflow::{self, KEPT_SECONDS, LABEL, RECIPE};
+use crate::workflow::items;
+use gaggle_base::platform::to_bytes;
+use gaggle_sched::controller::DISRUPTION_TARGET;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+pub const CONTAINER: &str = "main";
+/// The file beside a Job's keys that has a line of shell code for each index.
+pub const TASK_LIST: &str = "tasks";
+/// The annotation with a Job's [`Work`].
+pub const WORK: &str = "gaggle.dev/map-work";
+/// The user of [`User::Substitute`], and the group of the files in a claim that `gaggle map` created.
+pub const SUBSTITUTE_ID: u32 = 1000;
+/// Pods at a time without `--parallel`. A Job creates that many at once, whether they fit or not.
+const DEFAULT_PARALLEL: u32 = 100;
+
+/// What the pods of a Job run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    Tasks,
+    Batches,
+    Reduce,
+}
+
+impl Work {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Tasks => "tasks",
+            Self::Batches => "batches",
+            Self::Reduce => "reduce",
+        }
+    }
+}
+
+/// Who runs the containers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum User {
+    /// The image's user, whose number is not 0.
+    #[default]
+    NonRoot,
+    /// The image's user, with the default capabilities. Pod Security's `restricted` refuses this.
+    Any,
+    Substitute,
+}
+
+/// What the helper has found out about the cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Profile {
+    /// With its digest, once that is known.
+    pub image: String,
+    pub user: User,
+    pub claim: Claim,
+    /// The namespace refuses tasks without a CPU limit.
+    pub limits_cpu: bool,
+}
+
+pub fn parallelism(args: &MapArgs) -> usize {
+    args.parallel.unwrap_or(DEFAULT_PARALLEL) as usize
+}
+
+pub fn helper_pod(args: &MapArgs, profile: &Profile) -> Value {
+    let container = json!({
+        "command": ["sh", "-c", "trap 'exit 143' TERM INT; sleep 2000000000 & wait $$!"],
+        "env": [{"name": SCRIPT_VARIABLE, "value": SCRIPT.replace('$', "$$")}],
+        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"cpu": "1", "memory": "256Mi"}},
+        "volumeMounts": [{"name": "data", "mountPath": "/gaggle/volume"}],
+    });
+    pod_template(args, profile, &json!({"container": container}))
+}
+
+pub fn helper_job(args: &MapArgs, name: &str, template: &Value, lease: Duration) -> Value {
+    json!({
+        "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name, "labels": {LABEL: args.volume}},
+        "spec": {
+            "template": template, "backoffLimit": 0,
+            "activeDeadlineSeconds": lease.as_secs(), "ttlSecondsAfterFinished": 10,
+        },
+    })
+}
+
+/// An Indexed Job with `count` pods.
+pub fn job(args: &MapArgs, plan: &Plan, profile: &Profile, name: &str, work: Work, count: usize) -> Value {
+    let mut template = match work {
+        Work::Tasks => task_template(args, plan, Step::Map, name),
+        Work::Reduce => task_template(args, plan, Step::Reduce, name),
+        Work::Batches => batch_template(args, plan, name),
+    };
+    let from =
+        |name: &str, path: String| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}});
+    template["container"]["env"] = json!([
+        from("GAGGLE_POD", "metadata.uid".into()),
+        from("GAGGLE_ATTEMPT", format!("metadata.annotations['{FAILURE_COUNT}']")),
+    ]);
+    let mut annotations = workflow::annotations(args);
+    annotations[RECIPE] = plan.recipe.as_str().into();
+    annotations[WORK] = work.name().into();
+    json!({
+        "apiVersion": "batch/v1", "kind": "Job",
+        "metadata": {"name": name, "labels": {LABEL: args.volume}, "annotations": annotations},
+        "spec": {
+            "completionMode": "Indexed", "completions": count, "parallelism": parallelism(args).min(count),
+            "backoffLimitPerIndex": args.retries, "ttlSecondsAfterFinished": KEPT_SECONDS,
+            "podFailurePolicy": {"rules": [
+                {"action": "Ignore", "onPodConditions": [{"type": DISRUPTION_TARGET, "status": "True"}]},
+            ]},
+            "template": pod_template(args, profile, &template),
+        },
+    })
+}
+
+/// Each attempt writes to a directory of its own, which is renamed into place once it is on disk. So a marker is proof
+/// of success, and a pod that outlives its Job harms no other.
+fn task_template(args: &MapArgs, plan: &Plan, step: Step, job: &str) -> Value {
+    let mut pod = Placement::new(args);
+    // For the link that stands in for a mount of the task's directory.
+    pod.add("gaggle", json!({"emptyDir": {}}), json!({"mountPath": "/gaggle"}));
+    pod.mounts.extend([
+        json!({"name": "data", "mountPath": format!("/gaggle/{TASKS}"), "subPath": TASKS}),
+        pod::of_run(INPUTS, INPUTS),
+        pod::of_run("batch", &format!("{BATCHES}/{}/{job}", plan.recipe)),
+    ]);
+    let script = format!(
+        r#"eval "$(head -n $((JOB_COMPLETION_INDEX + 1)) {BATCH_DIRECTORY}/{TASK_LIST} | tail -n 1)"
+gaggle_result=/gaggle/{TASKS}/${{gaggle_key:?}} gaggle_attempts=/gaggle/{TASKS}/.attempts/$gaggle_key
+if [ -e "$gaggle_result/{DONE}{job}" ] || [ -L "$gaggle_result/{DONE}{job}" ]; then exit 0; fi
+rm -rf "$gaggle_result" "$gaggle_attempts" && mkdir -p "$gaggle_attempts/$GAGGLE_POD" || exit
+ln -s "$gaggle_attempts/$GAGGLE_POD" {TASK_DIRECTORY} || exit
+{}find {TASK_DIRECTORY}/{OUTPUT} -type f -exec sync {{}} + && mv -T "$gaggle_attempts/$GAGGLE_POD" "$gaggle_result" || exit
+rm -rf "$gaggle_attempts"
+"#,
+        pod::script(args, plan, step, job)
+    );
+    let command = json!(["sh", "-c", script.replace('$', "$$"), step.name()]);
+    pod::complete(args, plan, step, job, pod, command, json!([]))
+}
+
+fn batch_template(args: &MapArgs, plan: &Plan, job: &str) -> Value {
+    let arguments = format!(
+        "set -- {BATCH_DIRECTORY}/{}$((JOB_COMPLETION_INDEX + 1)) {job} \"${{GAGGLE_ATTEMPT:-0}}\"; gaggle_sync=yes\n",
+        KEY_PREFIX
+    );
+    let script = (arguments + &pod::batch_script()).replace('$', "$$");
+    let pod = pod::batch_placement(args, plan, job);
+    pod::complete(args, plan, Step::Map, job, pod, json!(["sh", "-c", script, "batch"]), json!([]))
+}
+
+/// Turns the pod's part of a Workflow template into a Job's.
+fn pod_template(args: &MapArgs, profile: &Profile, template: &Value) -> Value {
+    let complete = |container: &Value| {
+        let mut container = container.clone();
+        container["image"] = profile.image.as_str().into();
+        // A node's copy of a tag may be outdated.
+        container["imagePullPolicy"] =
+            if profile.image.contains('@') { "IfNotPresent" } else { "Always" }.into();
+        if profile.limits_cpu {
+            container["resources"]["limits"]["cpu"] = args.cpu.as_str().into();
+        }
+        if profile.user != User::Any {
+            container["securityContext"] =
+                json!({"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});
+        }
+        container
+    };
+    let mut container = complete(&template["container"]);
+    container["name"] = CONTAINER.into();
+    let mut volumes = items(&template["volumes"]).to_vec();
+    volumes.push(json!({"name": "data", "persistentVolumeClaim": {"claimName": args.volume}}));
+    let mut security = json!({"seccompProfile": {"type": "RuntimeDefault"}});
+    if profile.user != User::Any {
+        security["runAsNonRoot"] = true.into();
+    }
+    if profile.user == User::Substitute {
+        security["runAsUser"] = SUBSTITUTE_ID.into();
+    }
+    // A new disk belongs to root. In another claim this would change the group of other people's files.
+    if profile.claim.is_own {
+        security["fsGroup"] = SUBSTITUTE_ID.into();
+        security["fsGroupChangePolicy"] = "OnRootMismatch".into();
+    }
+    let labels = json!({LABEL: args.volume});
+    let mut spec = json!({
+        "restartPolicy": "Never", "automountServiceAccountToken": false, "enableServiceLinks": false,
+        "securityContext": security, "nodeSelector": args.on.iter().cloned().collect::<Value>(), "volumes": volumes,
+        "initContainers": items(&template["initContainers"]).iter().map(complete).collect::<Value>(),
+        "containers": [container],
+    });
+    // The first of these pods may go to any node, and the others follow it.
+    if profile.claim.is_single_node {
+        spec["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+            json!([{"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}]);
+    }
+    json!({"metadata": {"labels": labels}, "spec": spec})
+}
+
+/// A task's line in the task list.
+pub fn task_line(plan: &Plan, task: &Task) -> String {
+    let output = pod::output(&escape(&to_bytes(&task.name)));
+    let names: Vec<_> = plan.command.parameters().collect();
+    let value = |index: usize| escape(task.item.value(names[index]).as_bytes());
+    let words = plan.command.map_words(&pod::input(plan, task).unwrap_or_default(), &output, value);
+    line(&task.key, pod::arguments(plan, Step::Map, &output, words))
+}
+
+pub fn reduce_line(plan: &Plan, reduce: &Reduce) -> String {
+    let output = pod::output(workflow::REDUCED);
+    line(&reduce.key, pod::arguments(plan, Step::Reduce, &output, workflow::reduce_words(plan, reduce)))
+}
+
+/// The arguments are escaped for a pod's `args`, so they have no line breaks, and each `$` is doubled.
+fn line(key: &str, arguments: Vec<String>) -> String {
+    let quoted =
+        arguments.iter().map(|word| format!(" '{}'", word.replace("$$", "$").replace('\'', r"'\''")));
+    format!("gaggle_key={key}; set --{}\n", quoted.collect::<String>())
+}

@@ -1,0 +1,62 @@
+#!/bin/sh
+# Runs in the helper pod, and evaluates one request for each line of standard input. $1 is the session's marker.
+# The marker ends each answer on standard output, or an error message on standard error.
+# shellcheck disable=SC2317
+
+# Requests spell a line break as "$nl".
+# shellcheck disable=SC2034
+nl='
+'
+# Other images have other users.
+umask 0
+export LC_ALL=C
+
+prepare() {
+    for tool in cat chmod dd find head ln mkdir mv readlink rm sha256sum sleep stat sync tail touch; do
+        command -v $tool > /dev/null || missing="$missing $tool"
+    done
+    [ -z "$missing" ] || ! echo "the image lacks:$missing" >&2 || return
+    dd if=/dev/null iflag=count_bytes status=none || ! echo 'the image needs coreutils 8.21 or busybox 1.34' >&2 || return
+    mkdir -p inputs partial tasks/.attempts
+}
+
+# list PATH DEPTH. No path has two slashes in a row.
+list() {
+    [ -e "$1" ] || [ -L "$1" ] || return 0
+    find "$1" -maxdepth "$2" -path ./tasks/.attempts -prune -o -exec stat -c '%n//%f %s %Y' {} +
+}
+
+# complete_all PATH...: each link's target or file's hash.
+complete_all() {
+    for path; do
+        if [ -L "$path" ]; then readlink "$path"; else sha256sum < "$path"; fi && printf '\0' || return
+    done
+}
+
+# get PATH OFFSET [LENGTH]
+get() { dd if="$1" bs=262144 skip="$2" ${3:+"count=$3"} iflag=skip_bytes,count_bytes,fullblock status=none; }
+
+# put PARTIAL OFFSET LENGTH SHA256 MODE MTIME PATH, followed by LENGTH bytes. Two writers of one file write equal bytes to
+# equal offsets.
+put() {
+    dd of="$1" bs=262144 seek="$2" count="$3" iflag=count_bytes,fullblock oflag=seek_bytes conv=notrunc,fsync status=none || return
+    # A lost connection ends the input early. The next attempt continues the file.
+    [ "$(stat -c %s "$1")" -ge $(($2 + $3)) ] || ! echo 'the upload is incomplete' >&2 || return
+    [ "$(sha256sum < "$1")" = "$4  -" ] || { printf damaged; rm -f "$1"; return; }
+    chmod "$5" "$1" && touch -d "@$6" "$1" && mkdir -p "${7%/*}" && mv -fT "$1" "$7"
+}
+
+# link TARGET PATH
+link() { ln -s -- "$1" "partial/$marker" && mkdir -p "${2%/*}" && mv -fT "partial/$marker" "$2"; }
+
+# remove PATH. A task may have left directories without write permission.
+remove() { rm -rf "$1" 2> /dev/null || { chmod -R u+rwx "$1" 2> /dev/null; rm -rf "$1"; }; }
+
+marker=$1
+cd /gaggle/volume && while IFS= read -r request; do
+    eval "$request" || break
+    printf %s "$marker"
+done
+printf %s "$marker" >&2
+# The rest of a failed upload must not be taken for requests.
+cat > /dev/null

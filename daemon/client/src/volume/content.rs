@@ -1,0 +1,31 @@
+//! Comparing local files with listed ones. A shared volume lists BLAKE3 hashes of parts, and a Kubernetes claim one SHA-256.
+
+use gaggle_base::listing::Entry;
+use sha2::{Digest, Sha256};
+use std::fs::File;
+use std::io;
+
+/// Marks the only part of an [`Entry`] as hashed with SHA-256.
+const PREFIX: &str = "sha256:";
+
+pub fn sha256(mut file: File) -> io::Result<String> {
+    let mut hasher = Sha256::new();
+    io::copy(&mut file, &mut hasher)?;
+    Ok(format!("{:x}", hasher.finalize()))
+}
+
+pub fn set_sha256(entry: &mut Entry, hash: &str) {
+    entry.parts = vec![(entry.size, Some(format!("{PREFIX}{hash}")))];
+}
+
+pub fn sha256_of(entry: &Entry) -> Option<&str> {
+    entry.parts.first()?.1.as_deref()?.strip_prefix(PREFIX)
+}
+
+/// Whether a local file has the entry's content.
+pub fn has_content(entry: &Entry, file: File) -> io::Result<bool> {
+    match sha256_of(entry) {
+        Some(hash) => Ok(file.metadata()?.len() == entry.size && sha256(file)? == hash),
+        None => entry.matches(file),
+    }
+}
