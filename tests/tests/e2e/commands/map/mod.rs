@@ -3,6 +3,7 @@
 pub mod batch;
 pub mod cases;
 mod faults;
+mod kubernetes;
 pub mod model;
 mod pipeline;
 mod root;

@@ -8,11 +8,19 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
+/// How the image and the stored files are changed on a gaggle cluster.
+const ON_GAGGLE: &str = r#"
+select_build() { docker tag model:build-$build $image; }
+stored() { gaggle volume ls -R model-$seed:tasks | grep -o '[0-9a-f]\{20\}/.*' | grep "$1" | sed "s|^|model-$seed:tasks/|"; }
+replace_stored() { gaggle volume put "$@"; }
+remove_stored() { gaggle volume rm "$@"; }
+"#;
+
 /// A result has two files, and shows the input's content and path, the script, the image, a variable and a parameter.
 const SETUP: &str = r#"
 mkdir -p in/a in/b; echo same | tee in/a/x in/b/x; docker create --name model-$seed busybox
 for build in 0 1; do docker commit -c "ENV BUILD=$build" model-$seed model:build-$build; done
-image=model:$seed; build=0; variable=0; values=1; reduce=cat; docker tag model:build-0 $image
+image=model:$seed; build=0; variable=0; values=1; reduce=cat; select_build
 cat > script <<'END'
 echo "$(cat "$1") $(echo "$1" | grep -o '[^/]*/[^/]*$') $BUILD $VARIABLE $3" > "$2.one"; echo two > "$2.two"
 END
@@ -22,9 +30,8 @@ arguments() {
 }
 pick() { sort | awk -v n=$1 '{ line[NR] = $0 } END { print line[n % NR + 1] }'; }
 input() { ls in/*/* | pick $1; }
-stored() { gaggle volume ls -R model-$seed:tasks | grep -o '[0-9a-f]\{20\}/.*' | grep "$1" | sed "s|^|model-$seed:tasks/|"; }
 check() {
-    arguments "$@"; ok gaggle map --image $image "${args[@]}"
+    arguments "$@"; ok gaggle map "${cluster[@]}" --image $image "${args[@]}"
     rm -rf direct; mkdir -p direct/{a,b}; parts=()
     for file in in/*/*; do for p in ${values//,/ }; do
         result=${file#in/}_p-$p; BUILD=$build VARIABLE=$variable sh script $file direct/$result $p
@@ -44,21 +51,21 @@ const EDITS: [&str; 15] = [
     "a=$(ls in/a/* | pick $n); b=$(ls in/b/* | pick $n); mv $a swap; mv $b $a; mv swap $b",
     "cp $(input $n) in/a/copy",
     "echo \"echo $n >> \\\"\\$2.two\\\"\" >> script",
-    "build=$((1 - build)); docker tag model:build-$build $image",
+    "build=$((1 - build)); select_build",
     "variable=$((1 - variable))",
     "if [ $values = 1 ]; then values=2,1; else values=1; fi",
     "if [ $reduce = cat ]; then reduce=sort; else reduce=cat; fi",
     "echo edited | tee $(find out -type f); rm -f out/reduced",
-    "echo forged > forged; gaggle volume put forged $(stored 'one$' | pick $n)",
-    "gaggle volume rm $(stored 'two$\\|done-' | cut -d' ' -f1 | pick $n)",
+    "echo forged > forged; replace_stored forged $(stored 'one$' | pick $n)",
+    "remove_stored $(stored 'two$\\|done-' | cut -d' ' -f1 | pick $n)",
     "arguments --force; start \"${args[@]}\"; soon says map-; sleep 0.$((n % 10)); kill -INT $run || true; wait $run || true",
     "variable=$n; arguments; start \"${args[@]}\"; soon says map-; kill -KILL $run || true; wait $run || true",
 ];
 
-/// Every edit comes once in each pass, a few to a round.
-fn edit_at_random(bench: &Bench, seed: u64, passes: usize, per_round: usize) -> Result<()> {
+/// Every edit comes once in each pass, a few to a round. `cluster` defines the functions of [`ON_GAGGLE`].
+pub fn script(cluster: &str, seed: u64, passes: usize, per_round: usize) -> String {
     let mut random = StdRng::seed_from_u64(seed);
-    let mut script = format!("export LC_ALL=C; seed={seed}{SETUP}");
+    let mut script = format!("export LC_ALL=C; seed={seed}{cluster}{SETUP}");
     for _ in 0..passes {
         let mut edits = EDITS;
         edits.shuffle(&mut random);
@@ -69,7 +76,11 @@ fn edit_at_random(bench: &Bench, seed: u64, passes: usize, per_round: usize) -> 
             script += "check\n";
         }
     }
-    script += "check; says ' 0 done'\n";
+    script + "check; says ' 0 done'\n"
+}
+
+fn edit_at_random(bench: &Bench, seed: u64, passes: usize, per_round: usize) -> Result<()> {
+    let script = script(ON_GAGGLE, seed, passes, per_round);
     run(bench.desktop(1), &[(&format!("model-{seed}"), &script)]).with_context(|| format!("seed {seed}"))
 }
 

@@ -1,0 +1,113 @@
+//! The scripts that run on Kubernetes.
+
+/// Names that a shell could misread, and results of every kind, with and without batches. The claim is created.
+pub const RESULTS: &str = r#"
+kubectl label namespace $space pod-security.kubernetes.io/enforce=restricted; disk ReadWriteOnce
+mkdir -p in/a code/empty; : > in/empty; head -c 300000 /dev/urandom > "in/it's \"a\" \$(b) \$\$ {{c}} *"; echo tree > in/a/tree
+head -c 2000 /dev/urandom > "in/-$(printf 'x\351\ny')"; echo 1 > code/calib; ln -s calib code/link; echo proxy > key
+line='cat "$1" > "$2.x"; echo "$1 $2 $V $(cat code/link; ls code; stat -c "%a %u %s" /run/secrets/key)" >> "$2.x"
+    case $1 in *tree) mkdir "$2.d"; ln -s nowhere "$2.d/link"; chmod +x "$2.x";; esac'
+run() { map --include code --secret key -e "V='{{v}}\$\$" --reduce 'cat {inputs} 2> /dev/null | md5sum' "$@" in/a/* in/[!a]* -- sh -c "$line" sh {input} {output}; }
+ok run -o out --storage-class $space --storage-size 1Gi --access-mode ReadWriteOnce
+says '4 files: 4 done, 0 up to date, 0 failed' 'all tasks run on that node' 'longest time'; never_says Warning 'peak memory'; [ $(pods) = 5 ]
+kubectl get jobs -o yaml > jobs; grep 'image: .*@sha256:' jobs; grep podAffinity jobs; no lists secrets map-; no lists jobs helper
+no grep -r proxy $state/disks/$space
+same() { diff -r --no-dereference out $1; [ -x $1/a/tree.x ]; }
+(cluster=(); ok run -o desktops); same desktops; same out
+rm out/empty.x; echo edited > out/reduced
+ok run -o out; says '0 done, 4 up to date' 'download: 2 copied'; [ $(pods) = 5 ]; same desktops
+ok run -o batched --batch 3 --force; says '4 files in 2 batches' '4 done'; same batched
+"#;
+
+pub const FAILURES: &str = r#"
+claim; line='case {n} in 2) seq 30 >&2; exit 143;; 3) sleep 100;; 4) exit;; esac; echo {n} > {output}'
+exits 1 map -o out --timeout 3 --reduce 'cat {inputs}' --param n=1..4 -- sh -c "$line"
+says '1 done, 0 up to date, 3 failed' 'FAILED n=2: Error (exit code 143)' '    30' 'FAILED n=3: timed out after 3 s' 'wrote nothing' '--reduce was not run'
+[ "$(ls out)" = n-1 ]; [ $(pods) = 4 ]
+exits 1 map -o out --retries 1 --batch 2 --param n=2,5 -- sh -c "$line"; says '1 done, 0 up to date, 1 failed' '    30'; [ $(pods) = 6 ]
+exits 1 map -o out --max-fails 1 --param n=2,3 -- sh -c "$line"; says '--max-fails is reached' '1 failed, 1 not run'; never_says 'started again'
+"#;
+
+pub const REFUSALS: &str = r#"
+kubectl label namespace $space pod-security.kubernetes.io/enforce=baseline; echo 1 > f
+exits 2 map -o out f -- cat {input}; says 'has no claim gaggle-map' --storage-class
+exits 2 map -o out --keep-entrypoint f -- cat {input}; says 'begin the command with it'
+ok map -o out --dry-run f -- cat {input}; says 'Workflow for a gaggle cluster' 'kind: Workflow'
+exits 1 map -o out data:f -- cat {input}; says 'only a gaggle cluster has shared volumes'
+claim
+exits 1 map -o out --mount /run f -- cat {input}; says hostPath 'Leave out --mount'; never_says upload
+image=busybox:1.36; exits 1 map -o out f -- cat {input}; says 'docker push REGISTRY/busybox:1.36'; no lists jobs map-
+"#;
+
+/// An image of root, and one of this machine's bash and GNU tools under a quota that needs limits.
+pub const USERS: &str = r#"
+claim; image=root:1
+ok map -o out --param n=1 -- sh -c 'id -u; : {n}'; is 0 out/n-1; never_says Warning
+kubectl label namespace $space pod-security.kubernetes.io/enforce=restricted
+ok map -o out --param n=2 -- sh -c 'id -u; : {n}'; is 1000 out/n-2; says 'run as user 1000'
+mkdir -p gnu/bin; cp "$(command -v bash)" gnu/bin/sh; head -c 1000000 /dev/urandom > f
+for tool in cat chmod dd find head ln mkdir mv readlink rm sha256sum sleep stat sync tail touch; do cp /bin/$tool gnu/bin; done
+cp --parents $(ldd gnu/bin/* | grep -o '[[:space:]]/[^ ]*' | sort -u) gnu
+image=gnu:1; build() { tar -C gnu -c --mode=a+rX "$@" . | docker import -c 'USER 7' - $image; push $image; }
+build --exclude find --exclude stat; exits 1 map -o out f -- cat {input}; says 'the image lacks: find stat'; build
+kubectl create quota limits --hard limits.cpu=2; soon lists 'quota limits -o yaml' used
+ok map -o out f -- cat {input}; says 'needs a CPU limit'; cmp f out/f
+"#;
+
+/// A task waits until the file `go` is among the inputs.
+pub const LOSSES: &str = r#"
+claim; kubectl create quota small --hard pods=1; soon lists 'quota small -o yaml' used
+start -o out --cpu 100m --param n=1,2 -- sh -c 'until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo {n}'
+soon says 'exceeded quota'; kubectl delete quota small
+running() { lists pods "map-.....-$1-.*Running" | cut -d' ' -f1 | grep .; }
+soon running 0; soon running 1; kubectl delete pod $(running 0)
+kubectl create --raw /api/v1/namespaces/$space/pods/$(running 1)/eviction -f - <<< '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'$(running 1)'"}}'
+kubectl delete $(kubectl get pods -o name | grep helper)
+touch $state/disks/$space/inputs/go
+ends 0; says '2 tasks: 2 done' 'started again (on d1: the pod was deleted): n=1' 'Eviction API' 'starting another'; [ "$(cat out/* | xargs)" = '1 2' ]
+"#;
+
+pub const CONTROL: &str = r#"
+claim; line='[ {n} = 1 ] || until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo {n}'
+start -o out --cpu 100m --param n=1,2 -- sh -c "$line"
+soon is 1 out/n-1; interrupt; says 'stopped map-'; no lists jobs helper; soon no lists pods Running
+ok map -o out --detach --param n=1,2 -- sh -c "$line"; says ': 1 task'
+start -o out --param n=1,2 -- sh -c "$line"; soon says 'following it'; kill -KILL $run; lists jobs helper
+touch $state/disks/$space/inputs/go
+soon no lists jobs helper || soon no lists jobs helper; soon no lists pods helper
+ok map -o out --param n=1,2 -- sh -c "$line"; says '0 done, 2 up to date'; is 2 out/n-2
+"#;
+
+/// A context whose parts are in two files, with a program for the token, behind a proxy that cuts long uploads.
+pub const CONNECTIONS: &str = r#"
+claim; kubectl create rolebinding robot --clusterrole edit --serviceaccount $space:default; mkdir config
+kubectl create --raw /api/v1/namespaces/$space/serviceaccounts/default/token -f - <<< '{"spec": {}}' |
+    python3 -c 'import json, sys; print(json.dumps({"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": json.load(sys.stdin)["status"]["token"]}}))' > token
+printf '#!/bin/sh\ncat %s/token\n' $PWD > config/login; chmod +x config/login; cp $state/ca.crt config
+echo "{clusters: [{name: c, cluster: {server: 'https://$server', certificate-authority: ca.crt, proxy-url: 'http://127.0.0.1:3128'}}]}" > config/one
+echo "{contexts: [{name: far, context: {cluster: c, user: u, namespace: $space}}],
+    users: [{name: u, user: {exec: {apiVersion: client.authentication.k8s.io/v1, command: ./login, interactiveMode: Never}}}]}" > config/two
+python3 $here/proxy.py 3128 $server > tunnels & proxy=$!; trap 'kill $proxy' EXIT; soon grep listening tunnels
+gaggle kubeconfig --server $(hostname -I | cut -d' ' -f1) > desktops
+HTTPS_PROXY=http://127.0.0.1:3128 ok gaggle --kubeconfig desktops get nodes; no grep tunnel tunnels
+HTTPS_PROXY=http://127.0.0.1:3128 ok map -o out --param n=1 -- echo {n}; grep tunnel tunnels
+export KUBECONFIG=$PWD/config/one:$PWD/config/two
+cluster=(--context near); exits 2 map -o out --param n=1 -- echo {n}; says 'no context near; choose one of: far'
+cluster=(--context far); head -c 16M /dev/urandom > f; echo 3000000 > limit
+has_begun() { find $state/disks/$space/partial -size +4M | grep .; }
+start -o out f -- cat {input}; soon has_begun; interrupt
+ok map -o out f -- cat {input}; says 'upload: 1 copied'; never_says 'upload: 1 copied (16.00 MiB)'; cmp f out/f
+[ -z "$(ls $state/disks/$space/partial)" ]
+"#;
+
+pub const SKIM: &str = r#"
+claim; gaggle image load $scratch/image.tar; image=gaggle-skim:1; push $image; cp $example/{skim,steps}.py .
+skim() { map -o $1 --cpu 500m "$data"/*.root --include skim.py --include steps.py --reduce 'python3 steps.py merge {output} {inputs}' \
+    -- python3 steps.py select {input} {output}.json; }
+map() { gaggle map "${cluster[@]}" --image $image "$@"; }
+ok skim institute; says '6 files: 6 done'; [ $(pods) = 7 ]
+ok skim institute; says '0 done, 6 up to date'; [ $(pods) = 7 ]
+cluster=(); ok skim desktops; diff -r institute desktops
+mkdir direct; for file in "$data"/*.root; do $scratch/venv/bin/python steps.py select $file direct/${file##*/}.json; done
+$scratch/venv/bin/python steps.py merge direct/reduced $(printf 'direct/%s.json ' $(cd "$data"; echo *.root)); diff -r institute direct
+"#;

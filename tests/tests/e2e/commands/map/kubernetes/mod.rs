@@ -1,0 +1,114 @@
+//! `gaggle map` on a real Kubernetes, which runs on d1. The user is on d2, which is also a gaggle cluster of one node.
+
+mod cases;
+
+use super::model;
+use crate::skim::{self, finish, root};
+use anyhow::Result;
+use gaggle_tests::bench::{Bench, Up, on_bench};
+use std::process::Command;
+use std::time::Duration;
+
+const INSTALLED_WITHIN: Duration = Duration::from_secs(900);
+const UP_WITHIN: Duration = Duration::from_secs(180);
+const DIRECTORY: &str = "tests/tests/e2e/commands/map/kubernetes";
+
+/// Each script has a namespace of its name, where Ann has the role `edit`, and `gaggle map` runs there as Ann.
+/// `disk` adds a PersistentVolume, and `claim` a claim on one. `push` offers an image of d2 to the cluster.
+const FUNCTIONS: &str = r#"
+space=${PWD##*/}; image=user:1; export KUBECONFIG=$state/admin.conf
+kubectl() { command kubectl -n $space "$@"; }
+push() { docker tag $1 $registry/library/$1; docker push -q $registry/library/$1; }
+disk() { mkdir -pm 777 $state/disks/$space; kubectl apply -f - <<< '{"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "'$space'"},
+    "spec": {"storageClassName": "'$space'", "accessModes": ["'${1:-ReadWriteMany}'"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "'$state/disks/$space'"}}}'; }
+claim() { disk; kubectl apply -f - <<< '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "'${1:-gaggle-map}'"},
+    "spec": {"storageClassName": "'$space'", "accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}}'; }
+cluster=(--kubeconfig $state/ann.conf -n $space)
+map() { gaggle map "${cluster[@]}" --image $image --cpu 100m "$@"; }
+start() { : > ~/said; env --default-signal=INT gaggle map "${cluster[@]}" --image $image "$@" > ~/said 2>&1 & run=$!; }
+lists() { kubectl get $1 | grep -- "$2"; }
+pods() { kubectl get pods -o name | grep -vc helper || true; }
+kubectl create namespace $space; kubectl create rolebinding ann --clusterrole edit --user ann; soon kubectl get serviceaccount default
+"#;
+
+const IMAGES: &str = r#"
+for change in 'pause:latest ENTRYPOINT ["sleep", "2000000000"]' 'user:1 USER 1234' 'root:1 USER root'; do
+    name=${change%% *}; docker commit -c "${change#* }" $(docker create busybox) $name
+    docker tag $name $registry/library/$name; docker push -q $registry/library/$name
+done
+"#;
+
+/// Starts both clusters, and runs the scripts on d2.
+fn run(named: &[(&str, &str)]) -> Result<()> {
+    let mut setup = Command::new(root().join("scripts/setup"));
+    setup.arg("--kubernetes");
+    let programs = finish(setup, INSTALLED_WITHIN)?.trim().to_owned();
+    on_bench(2, |bench: &Bench| {
+        let server = bench.desktop(1);
+        let user = bench.desktop(2);
+        let registry = bench.registry()?;
+        let state = bench.layout().dir.join("kubernetes");
+        let here = root().join(DIRECTORY);
+        let variables = format!(
+            "state='{}'; here='{}'; registry={}; server={}:6443\n",
+            state.display(),
+            here.display(),
+            registry.address(),
+            server.address()
+        );
+        let cluster = server.start(&format!(
+            "{variables}exec unshare --mount bash \"$here/cluster.sh\" '{programs}' \"$state\" {} $registry",
+            server.address()
+        ))?;
+        user.start_daemon(&Up::default())?;
+        bench.assembled(&[2])?;
+        super::cases::run(user, &[("images", &format!("{variables}{IMAGES}"))])?;
+        cluster.wait_for("Kubernetes is up", UP_WITHIN)?;
+        let texts: Vec<_> =
+            named.iter().map(|(name, text)| (*name, format!("{variables}{FUNCTIONS}{text}"))).collect();
+        super::cases::run(user, &Vec::from_iter(texts.iter().map(|(name, text)| (*name, text.as_str()))))
+    });
+    Ok(())
+}
+
+#[test]
+fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
+    run(&[
+        ("results", cases::RESULTS),
+        ("failures", cases::FAILURES),
+        ("refusals", cases::REFUSALS),
+        ("users", cases::USERS),
+    ])
+}
+
+#[test]
+fn full_lost_pods_and_connections_only_delay_a_run() -> Result<()> {
+    run(&[("connections", cases::CONNECTIONS), ("losses", cases::LOSSES), ("control", cases::CONTROL)])
+}
+
+/// The model's images and stored files, on this cluster.
+const MODEL: &str = r#"
+claim model-5
+select_build() { docker tag model:build-$build $image; push $image; }
+stored() { find $state/disks/$space/tasks/* ! -type d | grep "$1"; }
+replace_stored() { cp $1 $2; }
+remove_stored() { rm $1; }
+"#;
+
+#[test]
+fn full_random_edits_end_as_a_run_from_nothing() -> Result<()> {
+    run(&[("model", &model::script(MODEL, 5, 1, 3))])
+}
+
+#[test]
+#[ignore = "needs GAGGLE_DATA and micromamba"]
+fn full_skim_reads_real_files_on_both_clusters() -> Result<()> {
+    skim::prepare()?;
+    let variables = format!(
+        "data='{}'; example='{}'; scratch='{}'",
+        skim::real_data().canonicalize()?.display(),
+        root().join("examples/skim").display(),
+        skim::scratch().display()
+    );
+    run(&[("skim", &format!("{variables}{}", cases::SKIM))])
+}
