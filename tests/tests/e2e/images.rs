@@ -52,6 +52,10 @@ pub fn publish(node: &Desktop, name: &str, mebibytes: u32) -> Result<()> {
 fn an_image_leaves_its_registry_once(bench: &Bench) -> Result<()> {
     let registry = bench.registry()?;
     let one = bench.desktop(1);
+    // Docker downloads a layer that it has, unless it has learnt that layer's digest from a push or a pull.
+    let base = format!("{}/base:1", registry.address());
+    let steps = [format!("tag busybox {base}"), format!("push {base}"), format!("image rm {base}")];
+    bench.each(|node| steps.iter().try_for_each(|step| node.docker(step)?.ok().map(drop)))?;
     bench.slow_gateway(8000)?;
     for (tag, policy) in [("fixed", "IfNotPresent"), ("latest", "Always")] {
         let name = format!("{}/{tag}:{tag}", registry.address());
