@@ -8,6 +8,7 @@ pub mod comparison;
 pub mod corpus;
 pub mod engine;
 pub mod history;
+pub mod kubernetes;
 pub mod network;
 pub mod script;
 

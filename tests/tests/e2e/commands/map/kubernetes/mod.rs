@@ -6,11 +6,11 @@ use super::model;
 use crate::skim::{self, finish, root};
 use anyhow::Result;
 use gaggle_tests::bench::{Bench, Up, on_bench};
+use gaggle_tests::kubernetes::Kubernetes;
 use std::process::Command;
 use std::time::Duration;
 
 const INSTALLED_WITHIN: Duration = Duration::from_secs(900);
-const UP_WITHIN: Duration = Duration::from_secs(180);
 const DIRECTORY: &str = "tests/tests/e2e/commands/map/kubernetes";
 
 /// Each script has a namespace of its name, where Ann has the role `edit`, and `gaggle map` runs there as Ann.
@@ -31,42 +31,39 @@ pods() { kubectl get pods -o name | grep -vc helper || true; }
 kubectl create namespace $space; kubectl create rolebinding ann --clusterrole edit --user ann; soon kubectl get serviceaccount default
 "#;
 
-const IMAGES: &str = r#"
-for change in 'pause:latest ENTRYPOINT ["sleep", "2000000000"]' 'user:1 USER 1234' 'root:1 USER root'; do
-    name=${change%% *}; docker commit -c "${change#* }" $(docker create busybox) $name
-    docker tag $name $registry/library/$name; docker push -q $registry/library/$name
-done
-"#;
-
 /// Starts both clusters, and runs the scripts on d2.
 fn run(named: &[(&str, &str)]) -> Result<()> {
+    on_clusters(2, |_, run| run(named))
+}
+
+/// Runs named scripts on d2.
+type Scripts<'a> = &'a dyn Fn(&[(&str, &str)]) -> Result<()>;
+
+/// Each test node after d2 is a further node of Kubernetes.
+fn on_clusters(desktops: usize, test: impl FnOnce(&Bench, Scripts<'_>) -> Result<()>) -> Result<()> {
     let mut setup = Command::new(root().join("scripts/setup"));
     setup.arg("--kubernetes");
-    let programs = finish(setup, INSTALLED_WITHIN)?.trim().to_owned();
-    on_bench(2, |bench: &Bench| {
-        let server = bench.desktop(1);
+    let programs = finish(setup, INSTALLED_WITHIN)?;
+    on_bench(desktops, |bench: &Bench| {
         let user = bench.desktop(2);
-        let registry = bench.registry()?;
-        let state = bench.layout().dir.join("kubernetes");
-        let here = root().join(DIRECTORY);
-        let variables = format!(
-            "state='{}'; here='{}'; registry={}; server={}:6443\n",
-            state.display(),
-            here.display(),
-            registry.address(),
-            server.address()
-        );
-        let cluster = server.start(&format!(
-            "{variables}exec unshare --mount bash \"$here/cluster.sh\" '{programs}' \"$state\" {} $registry",
-            server.address()
-        ))?;
+        let cluster = Kubernetes::new(bench, programs.trim().as_ref(), bench.desktop(1))?;
         user.start_daemon(&Up::default())?;
         bench.assembled(&[2])?;
-        super::cases::run(user, &[("images", &format!("{variables}{IMAGES}"))])?;
-        cluster.wait_for("Kubernetes is up", UP_WITHIN)?;
-        let texts: Vec<_> =
-            named.iter().map(|(name, text)| (*name, format!("{variables}{FUNCTIONS}{text}"))).collect();
-        super::cases::run(user, &Vec::from_iter(texts.iter().map(|(name, text)| (*name, text.as_str()))))
+        cluster.push_images(user)?;
+        let nodes = bench.desktops().iter().filter(|node| node.index() != 2);
+        let _running = nodes.map(|node| cluster.start(node)).collect::<Result<Vec<_>>>()?;
+        let variables = format!(
+            "state='{}'; here='{}'; registry={}; server={}:6443\n",
+            cluster.state.display(),
+            root().join(DIRECTORY).display(),
+            cluster.registry(),
+            cluster.server
+        );
+        test(bench, &|named| {
+            let texts: Vec<_> =
+                named.iter().map(|(name, text)| (*name, format!("{variables}{FUNCTIONS}{text}"))).collect();
+            super::cases::run(user, &Vec::from_iter(texts.iter().map(|(name, text)| (*name, text.as_str()))))
+        })
     });
     Ok(())
 }
