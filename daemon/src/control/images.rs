@@ -10,7 +10,7 @@ use gaggle_sched::images::{self, Build};
 use gaggle_sched::scheduler::familiar;
 use gaggle_sched::state::{Resource, Store};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The nodes that have a name, each with its build if that is known.
 type Holders = BTreeMap<String, Option<Build>>;
@@ -63,7 +63,7 @@ pub(super) struct Named {
     name: String,
 }
 
-/// The id of a tag's newest build for each architecture, and its entrypoint if a node that has it answers.
+/// The id of a tag's newest build for each architecture. Also its entrypoint and registry digests, if a node that has them answers.
 pub(super) async fn current(
     State(state): State<ControlState>,
     peers: Option<Extension<ClusterImages>>,
@@ -80,9 +80,14 @@ pub(super) async fn current(
         let request = ImageRequest { name: name.clone(), architecture: String::new(), build: None };
         builds.extend(state.agent.offer_image(&request).await.ok().flatten().and_then(|offer| offer.build));
     }
+    let mut reported = Vec::from_iter(state.agent.image_digests(&name).await);
     if let Some(peers) = &peers {
-        builds.extend(peers.builds().await.into_values().filter_map(|mut tags| tags.remove(&name)));
+        let (tags, digests) = tokio::join!(peers.builds(), peers.digests(&name));
+        builds.extend(tags.into_values().filter_map(|mut tags| tags.remove(&name)));
+        reported.extend(digests);
     }
+    let mut digests = BTreeMap::<_, BTreeSet<_>>::new();
+    reported.into_iter().for_each(|(id, known)| digests.entry(id).or_default().extend(known));
     builds.sort_by_key(|build| build.version);
     let newest: BTreeMap<_, _> = builds.into_iter().map(|build| (build.architecture, build.id)).collect();
     let pinned = newest.values().map(|id| images::pinned_name(&name, id));
@@ -96,7 +101,7 @@ pub(super) async fn current(
             break;
         }
     }
-    Json(json!({"builds": newest, "entrypoint": entrypoint}))
+    Json(json!({"builds": newest, "entrypoint": entrypoint, "digests": digests}))
 }
 
 pub(super) async fn remove(

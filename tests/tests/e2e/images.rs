@@ -71,6 +71,14 @@ fn an_image_leaves_its_registry_once(bench: &Bench) -> Result<()> {
         let mut sent = registry.blobs_sent();
         sent.retain(|path| path.contains(tag));
         ensure!(sent.len() == 2, "{policy}: {sent:?}");
+        // Only the node that has pulled it knows its digest, and the others ask that node.
+        let path = format!("/gaggle/v1/namespaces/default/image-builds?name={name}");
+        bench.each(|node| {
+            let digests = node.fetch(&path)?["digests"].take();
+            let known = digests.as_object().and_then(|builds| builds.values().next()?[0].as_str());
+            ensure!(known.is_some_and(|digest| digest.starts_with("sha256:")), "{digests}");
+            Ok(())
+        })?;
     }
     Ok(())
 }

@@ -196,7 +196,7 @@ impl Catalog {
 }
 
 /// Digests without their repositories.
-fn bare(digests: &[String]) -> Vec<String> {
+pub(super) fn bare(digests: &[String]) -> Vec<String> {
     digests.iter().filter_map(|digest| Some(digest.split_once('@')?.1.to_owned())).collect()
 }
 

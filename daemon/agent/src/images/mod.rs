@@ -139,6 +139,14 @@ impl Agent {
         None
     }
 
+    /// The id of a tag's build on this node, and its registry digests. Only a node that has pulled or pushed it knows any.
+    pub async fn image_digests(&self, tag: &str) -> Option<(String, Vec<String>)> {
+        // A private tag is not among these.
+        self.image_builds().get(tag)?;
+        let details = self.engine_now().ok()?.image_details(tag).await.ok()?;
+        Some((self.builds.catalog().build(tag, &details.id)?.id.clone(), catalog::bare(&details.digests)))
+    }
+
     /// The build behind each tag on this node.
     pub fn image_builds(&self) -> BTreeMap<String, Build> {
         self.builds.catalog().shared().map(|(tag, build)| (tag.to_owned(), build.clone())).collect()

@@ -52,6 +52,8 @@ enum Request {
     Remove(String),
     /// Answered with the image's entrypoint, if the node has the image. Release 0.2.0 hangs up.
     Entrypoint(String),
+    /// Answered with the id and the registry digests of the tag's build, if the node has one. Older nodes hang up.
+    Digests(String),
 }
 
 type Answer = Result<ImageOffer, Refusal>;
@@ -89,12 +91,22 @@ impl ClusterImages {
 
     /// The builds of the peers that answer, by node and tag.
     pub async fn builds(&self) -> BTreeMap<String, BTreeMap<String, Build>> {
-        let lists = self.peers().into_iter().map(|(peer, node)| async move {
+        self.ask_all(&Request::List).await
+    }
+
+    /// The id and the registry digests of a tag's build on each peer that has one.
+    pub async fn digests(&self, tag: &str) -> Vec<(String, Vec<String>)> {
+        self.ask_all::<Option<_>>(&Request::Digests(tag.into())).await.into_values().flatten().collect()
+    }
+
+    /// The answers that arrive in time, by node.
+    async fn ask_all<T: DeserializeOwned>(&self, request: &Request) -> BTreeMap<String, T> {
+        let answers = self.peers().into_iter().map(|(peer, node)| async move {
             let mut stream = self.transport.open(peer, PROTOCOL).await.ok()?;
-            let list = timeout(LIST_TIMEOUT, call(&mut stream, &Request::List, MAX_LIST_BYTES)).await;
-            Some((node, list.ok()?.ok()?))
+            let answer = timeout(LIST_TIMEOUT, call(&mut stream, request, MAX_LIST_BYTES)).await;
+            Some((node, answer.ok()?.ok()?))
         });
-        futures::future::join_all(lists).await.into_iter().flatten().collect()
+        futures::future::join_all(answers).await.into_iter().flatten().collect()
     }
 
     /// The entrypoint of an image, from the first peer that has it.

@@ -58,6 +58,9 @@ impl Server {
             Request::Entrypoint(name) => {
                 return write_frame(&mut peer, &self.agent.image_entrypoint(&name).await).await;
             }
+            Request::Digests(tag) => {
+                return write_frame(&mut peer, &self.agent.image_digests(&tag).await).await;
+            }
             Request::Remove(name) => {
                 return write_frame(&mut peer, &self.agent.remove_image(&name).await).await;
             }
