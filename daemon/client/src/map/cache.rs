@@ -35,6 +35,9 @@ pub struct Cache<'a> {
     pub store: Store<'a>,
     pub batches: Batches<'a>,
     results: RefCell<HashMap<String, Rc<Stored>>>,
+    /// Results of other clusters in the output directory. They were downloaded later than any of this cluster, and so
+    /// come first.
+    adopted: RefCell<HashMap<String, Rc<Stored>>>,
     outcomes: RefCell<Outcomes>,
     /// Keys of tasks whose input in a volume changed before their result was accepted.
     outdated: RefCell<HashSet<String>>,
@@ -50,6 +53,7 @@ impl<'a> Cache<'a> {
             batches: store.batches(plan),
             store,
             results: RefCell::default(),
+            adopted: RefCell::default(),
             outcomes: RefCell::default(),
             outdated: RefCell::default(),
             damaged: RefCell::default(),
@@ -57,7 +61,11 @@ impl<'a> Cache<'a> {
     }
 
     pub fn get(&self, key: &str) -> Option<Rc<Stored>> {
-        self.results.borrow().get(key).cloned()
+        self.adopted.borrow().get(key).or(self.results.borrow().get(key)).cloned()
+    }
+
+    pub fn adopt(&self, stored: Stored) {
+        self.adopted.borrow_mut().insert(stored.key.clone(), stored.into());
     }
 
     pub fn result_of(&self, task: &Task) -> Option<Rc<Stored>> {
@@ -71,12 +79,20 @@ impl<'a> Cache<'a> {
     /// The reduce step, if `workflow` produces the results that are missing.
     pub fn reduce(&self, workflow: &str) -> Option<Reduce> {
         let results = self.results.borrow();
-        let reduce = self.plan.reduce(|task| match task.keys().find_map(|key| results.get(key)) {
+        let adopted = self.adopted.borrow();
+        let find = |task: &Task| task.keys().find_map(|key| adopted.get(key).or(results.get(key)));
+        let mut reduce = self.plan.reduce(|task| match find(task) {
             Some(stored) => (&stored.key, &stored.workflow),
             None => (&task.key, workflow),
         })?;
-        let packed = results.iter().filter(|(_, stored)| stored.packed.is_some());
-        Some(Reduce { packed: packed.map(|(key, stored)| (key.clone(), stored.clone())).collect(), ..reduce })
+        let used = self.plan.tasks.iter().filter_map(find);
+        let elsewhere = used.filter(|stored| stored.packed.is_some() || stored.local.is_some());
+        reduce.elsewhere = elsewhere.map(|stored| (stored.key.clone(), stored.clone())).collect();
+        // The list then differs from that of a run with another output directory.
+        if !adopted.is_empty() {
+            reduce.list.clone_from(&reduce.key);
+        }
+        Some(reduce)
     }
 
     pub fn outcomes(&self) -> Ref<'_, Outcomes> {

@@ -30,6 +30,14 @@ pub fn of_entry(entry: &Entry) -> String {
     digest(entry.parts.iter().map(|(size, hash)| format!("{size} {}", hash.as_deref().unwrap_or_default())))
 }
 
+/// Where the user's cache keeps one kind of information about a local path.
+pub fn cache_entry(kind: &str, path: &Path) -> Option<PathBuf> {
+    let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
+    let cache = cache.or_else(|| Some(env::home_dir()?.join(".cache")))?;
+    let name = digest([fs::canonicalize(path).ok()?.as_os_str().as_encoded_bytes()]);
+    Some(cache.join("gaggle").join(kind).join(name))
+}
+
 /// Size and modification time.
 type Stamp = (u64, SystemTime);
 
@@ -52,10 +60,7 @@ impl Note {
         if file.len() < MIN_NOTED_BYTES || changed.elapsed().ok()? < SETTLED_AFTER {
             return None;
         }
-        let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
-        let cache = cache.or_else(|| Some(env::home_dir()?.join(".cache")))?;
-        let name = digest([fs::canonicalize(path).ok()?.as_os_str().as_encoded_bytes()]);
-        Some(Self { link: cache.join("gaggle/hashes").join(name), state })
+        Some(Self { link: cache_entry("hashes", path)?, state })
     }
 
     fn recall(&self) -> Option<String> {

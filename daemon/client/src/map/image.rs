@@ -1,6 +1,7 @@
 //! Which build an image name stands for, so that all tasks run it and a rebuilt image makes its results outdated.
 
 use super::MapArgs;
+use super::identity::Identity;
 use super::preflight::{Preflight, count_nodes};
 use crate::connection::JSON;
 use crate::target::Query;
@@ -19,6 +20,9 @@ pub struct Image {
     pub builds: BTreeMap<String, String>,
     /// `None` if no node that has the image answers.
     pub entrypoint: Option<Vec<String>>,
+    /// For comparing it with the image on another cluster.
+    #[serde(default, rename = "digests")]
+    pub identity: Identity,
 }
 
 impl Image {
@@ -41,10 +45,14 @@ pub async fn look_up(client: &Client, name: &str) -> Result<Image> {
     let mut image: Image = serde_json::from_value(
         client.connection.get(&Query::default().with("name", name).on(&path), JSON).await?,
     )?;
-    if name.contains("sha256:") {
+    if let Some(at) = name.find("sha256:") {
         image.id = name.into();
+        image.identity = Identity::of_digest(&name[at..]);
     } else if !image.builds.is_empty() {
         image.id = serde_json::to_string(&image.builds)?;
+        let mut identity = Identity::of_builds(image.builds.values().map(String::as_str));
+        identity.add_digests_from(&image.identity);
+        image.identity = identity;
     }
     Ok(image)
 }

@@ -6,6 +6,7 @@
 //! | The command line, lists and tables | `args`, `command`, `inputs`, `params`, `table`, `grid`, `includes` |
 //! | Tasks and their keys | `image`, `digest`, `plan` |
 //! | Stored and local results | `location`, `store`, `cache`, `results`, `origins` |
+//! | Results of other clusters | `receipts`, `identity`, `moving` |
 //! | Submitting | `runner`, `workflows`, `preflight`, `stopping`, `lock`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
 //! | Following | `follow`, `tracker`, `progress`, `waiting`, `history`, `report` |
 //!
@@ -19,12 +20,14 @@ mod digest;
 mod follow;
 mod grid;
 mod history;
+mod identity;
 mod image;
 mod includes;
 mod inputs;
 mod kubernetes;
 mod location;
 mod lock;
+mod moving;
 mod origins;
 mod params;
 mod plan;
@@ -32,6 +35,7 @@ mod pod;
 mod preflight;
 mod prepare;
 mod progress;
+mod receipts;
 mod report;
 mod results;
 mod runner;
@@ -66,6 +70,7 @@ use kubernetes::{Cluster, Helper, Jobs};
 use lock::Lock;
 use plan::{Environment, Plan};
 use preflight::Preflight;
+use receipts::{Producer, Receipts};
 use results::Target;
 use runner::Runner;
 use secrets::Secrets;
@@ -124,6 +129,11 @@ pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
             Some(helper) => &Jobs::new(client, args, plan, helper),
             None => &Workflows { client, args, plan, preflight },
         };
+        let producer = Producer {
+            cluster: helper.as_ref().map_or_else(|| "gaggle".into(), Helper::claim_uid),
+            image: plan.environment.image.identity.clone(),
+        };
+        let forced = plan.tasks.iter().filter(|_| args.force).map(|task| moving::name(Some(task)));
         let session = Session {
             client,
             args,
@@ -131,6 +141,7 @@ pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
             runner,
             target: &target,
             secrets: &secrets,
+            receipts: Receipts::open(&target.root, producer, &forced.collect())?,
             cache: Cache::new(client, plan, store),
             lock: Lock::new(client),
             state: SessionState::default(),

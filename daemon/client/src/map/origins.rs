@@ -48,6 +48,7 @@ pub async fn check(plan: &Plan, cache: &Cache<'_>, target: &Target, can_write: b
         let was = match after.insert(escape(&to_bytes(&task.item.result)), own.clone()) {
             Some(other) if other.input == own.input || other.key == own.key => continue,
             _ if !listings.has_result(&path) => continue,
+            _ if cache.result_of(task).is_some_and(|stored| stored.local.is_some()) => continue,
             Some(other) => format!("is the result of {}", other.input),
             None if is_in_place(task, cache, target) => continue,
             None => "is not a known result".into(),

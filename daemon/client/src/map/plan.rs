@@ -25,6 +25,8 @@ pub struct Plan {
     pub hashed: Hashed,
     /// A hash of what all keys have in common.
     pub recipe: String,
+    /// The same without the image.
+    portable_recipe: String,
     by_key: HashMap<String, usize>,
 }
 
@@ -36,6 +38,8 @@ pub struct Environment {
     pub variables: BTreeMap<String, Vec<u8>>,
     /// A hash of those and of the mounts. `None` if there is nothing but the image.
     options: Option<String>,
+    /// A hash of the variables and the mounts.
+    settings: String,
 }
 
 pub struct Task {
@@ -56,8 +60,14 @@ pub struct Reduce {
     pub list: String,
     /// The key of each result, and the number of directories above its files.
     pub parts: Vec<(String, usize)>,
-    /// The results that have no files in the volume, by key.
-    pub packed: BTreeMap<String, Rc<Stored>>,
+    /// The results that have no task directory in the volume, by key: packed ones, and local ones.
+    pub elsewhere: BTreeMap<String, Rc<Stored>>,
+}
+
+impl Reduce {
+    pub fn packed(&self) -> impl Iterator<Item = &Stored> {
+        self.elsewhere.values().map(|stored| &**stored).filter(|stored| stored.packed.is_some())
+    }
 }
 
 impl Environment {
@@ -72,8 +82,9 @@ impl Environment {
             .collect();
         let is_plain = entrypoint.is_empty() && variables.is_empty() && mounts.is_empty();
         let values = digest(variables.iter().flat_map(|(name, value)| [name.as_bytes(), value]));
-        let options = (!is_plain).then(|| digest([digest(&entrypoint), values, digest(mounts)]));
-        Self { image, entrypoint, variables, options }
+        let mounts = digest(mounts);
+        let options = (!is_plain).then(|| digest([&digest(&entrypoint), &values, &mounts]));
+        Self { image, entrypoint, variables, options, settings: digest([values, mounts]) }
     }
 }
 
@@ -89,11 +100,15 @@ impl Plan {
         bar.set_style(ProgressStyle::with_template("reading {bar:32} {pos}/{len} files {eta}")?);
         let mut hashed = Hashed::default();
         let includes = (!included.is_empty()).then(|| includes::hash(included, &mut hashed)).transpose()?;
-        let files =
-            digest([environment.image.id.as_str(), includes.as_ref().map_or("", |includes| &includes.hash)]);
+        let included = includes.as_ref().map_or("", |includes| &includes.hash);
+        let files = digest([environment.image.id.as_str(), included]);
         let words = digest(&command.words);
         let options = environment.options.as_deref().unwrap_or_default();
         let recipe = digest([files.as_str(), &words, options]);
+        // --keep-entrypoint equals a command that begins with the entrypoint, unless that could hold a placeholder.
+        let line = digest(environment.entrypoint.iter().chain(&command.words));
+        let literal = digest(environment.entrypoint.iter().filter(|word| word.contains('{')));
+        let portable_recipe = digest([included, &line, &literal, &environment.settings]);
         let mut tasks = Vec::new();
         for item in bar.wrap_iter(items.into_iter()) {
             let source = item.input.as_ref().map(|input| &input.source);
@@ -109,9 +124,7 @@ impl Plan {
             let hash = |rest: &[&[u8]]| {
                 digest([files.as_bytes(), words.as_bytes(), content.as_bytes()].iter().chain(rest))
             };
-            let values =
-                digest(item.values.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
-            let key = hash(&[&to_bytes(&item.result), values.as_bytes(), options.as_bytes()]);
+            let key = hash(&[&to_bytes(&item.result), values(&item).as_bytes(), options.as_bytes()]);
             let old_key = (options.is_empty() && item.values.is_empty())
                 .then(|| hash(&[&to_bytes(name.file_name().unwrap_or_default())]));
             tasks.push(Task { item, key, old_key, content, name });
@@ -125,7 +138,21 @@ impl Plan {
             .iter()
             .enumerate()
             .flat_map(|(index, task)| task.keys().map(move |key| (key.to_owned(), index)));
-        Ok(Self { by_key: by_key.collect(), command, environment, tasks, includes, hashed, recipe })
+        let by_key = by_key.collect();
+        Ok(Self { by_key, command, environment, tasks, includes, hashed, recipe, portable_recipe })
+    }
+
+    /// A key without the image, and so the same on every cluster.
+    pub fn portable_key(&self, task: &Task) -> String {
+        let names = digest([to_bytes(&task.item.result), to_bytes(&task.name)]);
+        digest([&self.portable_recipe, &task.content, &names, &values(&task.item)])
+    }
+
+    /// The same for the reduce step. `None` unless `workflow` names the producer of every task's result.
+    pub fn portable_reduce_key(&self, workflow: impl Fn(&Task) -> Option<String>) -> Option<String> {
+        let line = self.command.reduce.clone()?;
+        let parts = self.tasks.iter().map(|task| Some(digest([self.portable_key(task), workflow(task)?])));
+        Some(digest([line, digest(&self.environment.entrypoint), digest(parts.collect::<Option<Vec<_>>>()?)]))
     }
 
     /// By either of its keys.
@@ -147,7 +174,7 @@ impl Plan {
             parts: tasks()
                 .map(|(task, key)| ((*key).to_owned(), task.directory(key).components().count()))
                 .collect(),
-            packed: BTreeMap::new(),
+            elsewhere: BTreeMap::new(),
         })
     }
 
@@ -156,6 +183,10 @@ impl Plan {
         let noun = if self.tasks.iter().all(|task| task.item.values.is_empty()) { "file" } else { "task" };
         format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
     }
+}
+
+fn values(item: &Item) -> String {
+    digest(item.values.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]))
 }
 
 impl Task {

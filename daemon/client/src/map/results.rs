@@ -93,6 +93,10 @@ impl Target {
         Ok(())
     }
 
+    pub fn has_delivered(&self, stored: &Stored) -> bool {
+        self.delivered.borrow().get(&stored.key) == Some(&stored.workflow)
+    }
+
     /// Downloads the files that are missing or differ.
     pub async fn download(
         &self,
@@ -100,10 +104,7 @@ impl Target {
         results: &[Delivery<'_>],
         progress: &Progress,
     ) -> Result<()> {
-        let results: Vec<_> = results
-            .iter()
-            .filter(|(_, stored)| self.delivered.borrow().get(&stored.key) != Some(&stored.workflow))
-            .collect();
+        let results: Vec<_> = results.iter().filter(|(_, stored)| !self.has_delivered(stored)).collect();
         let mut copies = Vec::new();
         let mut directories = Vec::new();
         for (task, stored) in &results {
@@ -125,6 +126,7 @@ impl Target {
                     (entry.kind == Kind::Directory && path.parent() == name.parent()).then(|| path.clone()),
                 );
                 let content = match &stored.packed {
+                    _ if stored.local.is_some() => continue,
                     Some(bytes) => Content::Packed(bytes),
                     None => Content::File(store.output(&stored.key).join(path_of(&entry.path)), entry),
                 };

@@ -6,13 +6,14 @@ use super::history::History;
 use super::lock::Lock;
 use super::plan::{Plan, Task};
 use super::preflight::require_quorum;
+use super::receipts::Receipts;
 use super::report::Report;
 use super::results::{Delivery, Target};
 use super::runner::{Lifecycle, Prepared, Runner, Submission};
 use super::secrets::{self, Secrets};
 use super::store::NewInputs;
 use super::tracker::{Counts, Tracker};
-use super::{MapArgs, origins, workflow};
+use super::{MapArgs, moving, origins, workflow};
 use crate::connection::RequestError;
 use crate::volume::Progress;
 use crate::workflow::client::Client;
@@ -37,6 +38,7 @@ pub struct Session<'a> {
     pub runner: &'a dyn Runner,
     pub target: &'a Target,
     pub secrets: &'a Secrets,
+    pub receipts: Receipts,
     pub cache: Cache<'a>,
     pub lock: Lock<'a>,
     pub state: SessionState,
@@ -63,6 +65,7 @@ impl Default for SessionState {
 impl Session<'_> {
     pub async fn run(&self) -> Result<()> {
         self.cache.refresh().await?;
+        moving::adopt(self.plan, &self.cache, &self.receipts, &self.target.root).await?;
         origins::check(self.plan, &self.cache, self.target, self.runner.has_quorum().await?).await?;
         if self.attach().await?.is_break() || self.submit_missing().await?.is_break() {
             return Ok(());
@@ -98,9 +101,16 @@ impl Session<'_> {
         progress.bar.set_draw_target(ProgressDrawTarget::stderr());
         let mut results = self.stored_results();
         results.extend(self.cache.reduced().map(|stored| (None, stored)));
-        self.target.download(&self.cache.store, &results, progress).await?;
+        self.download(&results).await?;
         eprintln!("download: {}", progress.summary());
         Ok(())
+    }
+
+    /// The receipts come first, so that a download that is cut off leaves no file without one.
+    async fn download(&self, results: &[Delivery<'_>]) -> Result<()> {
+        let new = results.iter().filter(|(_, stored)| !self.target.has_delivered(stored));
+        self.receipts.add(new.filter_map(|result| moving::receipt(self.plan, &self.cache, result)));
+        self.target.download(&self.cache.store, results, &self.state.downloads).await
     }
 
     fn stored_results(&self) -> Vec<Delivery<'_>> {
@@ -322,11 +332,7 @@ impl Session<'_> {
                 .extend(tasks.into_iter().filter_map(|(key, task)| Some((Some(task), self.cache.get(key)?))));
             match results.is_empty() {
                 true => _ = end.run_until_cancelled(sleep(POLL / 5)).await,
-                false => {
-                    self.target
-                        .download(&self.cache.store, &std::mem::take(&mut results), &self.state.downloads)
-                        .await?
-                }
+                false => self.download(&std::mem::take(&mut results)).await?,
             }
         }
         Ok(())

@@ -2,7 +2,7 @@
 //!
 //! | Path | Contents |
 //! |---|---|
-//! | `inputs/HASH/PATH` | An input file, or the reduce step's list |
+//! | `inputs/HASH/PATH` | An input file; or for the reduce step, its list or a result from another cluster |
 //! | `includes/HASH/` | A working directory |
 //! | `tasks/KEY/output/` | What a task wrote |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
@@ -23,7 +23,7 @@ use super::preflight::require_quorum;
 use super::workflow::result_patterns;
 use crate::connection::{JSON, RequestError};
 use crate::volume::{
-    Progress, Remote, Sources, Upload, claims, list_uploads, printable, send_all, send_each, walk,
+    Local, Progress, Remote, Sources, Upload, claims, list_uploads, printable, send_all, send_each, walk,
 };
 use crate::workflow::client::Client;
 use anyhow::{Result, bail, ensure};
@@ -54,8 +54,10 @@ pub struct Stored {
     pub workflow: String,
     /// With paths below its output directory, parents first.
     pub entries: Vec<Entry>,
-    /// The content of its only file, if that is in a batch's journal.
+    /// The content of its only file, if that is small and has no copy in the volume, as in a batch's journal.
     pub packed: Option<Vec<u8>>,
+    /// Set if it is from another cluster, and only in the output directory: its files there, unless it is packed.
+    pub local: Option<Vec<Local>>,
     seal: Option<String>,
 }
 
@@ -68,6 +70,10 @@ pub enum Seal {
 }
 
 impl Stored {
+    pub fn new(key: String, workflow: String, entries: Vec<Entry>) -> Self {
+        Self { key, workflow, entries, ..Self::default() }
+    }
+
     pub fn from_journal(task: &Task, workflow: &str, mtime_ns: i64, suffix: &str, content: Vec<u8>) -> Self {
         let size = content.len() as u64;
         let entry = Entry {
@@ -79,13 +85,12 @@ impl Stored {
             target: None,
             parts: vec![(size, Some(blake3::hash(&content).to_string()))],
         };
-        Self {
-            key: task.key.clone(),
-            workflow: workflow.into(),
-            entries: vec![entry],
-            packed: Some(content),
-            seal: None,
-        }
+        Self { packed: Some(content), ..Self::new(task.key.clone(), workflow.into(), vec![entry]) }
+    }
+
+    /// Where in the volume a local result is uploaded to.
+    pub fn as_input(&self) -> String {
+        format!("{INPUTS}/{}/{OUTPUT}", self.hash())
     }
 
     /// `entry` is at `path` in the task's directory.
@@ -223,14 +228,19 @@ impl<'a> Store<'a> {
             }
         }
         let includes = plan.includes.iter();
-        let includes: Vec<_> = includes
-            .map(|includes| (Path::new(INCLUDES).join(&includes.hash), includes.files.clone()))
-            .collect();
-        let mut files = inputs.iter().chain(&includes).flat_map(|(_, files)| files);
+        let includes =
+            includes.map(|includes| (Path::new(INCLUDES).join(&includes.hash), includes.files.clone()));
+        let results = reduce.iter().flat_map(|reduce| reduce.elsewhere.values());
+        let results = results
+            .filter(|stored| stored.packed.is_none())
+            .filter_map(|stored| Some((stored.as_input().into(), stored.local.clone()?)));
+        // No pod waits for these.
+        let others: Vec<_> = includes.chain(results).collect();
+        let mut files = inputs.iter().chain(&others).flat_map(|(_, files)| files);
         if let Some(file) = files.find(|file| plan.hashed.has_changed(&file.source)) {
             bail!("{} changed while it was read; repeat the command", printable(&file.source));
         }
-        let has_files = !inputs.is_empty() || !includes.is_empty();
+        let has_files = !inputs.is_empty() || !others.is_empty();
         let progress = Progress::new(0);
         let mut uploads = Vec::new();
         match &self.0 {
@@ -240,19 +250,17 @@ impl<'a> Store<'a> {
                 };
                 let mut first = list_uploads(&below_root(inputs), Sources::Listed).await?;
                 uploads.extend(first.extract_if(.., |upload| upload.is_new()));
-                first.extend(list_uploads(&below_root(includes), Sources::Listed).await?);
+                first.extend(list_uploads(&below_root(others), Sources::Listed).await?);
                 progress.bar.inc_length(first.iter().chain(&uploads).map(Upload::bytes).sum());
                 send_all(&first, &progress).await?;
             }
-            Location::Claim(root) => {
-                root.upload(&[includes, inputs].concat(), &plan.hashed, &progress).await?
-            }
+            Location::Claim(root) => root.upload(&[others, inputs].concat(), &progress).await?,
         }
         if let Some(reduce) = reduce {
             let dir = self.0.join(INPUTS).join(&reduce.list);
             dir.join(LIST).write(result_patterns(reduce).into()).await?;
-            if !reduce.packed.is_empty() {
-                dir.join(UNPACK).write(for_unpacking(reduce.packed.values().map(|stored| &**stored))).await?;
+            if reduce.packed().next().is_some() {
+                dir.join(UNPACK).write(for_unpacking(reduce.packed())).await?;
             }
         }
         Ok(NewInputs { has_files, uploads, scripts: Vec::new(), progress })

@@ -51,10 +51,13 @@ pub fn unique_name(prefix: &str) -> String {
 
 /// The line that tells the reduce step where the results are.
 pub fn result_patterns(reduce: &Reduce) -> String {
-    let stored = format!("/gaggle/{TASKS}");
     let patterns = reduce.parts.iter().map(|(key, depth)| {
-        let root = if reduce.packed.contains_key(key) { PACKED_DIRECTORY } else { &stored };
-        format!("{root}/{key}/{OUTPUT}/{}* ", "*/".repeat(*depth))
+        let directory = match reduce.elsewhere.get(key) {
+            None => format!("/gaggle/{TASKS}/{key}/{OUTPUT}"),
+            Some(stored) if stored.packed.is_some() => format!("{PACKED_DIRECTORY}/{key}/{OUTPUT}"),
+            Some(stored) => format!("/gaggle/{}", stored.as_input()),
+        };
+        format!("{directory}/{}* ", "*/".repeat(*depth))
     });
     patterns.collect::<String>() + "\n"
 }
@@ -62,7 +65,7 @@ pub fn result_patterns(reduce: &Reduce) -> String {
 /// The escaped command of the reduce step.
 pub fn reduce_words(plan: &Plan, reduce: &Reduce) -> Vec<String> {
     let file = |name: &str| format!("/gaggle/{INPUTS}/{}/{name}", reduce.list);
-    let unpack = (!reduce.packed.is_empty()).then(|| file(UNPACK));
+    let unpack = reduce.packed().next().map(|_| file(UNPACK));
     plan.command.reduce_words(&file(LIST), unpack.as_deref(), &pod::output(REDUCED))
 }
 

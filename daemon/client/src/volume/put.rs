@@ -127,7 +127,7 @@ fn nanoseconds(time: SystemTime) -> i64 {
     time.duration_since(UNIX_EPOCH).map_or_else(|earlier| -count(earlier.duration()), count)
 }
 
-fn is_unchanged(path: &Path, before: &Metadata) -> bool {
+pub fn is_unchanged(path: &Path, before: &Metadata) -> bool {
     let stamp = |file: &Metadata| (file.len(), file.modified().ok());
     fs::metadata(path).is_ok_and(|now| stamp(&now) == stamp(before))
 }

@@ -13,8 +13,9 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::json;
 
 /// What pods must know of the claim.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Claim {
+    pub uid: String,
     /// Only one node can mount it at a time.
     pub is_single_node: bool,
     /// `gaggle map` created it, so pods may change the group of its files.
@@ -63,6 +64,7 @@ pub async fn open(client: &Client, args: &MapArgs) -> Result<Claim> {
         eprintln!("only one node can mount the claim {name} (ReadWriteOnce), so all tasks run on that node");
     }
     Ok(Claim {
+        uid: claim.metadata.uid.unwrap_or_default(),
         is_single_node,
         is_own: claim.metadata.labels.is_some_and(|labels| labels.contains_key(LABEL)),
     })

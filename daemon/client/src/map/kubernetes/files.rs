@@ -2,10 +2,10 @@
 
 use super::helper::Helper;
 use super::shell::{Error, Request};
-use crate::map::digest::{Hashed, digest};
+use crate::map::digest::digest;
 use crate::platform::is_executable;
 use crate::volume::content::{set_sha256, sha256, sha256_of};
-use crate::volume::{Local, PARALLEL, Progress, below, path_of, printable};
+use crate::volume::{Local, PARALLEL, Progress, below, is_unchanged, path_of, printable};
 use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::{Entry, Kind, escape};
@@ -132,24 +132,19 @@ impl<'a> ClaimPath<'a> {
     }
 
     /// Copies each tree to its path below this one, except the files that are there already.
-    pub async fn upload(
-        &self,
-        trees: &[(PathBuf, Vec<Local>)],
-        hashed: &Hashed,
-        progress: &Progress,
-    ) -> Result<()> {
+    pub async fn upload(&self, trees: &[(PathBuf, Vec<Local>)], progress: &Progress) -> Result<()> {
         let files = trees.iter().flat_map(|(top, files)| files.iter().map(move |file| (top, file)));
         let sizes =
             files.clone().filter(|(_, file)| file.metadata.is_file()).map(|(_, file)| file.metadata.len());
         progress.bar.inc_length(sizes.sum());
         let uploads = stream::iter(files).map(Ok).try_for_each_concurrent(PARALLEL, async |(top, file)| {
-            let sent = self.join(top).join(&file.relative).upload_one(file, hashed, progress).await;
+            let sent = self.join(top).join(&file.relative).upload_one(file, progress).await;
             sent.with_context(|| format!("cannot copy {}", printable(&file.source)))
         });
         uploads.await
     }
 
-    async fn upload_one(&self, local: &Local, hashed: &Hashed, progress: &Progress) -> Result<()> {
+    async fn upload_one(&self, local: &Local, progress: &Progress) -> Result<()> {
         let Local { source, metadata, .. } = local;
         progress.bar.set_message(printable(source));
         if metadata.is_dir() {
@@ -174,7 +169,7 @@ impl<'a> ClaimPath<'a> {
         }
         let file = File::open(source)?;
         let sha256 = tokio::task::spawn_blocking(|| sha256(file)).await??;
-        ensure!(!hashed.has_changed(source), "it changed while it was read; repeat the command");
+        ensure!(is_unchanged(source, metadata), "it changed while it was read; repeat the command");
         self.complete(&mut present).await?;
         if present.iter().any(|entry| sha256_of(entry) == Some(&sha256)) {
             progress.skipped(size);

@@ -8,6 +8,7 @@ use super::status::{self, Start};
 use super::{api, claim};
 use crate::connection::JSON;
 use crate::map::MapArgs;
+use crate::map::identity::Identity;
 use crate::map::image::Image;
 use crate::map::runner::Lifecycle;
 use crate::map::workflow::unique_name;
@@ -75,6 +76,10 @@ impl<'a> Helper<'a> {
         &self.args.volume
     }
 
+    pub fn claim_uid(&self) -> String {
+        self.profile.borrow().claim.uid.clone()
+    }
+
     pub(super) fn profile(&self) -> Profile {
         self.profile.borrow().clone()
     }
@@ -121,7 +126,7 @@ impl<'a> Helper<'a> {
         *self.pod.lock().await = pod;
         let prepared = self.ask(&Request::new("prepare")).await;
         prepared.with_context(|| format!("the image {name} cannot use the claim {}", self.volume()))?;
-        Ok(Image { id: digest.into(), ..Image::default() })
+        Ok(Image { id: digest.into(), identity: Identity::of_digest(digest), ..Image::default() })
     }
 
     /// The whole answer to a request that can be repeated.

@@ -100,6 +100,45 @@ ok map -o out f -- cat {input}; says 'upload: 1 copied'; never_says 'upload: 1 c
 [ -z "$(ls $state/disks/$space/partial)" ]
 "#;
 
+/// Each result is random, so a repeated task shows. One is small, one large, and one a tree. `$fail` makes tasks fail.
+pub const MOVES: &str = r#"
+claim; mkdir -p in/a in/b; for file in a/small a/tree "b/it's large" b/last; do echo 1 > "in/$file"; done
+line='[ -z "$(cat /run/secrets/fail)" ] || case $1 in *last) exit 1; esac
+    case $1 in *large) head -c 9000 /dev/urandom;; *) head -c 9 /dev/urandom;; esac | base64 > "$2.x"
+    case $1 in *tree) mkdir -p "$2.d/empty"; ln -s nowhere "$2.d/link"; esac'
+run() { echo $fail > fail; map -o out --secret fail --reduce 'for f in {inputs}; do cat "$f" 2> /dev/null || ls "$f"; done' "$@" in/*/* -- sh -c "$line" sh {input} {output}; }
+desktops() { (cluster=(); "$@"); }
+is_reduced() { (cd out; cat a/small.x; ls a/tree.d; cat a/tree.x b/it*.x b/last.x) | cmp - out/reduced; }
+unchanged() { diff -r --no-dereference "$@" before out; }
+keep() { rm -rf before; cp -a out before; }
+fail=yes; desktops exits 1 run; says '3 done'; keep; fail=
+ok run; says 'the results of 3 files from another cluster' '1 done, 3 up to date'; never_says Warning; [ $(pods) = 2 ]
+unchanged -x last.x -x reduced; is_reduced; keep
+ok run; says '0 done, 4 up to date'; [ $(pods) = 2 ]; unchanged
+desktops ok run; says 'the results of 1 file from' '0 done, 4 up to date'; never_says Warning 'workflow map-'; unchanged
+# What the directory lacks: a deleted result, an edited one, and that of a changed input.
+rm out/a/small.x; rmdir out/a/tree.d/empty; echo edited >> out/b/it*.x; echo 2 > in/b/last
+ok run; says '4 done'; never_says 'another cluster'; is_reduced
+# These results are newer than those that the desktops have stored.
+rm out/reduced; keep; desktops ok run; says '0 done, 4 up to date' 'then --reduce'; unchanged -x reduced; is_reduced
+desktops ok run --force --detach; never_says 'another cluster'; desktops ok run; never_says 'another cluster'; no unchanged; is_reduced
+"#;
+
+/// An image that is pushed only after its run, under another name. `blind` has no Docker to ask.
+pub const PUSHED: &str = r#"
+claim; container=$(docker create busybox); build() { docker commit -c 'USER 5' -c 'ENTRYPOINT ["env", "A=1"]' -c "ENV B=$1" $container own:1; }
+blind() { DOCKER_HOST=unix://$PWD/none "$@"; }
+desktops() { gaggle map --image own:1 --cpu 100m --keep-entrypoint -o out --param n=$1 -- sh -c 'echo $A $B {n}'; }
+institute() { map -o out --param n=$1 -- env A=1 sh -c 'echo $A $B {n}'; }
+publish() { docker tag own:1 $image; push $image; }
+image=published:1; build 1; ok desktops 1; publish
+ok institute 1,2; says '1 done, 1 up to date'; never_says Warning
+blind ok desktops 1,2,3; says '1 done, 2 up to date'; never_says Warning
+blind ok institute 1,2,3; says '0 done, 3 up to date'
+build 2; publish
+ok institute 1,2,3; says 'another cluster has run 2 tasks with the image sha256:' '3 done'; is '1 2 3' out/n-3
+"#;
+
 pub const SKIM: &str = r#"
 claim; gaggle image load $scratch/image.tar; image=gaggle-skim:1; push $image; cp $example/{skim,steps}.py .
 skim() { map -o $1 --cpu 500m "$data"/*.root --include skim.py --include steps.py --reduce 'python3 steps.py merge {output} {inputs}' \

@@ -69,6 +69,11 @@ fn on_clusters(desktops: usize, test: impl FnOnce(&Bench, Scripts<'_>) -> Result
 }
 
 #[test]
+fn full_a_run_moves_between_the_clusters() -> Result<()> {
+    run(&[("moves", cases::MOVES), ("pushed", cases::PUSHED)])
+}
+
+#[test]
 fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
     run(&[
         ("results", cases::RESULTS),
