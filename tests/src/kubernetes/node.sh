@@ -99,6 +99,8 @@ if [ "$address" = "$server" ]; then
         --service-account-private-key-file tokens.key --root-ca-file ca.crt --flex-volume-plugin-dir /var/lib/volume-plugins
     start kube-scheduler --kubeconfig scheduler.conf --leader-elect=false --secure-port 0
 fi
+# The kubelet exits if its runtime does not answer.
+until ctr --address /run/kubernetes/containerd.sock version; do sleep 0.1; done
 start kubelet --config "$state/$node/kubelet.yaml" --kubeconfig "$node.conf" --node-ip "$address"
 await wait --for=condition=Ready "node/$node"
 await get serviceaccount default

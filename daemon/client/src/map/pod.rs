@@ -29,6 +29,7 @@ pub const PACKED_DIRECTORY: &str = "/gaggle/packed";
 pub const BATCH: &str = "gaggle.dev/map-batch";
 /// The pod's volume of the Secret.
 pub const SECRETS: &str = "secrets";
+pub const GPU: &str = "nvidia.com/gpu";
 const WORKFLOW_NAME: &str = "{{workflow.name}}";
 
 /// As process 1 the script ends the container on SIGTERM, so that a program that is told to stop cannot pass for finished.
@@ -282,7 +283,7 @@ pub fn complete(
         pod.container["workingDir"] = "/gaggle/work".into();
     }
     if args.gpus > 0 && step == Step::Map {
-        pod.container["resources"]["limits"]["nvidia.com/gpu"] = args.gpus.to_string().into();
+        pod.container["resources"]["limits"][GPU] = args.gpus.to_string().into();
     }
     let environment = &plan.environment;
     if !environment.image.builds.is_empty() {

@@ -16,6 +16,7 @@ use serde_json::json;
 #[derive(Clone, Debug, Default)]
 pub struct Claim {
     pub uid: String,
+    pub is_bound: bool,
     /// Only one node can mount it at a time.
     pub is_single_node: bool,
     /// `gaggle map` created it, so pods may change the group of its files.
@@ -65,6 +66,7 @@ pub async fn open(client: &Client, args: &MapArgs) -> Result<Claim> {
     }
     Ok(Claim {
         uid: claim.metadata.uid.unwrap_or_default(),
+        is_bound: spec.volume_name.is_some(),
         is_single_node,
         is_own: claim.metadata.labels.is_some_and(|labels| labels.contains_key(LABEL)),
     })

@@ -1,62 +1,37 @@
 //! The helper pod. It runs the tasks' image as the tasks' user, reports the image's digest, and gives access to the claim.
-//!
-//! It belongs to a Job whose deadline the client keeps postponing, so it ends by itself if the client disappears.
 
+use super::launcher::{Launch, Launcher};
 use super::manifest::{self, Profile, User};
 use super::shell::{Error, Request, Shell};
 use super::status::{self, Start};
 use super::{api, claim};
-use crate::connection::JSON;
 use crate::map::MapArgs;
 use crate::map::identity::Identity;
 use crate::map::image::Image;
-use crate::map::runner::Lifecycle;
-use crate::map::workflow::unique_name;
 use crate::workflow::client::Client;
-use crate::workflow::watch::{POLL, printable};
+use crate::workflow::watch::printable;
 use anyhow::{Context, Result, bail};
-use axum::http::Method;
-use serde_json::json;
 use std::cell::RefCell;
-use std::collections::HashSet;
-use std::convert::Infallible;
 use std::io;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-/// The helper outlives its client by at most this.
-const LEASE: Duration = Duration::from_secs(60);
-const RENEW_EVERY: Duration = Duration::from_secs(10);
-const EXPLAIN_EVERY: Duration = Duration::from_secs(5);
 /// A request is given up when its attempts have failed at once for this long.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// An attempt that lasted this long has probably moved data.
 const LONG_ATTEMPT: Duration = Duration::from_secs(20);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Helpers in a row that may be lost before they run.
-const MAX_LAUNCHES: usize = 5;
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 
 pub struct Helper<'a> {
     client: &'a Client,
     args: &'a MapArgs,
     profile: RefCell<Profile>,
-    /// Its name and when it was created, from just before that until it is deleted. The clock counts a suspend.
-    job: RefCell<Option<(String, SystemTime)>>,
+    launcher: Launcher<'a>,
     /// Locked while the pod is replaced.
     pod: Mutex<String>,
     idle: RefCell<Vec<Shell>>,
-}
-
-enum Launch {
-    Running {
-        pod: String,
-        image_id: String,
-    },
-    /// The image's user is root, or has a name that the kubelet cannot check.
-    MaybeRoot,
-    Refused(String),
 }
 
 impl<'a> Helper<'a> {
@@ -66,7 +41,7 @@ impl<'a> Helper<'a> {
             client,
             args,
             profile,
-            job: RefCell::default(),
+            launcher: Launcher::new(client, args),
             pod: Mutex::default(),
             idle: RefCell::default(),
         }
@@ -88,10 +63,10 @@ impl<'a> Helper<'a> {
     pub async fn attend(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
         let ended = tokio::select! {
             ended = work => ended,
-            never = self.renew() => match never {},
+            never = self.launcher.renew() => match never {},
         };
         // If this fails, the deadline ends it.
-        _ = timeout(STOP_WITHIN, self.delete()).await;
+        _ = timeout(STOP_WITHIN, self.launcher.delete()).await;
         ended
     }
 
@@ -99,10 +74,12 @@ impl<'a> Helper<'a> {
     pub async fn start(&self) -> Result<Image> {
         let name = &self.args.image;
         let claim = claim::open(self.client, self.args).await?;
+        // The first pod may decide for good where a new volume is.
+        self.profile.borrow_mut().needs_room = !claim.is_bound;
         self.profile.borrow_mut().claim = claim;
         let (pod, image_id) = loop {
             let user = self.profile.borrow().user;
-            let next = match (self.launch().await?, user) {
+            let next = match (self.launcher.launch(&self.profile()).await?, user) {
                 (Launch::Running { pod, image_id }, _) => break (pod, image_id),
                 (Launch::MaybeRoot, User::NonRoot) => User::Any,
                 (Launch::Refused(_), User::Any) => User::Substitute,
@@ -186,104 +163,28 @@ impl<'a> Helper<'a> {
             return Ok(());
         }
         eprintln!("the helper pod {name} is gone; starting another");
-        match self.launch().await? {
-            Launch::Running { pod, .. } => *name = pod,
+        *name = self.relaunch(&self.profile()).await?;
+        Ok(())
+    }
+
+    /// Before tasks are submitted: if they must run on the helper's node, moves it to one that has room for them.
+    pub(super) async fn make_room(&self) -> Result<()> {
+        let profile = Profile { needs_room: true, ..self.profile() };
+        if profile.scouts() && !self.profile().scouts() {
+            let mut name = self.pod.lock().await;
+            self.idle.take();
+            *name = self.relaunch(&profile).await?;
+        }
+        // Only now, so that the download after Ctrl-C does not wait for such a node.
+        self.profile.replace(profile);
+        Ok(())
+    }
+
+    async fn relaunch(&self, profile: &Profile) -> Result<String> {
+        match self.launcher.launch(profile).await? {
+            Launch::Running { pod, .. } => Ok(pod),
             Launch::Refused(why) => bail!("the cluster refuses the helper pod: {}", printable(&why)),
             Launch::MaybeRoot => bail!("the cluster no longer lets {} run as its user", self.args.image),
         }
-        Ok(())
-    }
-
-    /// Replaces the Job, and waits for its pod.
-    async fn launch(&self) -> Result<Launch> {
-        let template = manifest::helper_pod(self.args, &self.profile());
-        if let Some(why) = api::refusal(self.client, &template).await? {
-            return Ok(Launch::Refused(why));
-        }
-        let mut told = HashSet::new();
-        for _ in 0..MAX_LAUNCHES {
-            self.delete().await?;
-            let name = unique_name("map-helper");
-            self.job.replace(Some((name.clone(), SystemTime::now())));
-            api::create_job(self.client, &manifest::helper_job(self.args, &name, &template, LEASE)).await?;
-            if let Some(launch) = self.await_pod(&name, &mut told).await? {
-                return Ok(launch);
-            }
-        }
-        bail!("{MAX_LAUNCHES} helper pods were lost before they ran; see `kubectl get events`")
-    }
-
-    /// `None` if the Job has ended first.
-    async fn await_pod(&self, job: &str, told: &mut HashSet<String>) -> Result<Option<Launch>> {
-        let image = &self.args.image;
-        let mut explained = Instant::now();
-        loop {
-            sleep(POLL).await;
-            let found = api::get(self.client, &api::jobs(self.client), job).await?;
-            let pod = api::pods_of(self.client, job).await?.pop();
-            let name = pod.as_ref().and_then(|pod| pod.metadata.name.clone()).unwrap_or_else(|| job.into());
-            match pod.as_ref().map_or(Start::Waiting, status::start) {
-                Start::Running(image_id) => return Ok(Some(Launch::Running { pod: name, image_id })),
-                Start::MaybeRoot => return Ok(Some(Launch::MaybeRoot)),
-                Start::NoImage(why) => bail!(
-                    "the cluster cannot pull {image}: {}\nIf the image is only on your computer, push it to a registry that \
-                     the cluster can reach:\n  docker tag {image} REGISTRY/{short}\n  docker push REGISTRY/{short}\n\
-                     Then pass --image REGISTRY/{short}",
-                    printable(&why),
-                    short = image.rsplit('/').next().unwrap_or(image),
-                ),
-                Start::Failed(why) => bail!("{image} cannot run `sh` and `sleep`: {}", printable(&why)),
-                Start::Waiting => {}
-            }
-            if found.is_none_or(|job| status::lifecycle(&job) == Lifecycle::Finished) {
-                return Ok(None);
-            }
-            if explained.elapsed() > EXPLAIN_EVERY {
-                explained = Instant::now();
-                self.explain(&name, told).await?;
-            }
-        }
-    }
-
-    /// Prints each kind of warning about the pod or Job `name`, and about the claim, once.
-    async fn explain(&self, name: &str, told: &mut HashSet<String>) -> Result<()> {
-        if told.insert(String::new()) {
-            eprintln!("waiting for the helper pod, which needs the image and the claim");
-        }
-        for name in [name, self.volume()] {
-            let Some(event) = api::warning(self.client, name).await? else { continue };
-            let reason = event.reason.unwrap_or_default();
-            let advice = match reason.as_str() {
-                "ProvisioningFailed" => {
-                    ". If the class has no ReadWriteMany, delete the claim and pass --access-mode ReadWriteOnce"
-                }
-                _ => "",
-            };
-            if told.insert(reason) {
-                eprintln!("waiting for {name}: {}{advice}", printable(&event.message.unwrap_or_default()));
-            }
-        }
-        Ok(())
-    }
-
-    async fn renew(&self) -> Infallible {
-        loop {
-            sleep(RENEW_EVERY).await;
-            let Some((job, created)) = self.job.borrow().clone() else { continue };
-            let deadline = created.elapsed().unwrap_or_default() + LEASE;
-            // A helper that has ended is replaced at the next request.
-            _ = timeout(RENEW_EVERY, api::set_deadline(self.client, &job, deadline.as_secs())).await;
-        }
-    }
-
-    async fn delete(&self) -> Result<()> {
-        let Some((job, _)) = self.job.borrow().clone() else { return Ok(()) };
-        let path = format!("{}/{job}", api::jobs(self.client));
-        let options = json!({"propagationPolicy": "Background"});
-        match self.client.connection.write(Method::DELETE, &path, JSON, &options).await {
-            Err(error) if !error.is_not_found() => return Err(error.into()),
-            _ => self.job.take(),
-        };
-        Ok(())
     }
 }

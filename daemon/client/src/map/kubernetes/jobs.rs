@@ -37,6 +37,7 @@ pub struct Jobs<'a> {
     client: &'a Client,
     args: &'a MapArgs,
     plan: &'a Plan,
+    helper: &'a Helper<'a>,
     profile: RefCell<Profile>,
     /// How often each task's pod was lost, by key.
     losses: RefCell<HashMap<String, u32>>,
@@ -44,8 +45,8 @@ pub struct Jobs<'a> {
 
 impl<'a> Jobs<'a> {
     /// The helper must have started.
-    pub fn new(client: &'a Client, args: &'a MapArgs, plan: &'a Plan, helper: &Helper<'_>) -> Self {
-        Self { client, args, plan, profile: helper.profile().into(), losses: RefCell::default() }
+    pub fn new(client: &'a Client, args: &'a MapArgs, plan: &'a Plan, helper: &'a Helper<'a>) -> Self {
+        Self { client, args, plan, helper, profile: helper.profile().into(), losses: RefCell::default() }
     }
 
     fn job(&self, name: &str, work: Work, count: usize) -> Value {
@@ -135,7 +136,7 @@ impl Runner for Jobs<'_> {
         }
         let Some(why) = refusal else {
             eprintln!("if the image has an entrypoint, it is skipped; begin the command with it to use it");
-            return Ok(());
+            return self.helper.make_room().await;
         };
         let advice = if why.contains("hostPath") {
             ". Leave out --mount, or --include the files"

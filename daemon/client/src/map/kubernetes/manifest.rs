@@ -25,6 +25,8 @@ pub const WORK: &str = "gaggle.dev/map-work";
 pub const SUBSTITUTE_ID: u32 = 1000;
 /// Pods at a time without `--parallel`. A Job creates that many at once, whether they fit or not.
 const DEFAULT_PARALLEL: u32 = 100;
+const HELPER_MEMORY: &str = "64Mi";
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 /// What the pods of a Job run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,20 +66,50 @@ pub struct Profile {
     pub claim: Claim,
     /// The namespace refuses tasks without a CPU limit.
     pub limits_cpu: bool,
+    /// Tasks are about to run.
+    pub needs_room: bool,
+}
+
+impl Profile {
+    /// Whether the helper's node must be chosen for the tasks.
+    pub fn scouts(&self) -> bool {
+        self.needs_room && self.claim.is_single_node
+    }
 }
 
 pub fn parallelism(args: &MapArgs) -> usize {
     args.parallel.unwrap_or(DEFAULT_PARALLEL) as usize
 }
 
-pub fn helper_pod(args: &MapArgs, profile: &Profile) -> Value {
+pub fn helper_pod(args: &MapArgs, profile: &Profile, node: Option<&str>) -> Value {
     let container = json!({
         "command": ["sh", "-c", "trap 'exit 143' TERM INT; sleep 2000000000 & wait $$!"],
         "env": [{"name": SCRIPT_VARIABLE, "value": SCRIPT.replace('$', "$$")}],
-        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"cpu": "1", "memory": "256Mi"}},
+        "resources": {"requests": {"cpu": "100m", "memory": HELPER_MEMORY}, "limits": {"cpu": "1", "memory": "256Mi"}},
         "volumeMounts": [{"name": "data", "mountPath": "/gaggle/volume"}],
     });
-    pod_template(args, profile, &json!({"container": container}))
+    let mut pod = pod_template(args, profile, &json!({"container": container}));
+    if let Some(node) = node {
+        let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
+        pod["spec"]["affinity"]["nodeAffinity"][REQUIRED] = json!({"nodeSelectorTerms": [term]});
+    }
+    pod
+}
+
+/// A helper with a second container of a task's size. It only has to be scheduled.
+pub fn scout_pod(args: &MapArgs, profile: &Profile) -> Value {
+    let mut pod = helper_pod(args, profile, None);
+    let helper = pod["spec"]["containers"][0].take();
+    // A namespace may need limits.
+    let mut size = json!({"cpu": args.cpu, "memory": args.memory.as_deref().unwrap_or(HELPER_MEMORY)});
+    if args.gpus > 0 {
+        size[pod::GPU] = args.gpus.to_string().into();
+    }
+    let mut task = helper.clone();
+    task["name"] = "task".into();
+    task["resources"] = json!({"requests": size, "limits": size});
+    pod["spec"]["containers"] = json!([helper, task]);
+    pod
 }
 
 pub fn helper_job(args: &MapArgs, name: &str, template: &Value, lease: Duration) -> Value {
@@ -198,7 +230,7 @@ fn pod_template(args: &MapArgs, profile: &Profile, template: &Value) -> Value {
     });
     // The first of these pods may go to any node, and the others follow it.
     if profile.claim.is_single_node {
-        spec["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+        spec["affinity"]["podAffinity"][REQUIRED] =
             json!([{"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}]);
     }
     json!({"metadata": {"labels": labels}, "spec": spec})

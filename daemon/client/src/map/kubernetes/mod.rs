@@ -2,7 +2,7 @@
 //!
 //! | Part | Modules |
 //! |---|---|
-//! | The store: a claim, reached through a shell in a helper pod | `claim`, `helper`, `shell`, `files` |
+//! | The store: a claim, reached through a shell in a helper pod | `claim`, `helper`, `launcher`, `shell`, `files` |
 //! | The runner: Indexed Jobs that read their tasks from the claim | `jobs`, `status` |
 //! | Both | `manifest`, `api` |
 
@@ -11,6 +11,7 @@ mod claim;
 mod files;
 mod helper;
 mod jobs;
+mod launcher;
 mod manifest;
 mod shell;
 mod status;

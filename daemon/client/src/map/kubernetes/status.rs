@@ -57,6 +57,11 @@ pub fn failure(pod: &Pod) -> Option<String> {
     Some(format!("{} (exit code {})", message.or(end.reason.as_deref()).unwrap_or("Error"), end.exit_code))
 }
 
+/// The node that a pod is bound to.
+pub fn node(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.node_name.as_deref()
+}
+
 fn has_condition(pod: &Pod, name: &str) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|condition| condition.type_ == name && condition.status == "True")

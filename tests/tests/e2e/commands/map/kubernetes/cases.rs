@@ -67,6 +67,30 @@ touch $state/disks/$space/inputs/go
 ends 0; says '2 tasks: 2 done' 'started again (on d1: the pod was deleted): n=1' 'Eviction API' 'starting another'; [ "$(cat out/* | xargs)" = '1 2' ]
 "#;
 
+/// Only d3 has a GPU. The scheduler prefers d1, since another pod takes a good part of d3.
+pub const ROOMS: &str = r#"
+kubectl patch node d3 --subresource status -p '{"status": {"capacity": {"nvidia.com/gpu": "1"}}}'
+kubectl run busy --image $image --overrides '{"spec": {"nodeName": "d3", "terminationGracePeriodSeconds": 0,
+    "resources": {"requests": {"cpu": "1", "memory": "1Gi"}}}}' --command -- sleep 1000
+kubectl apply -f - <<< '{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "'$space'"},
+    "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer"}'
+disk ReadWriteOnce; nodes() { kubectl get pods -l gaggle.dev/map -o 'jsonpath={.items[*].spec.nodeName}' | xargs -n1 | uniq; }
+ok map -o out --gpus 1 --storage-class $space --storage-size 1Gi --access-mode ReadWriteOnce --param n=1,2 -- echo {n}; [ "$(nodes)" = d3 ]
+ok map -o out --gpus 1 --param n=1..3 -- echo {n}; says '1 done, 2 up to date'; no lists jobs 'scout\|helper'
+ok map -o out --gpus 2 --param n=1..3 -- echo {n}; says '0 done, 3 up to date'
+start -o out --cpu 100m --gpus 2 --param n=4 -- echo {n}; soon says 'has room for a task' 'Insufficient nvidia.com/gpu'; interrupt
+no lists jobs 'scout\|helper'; kubectl delete pod busy
+"#;
+
+/// The test cuts the power of d3 when `doomed` appears. A cloud then deletes the Node.
+pub const PREEMPTED: &str = r#"
+claim; kubectl cordon d1
+start -o out --cpu 100m --param n=1,2 -- sh -c '[ {n} = 1 ] || until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo {n}'
+soon is 1 out/n-1; soon lists pods 'map-.....-1-.*Running'; kubectl uncordon d1
+touch $state/doomed; soon no test -e $state/doomed; kubectl delete node d3; touch $state/disks/$space/inputs/go
+ends 0; says '2 tasks: 2 done' 'started again (on d3' 'starting another'; is 2 out/n-2
+"#;
+
 pub const CONTROL: &str = r#"
 claim; line='[ {n} = 1 ] || until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo {n}'
 start -o out --cpu 100m --param n=1,2 -- sh -c "$line"

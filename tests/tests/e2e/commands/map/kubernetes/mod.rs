@@ -5,12 +5,13 @@ mod cases;
 use super::model;
 use crate::skim::{self, finish, root};
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, Up, on_bench};
+use gaggle_tests::bench::{Bench, Up, on_bench, poll};
 use gaggle_tests::kubernetes::Kubernetes;
 use std::process::Command;
 use std::time::Duration;
 
 const INSTALLED_WITHIN: Duration = Duration::from_secs(900);
+const DOOMED_WITHIN: Duration = Duration::from_secs(120);
 const DIRECTORY: &str = "tests/tests/e2e/commands/map/kubernetes";
 
 /// Each script has a namespace of its name, where Ann has the role `edit`, and `gaggle map` runs there as Ann.
@@ -86,6 +87,22 @@ fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
 #[test]
 fn full_lost_pods_and_connections_only_delay_a_run() -> Result<()> {
     run(&[("connections", cases::CONNECTIONS), ("losses", cases::LOSSES), ("control", cases::CONTROL)])
+}
+
+#[test]
+fn full_tasks_find_a_node_that_fits_and_outlast_a_preempted_one() -> Result<()> {
+    on_clusters(3, |bench, run| {
+        run(&[("rooms", cases::ROOMS)])?;
+        let doomed = bench.layout().dir.join("kubernetes/doomed");
+        std::thread::scope(|scope| {
+            let preemption = scope.spawn(|| {
+                poll(DOOMED_WITHIN, "a task on d3", || Ok(doomed.exists().then_some(())))?;
+                bench.desktop(3).power_cut()?;
+                Ok(std::fs::remove_file(&doomed)?)
+            });
+            run(&[("preempted", cases::PREEMPTED)]).and(preemption.join().unwrap())
+        })
+    })
 }
 
 /// The model's images and stored files, on this cluster.
