@@ -87,10 +87,10 @@ pub struct MapArgs {
     /// Run all tasks again, even those that are up to date
     #[arg(long)]
     pub(super) force: bool,
-    /// A name for the run, in the dashboard and in its workflow's name
+    /// A name for the run, in the dashboard and in the name of its Workflow or Job
     #[arg(long, value_name = "NAME")]
     pub(super) name: Option<String>,
-    /// Return once the workflow is submitted. Repeat the command without this flag for the results
+    /// Return once the tasks are submitted. Repeat the command without this flag for the results
     #[arg(long)]
     pub(super) detach: bool,
     /// Print the Argo Workflow for all the tasks, and change nothing

@@ -4,14 +4,13 @@
 
 use super::batch::journal::{End, Failure};
 use super::batch::store::{Batches, Found};
-use super::digest::of_entry;
 use super::inputs::Source;
 use super::plan::{Plan, Reduce, Task};
 use super::preflight::has_quorum;
 use super::store::{Seal, Store, Stored};
+use super::volumes::Volumes;
 use super::workflow::{self, State};
 use crate::connection::RequestError;
-use crate::volume::Remote;
 use crate::workflow::client::{Client, WORKFLOWS};
 use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -32,6 +31,7 @@ pub type Outcomes = HashMap<String, HashMap<String, Outcome>>;
 pub struct Cache<'a> {
     client: &'a Client,
     plan: &'a Plan,
+    volumes: &'a Volumes<'a>,
     pub store: Store<'a>,
     pub batches: Batches<'a>,
     results: RefCell<HashMap<String, Rc<Stored>>>,
@@ -46,10 +46,11 @@ pub struct Cache<'a> {
 }
 
 impl<'a> Cache<'a> {
-    pub fn new(client: &'a Client, plan: &'a Plan, store: Store<'a>) -> Self {
+    pub fn new(client: &'a Client, plan: &'a Plan, volumes: &'a Volumes<'a>, store: Store<'a>) -> Self {
         Self {
             client,
             plan,
+            volumes,
             batches: store.batches(plan),
             store,
             results: RefCell::default(),
@@ -225,12 +226,7 @@ impl<'a> Cache<'a> {
     async fn has_input_changed(&self, key: &str) -> Result<bool> {
         let input = self.plan.task(key).and_then(|task| task.item.input.as_deref());
         let Some(Source::Volume(file)) = input.map(|input| &input.source) else { return Ok(false) };
-        let root = Remote::parse(&self.client.connection, &self.client.namespace, file.volume.as_ref())?;
-        Ok(root
-            .join(&file.path)
-            .list_if_present(0)
-            .await?
-            .first()
-            .is_none_or(|entry| of_entry(entry) != file.content))
+        let path = self.volumes.root(&file.volume)?.join(&file.path);
+        Ok(path.versions(&path.list(0).await?).await?.first() != Some(&file.content))
     }
 }

@@ -194,6 +194,12 @@ fn fill(mut word: &str, values: &[(&str, &str)], between: fn(&str) -> String) ->
     filled + &between(word)
 }
 
+/// A word that a shell takes as it is.
+pub fn quote(word: &[u8]) -> Vec<u8> {
+    let parts: Vec<_> = word.split(|byte| *byte == b'\'').collect();
+    [b"'", parts.join(&br"'\''"[..]).as_slice(), b"'"].concat()
+}
+
 /// Hides text from Argo's `{{tags}}` and Kubernetes' `$(VARIABLES)`. The container undoes it with `printf %b`.
 pub fn escape(bytes: &[u8]) -> String {
     let octal = |byte: &u8| format!("\\0{byte:03o}");

@@ -7,10 +7,10 @@ use super::digest::digest;
 use super::inputs::{self, Input, Named};
 use super::params::MAX_TASKS;
 use super::table::{self, Row, Table};
+use super::volumes::Volumes;
 use crate::failure::Usage;
 use crate::manifests::{read_file, source_name};
 use crate::volume::printable;
-use crate::workflow::client::Client;
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
@@ -87,8 +87,8 @@ impl fmt::Display for Item {
     }
 }
 
-/// Reads the lists and the table. `client` is needed only for inputs in shared volumes.
-pub async fn gather(args: &MapArgs, client: &Result<Client>) -> Result<(Command, Vec<Item>)> {
+/// Reads the lists and the table.
+pub async fn gather(args: &MapArgs, volumes: &Volumes<'_>) -> Result<(Command, Vec<Item>)> {
     let read = |path: &PathBuf| table::parse(&read_file(path)?).with_context(|| source_name(path));
     let table = args.params.as_ref().map(read).transpose()?;
     let table = table.unwrap_or_else(|| Table { columns: Vec::new(), rows: vec![Row::default()] });
@@ -97,9 +97,10 @@ pub async fn gather(args: &MapArgs, client: &Result<Client>) -> Result<(Command,
         files.extend(inputs::read_list(list, |line| inputs::locate(line.as_ref()))?);
     }
     let command = command(args, &table, !files.is_empty())?;
-    let mut axes = vec![rows(&table, &command, args.params.as_deref().unwrap_or("".as_ref()), client).await?];
+    let mut axes =
+        vec![rows(&table, &command, args.params.as_deref().unwrap_or("".as_ref()), volumes).await?];
     if !files.is_empty() {
-        let inputs = inputs::resolve(files, client).await?.into_iter();
+        let inputs = inputs::resolve(files, volumes).await?.into_iter();
         axes.insert(
             0,
             inputs.map(|(_, input)| Item { input: Some(input.into()), ..Item::default() }).collect(),
@@ -159,7 +160,7 @@ fn command(args: &MapArgs, table: &Table, has_files: bool) -> Result<Command, Us
     }
 }
 
-async fn rows(table: &Table, command: &Command, path: &Path, client: &Result<Client>) -> Result<Vec<Item>> {
+async fn rows(table: &Table, command: &Command, path: &Path, volumes: &Volumes<'_>) -> Result<Vec<Item>> {
     let input = table.columns.iter().position(|column| column == INPUT);
     let others = || table.columns.iter().enumerate().filter(|(index, _)| Some(*index) != input);
     let used: Vec<_> = others().filter(|(_, name)| command.uses(name)).map(|(index, _)| index).collect();
@@ -191,7 +192,7 @@ async fn rows(table: &Table, command: &Command, path: &Path, client: &Result<Cli
             .with_context(|| format!("{}: line {}", source_name(path), row.line))
     };
     let named = table.rows.iter().map(locate).collect::<Result<Vec<Named>>>()?;
-    Ok(inputs::resolve(named, client)
+    Ok(inputs::resolve(named, volumes)
         .await?
         .into_iter()
         .map(|(row, input)| item(&table.rows[row], Some(input)))

@@ -1,10 +1,10 @@
 //! The inputs of a run, from the command line and from a list, and the names of their results.
 
-use super::digest::of_entry;
+use super::location::Location;
+use super::volumes::Volumes;
 use crate::manifests::{read_file, source_name};
 use crate::platform::{self, FileId};
-use crate::volume::{Remote, below, path_of, printable};
-use crate::workflow::client::Client;
+use crate::volume::{below, path_of, printable};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gaggle_base::listing::Kind;
 use gaggle_base::platform::to_path;
@@ -23,12 +23,12 @@ pub enum Source {
     Volume(VolumeFile),
 }
 
-/// A file that is in a shared volume already.
+/// A file that is in a volume already.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct VolumeFile {
     pub volume: String,
     pub path: PathBuf,
-    /// See [`of_entry`].
+    /// See [`Location::versions`].
     pub content: String,
 }
 
@@ -77,17 +77,19 @@ impl fmt::Display for Input {
 }
 
 /// The inputs with their relative paths, each after the index of what names it.
-pub async fn resolve(named: Vec<Named>, client: &Result<Client>) -> Result<Vec<(usize, Input)>> {
+pub async fn resolve(named: Vec<Named>, volumes: &Volumes<'_>) -> Result<Vec<(usize, Input)>> {
+    let names = named.iter().filter_map(|named| match named {
+        Named::InVolume { volume, .. } => Some(volume.as_str()),
+        Named::Input(_) => None,
+    });
+    volumes.open(names.collect()).await?;
     let mut inputs = Vec::new();
     for (index, named) in named.into_iter().enumerate() {
         match named {
             Named::Input(input) => inputs.push((index, input)),
             Named::InVolume { volume, pattern } => {
-                let found = async {
-                    in_volume(client.as_ref().map_err(|error| anyhow!("{error:#}"))?, &volume, &pattern).await
-                };
-                let found =
-                    found.await.with_context(|| format!("cannot read {volume}:{}", printable(&pattern)))?;
+                let found = in_volume(volumes, &volume, &pattern).await;
+                let found = found.with_context(|| format!("cannot read {volume}:{}", printable(&pattern)))?;
                 inputs.extend(found.into_iter().map(|input| (index, input)));
             }
         }
@@ -101,10 +103,14 @@ pub async fn resolve(named: Vec<Named>, client: &Result<Client>) -> Result<Vec<(
 }
 
 /// The file of that name, or else those that match it as a shell's pattern, sorted.
-async fn in_volume(client: &Client, volume: &str, pattern: &Path) -> Result<Vec<Input>> {
-    let root = Remote::parse(&client.connection, &client.namespace, volume.as_ref())?;
+async fn in_volume(volumes: &Volumes<'_>, volume: &str, pattern: &Path) -> Result<Vec<Input>> {
+    ensure!(
+        pattern.iter().all(|name| name != ".."),
+        "a path in a volume cannot contain \"..\": start from its root"
+    );
+    let root = volumes.root(volume)?;
     let mut directory = pattern.to_owned();
-    let mut entries = root.join(pattern).list_if_present(0).await?;
+    let mut entries = root.join(pattern).list(0).await?;
     if entries.is_empty() {
         directory =
             pattern.iter().take_while(|name| !name.to_string_lossy().contains(['*', '?', '['])).collect();
@@ -123,14 +129,15 @@ async fn in_volume(client: &Client, volume: &str, pattern: &Path) -> Result<Vec<
         entries.retain(|entry| {
             !entry.path.is_empty() && glob.matches_with(&path_of(&entry.path).to_string_lossy(), options)
         });
-        ensure!(
-            !entries.is_empty(),
-            "no file matches; see `gaggle volume ls {volume}:{}`",
-            printable(&directory)
-        );
+        let advice = match root {
+            Location::Shared(_) => format!("see `gaggle volume ls {volume}:{}`", printable(&directory)),
+            Location::Claim(_) => "a path begins at the root of the claim".into(),
+        };
+        ensure!(!entries.is_empty(), "no file matches; {advice}");
         entries.sort_by(|a, b| a.path.cmp(&b.path));
     }
-    let inputs = entries.iter().map(|entry| {
+    let versions = root.join(&directory).versions(&entries).await?;
+    let inputs = entries.iter().zip(versions).map(|(entry, content)| {
         let path = below(&directory, &path_of(&entry.path));
         let shown = format!("{volume}:{}", printable(&path));
         ensure!(
@@ -140,10 +147,7 @@ async fn in_volume(client: &Client, volume: &str, pattern: &Path) -> Result<Vec<
         );
         ensure!(entry.kind == Kind::File, "{shown} is not a regular file");
         let origin = Path::new(volume).join(&path);
-        Ok(Input::new(
-            Source::Volume(VolumeFile { volume: volume.into(), path, content: of_entry(entry) }),
-            origin,
-        ))
+        Ok(Input::new(Source::Volume(VolumeFile { volume: volume.into(), path, content }), origin))
     });
     inputs.collect()
 }

@@ -1,5 +1,6 @@
-//! A path in a run's volume: a shared volume on gaggle, or a claim on another Kubernetes cluster.
+//! A path in a volume: a shared volume on gaggle, or a claim on another Kubernetes cluster.
 
+use super::digest::of_entry;
 use super::kubernetes::ClaimPath;
 use crate::connection::RequestError;
 use crate::volume::{Remote, Source};
@@ -38,6 +39,14 @@ impl Location<'_> {
         match self {
             Self::Shared(_) => Ok(()),
             Self::Claim(path) => path.complete(entries).await,
+        }
+    }
+
+    /// For each entry that was listed at this path, a hash that changes when its content does.
+    pub async fn versions(&self, entries: &[Entry]) -> Result<Vec<String>> {
+        match self {
+            Self::Shared(_) => Ok(entries.iter().map(of_entry).collect()),
+            Self::Claim(path) => path.versions(entries).await,
         }
     }
 

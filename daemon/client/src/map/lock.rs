@@ -56,7 +56,7 @@ impl<'a> Lock<'a> {
                 self.delete(&found).await?;
             }
             if explain_at.take_if(|at| Instant::now() > *at).is_some() {
-                eprintln!("waiting for another gaggle map, which is submitting its workflow");
+                eprintln!("waiting for another gaggle map, which is submitting its tasks");
             }
             tokio::time::sleep(RETRY_AFTER).await;
         }

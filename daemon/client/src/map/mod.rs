@@ -3,11 +3,11 @@
 //!
 //! | Stage | Modules |
 //! |---|---|
-//! | The command line, lists and tables | `args`, `command`, `inputs`, `params`, `table`, `grid`, `includes` |
+//! | The command line, lists and tables | `args`, `command`, `inputs`, `volumes`, `params`, `table`, `grid`, `includes` |
 //! | Tasks and their keys | `image`, `digest`, `plan` |
 //! | Stored and local results | `location`, `store`, `cache`, `results`, `origins` |
 //! | Results of other clusters | `receipts`, `identity`, `moving` |
-//! | Submitting | `runner`, `workflows`, `preflight`, `stopping`, `lock`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
+//! | Submitting | `runner`, `workflow_runner`, `preflight`, `stopping`, `lock`, `prepare`, `pod`, `workflow`, `secrets`, `batch` |
 //! | Following | `follow`, `tracker`, `progress`, `waiting`, `history`, `report` |
 //!
 //! `session` puts them in order. `kubernetes` is the store and the runner for other clusters.
@@ -47,9 +47,10 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod tracker;
+mod volumes;
 mod waiting;
 mod workflow;
-mod workflows;
+mod workflow_runner;
 
 pub use args::MapArgs;
 pub(crate) use args::{parse_cpu, parse_memory};
@@ -60,7 +61,7 @@ use super::failure::{Killed, Signal, Usage};
 use super::platform::{self, CtrlC};
 use super::target::check_name;
 use super::workflow::client::Client;
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use cache::Cache;
 use command::Command;
 use gaggle_model::format::yaml;
@@ -75,83 +76,97 @@ use results::Target;
 use runner::Runner;
 use secrets::Secrets;
 use session::{Session, SessionState};
+use std::collections::BTreeSet;
 use std::io::Write;
 use store::Store;
-use workflows::Workflows;
+use volumes::Volumes;
+use workflow_runner::Workflows;
 
 pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
     check_name(&args.volume)?;
     args.check().map_err(Usage)?;
-    let (client, cluster) = match connect(place, &args).await {
-        Ok((client, cluster)) => (Ok(client), cluster),
+    let args = &args;
+    let (client, cluster) = match connect(place, args).await {
+        Ok(connected) => connected,
         // A context that does not exist, or an option that the named cluster cannot serve.
         Err(error) if error.is::<Usage>() && (args.context.is_some() || place.kubeconfig.is_some()) => {
             return Err(error);
         }
         // Mistakes in the command line are reported first, and a dry run needs no cluster.
-        Err(error) => (Err(error), Cluster::Gaggle),
+        Err(error) => {
+            let volumes = Volumes::Unavailable(format!("{error:#}"));
+            return Box::pin(plan_and_run(Err(error), args, None, &volumes)).await;
+        }
     };
-    let no_volumes = Err(anyhow!("only a gaggle cluster has shared volumes; name local files or addresses"));
-    let (command, items) =
-        grid::gather(&args, if cluster == Cluster::Gaggle { &client } else { &no_volumes }).await?;
-    let target = Target::new(&args.output, &items)?;
-    let secrets = Secrets::read(&args, &target)?;
-    if args.dry_run {
-        return dry_run(client, &args, command, items).await;
+    if cluster == Cluster::Gaggle {
+        return Box::pin(plan_and_run(Ok(&client), args, None, &Volumes::Shared(&client))).await;
     }
-    let client = &client?;
-    let args = &args;
+    let helper = Helper::new(&client, args);
+    let volumes = match args.dry_run {
+        true => Volumes::Unavailable("only a pod can list a claim, and --dry-run starts none".into()),
+        false => Volumes::Claims(&helper),
+    };
+    helper.attend(Box::pin(plan_and_run(Ok(&client), args, Some(&helper), &volumes))).await
+}
+
+/// There is a helper on Kubernetes.
+async fn plan_and_run(
+    client: Result<&Client>,
+    args: &MapArgs,
+    helper: Option<&Helper<'_>>,
+    volumes: &Volumes<'_>,
+) -> Result<()> {
+    let (command, items) = grid::gather(args, volumes).await?;
+    let target = Target::new(&args.output, &items)?;
+    let secrets = Secrets::read(args, &target)?;
+    if args.dry_run {
+        return dry_run(client, args, command, items).await;
+    }
+    let client = client?;
     target.create()?;
     let included = includes::list(args)?;
     let preflight = &Preflight::new(client, args);
-    let helper = (cluster == Cluster::Kubernetes).then(|| Helper::new(client, args));
     let mut interrupts = Interrupts { signal: platform::ctrl_c()?, preflight };
-    let work = async {
-        let prepared = interrupts.allow(async {
-            let image = match &helper {
-                Some(helper) => helper.start().await?,
-                None => image::resolve(client, args, preflight).await?,
-            };
-            let environment = Environment::new(args, image);
-            // A thread of its own, which the process does not wait for after Ctrl-C.
-            let (sender, plan) = tokio::sync::oneshot::channel();
-            std::thread::spawn(move || drop(sender.send(Plan::new(command, environment, items, included))));
-            let plan = plan.await??;
-            let store = match &helper {
-                Some(helper) => Store::in_claim(helper),
-                None => Store::open(client, &args.volume).await?,
-            };
-            Ok((plan, store))
-        });
-        let (plan, store) = prepared.await?;
-        let plan = &plan;
-        let runner: &dyn Runner = match &helper {
-            Some(helper) => &Jobs::new(client, args, plan, helper),
-            None => &Workflows { client, args, plan, preflight },
+    let prepared = interrupts.allow(async {
+        let image = match helper {
+            Some(helper) => helper.start(BTreeSet::new()).await?,
+            None => image::resolve(client, args, preflight).await?,
         };
-        let producer = Producer {
-            cluster: helper.as_ref().map_or_else(|| "gaggle".into(), Helper::claim_uid),
-            image: plan.environment.image.identity.clone(),
+        let environment = Environment::new(args, image);
+        // A thread of its own, which the process does not wait for after Ctrl-C.
+        let (sender, plan) = tokio::sync::oneshot::channel();
+        std::thread::spawn(move || drop(sender.send(Plan::new(command, environment, items, included))));
+        let plan = plan.await??;
+        let store = match helper {
+            Some(helper) => Store::in_claim(helper),
+            None => Store::open(client, &args.volume).await?,
         };
-        let forced = plan.tasks.iter().filter(|_| args.force).map(|task| moving::name(Some(task)));
-        let session = Session {
-            client,
-            args,
-            plan,
-            runner,
-            target: &target,
-            secrets: &secrets,
-            receipts: Receipts::open(&target.root, producer, &forced.collect())?,
-            cache: Cache::new(client, plan, store),
-            lock: Lock::new(client),
-            state: SessionState::default(),
-        };
-        run_session(&session, &mut interrupts).await
+        Ok((plan, store))
+    });
+    let (plan, store) = prepared.await?;
+    let plan = &plan;
+    let runner: &dyn Runner = match helper {
+        Some(helper) => &Jobs::new(client, args, plan, helper),
+        None => &Workflows { client, args, plan, preflight },
     };
-    match &helper {
-        Some(helper) => helper.attend(Box::pin(work)).await,
-        None => Box::pin(work).await,
-    }
+    let producer = Producer {
+        cluster: helper.map_or_else(|| "gaggle".into(), Helper::claim_uid),
+        image: plan.environment.image.identity.clone(),
+    };
+    let forced = plan.tasks.iter().filter(|_| args.force).map(|task| moving::name(Some(task)));
+    let session = Session {
+        client,
+        args,
+        plan,
+        runner,
+        target: &target,
+        secrets: &secrets,
+        receipts: Receipts::open(&target.root, producer, &forced.collect())?,
+        cache: Cache::new(client, plan, volumes, store),
+        lock: Lock::new(client),
+        state: SessionState::default(),
+    };
+    run_session(&session, &mut interrupts).await
 }
 
 async fn connect(place: &Place, args: &MapArgs) -> Result<(Client, Cluster)> {
@@ -197,8 +212,8 @@ impl Interrupts<'_> {
     }
 }
 
-async fn dry_run(client: Result<Client>, args: &MapArgs, command: Command, items: Vec<Item>) -> Result<()> {
-    let image = async { image::look_up(&client?, &args.image).await }.await;
+async fn dry_run(client: Result<&Client>, args: &MapArgs, command: Command, items: Vec<Item>) -> Result<()> {
+    let image = async { image::look_up(client?, &args.image).await }.await;
     let mut image: Image = image
         .inspect_err(|error| eprintln!("Warning: the image's build is unknown: {error:#}"))
         .unwrap_or_default();

@@ -17,7 +17,7 @@ use std::path::Path;
 
 /// Where a task has its own directory of the volume.
 pub const TASK_DIRECTORY: &str = "/gaggle/task";
-/// Where the shared volumes that hold inputs are, by name.
+/// Where the volumes that hold inputs are, by name.
 pub const VOLUMES_DIRECTORY: &str = "/gaggle/volumes";
 /// Where a batch has its script and journal.
 pub const BATCH_DIRECTORY: &str = "/gaggle/batch";
@@ -161,6 +161,13 @@ pub fn input(plan: &Plan, task: &Task) -> Option<String> {
         Source::Address(address) => escape(address.as_bytes()),
         Source::Volume(file) => format!("{VOLUMES_DIRECTORY}/{}/{}", file.volume, escaped(&file.path)),
     })
+}
+
+/// A task's command. It and `output` are escaped.
+pub fn words(plan: &Plan, task: &Task, output: &str) -> Vec<String> {
+    let names: Vec<_> = plan.command.parameters().collect();
+    let value = |index: usize| escape(task.item.value(names[index]).as_bytes());
+    plan.command.map_words(&input(plan, task).unwrap_or_default(), output, value)
 }
 
 /// The variables, `--` and the entrypoint, escaped.

@@ -148,7 +148,7 @@ impl<'a> Store<'a> {
 
     /// The helper must have started.
     pub fn in_claim(helper: &'a Helper<'a>) -> Self {
-        Self(Location::Claim(ClaimPath::root(helper)))
+        Self(Location::Claim(ClaimPath::root(helper, helper.volume())))
     }
 
     /// Whether it is a shared volume of gaggle.

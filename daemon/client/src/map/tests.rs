@@ -26,7 +26,7 @@ fn plan(line: &str) -> Result<(MapArgs, Plan)> {
     }
     let args = args(&format!("-o out {}", line.replace('@', root)));
     let (command, items) =
-        futures::executor::block_on(grid::gather(&args, &Err(anyhow::anyhow!("no daemon"))))?;
+        futures::executor::block_on(grid::gather(&args, &Volumes::Unavailable("no daemon".into())))?;
     let image = Image { id: "id".into(), entrypoint: Some(vec!["/entry".into()]), ..Image::default() };
     let plan = Plan::new(command, Environment::new(&args, image), items, includes::list(&args)?)?;
     Ok((args, plan))

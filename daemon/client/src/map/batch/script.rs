@@ -5,7 +5,7 @@
 use super::SMALL_BYTES;
 use crate::duration::whole_seconds;
 use crate::map::MapArgs;
-use crate::map::command::escape;
+use crate::map::command::{escape, quote};
 use crate::map::inputs::Source;
 use crate::map::plan::{Plan, Task};
 use crate::map::pod::{self, PACKED_DIRECTORY, STORED_DIRECTORY, Step, TASK_DIRECTORY};
@@ -30,9 +30,8 @@ impl Script {
 
     /// Adds a space, and a word that the shell takes as it is.
     fn word(&mut self, word: &[u8]) -> &mut Self {
-        self.code(" '");
-        self.0.extend(word.split(|byte| *byte == b'\'').collect::<Vec<_>>().join(&br"'\''"[..]));
-        self.code("'")
+        self.code(" ").0.extend(quote(word));
+        self
     }
 
     fn path(&mut self, path: &Path) -> &mut Self {
@@ -102,9 +101,7 @@ fn add_task(script: &mut Script, plan: &Plan, task: &Task) -> Result<()> {
     // Only a stored result can be sealed, which is when an input in a volume is checked for changes.
     let how = if matches!(source, Some(Source::Volume(_))) { " store" } else { " pack" };
     script.code("gaggle_run").word(task.item.title().as_bytes()).path(&output).path(stdout).code(how);
-    let names: Vec<_> = plan.command.parameters().collect();
-    let value = |index: usize| escape(task.item.value(names[index]).as_bytes());
-    let words = plan.command.map_words(&input, &escape(&to_bytes(&output)), value);
+    let words = pod::words(plan, task, &escape(&to_bytes(&output)));
     for word in pod::before_command(plan).chain(words) {
         script.word(&unescape(&word));
     }

@@ -1,4 +1,4 @@
-//! The PersistentVolumeClaim that keeps inputs and results.
+//! The PersistentVolumeClaim that keeps uploads and results, and those that hold inputs.
 
 use super::api;
 use crate::connection::JSON;
@@ -62,7 +62,7 @@ pub async fn open(client: &Client, args: &MapArgs) -> Result<Claim> {
     }
     let is_single_node = !has("ReadWriteMany");
     if is_single_node {
-        eprintln!("only one node can mount the claim {name} (ReadWriteOnce), so all tasks run on that node");
+        tell_single_node(name);
     }
     Ok(Claim {
         uid: claim.metadata.uid.unwrap_or_default(),
@@ -70,6 +70,32 @@ pub async fn open(client: &Client, args: &MapArgs) -> Result<Claim> {
         is_single_node,
         is_own: claim.metadata.labels.is_some_and(|labels| labels.contains_key(LABEL)),
     })
+}
+
+/// Checks a claim that holds inputs. Returns whether only one node can mount it at a time.
+pub async fn check_input(client: &Client, name: &str) -> Result<bool> {
+    let claim = api::get(client, &api::core(client, "persistentvolumeclaims"), name).await?;
+    let claim: PersistentVolumeClaim = claim.with_context(|| {
+        format!(
+            "the namespace {} has no claim {name}, which an input names; see `kubectl get pvc`",
+            client.namespace
+        )
+    })?;
+    ensure!(claim.metadata.deletion_timestamp.is_none(), "the claim {name} is being deleted");
+    let modes = claim.spec.and_then(|spec| spec.access_modes).unwrap_or_default();
+    ensure!(
+        modes.iter().all(|mode| mode != "ReadWriteOncePod"),
+        "the claim {name} is ReadWriteOncePod, but several pods must read it; copy its files to another claim"
+    );
+    let is_single_node = !modes.iter().any(|mode| mode.ends_with("Many"));
+    if is_single_node {
+        tell_single_node(name);
+    }
+    Ok(is_single_node)
+}
+
+fn tell_single_node(name: &str) {
+    eprintln!("only one node can mount the claim {name} (ReadWriteOnce), so all tasks run on that node");
 }
 
 async fn create(client: &Client, args: &MapArgs, collection: &str) -> Result<()> {

@@ -1,8 +1,9 @@
-//! Files in the claim. Uploads and downloads are verified by SHA-256, and continue where a lost connection left them.
+//! Files in a claim. Uploads and downloads are verified by SHA-256, and continue where a lost connection left them.
 
 use super::helper::Helper;
 use super::shell::{Error, Request};
 use crate::map::digest::digest;
+use crate::map::pod::VOLUMES_DIRECTORY;
 use crate::platform::is_executable;
 use crate::volume::content::{set_sha256, sha256, sha256_of};
 use crate::volume::{Local, PARALLEL, Progress, below, is_unchanged, path_of, printable};
@@ -18,8 +19,7 @@ use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Files that one request hashes.
-const HASHED_AT_ONCE: usize = 100;
+const FILES_PER_REQUEST: usize = 100;
 /// A listing fails if a task removes a directory meanwhile, and an upload if it continued a damaged one.
 const ATTEMPTS: usize = 3;
 const NANOSECONDS: i64 = 1_000_000_000;
@@ -27,7 +27,7 @@ const NANOSECONDS: i64 = 1_000_000_000;
 #[derive(Clone)]
 pub struct ClaimPath<'a> {
     helper: &'a Helper<'a>,
-    /// Begins with a dot, so that no program takes it for an option.
+    /// Absolute in a claim of inputs. Otherwise it begins with a dot, so that no program takes it for an option.
     path: PathBuf,
 }
 
@@ -40,8 +40,9 @@ struct Expected {
 }
 
 impl<'a> ClaimPath<'a> {
-    pub fn root(helper: &'a Helper<'a>) -> Self {
-        Self { helper, path: ".".into() }
+    pub fn root(helper: &'a Helper<'a>, claim: &str) -> Self {
+        let path = if claim == helper.volume() { ".".into() } else { format!("{VOLUMES_DIRECTORY}/{claim}") };
+        Self { helper, path: path.into() }
     }
 
     pub fn join(&self, relative: &Path) -> Self {
@@ -73,15 +74,13 @@ impl<'a> ClaimPath<'a> {
     pub async fn complete(&self, entries: &mut [Entry]) -> Result<()> {
         let mut open: Vec<_> =
             entries.iter_mut().filter(|entry| matches!(entry.kind, Kind::File | Kind::Symlink)).collect();
-        let bar = match open.len() > HASHED_AT_ONCE {
+        let bar = match open.len() > FILES_PER_REQUEST {
             true => ProgressBar::new(open.len() as u64).with_finish(ProgressFinish::AndClear),
             false => ProgressBar::hidden(),
         };
         bar.set_style(ProgressStyle::with_template("checking {bar:32} {pos}/{len} stored files {eta}")?);
-        for entries in open.chunks_mut(HASHED_AT_ONCE) {
-            let paths =
-                entries.iter().map(|entry| to_bytes(&below(&self.path, &path_of(&entry.path))).to_vec());
-            let answer = self.ask(paths.fold(Request::new("complete_all"), Request::arg)).await?;
+        for entries in open.chunks_mut(FILES_PER_REQUEST) {
+            let answer = self.ask_about("complete_all", entries.iter().map(|entry| &**entry)).await?;
             let lines: Vec<_> =
                 answer.split(|byte| *byte == 0).filter_map(|line| line.strip_suffix(b"\n")).collect();
             ensure!(lines.len() == entries.len(), "the helper pod gave an unexpected answer for {self}");
@@ -92,6 +91,22 @@ impl<'a> ClaimPath<'a> {
             bar.inc(entries.len() as u64);
         }
         Ok(())
+    }
+
+    /// Hashes of size, modification time and change time. Reading a whole dataset at each run would take too long.
+    pub async fn versions(&self, entries: &[Entry]) -> Result<Vec<String>> {
+        let mut versions = Vec::new();
+        for entries in entries.chunks(FILES_PER_REQUEST) {
+            let answer = self.ask_about("stamp_all", entries.iter()).await?;
+            versions.extend(answer.split_inclusive(|byte| *byte == b'\n').map(|line| digest([line])));
+        }
+        ensure!(versions.len() == entries.len(), "the helper pod gave an unexpected answer for {self}");
+        Ok(versions)
+    }
+
+    async fn ask_about(&self, command: &str, entries: impl Iterator<Item = &Entry>) -> Result<Vec<u8>> {
+        let paths = entries.map(|entry| to_bytes(&below(&self.path, &path_of(&entry.path))).to_vec());
+        self.ask(paths.fold(Request::new(command), Request::arg)).await
     }
 
     pub async fn read(&self, offset: u64, length: Option<u64>) -> Result<Vec<u8>> {
@@ -227,7 +242,11 @@ impl<'a> ClaimPath<'a> {
 
 impl fmt::Display for ClaimPath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.helper.volume(), printable(self.path.strip_prefix(".").unwrap_or(&self.path)))
+        let own = || Path::new(self.helper.volume()).join(&self.path);
+        let path = self.path.strip_prefix(VOLUMES_DIRECTORY).map_or_else(|_| own(), Path::to_owned);
+        let mut names = path.components();
+        let claim = names.next().map(|name| printable(name.as_ref())).unwrap_or_default();
+        write!(f, "{claim}:{}", printable(names.as_path()))
     }
 }
 

@@ -12,6 +12,7 @@ use crate::workflow::client::Client;
 use crate::workflow::watch::printable;
 use anyhow::{Context, Result, bail};
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
@@ -29,6 +30,8 @@ pub struct Helper<'a> {
     args: &'a MapArgs,
     profile: RefCell<Profile>,
     launcher: Launcher<'a>,
+    /// Set once it has started.
+    image: RefCell<Option<Image>>,
     /// Locked while the pod is replaced.
     pod: Mutex<String>,
     idle: RefCell<Vec<Shell>>,
@@ -36,18 +39,18 @@ pub struct Helper<'a> {
 
 impl<'a> Helper<'a> {
     pub fn new(client: &'a Client, args: &'a MapArgs) -> Self {
-        let profile = Profile { image: args.image.clone(), ..Profile::default() }.into();
         Self {
             client,
             args,
-            profile,
+            profile: RefCell::default(),
             launcher: Launcher::new(client, args),
+            image: RefCell::default(),
             pod: Mutex::default(),
             idle: RefCell::default(),
         }
     }
 
-    pub(super) fn volume(&self) -> &str {
+    pub fn volume(&self) -> &str {
         &self.args.volume
     }
 
@@ -70,13 +73,28 @@ impl<'a> Helper<'a> {
         ended
     }
 
-    /// Opens the claim, and finds a user for the image that the namespace admits. Returns the image's build.
-    pub async fn start(&self) -> Result<Image> {
+    /// Opens the run's claim and those of `inputs`, and finds a user for the image that the namespace admits. Returns the
+    /// image's build. A later call does only that.
+    pub async fn start(&self, mut inputs: BTreeSet<&str>) -> Result<Image> {
+        if let Some(image) = self.image.borrow().clone() {
+            return Ok(image);
+        }
         let name = &self.args.image;
+        inputs.remove(self.volume());
+        let mut is_single_node = false;
+        for input in &inputs {
+            is_single_node |= claim::check_input(self.client, input).await?;
+        }
         let claim = claim::open(self.client, self.args).await?;
-        // The first pod may decide for good where a new volume is.
-        self.profile.borrow_mut().needs_room = !claim.is_bound;
-        self.profile.borrow_mut().claim = claim;
+        self.profile.replace(Profile {
+            image: name.clone(),
+            inputs: inputs.into_iter().map(str::to_owned).collect(),
+            is_single_node: is_single_node || claim.is_single_node,
+            // The first pod may decide for good where a new volume is.
+            needs_room: !claim.is_bound,
+            claim,
+            ..Profile::default()
+        });
         let (pod, image_id) = loop {
             let user = self.profile.borrow().user;
             let next = match (self.launcher.launch(&self.profile()).await?, user) {
@@ -103,7 +121,9 @@ impl<'a> Helper<'a> {
         *self.pod.lock().await = pod;
         let prepared = self.ask(&Request::new("prepare")).await;
         prepared.with_context(|| format!("the image {name} cannot use the claim {}", self.volume()))?;
-        Ok(Image { id: digest.into(), identity: Identity::of_digest(digest), ..Image::default() })
+        let image = Image { id: digest.into(), identity: Identity::of_digest(digest), ..Image::default() };
+        self.image.replace(Some(image.clone()));
+        Ok(image)
     }
 
     /// The whole answer to a request that can be repeated.

@@ -191,9 +191,8 @@ impl Runner for Jobs<'_> {
             cache.store.begin_batch_upload(plan, scripts).await?
         } else {
             let lines = tasks.iter().map(|task| manifest::task_line(plan, task));
-            let list: String =
-                lines.chain(reduce.iter().map(|reduce| manifest::reduce_line(plan, reduce))).collect();
-            cache.batches.file(name, TASK_LIST).write(list.into()).await?;
+            let lines = lines.chain(reduce.iter().map(|reduce| manifest::reduce_line(plan, reduce)));
+            cache.batches.file(name, TASK_LIST).write(lines.flatten().collect()).await?;
             cache.store.begin_upload(plan, &tasks, reduce.as_ref()).await?
         };
         rest.send().await?;

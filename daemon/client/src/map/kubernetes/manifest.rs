@@ -4,9 +4,9 @@ use super::claim::Claim;
 use super::shell::{SCRIPT, SCRIPT_VARIABLE};
 use crate::map::MapArgs;
 use crate::map::batch::KEY_PREFIX;
-use crate::map::command::escape;
+use crate::map::command::{escape, quote};
 use crate::map::plan::{Plan, Reduce, Task};
-use crate::map::pod::{self, BATCH_DIRECTORY, Placement, Step, TASK_DIRECTORY};
+use crate::map::pod::{self, BATCH_DIRECTORY, Placement, Step, TASK_DIRECTORY, VOLUMES_DIRECTORY};
 use crate::map::store::{BATCHES, DONE, INPUTS, OUTPUT, TASKS};
 use crate::map::tracker::FAILURE_COUNT;
 use crate::map::workflow::{self, KEPT_SECONDS, LABEL, RECIPE};
@@ -64,6 +64,10 @@ pub struct Profile {
     pub image: String,
     pub user: User,
     pub claim: Claim,
+    /// The other claims, which hold inputs.
+    pub inputs: Vec<String>,
+    /// Only one node can mount one of all these at a time.
+    pub is_single_node: bool,
     /// The namespace refuses tasks without a CPU limit.
     pub limits_cpu: bool,
     /// Tasks are about to run.
@@ -73,7 +77,7 @@ pub struct Profile {
 impl Profile {
     /// Whether the helper's node must be chosen for the tasks.
     pub fn scouts(&self) -> bool {
-        self.needs_room && self.claim.is_single_node
+        self.needs_room && self.is_single_node
     }
 }
 
@@ -82,13 +86,22 @@ pub fn parallelism(args: &MapArgs) -> usize {
 }
 
 pub fn helper_pod(args: &MapArgs, profile: &Profile, node: Option<&str>) -> Value {
+    let mut mounts = vec![json!({"name": "data", "mountPath": "/gaggle/volume"})];
+    let mut volumes = Vec::new();
+    for (index, claim) in profile.inputs.iter().enumerate() {
+        let name = format!("inputs-{index}");
+        mounts.push(
+            json!({"name": name, "mountPath": format!("{VOLUMES_DIRECTORY}/{claim}"), "readOnly": true}),
+        );
+        volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": claim}}));
+    }
     let container = json!({
         "command": ["sh", "-c", "trap 'exit 143' TERM INT; sleep 2000000000 & wait $$!"],
         "env": [{"name": SCRIPT_VARIABLE, "value": SCRIPT.replace('$', "$$")}],
         "resources": {"requests": {"cpu": "100m", "memory": HELPER_MEMORY}, "limits": {"cpu": "1", "memory": "256Mi"}},
-        "volumeMounts": [{"name": "data", "mountPath": "/gaggle/volume"}],
+        "volumeMounts": mounts,
     });
-    let mut pod = pod_template(args, profile, &json!({"container": container}));
+    let mut pod = pod_template(args, profile, &json!({"container": container, "volumes": volumes}));
     if let Some(node) = node {
         let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
         pod["spec"]["affinity"]["nodeAffinity"][REQUIRED] = json!({"nodeSelectorTerms": [term]});
@@ -208,6 +221,10 @@ fn pod_template(args: &MapArgs, profile: &Profile, template: &Value) -> Value {
     let mut container = complete(&template["container"]);
     container["name"] = CONTAINER.into();
     let mut volumes = items(&template["volumes"]).to_vec();
+    // Otherwise the kubelet would apply `fsGroup` to the files of these claims too.
+    for claim in volumes.iter_mut().filter_map(|volume| volume.get_mut("persistentVolumeClaim")) {
+        claim["readOnly"] = true.into();
+    }
     volumes.push(json!({"name": "data", "persistentVolumeClaim": {"claimName": args.volume}}));
     let mut security = json!({"seccompProfile": {"type": "RuntimeDefault"}});
     if profile.user != User::Any {
@@ -229,7 +246,7 @@ fn pod_template(args: &MapArgs, profile: &Profile, template: &Value) -> Value {
         "containers": [container],
     });
     // The first of these pods may go to any node, and the others follow it.
-    if profile.claim.is_single_node {
+    if profile.is_single_node {
         spec["affinity"]["podAffinity"][REQUIRED] =
             json!([{"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}]);
     }
@@ -237,22 +254,18 @@ fn pod_template(args: &MapArgs, profile: &Profile, template: &Value) -> Value {
 }
 
 /// A task's line in the task list.
-pub fn task_line(plan: &Plan, task: &Task) -> String {
+pub fn task_line(plan: &Plan, task: &Task) -> Vec<u8> {
     let output = pod::output(&escape(&to_bytes(&task.name)));
-    let names: Vec<_> = plan.command.parameters().collect();
-    let value = |index: usize| escape(task.item.value(names[index]).as_bytes());
-    let words = plan.command.map_words(&pod::input(plan, task).unwrap_or_default(), &output, value);
-    line(&task.key, pod::arguments(plan, Step::Map, &output, words))
+    line(&task.key, pod::arguments(plan, Step::Map, &output, pod::words(plan, task, &output)))
 }
 
-pub fn reduce_line(plan: &Plan, reduce: &Reduce) -> String {
+pub fn reduce_line(plan: &Plan, reduce: &Reduce) -> Vec<u8> {
     let output = pod::output(workflow::REDUCED);
     line(&reduce.key, pod::arguments(plan, Step::Reduce, &output, workflow::reduce_words(plan, reduce)))
 }
 
 /// The arguments are escaped for a pod's `args`, so they have no line breaks, and each `$` is doubled.
-fn line(key: &str, arguments: Vec<String>) -> String {
-    let quoted =
-        arguments.iter().map(|word| format!(" '{}'", word.replace("$$", "$").replace('\'', r"'\''")));
-    format!("gaggle_key={key}; set --{}\n", quoted.collect::<String>())
+fn line(key: &str, arguments: Vec<String>) -> Vec<u8> {
+    let quoted: Vec<_> = arguments.iter().map(|word| quote(word.replace("$$", "$").as_bytes())).collect();
+    [format!("gaggle_key={key}; set -- ").into(), quoted.join(&b' '), b"\n".into()].concat()
 }

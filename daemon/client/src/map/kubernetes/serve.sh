@@ -33,6 +33,9 @@ complete_all() {
     done
 }
 
+# stamp_all PATH...: a line for each, which changes when the file does.
+stamp_all() { TZ=UTC stat -c '%s %y %z' "$@"; }
+
 # get PATH OFFSET [LENGTH]
 get() { dd if="$1" bs=262144 skip="$2" ${3:+"count=$3"} iflag=skip_bytes,count_bytes,fullblock status=none; }
 

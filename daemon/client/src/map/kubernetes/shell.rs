@@ -2,6 +2,7 @@
 
 use super::api;
 use crate::connection::{RequestError, Socket};
+use crate::map::command::quote;
 use crate::target::Query;
 use crate::workflow::client::Client;
 use crate::workflow::watch::printable;
@@ -49,15 +50,9 @@ impl Request {
 
     /// Adds an argument that the shell takes as it is.
     pub fn arg(mut self, word: impl AsRef<[u8]>) -> Self {
-        self.0.extend(b" '");
-        for byte in word.as_ref() {
-            match byte {
-                b'\'' => self.0.extend(br"'\''"),
-                b'\n' => self.0.extend(br#"'"$nl"'"#),
-                _ => self.0.push(*byte),
-            }
-        }
-        self.0.push(b'\'');
+        let lines: Vec<_> = word.as_ref().split(|byte| *byte == b'\n').map(quote).collect();
+        self.0.push(b' ');
+        self.0.extend(lines.join(&br#""$nl""#[..]));
         self
     }
 

@@ -19,6 +19,24 @@ ok run -o out; says '0 done, 4 up to date' 'download: 2 copied'; [ $(pods) = 5 ]
 ok run -o batched --batch 3 --force; says '4 files in 2 batches' '4 done'; same batched
 "#;
 
+/// Inputs in a claim, one of which changes while its task runs. Then a directory of the node.
+pub const PLACES: &str = r#"
+claim; data=$state/disks/$space-data; mkdir -p $data/{B,C}; echo 1 | tee $data/B/a.root "$data/C/it's.root" $data/C/notes
+volume $space-data ReadWriteOnce; claim_on $space-data data ReadWriteOnce
+line='cat "$1"; ! touch "$1" 2> /dev/null || exit; if grep -q slow "$1"; then until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; fi'
+run() { map -o out 'data:*/*.root' "$@" -- sh -c "$line" sh {input}; }
+ok run --reduce 'cat {inputs}'; says '2 files: 2 done' 'claim data (ReadWriteOnce)'; is 1 "out/C/it's.root"; [ "$(xargs < out/reduced)" = '1 1' ]
+cp -p $data/B/a.root then; echo 2 > $data/B/a.root; touch -r then $data/B/a.root
+ok run --batch 2; says '1 done, 1 up to date'; is 2 out/B/a.root
+echo slow > $data/B/a.root; start -o out --cpu 100m 'data:*/*.root' -- sh -c "$line" sh {input}
+soon lists pods 'map-.....-0-.*Running'; echo 3 > $data/B/a.root; touch $state/disks/$space/inputs/go
+ends 1; says 'FAILED data:B/a.root: its input changed during the run'; is 2 out/B/a.root
+exits 1 map -o out 'data:D/*.root' -- cat {input}; says 'cannot read data:D/*.root: no file matches'
+exits 1 map -o out data:B -- cat {input}; says 'data:B is a directory'
+exits 1 map -o out data:../../volume/inputs/go -- cat {input}; says 'cannot contain ".."'
+echo own > $state/disks/$space/own; ok map -o out --mount $data:/site gaggle-map:own -- cat {input} /site/C/notes; [ "$(xargs < out/own)" = 'own 1' ]
+"#;
+
 pub const FAILURES: &str = r#"
 claim; line='case {n} in 2) seq 30 >&2; exit 143;; 3) sleep 100;; 4) exit;; esac; echo {n} > {output}'
 exits 1 map -o out --timeout 3 --reduce 'cat {inputs}' --param n=1..4 -- sh -c "$line"
@@ -33,7 +51,8 @@ kubectl label namespace $space pod-security.kubernetes.io/enforce=baseline; echo
 exits 2 map -o out f -- cat {input}; says 'has no claim gaggle-map' --storage-class
 exits 2 map -o out --keep-entrypoint f -- cat {input}; says 'begin the command with it'
 ok map -o out --dry-run f -- cat {input}; says 'Workflow for a gaggle cluster' 'kind: Workflow'
-exits 1 map -o out data:f -- cat {input}; says 'only a gaggle cluster has shared volumes'
+exits 1 map -o out data:f -- cat {input}; says 'has no claim data'
+exits 1 map -o out --dry-run data:f -- cat {input}; says 'only a pod can list a claim'
 claim
 exits 1 map -o out --mount /run f -- cat {input}; says hostPath 'Leave out --mount'; never_says upload
 image=busybox:1.36; exits 1 map -o out f -- cat {input}; says 'docker push REGISTRY/busybox:1.36'; no lists jobs map-
@@ -111,10 +130,17 @@ printf '#!/bin/sh\ncat %s/token\n' $PWD > config/login; chmod +x config/login; c
 echo "{clusters: [{name: c, cluster: {server: 'https://$server', certificate-authority: ca.crt, proxy-url: 'http://127.0.0.1:3128'}}]}" > config/one
 echo "{contexts: [{name: far, context: {cluster: c, user: u, namespace: $space}}],
     users: [{name: u, user: {exec: {apiVersion: client.authentication.k8s.io/v1, command: ./login, interactiveMode: Never}}}]}" > config/two
-python3 $here/proxy.py 3128 $server > tunnels & proxy=$!; trap 'kill $proxy' EXIT; soon grep listening tunnels
+openssl req -x509 -newkey rsa:2048 -nodes -CA $state/ca.crt -CAkey $state/ca.key -keyout - -subj /CN=proxy \
+    -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1 > proxy.pem
+python3 $here/proxy.py 3129 $server proxy.pem > secure & secure=$!
+python3 $here/proxy.py 3128 $server > tunnels & proxy=$!; trap 'kill $proxy $secure' EXIT; soon grep listening tunnels; soon grep listening secure
 gaggle kubeconfig --server $(hostname -I | cut -d' ' -f1) > desktops
 HTTPS_PROXY=http://127.0.0.1:3128 ok gaggle --kubeconfig desktops get nodes; no grep tunnel tunnels
 HTTPS_PROXY=http://127.0.0.1:3128 ok map -o out --param n=1 -- echo {n}; grep tunnel tunnels
+HTTPS_PROXY=https://127.0.0.1:3129 ok map -o out --param n=1 -- echo {n}; grep tunnel secure
+HTTPS_PROXY=socks5://127.0.0.1:3128 ok map -o out --param n=1 -- echo {n}; grep socks tunnels
+sed "s|: \([a-z]*\.[a-z]*\)\([,}]\)|: $state/\1\2|g; s|user: {client|user: {as: nobody, client|" $state/admin.conf > as
+(cluster=(--kubeconfig as -n $space); exits 1 map -o out --param n=1 -- echo {n}); says 'User "nobody" cannot'
 export KUBECONFIG=$PWD/config/one:$PWD/config/two
 cluster=(--context near); exits 2 map -o out --param n=1 -- echo {n}; says 'no context near; choose one of: far'
 cluster=(--context far); head -c 16M /dev/urandom > f; echo 3000000 > limit

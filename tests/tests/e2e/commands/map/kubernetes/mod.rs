@@ -20,10 +20,12 @@ const FUNCTIONS: &str = r#"
 space=${PWD##*/}; image=user:1; export KUBECONFIG=$state/admin.conf
 kubectl() { command kubectl -n $space "$@"; }
 push() { docker tag $1 $registry/library/$1; docker push -q $registry/library/$1; }
-disk() { mkdir -pm 777 $state/disks/$space; kubectl apply -f - <<< '{"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "'$space'"},
-    "spec": {"storageClassName": "'$space'", "accessModes": ["'${1:-ReadWriteMany}'"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "'$state/disks/$space'"}}}'; }
-claim() { disk; kubectl apply -f - <<< '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "'${1:-gaggle-map}'"},
-    "spec": {"storageClassName": "'$space'", "accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}}'; }
+volume() { mkdir -pm 777 $state/disks/$1; kubectl apply -f - <<< '{"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "'$1'"},
+    "spec": {"storageClassName": "'$1'", "accessModes": ["'$2'"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "'$state/disks/$1'"}}}'; }
+claim_on() { kubectl apply -f - <<< '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "'$2'"},
+    "spec": {"storageClassName": "'$1'", "accessModes": ["'$3'"], "resources": {"requests": {"storage": "1Gi"}}}}'; }
+disk() { volume $space ${1:-ReadWriteMany}; }
+claim() { disk; claim_on $space ${1:-gaggle-map} ReadWriteMany; }
 cluster=(--kubeconfig $state/ann.conf -n $space)
 map() { gaggle map "${cluster[@]}" --image $image --cpu 100m "$@"; }
 start() { : > ~/said; env --default-signal=INT gaggle map "${cluster[@]}" --image $image "$@" > ~/said 2>&1 & run=$!; }
@@ -78,6 +80,7 @@ fn full_a_run_moves_between_the_clusters() -> Result<()> {
 fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
     run(&[
         ("results", cases::RESULTS),
+        ("places", cases::PLACES),
         ("failures", cases::FAILURES),
         ("refusals", cases::REFUSALS),
         ("users", cases::USERS),
