@@ -17,7 +17,9 @@ prepare() {
     done
     [ -z "$missing" ] || ! echo "the image lacks:$missing" >&2 || return
     dd if=/dev/null iflag=count_bytes status=none || ! echo 'the image needs coreutils 8.21 or busybox 1.34' >&2 || return
-    mkdir -p inputs partial tasks/.attempts
+    mkdir -p inputs partial tasks/.attempts || return
+    # Another command may rename one of these meanwhile.
+    find partial ! -type d -mtime +7 -exec rm -f {} + 2> /dev/null || :
 }
 
 # list PATH DEPTH. No path has two slashes in a row.

@@ -202,6 +202,13 @@ mod tests {
     }
 
     #[test]
+    fn abandoned_uploads_are_removed_after_a_week() {
+        let dir = tempfile::tempdir().unwrap();
+        let input = b"prepare\ntouch -d '6 days ago' partial/new; touch -d '9 days ago' partial/old\nprepare\nls partial\n";
+        assert_eq!(serve("sh", dir.path(), input).0, "###new\n#");
+    }
+
+    #[test]
     fn the_content_of_a_failed_upload_is_not_run() {
         let dir = tempfile::tempdir().unwrap();
         let (output, errors) = serve("sh", dir.path(), &put("absent/partial", b"touch run\n", 0, b"./f"));
