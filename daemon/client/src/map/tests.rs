@@ -58,6 +58,27 @@ fn a_key_covers_what_a_result_depends_on_and_nothing_else() {
 }
 
 #[test]
+fn a_portable_key_covers_the_same_except_the_image() {
+    let key = |line: &str| {
+        let (_, plan) = plan(&format!("@/a/x {line} {{input}}")).unwrap();
+        plan.portable_key(&plan.tasks[0])
+    };
+    assert_eq!(key("--keep-entrypoint -- cat"), key("--cpu 2 --batch 2 -- /entry cat"));
+    let changes = [
+        "-- cat",
+        "-- tac",
+        "--keep-entrypoint -- cat",
+        "-e A=1 -- cat",
+        "--mount /a -- cat",
+        "--include @/b -- cat",
+        "@/b/x -- cat",
+        "--param n=1 -- cat {n}",
+        "--param n=2 -- cat {n}",
+    ];
+    assert_eq!(args::repeated(&changes.map(key)), None);
+}
+
+#[test]
 fn equal_files_in_different_directories_are_different_tasks() {
     let (_, both) = plan("@/a/x @/b/x -- cat {input}").unwrap();
     assert_ne!(both.tasks[0].key, both.tasks[1].key);

@@ -1,8 +1,9 @@
 //! The scripts that run on Kubernetes.
 
-/// Names that a shell could misread, and results of every kind, with and without batches. The claim is created.
+/// Names that a shell could misread, and results of every kind, with and without batches. The claim is created, on a
+/// disk of root.
 pub const RESULTS: &str = r#"
-kubectl label namespace $space pod-security.kubernetes.io/enforce=restricted; disk ReadWriteOnce
+kubectl label namespace $space pod-security.kubernetes.io/enforce=restricted; disk ReadWriteOnce; chmod 755 $state/disks/$space
 mkdir -p in/a code/empty; : > in/empty; head -c 300000 /dev/urandom > "in/it's \"a\" \$(b) \$\$ {{c}} *"; echo tree > in/a/tree
 head -c 2000 /dev/urandom > "in/-$(printf 'x\351\ny')"; echo 1 > code/calib; ln -s calib code/link; echo proxy > key
 line='cat "$1" > "$2.x"; echo "$1 $2 $V $(cat code/link; ls code; stat -c "%a %u %s" /run/secrets/key)" >> "$2.x"
@@ -21,11 +22,12 @@ ok run -o batched --batch 3 --force; says '4 files in 2 batches' '4 done'; same 
 
 /// Inputs in a claim, one of which changes while its task runs. Then a directory of the node.
 pub const PLACES: &str = r#"
-claim; data=$state/disks/$space-data; mkdir -p $data/{B,C}; echo 1 | tee $data/B/a.root "$data/C/it's.root" $data/C/notes
+disk; data=$state/disks/$space-data; mkdir -p $data/{B,C}; echo 1 | tee $data/B/a.root "$data/C/it's.root" $data/C/notes
 volume $space-data ReadWriteOnce; claim_on $space-data data ReadWriteOnce
 line='cat "$1"; ! touch "$1" 2> /dev/null || exit; if grep -q slow "$1"; then until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; fi'
 run() { map -o out 'data:*/*.root' "$@" -- sh -c "$line" sh {input}; }
-ok run --reduce 'cat {inputs}'; says '2 files: 2 done' 'claim data (ReadWriteOnce)'; is 1 "out/C/it's.root"; [ "$(xargs < out/reduced)" = '1 1' ]
+ok run --storage-class $space --storage-size 1Gi --reduce 'cat {inputs}'; [ -z "$(find $data -group 1000)" ]
+says '2 files: 2 done' 'claim data (ReadWriteOnce)'; is 1 "out/C/it's.root"; [ "$(xargs < out/reduced)" = '1 1' ]
 cp -p $data/B/a.root then; echo 2 > $data/B/a.root; touch -r then $data/B/a.root
 ok run --batch 2; says '1 done, 1 up to date'; is 2 out/B/a.root
 echo slow > $data/B/a.root; start -o out --cpu 100m 'data:*/*.root' -- sh -c "$line" sh {input}

@@ -21,7 +21,8 @@ space=${PWD##*/}; image=user:1; export KUBECONFIG=$state/admin.conf
 kubectl() { command kubectl -n $space "$@"; }
 push() { docker tag $1 $registry/library/$1; docker push -q $registry/library/$1; }
 volume() { mkdir -pm 777 $state/disks/$1; kubectl apply -f - <<< '{"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "'$1'"},
-    "spec": {"storageClassName": "'$1'", "accessModes": ["'$2'"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "'$state/disks/$1'"}}}'; }
+    "spec": {"storageClassName": "'$1'", "accessModes": ["'$2'"], "capacity": {"storage": "1Gi"}, "local": {"path": "'$state/disks/$1'"},
+    "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}}}}'; }
 claim_on() { kubectl apply -f - <<< '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "'$2'"},
     "spec": {"storageClassName": "'$1'", "accessModes": ["'$3'"], "resources": {"requests": {"storage": "1Gi"}}}}'; }
 disk() { volume $space ${1:-ReadWriteMany}; }
