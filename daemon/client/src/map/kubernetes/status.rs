@@ -1,5 +1,6 @@
 //! What the status of Jobs and pods says. Pure.
 
+use super::manifest::CONTAINER;
 use crate::map::runner::Lifecycle;
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use k8s_openapi::api::batch::v1::Job;
@@ -21,7 +22,9 @@ pub fn start(pod: &Pod) -> Start {
     if let Some(why) = failure(pod) {
         return Start::Failed(why);
     }
-    let container = pod.status.as_ref().and_then(|status| status.container_statuses.as_ref()?.first());
+    // A webhook may have added others.
+    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let container = containers.find(|container| container.name == CONTAINER);
     let Some(container) = container.filter(|_| pod.metadata.deletion_timestamp.is_none()) else {
         return Start::Waiting;
     };
@@ -124,6 +127,16 @@ mod tests {
         ] {
             assert_eq!(failed(loss.clone()), None, "{loss}");
         }
+    }
+
+    #[test]
+    fn the_image_of_a_sidecar_is_not_taken_for_the_tasks() {
+        let running = |name: &str| json!({"name": name, "imageID": name, "state": {"running": {}}});
+        let pod = json!({"metadata": {}, "status": {
+            "conditions": [{"type": "Ready", "status": "True"}],
+            "containerStatuses": [running("istio-proxy"), running(CONTAINER)],
+        }});
+        assert_eq!(start(&serde_json::from_value(pod).unwrap()), Start::Running(CONTAINER.into()));
     }
 
     #[test]
