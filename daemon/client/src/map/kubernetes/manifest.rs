@@ -245,6 +245,10 @@ fn pod_template(args: &MapArgs, profile: &Profile, template: &Value) -> Value {
         "initContainers": items(&template["initContainers"]).iter().map(complete).collect::<Value>(),
         "containers": [container],
     });
+    // Clouds taint their GPU nodes, and the helper and the reduce step may have to follow the tasks there.
+    if args.gpus > 0 {
+        spec["tolerations"] = json!([{"key": pod::GPU, "operator": "Exists", "effect": "NoSchedule"}]);
+    }
     // The first of these pods may go to any node, and the others follow it.
     if profile.is_single_node {
         spec["affinity"]["podAffinity"][REQUIRED] =

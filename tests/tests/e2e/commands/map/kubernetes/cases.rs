@@ -88,19 +88,20 @@ touch $state/disks/$space/inputs/go
 ends 0; says '2 tasks: 2 done' 'started again (on d1: the pod was deleted): n=1' 'Eviction API' 'starting another'; [ "$(cat out/* | xargs)" = '1 2' ]
 "#;
 
-/// Only d3 has a GPU. The scheduler prefers d1, since another pod takes a good part of d3.
+/// Only d3 has a GPU, and a taint as in a cloud. The scheduler prefers d1, since another pod takes a good part of d3.
 pub const ROOMS: &str = r#"
 kubectl patch node d3 --subresource status -p '{"status": {"capacity": {"nvidia.com/gpu": "1"}}}'
+kubectl taint node d3 nvidia.com/gpu=present:NoSchedule
 kubectl run busy --image $image --overrides '{"spec": {"nodeName": "d3", "terminationGracePeriodSeconds": 0,
     "resources": {"requests": {"cpu": "1", "memory": "1Gi"}}}}' --command -- sleep 1000
 kubectl apply -f - <<< '{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "'$space'"},
     "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer"}'
 disk ReadWriteOnce; nodes() { kubectl get pods -l gaggle.dev/map -o 'jsonpath={.items[*].spec.nodeName}' | xargs -n1 | uniq; }
 ok map -o out --gpus 1 --storage-class $space --storage-size 1Gi --access-mode ReadWriteOnce --param n=1,2 -- echo {n}; [ "$(nodes)" = d3 ]
-ok map -o out --gpus 1 --param n=1..3 -- echo {n}; says '1 done, 2 up to date'; no lists jobs 'scout\|helper'
+ok map -o out --gpus 1 --reduce 'cat {inputs}' --param n=1..3 -- echo {n}; says '1 done, 2 up to date'; no lists jobs 'scout\|helper'
 ok map -o out --gpus 2 --param n=1..3 -- echo {n}; says '0 done, 3 up to date'
 start -o out --cpu 100m --gpus 2 --param n=4 -- echo {n}; soon says 'has room for a task' 'Insufficient nvidia.com/gpu'; interrupt
-no lists jobs 'scout\|helper'; kubectl delete pod busy
+no lists jobs 'scout\|helper'; kubectl delete pod busy; kubectl taint node d3 nvidia.com/gpu-
 "#;
 
 /// The test cuts the power of d3 when `doomed` appears. A cloud then deletes the Node.
@@ -170,7 +171,7 @@ ok run; says '0 done, 4 up to date'; [ $(pods) = 2 ]; unchanged
 desktops ok run; says 'the results of 1 file from' '0 done, 4 up to date'; never_says Warning 'workflow map-'; unchanged
 # What the directory lacks: a deleted result, an edited one, and that of a changed input.
 rm out/a/small.x; rmdir out/a/tree.d/empty; echo edited >> out/b/it*.x; echo 2 > in/b/last
-ok run; says '4 done'; never_says 'another cluster'; is_reduced
+ok run --batch 2; says '4 done'; never_says 'another cluster'; is_reduced
 # These results are newer than those that the desktops have stored.
 rm out/reduced; keep; desktops ok run; says '0 done, 4 up to date' 'then --reduce'; unchanged -x reduced; is_reduced
 desktops ok run --force --detach; never_says 'another cluster'; desktops ok run; never_says 'another cluster'; no unchanged; is_reduced
