@@ -67,12 +67,13 @@ pub async fn adopt(plan: &Plan, cache: &Cache<'_>, receipts: &Receipts, output: 
         let Some(key) = task.map(|task| task.key.clone()).or_else(|| Some(cache.reduce("")?.key)) else {
             continue;
         };
+        let stored = Stored::new(key, receipt.workflow.clone(), receipt.entries.clone());
+        let paths: Vec<_> = files(task, &stored).map(|(_, path)| output.join(path)).collect();
         if !images.is_own(image).await {
-            refused.extend(task.filter(|task| cache.result_of(task).is_none()).map(|_| *image));
+            let is_repeated = task.is_some_and(|task| cache.result_of(task).is_none());
+            refused.extend((is_repeated && paths.iter().any(|path| path.exists())).then_some(*image));
             continue;
         }
-        let stored = Stored::new(key, receipt.workflow.clone(), receipt.entries.clone());
-        let paths = files(task, &stored).map(|(_, path)| output.join(path)).collect();
         let packs = plan.command.reduce.is_some();
         if let Some(stored) = tokio::task::spawn_blocking(move || verify(stored, paths, packs)).await? {
             cache.adopt(stored);
@@ -85,7 +86,7 @@ pub async fn adopt(plan: &Plan, cache: &Cache<'_>, receipts: &Receipts, output: 
     if let Some(image) = refused.first() {
         eprintln!(
             "Warning: another cluster has run {} with the image {image}, and this one has {}, so the work is repeated. If \
-             these are one image, `docker pull` it on this computer, which shows that, and repeat the command",
+             these are one image, press Ctrl-C, `docker pull` it on this computer, and repeat the command",
             plan.count(refused.len()),
             images.own
         );

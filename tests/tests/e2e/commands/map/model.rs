@@ -10,6 +10,7 @@ use rand::{Rng, SeedableRng};
 
 /// How the image and the stored files are changed on a gaggle cluster.
 const ON_GAGGLE: &str = r#"
+choose_cluster() { :; }
 select_build() { docker tag model:build-$build $image; }
 stored() { gaggle volume ls -R model-$seed:tasks | grep -o '[0-9a-f]\{20\}/.*' | grep "$1" | sed "s|^|model-$seed:tasks/|"; }
 replace_stored() { gaggle volume put "$@"; }
@@ -31,7 +32,7 @@ arguments() {
 pick() { sort | awk -v n=$1 '{ line[NR] = $0 } END { print line[n % NR + 1] }'; }
 input() { ls in/*/* | pick $1; }
 check() {
-    arguments "$@"; ok gaggle map "${cluster[@]}" --image $image "${args[@]}"
+    choose_cluster; arguments "$@"; ok gaggle map "${cluster[@]}" --image $image "${args[@]}"
     rm -rf direct; mkdir -p direct/{a,b}; parts=()
     for file in in/*/*; do for p in ${values//,/ }; do
         result=${file#in/}_p-$p; BUILD=$build VARIABLE=$variable sh script $file direct/$result $p

@@ -111,7 +111,8 @@ fn full_tasks_find_a_node_that_fits_and_outlast_a_preempted_one() -> Result<()> 
 
 /// The model's images and stored files, on this cluster.
 const MODEL: &str = r#"
-claim model-5
+claim model-$seed
+choose_cluster() { :; }
 select_build() { docker tag model:build-$build $image; push $image; }
 stored() { find $state/disks/$space/tasks/* ! -type d | grep "$1"; }
 replace_stored() { cp $1 $2; }
@@ -121,6 +122,17 @@ remove_stored() { rm $1; }
 #[test]
 fn full_random_edits_end_as_a_run_from_nothing() -> Result<()> {
     run(&[("model", &model::script(MODEL, 5, 1, 3))])
+}
+
+/// Each run is on the other cluster than the one before.
+const ALTERNATING: &str = r#"
+other=("${cluster[@]}"); cluster=()
+choose_cluster() { last=("${cluster[@]}"); cluster=("${other[@]}"); other=("${last[@]}"); }
+"#;
+
+#[test]
+fn full_random_edits_and_moves_end_as_a_run_from_nothing() -> Result<()> {
+    run(&[("model", &model::script(&format!("{MODEL}{ALTERNATING}"), 6, 1, 1))])
 }
 
 #[test]
