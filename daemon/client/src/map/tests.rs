@@ -14,7 +14,7 @@ pub fn args(line: &str) -> MapArgs {
 }
 
 /// `@` stands for a directory with the equal files `a/x` and `b/x`, and the tables `t.csv` and `inputs.csv`.
-fn plan(line: &str) -> Result<(MapArgs, Plan)> {
+pub fn plan(line: &str) -> Result<(MapArgs, Plan)> {
     let dir = tempfile::tempdir()?;
     let root = dir.path().to_str().unwrap();
     let inputs = format!("input,first\n{root}/a/x,0\n{root}/a/x,5\n");

@@ -81,15 +81,15 @@ impl<'a> Helper<'a> {
         }
         let name = &self.args.image;
         inputs.remove(self.volume());
-        let mut is_single_node = false;
+        let mut single_node = None;
         for input in &inputs {
-            is_single_node |= claim::check_input(self.client, input).await?;
+            single_node = single_node.or(claim::check_input(self.client, input).await?.then_some(*input));
         }
         let claim = claim::open(self.client, self.args).await?;
         self.profile.replace(Profile {
             image: name.clone(),
             inputs: inputs.into_iter().map(str::to_owned).collect(),
-            is_single_node: is_single_node || claim.is_single_node,
+            single_node_claim: claim.is_single_node.then(|| self.volume()).or(single_node).map(str::to_owned),
             // The first pod may decide for good where a new volume is.
             needs_room: !claim.is_bound,
             claim,
@@ -190,7 +190,7 @@ impl<'a> Helper<'a> {
     /// Before tasks are submitted: if they must run on the helper's node, moves it to one that has room for them.
     pub(super) async fn make_room(&self) -> Result<()> {
         let profile = Profile { needs_room: true, ..self.profile() };
-        if profile.scouts() && !self.profile().scouts() {
+        if profile.single_node_claim.is_some() && !self.profile().needs_room {
             let mut name = self.pod.lock().await;
             self.idle.take();
             *name = self.relaunch(&profile).await?;

@@ -3,12 +3,12 @@
 //! If only one node can mount the claims, the tasks follow the helper. So a scout first finds a node with room for both.
 
 use super::api;
-use super::manifest::{self, Profile};
+use super::manifest::{self, Profile, SINGLE_NODE};
 use super::status::{self, Start};
 use crate::connection::JSON;
 use crate::map::MapArgs;
 use crate::map::runner::Lifecycle;
-use crate::map::workflow::{LABEL, unique_name};
+use crate::map::workflow::unique_name;
 use crate::target::Query;
 use crate::workflow::client::Client;
 use crate::workflow::watch::{POLL, printable};
@@ -61,7 +61,10 @@ impl<'a> Launcher<'a> {
             return Ok(Launch::Refused(why));
         }
         for _ in 0..MAX_LAUNCHES {
-            let node = if profile.scouts() { self.scout(profile).await? } else { None };
+            let node = match profile.single_node_claim.as_deref().filter(|_| profile.needs_room) {
+                Some(claim) => self.scout(profile, claim).await?,
+                None => None,
+            };
             let job = self
                 .replace("map-helper", &manifest::helper_pod(self.args, profile, node.as_deref()))
                 .await?;
@@ -73,9 +76,9 @@ impl<'a> Launcher<'a> {
     }
 
     /// `None` if other pods have chosen the node already, or the cluster refuses tasks of this size.
-    async fn scout(&self, profile: &Profile) -> Result<Option<String>> {
+    async fn scout(&self, profile: &Profile, claim: &str) -> Result<Option<String>> {
         let template = manifest::scout_pod(self.args, profile);
-        if self.has_company().await? || api::refusal(self.client, &template).await?.is_some() {
+        if self.has_company(claim).await? || api::refusal(self.client, &template).await?.is_some() {
             return Ok(None);
         }
         let job = self.replace("map-scout", &template).await?;
@@ -83,7 +86,7 @@ impl<'a> Launcher<'a> {
         loop {
             let (pod, has_ended) = self.poll(&job).await?;
             let node = pod.as_ref().and_then(status::node);
-            if node.is_some() || has_ended || self.has_company().await? {
+            if node.is_some() || has_ended || self.has_company(claim).await? {
                 return Ok(node.map(str::to_owned));
             }
             self.explain(
@@ -97,9 +100,9 @@ impl<'a> Launcher<'a> {
     }
 
     /// Whether tasks or another command's helper use the claim.
-    async fn has_company(&self) -> Result<bool> {
+    async fn has_company(&self, claim: &str) -> Result<bool> {
         let own = self.job.borrow().clone().map(|(job, _)| format!(",{}!={job}", api::JOB_NAME));
-        let labels = format!("{LABEL}={}{}", self.args.volume, own.unwrap_or_default());
+        let labels = format!("{SINGLE_NODE}={claim}{}", own.unwrap_or_default());
         let fields = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
         let query = Query::default().with("labelSelector", labels).with("fieldSelector", fields);
         let pods: Vec<Pod> = api::list(self.client, &api::core(self.client, "pods"), query).await?;

@@ -21,6 +21,8 @@ pub const CONTAINER: &str = "main";
 pub const TASK_LIST: &str = "tasks";
 /// The annotation with a Job's [`Work`].
 pub const WORK: &str = "gaggle.dev/map-work";
+/// The label of the pods that must share a node, with the claim that makes them.
+pub const SINGLE_NODE: &str = "gaggle.dev/map-single-node";
 /// The user of [`User::Substitute`], and the group of the files in a claim that `gaggle map` created.
 pub const SUBSTITUTE_ID: u32 = 1000;
 /// Pods at a time without `--parallel`. A Job creates that many at once, whether they fit or not.
@@ -66,19 +68,12 @@ pub struct Profile {
     pub claim: Claim,
     /// The other claims, which hold inputs.
     pub inputs: Vec<String>,
-    /// Only one node can mount one of all these at a time.
-    pub is_single_node: bool,
+    /// The first of all these that only one node can mount at a time.
+    pub single_node_claim: Option<String>,
     /// The namespace refuses tasks without a CPU limit.
     pub limits_cpu: bool,
     /// Tasks are about to run.
     pub needs_room: bool,
-}
-
-impl Profile {
-    /// Whether the helper's node must be chosen for the tasks.
-    pub fn scouts(&self) -> bool {
-        self.needs_room && self.is_single_node
-    }
 }
 
 pub fn parallelism(args: &MapArgs) -> usize {
@@ -238,7 +233,7 @@ fn pod_template(args: &MapArgs, profile: &Profile, template: &Value) -> Value {
         security["fsGroup"] = SUBSTITUTE_ID.into();
         security["fsGroupChangePolicy"] = "OnRootMismatch".into();
     }
-    let labels = json!({LABEL: args.volume});
+    let mut labels = json!({LABEL: args.volume});
     let mut spec = json!({
         "restartPolicy": "Never", "automountServiceAccountToken": false, "enableServiceLinks": false,
         "securityContext": security, "nodeSelector": args.on.iter().cloned().collect::<Value>(), "volumes": volumes,
@@ -250,9 +245,9 @@ fn pod_template(args: &MapArgs, profile: &Profile, template: &Value) -> Value {
         spec["tolerations"] = json!([{"key": pod::GPU, "operator": "Exists", "effect": "NoSchedule"}]);
     }
     // The first of these pods may go to any node, and the others follow it.
-    if profile.is_single_node {
-        spec["affinity"]["podAffinity"][REQUIRED] =
-            json!([{"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}]);
+    if let Some(claim) = &profile.single_node_claim {
+        labels[SINGLE_NODE] = claim.as_str().into();
+        spec["affinity"]["podAffinity"][REQUIRED] = json!([{"labelSelector": {"matchLabels": {SINGLE_NODE: claim}}, "topologyKey": "kubernetes.io/hostname"}]);
     }
     json!({"metadata": {"labels": labels}, "spec": spec})
 }
@@ -272,4 +267,56 @@ pub fn reduce_line(plan: &Plan, reduce: &Reduce) -> Vec<u8> {
 fn line(key: &str, arguments: Vec<String>) -> Vec<u8> {
     let quoted: Vec<_> = arguments.iter().map(|word| quote(word.replace("$$", "$").as_bytes())).collect();
     [format!("gaggle_key={key}; set -- ").into(), quoted.join(&b' '), b"\n".into()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::map::tests::plan;
+    use k8s_openapi::api::batch::v1::Job;
+
+    fn jobs(options: &str, profile: &Profile) -> Vec<Value> {
+        let (args, plan) = plan(&format!("@/a/x --reduce {{inputs}} {options} -- cat {{input}}")).unwrap();
+        let helpers = [helper_pod(&args, profile, Some("node")), scout_pod(&args, profile)];
+        let helpers = helpers.map(|pod| helper_job(&args, "name", &pod, Duration::from_secs(1)));
+        let others = [Work::Tasks, Work::Batches, Work::Reduce]
+            .map(|work| job(&args, &plan, profile, "name", work, 1));
+        helpers.into_iter().chain(others).collect()
+    }
+
+    /// The API server drops a misspelt field with only a warning.
+    #[test]
+    fn every_field_is_one_of_kubernetes() {
+        fn is_within(written: &Value, read: &Value) -> bool {
+            match written {
+                Value::Object(fields) => fields.iter().all(|(name, value)| is_within(value, &read[name])),
+                Value::Array(list) => list.iter().enumerate().all(|(at, value)| is_within(value, &read[at])),
+                _ => written == read,
+            }
+        }
+        let profile = Profile {
+            user: User::Substitute,
+            claim: Claim { is_own: true, ..Claim::default() },
+            inputs: vec!["data".into()],
+            single_node_claim: Some("data".into()),
+            limits_cpu: true,
+            ..Profile::default()
+        };
+        for job in jobs("--gpus 1 -m 1g --on a=b --mount /a --secret @/t.csv --include @/b", &profile) {
+            let read = serde_json::to_value(serde_json::from_value::<Job>(job.clone()).unwrap()).unwrap();
+            assert!(is_within(&job, &read), "{job}\n{read}");
+        }
+    }
+
+    #[test]
+    fn pods_follow_only_those_that_share_a_single_node_claim() {
+        let profile = Profile { single_node_claim: Some("data".into()), ..Profile::default() };
+        for (job, free) in jobs("", &profile).iter().zip(jobs("", &Profile::default())) {
+            let pod = &job["spec"]["template"];
+            let wanted = &pod["spec"]["affinity"]["podAffinity"][REQUIRED][0]["labelSelector"]["matchLabels"];
+            assert_eq!(*wanted, json!({SINGLE_NODE: "data"}));
+            assert_eq!(pod["metadata"]["labels"][SINGLE_NODE], "data");
+            assert!(!free.to_string().contains(SINGLE_NODE));
+        }
+    }
 }
