@@ -7,6 +7,7 @@ pub mod client;
 pub mod comparison;
 pub mod corpus;
 pub mod engine;
+pub mod figures;
 pub mod history;
 pub mod kubernetes;
 pub mod network;

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
+use gaggle_tests::figures::{Figures, spread};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -68,8 +69,6 @@ enum Part {
     Branches,
 }
 
-/// Named figures of one case in one round.
-type Figures = Vec<(&'static str, f64)>;
 type Measure = fn(&Bench, &Arguments) -> Result<Vec<Figures>>;
 
 fn main() -> Result<()> {
@@ -92,12 +91,8 @@ fn main() -> Result<()> {
             results.push(measure(&bench, &arguments).with_context(|| bench.report())?);
         }
         for (index, (name, _)) in results[0][0].iter().enumerate() {
-            let cases = (0..results[0].len()).map(|case| {
-                let mut values: Vec<f64> = results.iter().map(|round| round[case][index].1).collect();
-                values.sort_by(f64::total_cmp);
-                let [least, median, most] = [0, values.len() / 2, values.len() - 1].map(|at| values[at]);
-                format!("{median:.2} ({least:.2} to {most:.2})")
-            });
+            let cases =
+                (0..results[0].len()).map(|case| spread(results.iter().map(|round| round[case][index].1)));
             println!("{name}: {}", Vec::from_iter(cases).join("; with a node lost: "));
         }
     }
