@@ -21,7 +21,7 @@ const MIN_MEMORY_BYTES: i128 = 6 << 20;
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct MapArgs {
-    /// The input files: local paths, or VOLUME:PATH for files in a shared volume
+    /// The input files: local paths, or VOLUME:PATH for files in a shared volume or a Kubernetes claim
     #[arg(value_name = "FILE", required_unless_present_any = ["from_list", "param", "params"])]
     pub(super) files: Vec<PathBuf>,
     /// The image; it must contain sh, rm and mkdir, and for --batch also base64, cp, cut, head, ln, sleep and tail
