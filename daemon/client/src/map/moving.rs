@@ -11,11 +11,10 @@ use super::results::{Delivery, files};
 use super::store::Stored;
 use crate::platform::is_executable;
 use crate::volume::content::has_content;
-use crate::volume::{Local, path_of, printable};
+use crate::volume::{Local, counter, path_of, printable};
 use anyhow::Result;
 use gaggle_base::listing::{Entry, Kind, escape};
 use gaggle_base::platform::to_bytes;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -57,8 +56,7 @@ pub async fn adopt(plan: &Plan, cache: &Cache<'_>, receipts: &Receipts, output: 
     let mut images = Images { own: &receipts.producer.image, verdicts: Vec::new() };
     let mut adopted = 0;
     let mut refused = Vec::new();
-    let bar = ProgressBar::new(plan.tasks.len() as u64).with_finish(ProgressFinish::AndClear);
-    bar.set_style(ProgressStyle::with_template("checking {bar:32} {pos}/{len} local results {eta}")?);
+    let bar = counter("checking", plan.tasks.len(), "local results")?;
     for task in bar.wrap_iter(plan.tasks.iter()).map(Some).chain([None]) {
         let Some((image, receipt)) = by_name.get(name(task).as_str()) else { continue };
         if portable_key(plan, cache, task).as_ref() != Some(&receipt.key) {

@@ -8,10 +8,9 @@ use super::image::Image;
 use super::includes::{self, Includes};
 use super::inputs::Source;
 use super::store::Stored;
-use crate::volume::Local;
+use crate::volume::{Local, counter};
 use anyhow::Result;
 use gaggle_base::platform::to_bytes;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -96,8 +95,7 @@ impl Plan {
         items: Vec<Item>,
         included: Vec<Local>,
     ) -> Result<Self> {
-        let bar = ProgressBar::new(items.len() as u64).with_finish(ProgressFinish::AndClear);
-        bar.set_style(ProgressStyle::with_template("reading {bar:32} {pos}/{len} files {eta}")?);
+        let bar = counter("reading", items.len(), "files")?;
         let mut hashed = Hashed::default();
         let includes = (!included.is_empty()).then(|| includes::hash(included, &mut hashed)).transpose()?;
         let included = includes.as_ref().map_or("", |includes| &includes.hash);

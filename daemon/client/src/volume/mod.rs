@@ -13,7 +13,7 @@ mod undo;
 
 pub use get::{Source, download_each_into, download_into, receive};
 pub use health::{fetch_health, storage_problems};
-pub use progress::Progress;
+pub use progress::{Progress, counter};
 pub use put::{Local, Sources, Upload, is_unchanged, list_uploads, send_all, send_each, walk};
 pub use remote::{Remote, below, path_of, printable};
 pub use undo::time_name;

@@ -48,3 +48,9 @@ impl Progress {
         writeln!(io::stdout(), "{}", self.summary())
     }
 }
+
+/// A bar that counts items instead of bytes, and is cleared when it is dropped.
+pub fn counter(verb: &str, count: usize, noun: &str) -> anyhow::Result<ProgressBar> {
+    let style = ProgressStyle::with_template(&format!("{verb} {{bar:32}} {{pos}}/{{len}} {noun} {{eta}}"))?;
+    Ok(ProgressBar::new(count as u64).with_style(style).with_finish(ProgressFinish::AndClear))
+}

@@ -6,12 +6,12 @@ use crate::map::digest::digest;
 use crate::map::pod::VOLUMES_DIRECTORY;
 use crate::platform::is_executable;
 use crate::volume::content::{set_sha256, sha256, sha256_of};
-use crate::volume::{Local, PARALLEL, Progress, below, is_unchanged, path_of, printable};
+use crate::volume::{Local, PARALLEL, Progress, below, counter, is_unchanged, path_of, printable};
 use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::{Entry, Kind, escape};
 use gaggle_base::platform::to_bytes;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::ProgressBar;
 use sha2::{Digest, Sha256};
 use std::fmt;
 use std::fs::{self, File};
@@ -75,10 +75,9 @@ impl<'a> ClaimPath<'a> {
         let mut open: Vec<_> =
             entries.iter_mut().filter(|entry| matches!(entry.kind, Kind::File | Kind::Symlink)).collect();
         let bar = match open.len() > FILES_PER_REQUEST {
-            true => ProgressBar::new(open.len() as u64).with_finish(ProgressFinish::AndClear),
+            true => counter("checking", open.len(), "stored files")?,
             false => ProgressBar::hidden(),
         };
-        bar.set_style(ProgressStyle::with_template("checking {bar:32} {pos}/{len} stored files {eta}")?);
         for entries in open.chunks_mut(FILES_PER_REQUEST) {
             let answer = self.ask_about("complete_all", entries.iter().map(|entry| &**entry)).await?;
             let lines: Vec<_> =
