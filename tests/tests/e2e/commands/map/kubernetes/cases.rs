@@ -177,12 +177,13 @@ rm out/reduced; keep; desktops ok run; says '0 done, 4 up to date' 'then --reduc
 desktops ok run --force --detach; never_says 'another cluster'; desktops ok run; never_says 'another cluster'; no unchanged; is_reduced
 "#;
 
-/// An image that is pushed only after its run, under another name. `blind` has no Docker to ask.
+/// An image that is pushed only after its run, under another name. `blind` has no Docker to ask. The last move is
+/// between two claims.
 pub const PUSHED: &str = r#"
 claim; container=$(docker create busybox); build() { docker commit -c 'USER 5' -c 'ENTRYPOINT ["env", "A=1"]' -c "ENV B=$1" $container own:1; }
 blind() { DOCKER_HOST=unix://$PWD/none "$@"; }
 desktops() { gaggle map --image own:1 --cpu 100m --keep-entrypoint -o out --param n=$1 -- sh -c 'echo $A $B {n}'; }
-institute() { map -o out --param n=$1 -- env A=1 sh -c 'echo $A $B {n}'; }
+institute() { map -o out "${@:2}" --param n=$1 -- env A=1 sh -c 'echo $A $B {n}'; }
 publish() { docker tag own:1 $image; push $image; }
 image=published:1; build 1; ok desktops 1; publish
 ok institute 1,2; says '1 done, 1 up to date'; never_says Warning
@@ -190,6 +191,8 @@ blind ok desktops 1,2,3; says '1 done, 2 up to date'; never_says Warning
 blind ok institute 1,2,3; says '0 done, 3 up to date'
 build 2; publish
 ok institute 1,2,3; says 'another cluster has run 2 tasks with the image sha256:' '3 done'; is '1 2 3' out/n-3
+volume $space-2 ReadWriteMany; claim_on $space-2 second ReadWriteMany
+ok institute 1..4 --volume second; says '1 done, 3 up to date'; never_says Warning
 "#;
 
 pub const SKIM: &str = r#"
