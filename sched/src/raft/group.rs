@@ -211,7 +211,7 @@ impl Group {
     /// When a file cannot be removed, or the group still runs.
     pub fn forget(storage: &Arc<dyn Storage>, dir: &Path) -> Result<(), GroupError> {
         let log = dir.join(LOG_FILE);
-        Log::convert(storage, &log)?;
+        Log::refuse_redb(&**storage, &log)?;
         let error = |path: &Path, source| GroupError::Dir { path: path.to_owned(), source };
         left::note(storage, dir, &log).map_err(|source| error(&log, source))?;
         // The log goes first: without it there is no group, whatever else is left.
@@ -452,7 +452,7 @@ pub(super) async fn at_disk<T: Send + 'static>(
 /// The log in the directory, and whose it is; `None` if there is none.
 pub(super) fn open(storage: &Arc<dyn Storage>, dir: &Path) -> Result<Option<(Log, Identity)>, GroupError> {
     let path = dir.join(LOG_FILE);
-    Log::convert(storage, &path)?;
+    Log::refuse_redb(&**storage, &path)?;
     let exists = storage.exists(&path);
     match exists.map_err(|source| GroupError::Dir { path: dir.to_owned(), source })? {
         true => Ok(Some(Log::open(storage, &path)?)),
@@ -464,7 +464,7 @@ pub(super) fn open(storage: &Arc<dyn Storage>, dir: &Path) -> Result<Option<(Log
 fn prepare(storage: &Arc<dyn Storage>, dir: &Path) -> Result<(), GroupError> {
     let error = |source| GroupError::Dir { path: dir.to_owned(), source };
     storage.make_dir(dir).map_err(error)?;
-    Log::convert(storage, &dir.join(LOG_FILE))?;
+    Log::refuse_redb(&**storage, &dir.join(LOG_FILE))?;
     if storage.exists(&dir.join(LOG_FILE)).map_err(error)? {
         return Err(GroupError::Exists(dir.to_owned()));
     }

@@ -27,8 +27,8 @@ pub(super) const IDENTITY: &str = "identity";
 pub(super) const VOTE: &str = "vote";
 /// See [`super::Filling`].
 pub(super) const FILLING: &str = "filling";
-pub(super) const PURGED: &str = "purged";
-pub(super) const COMMITTED: &str = "committed";
+const PURGED: &str = "purged";
+const COMMITTED: &str = "committed";
 
 /// Of a file that is not small, what counts is at least one part in so many.
 const SPARSENESS: u64 = 3;
@@ -407,11 +407,6 @@ impl Disk {
         *held = copy;
         self.mark.set(held.journal.number());
         Ok(())
-    }
-
-    /// A record as it is stored.
-    pub fn sealed(&self, name: &str) -> Option<Vec<u8>> {
-        self.held().index.records.get(name).cloned()
     }
 
     /// Index of the last entry.

@@ -7,7 +7,6 @@ mod disk;
 mod flushed;
 mod journal;
 mod mark;
-mod older;
 mod recent;
 
 #[cfg(test)]
@@ -235,9 +234,16 @@ impl Log {
         Disk::salvage(storage, path).map_err(|source| LogError { path: path.to_owned(), source })
     }
 
-    /// Sees that the log at `path` is kept as this version does it.
-    pub fn convert(storage: &Arc<dyn Storage>, path: &Path) -> Result<(), LogError> {
-        older::convert(storage, path).map_err(|source| LogError { path: older::path(path), source })
+    /// Fails if there is a log in redb's format beside `path`. Ignoring it would make a voter forget its votes and entries.
+    pub fn refuse_redb(storage: &dyn Storage, path: &Path) -> Result<(), LogError> {
+        const WRITER: &str = "a development build from before 0.1.0; \
+                              start gaggle 0.3.0 once on this data directory to convert it";
+        let path = path.with_extension("redb");
+        match storage.exists(&path) {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(LogError { path, source: LogFault::Foreign(WRITER.to_owned()) }),
+            Err(error) => Err(LogError { path, source: LogFault::Io(error) }),
+        }
     }
 
     /// The file with the number of the last frame.

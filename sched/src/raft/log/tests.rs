@@ -1,14 +1,14 @@
 //! The file of a log against a map, through restarts, power cuts and being written anew.
 
-use super::super::codec::seal;
+use super::super::group::{Group, GroupError};
+use super::super::salvage::salvage;
 use super::super::storage::FileSystem;
 use super::super::types::Batch;
-use super::disk::{COMMITTED, PURGED, record};
+use super::disk::record;
 use super::*;
 use crate::state::{Expect, Key, Resource, Write};
 use openraft::{CommittedLeaderId, EntryPayload};
 use proptest::prelude::*;
-use redb::{Database, TableDefinition};
 use std::collections::BTreeMap;
 use std::fs;
 
@@ -161,106 +161,21 @@ proptest! {
     }
 }
 
-const OLDER_LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-const OLDER_META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
-
-/// A log as it was kept in redb, with entries 4 to 9.
-fn older(path: &Path, commits: u64) {
-    let sealed =
-        |name: &str, value: &dyn Fn() -> Result<Vec<u8>, CodecError>| (name.to_owned(), value().unwrap());
-    let vote = Ballot::new(5, 7);
-    let records = [
-        sealed(IDENTITY, &|| seal(IDENTITY.as_bytes(), &identity())),
-        sealed(VOTE, &|| seal(VOTE.as_bytes(), &vote)),
-        sealed(PURGED, &|| seal(PURGED.as_bytes(), &id(3))),
-        sealed(COMMITTED, &|| seal(COMMITTED.as_bytes(), &id(8))),
-        sealed("commits", &|| seal(b"commits", &commits)),
-    ];
-    let txn = Database::create(path).unwrap().begin_write().unwrap();
-    for (name, bytes) in &records {
-        txn.open_table(OLDER_META).unwrap().insert(name.as_str(), bytes.as_slice()).unwrap();
-    }
-    for index in 4..10 {
-        let (index, bytes) = record(&entry(index, 300_000)).unwrap();
-        txn.open_table(OLDER_LOG).unwrap().insert(index, bytes.as_slice()).unwrap();
-    }
-    txn.commit().unwrap();
-}
-
+/// The error must not count as damage, or the daemon would move the directory aside and start empty.
 #[tokio::test]
-async fn a_log_that_an_older_version_kept_goes_on() {
+async fn a_log_in_the_redb_format_is_refused_and_kept() {
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("raft.log");
     let redb = dir.path().join("raft.redb");
-    Log::convert(&storage(), &path).unwrap();
-    assert!(!path.exists(), "there was nothing");
-    older(&redb, 12);
-    let left = fs::read(&redb).unwrap();
-    for round in 0..2 {
-        Log::convert(&storage(), &path).unwrap();
-        assert!(!redb.exists());
-        let (mut log, found) = Log::open(&storage(), &path).unwrap();
-        assert_eq!(found, identity());
-        let state = log.get_log_state().await.unwrap();
-        assert_eq!((state.last_purged_log_id, state.last_log_id), (Some(id(3)), Some(id(9))));
-        assert_eq!(log.read_vote().await.unwrap(), Some(Ballot::new(5, 7)));
-        assert_eq!(log.read_committed().await.unwrap(), Some(id(8)));
-        assert_eq!(log.try_get_log_entries(0..u64::MAX).await.unwrap().len(), 6);
-        log.close().await;
-        // It was written anew, and the older one not yet removed.
-        if round == 0 {
-            fs::write(&redb, &left).unwrap();
-        }
+    fs::write(&redb, b"redb").unwrap();
+    let opening = salvage(dir.path()).await.err().unwrap();
+    let forgetting = Group::forget(&storage(), dir.path()).unwrap_err();
+    for error in [opening, forgetting] {
+        assert!(!error.is_damage(), "{error:?}");
+        let GroupError::Log(error) = error else { panic!("{error:?}") };
+        assert_eq!(error.path, redb);
+        assert!(error.source.to_string().contains("start gaggle 0.3.0 once"), "{error:?}");
     }
-}
-
-/// A node looks into it before it takes part again: it may have promised not to go on with its epoch.
-#[tokio::test]
-async fn who_looks_for_a_part_that_was_given_away_finds_it_in_an_older_log() {
-    let dir = tempfile::tempdir().unwrap();
-    older(&dir.path().join("raft.redb"), 12);
-    let salvaged = super::super::salvage::salvage(dir.path()).await.unwrap().unwrap();
-    assert_eq!(salvaged.lineage, identity().lineage());
-    assert!(dir.path().join("raft.log").exists());
-}
-
-#[test]
-fn an_older_log_that_is_damaged_is_refused_and_stays() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("raft.log");
-    let redb = dir.path().join("raft.redb");
-    older(&redb, 12);
-    let (mark, _) = mark::Mark::open(&*storage(), &path).unwrap();
-    mark.set(13);
-    let error = Log::convert(&storage(), &path).unwrap_err();
-    assert!(matches!(error.source, LogFault::WentBack { changes: 12, marked: 13 }), "{error:?}");
-    let error = Log::convert(&storage(), &path).unwrap_err();
-    assert!(matches!(error.source, LogFault::WentBack { .. }), "asked again: {error:?}");
-    mark.set(12);
-    let whole = fs::read(&redb).unwrap();
-    for damaged in [b"nonsense".to_vec(), whole[..whole.len() / 2].to_vec()] {
-        fs::write(&redb, &damaged).unwrap();
-        let error = Log::convert(&storage(), &path).unwrap_err();
-        assert!(error.source.is_damage() && error.path == redb, "{error:?}");
-        assert!(redb.exists() && !path.exists());
-    }
-}
-
-#[test]
-fn an_older_log_that_an_earlier_version_went_on_with_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("raft.log");
-    let redb = dir.path().join("raft.redb");
-    older(&redb, 12);
-    let left = fs::read(&redb).unwrap();
-    Log::convert(&storage(), &path).unwrap();
-    fs::write(&redb, left).unwrap();
-    let vote = seal(VOTE.as_bytes(), &Ballot::new(6, 8)).unwrap();
-    let txn = Database::open(&redb).unwrap().begin_write().unwrap();
-    txn.open_table(OLDER_META).unwrap().insert(VOTE, vote.as_slice()).unwrap();
-    txn.commit().unwrap();
-    let error = Log::convert(&storage(), &path).unwrap_err();
-    assert!(error.source.is_damage() && redb.exists() && path.exists(), "{error:?}");
+    assert!(redb.exists() && !dir.path().join("raft.log").exists());
 }
 
 /// What an earlier process left of a copy that it did not finish; users' secrets are in it.
