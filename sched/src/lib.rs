@@ -19,5 +19,6 @@ pub mod runner;
 pub mod scheduler;
 pub mod state;
 pub mod storage;
+pub mod strings;
 
 pub use gaggle_common::Formats;

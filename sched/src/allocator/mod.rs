@@ -7,6 +7,7 @@
 mod pool;
 
 use crate::state::{Key, Resource, Store};
+use crate::strings::text;
 pub use pool::{API_ADDRESS, SERVICE_CIDR};
 use pool::{CLUSTER_IPS, NODE_PORTS};
 use serde_json::{Map, Value, json};
@@ -60,12 +61,12 @@ impl Held {
 
 /// Whether a Service has an address, or says that it wants none.
 pub fn needs_cluster_ip(spec: &Value) -> bool {
-    text(spec, "type") != "ExternalName"
+    text(&spec["type"]) != "ExternalName"
 }
 
 /// Whether a Service is reached on ports of the desktops.
 pub fn needs_node_ports(spec: &Value) -> bool {
-    matches!(text(spec, "type"), "NodePort" | "LoadBalancer")
+    matches!(text(&spec["type"]), "NodePort" | "LoadBalancer")
 }
 
 /// Whether a Service of this spec is reached from outside the cluster: at node ports, or at addresses that it names.
@@ -96,11 +97,11 @@ pub fn allocate(store: &Store, key: &Key, before: &Value, spec: &mut Value) -> R
 pub fn keep_node_ports(before: &Value, spec: &mut Value, others: &Held) {
     let own = |port: &Value| node_port(port).filter(|number| !others.node_ports.contains(number));
     let named: BTreeSet<u32> = ports(spec).iter().filter_map(own).collect();
-    let had = ports(before).iter().filter_map(|port| Some((text(port, "name"), node_port(port)?)));
+    let had = ports(before).iter().filter_map(|port| Some((text(&port["name"]), node_port(port)?)));
     let had: BTreeMap<&str, u32> = had.filter(|(_, number)| !named.contains(number)).collect();
     let after = spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
     for port in after.filter(|port| own(port).is_none()) {
-        let number = had.get(text(port, "name")).copied();
+        let number = had.get(text(&port["name"])).copied();
         if let (Some(number), Some(port)) = (number, port.as_object_mut()) {
             port.insert("nodePort".into(), number.into());
         }
@@ -108,9 +109,9 @@ pub fn keep_node_ports(before: &Value, spec: &mut Value, others: &Held) {
 }
 
 fn check(spec: &Value, before: &Value, others: &Held) -> Result<(), Refusal> {
-    let asked = text(spec, "clusterIP");
+    let asked = text(&spec["clusterIP"]);
     let is_asked = needs_cluster_ip(spec) && !matches!(asked, "" | HEADLESS);
-    if is_asked && asked != text(before, "clusterIP") {
+    if is_asked && asked != text(&before["clusterIP"]) {
         let why = match cluster_ip(spec).filter(|ip| CLUSTER_IPS.has(*ip)) {
             Some(ip) if !others.cluster_ips.contains(&ip) => None,
             Some(_) => Some("provided IP is already allocated".to_owned()),
@@ -165,7 +166,7 @@ pub fn give(key: &Key, spec: &mut Value, held: &mut Held) -> Result<(), Refusal>
     };
     // What serves one port by several protocols, as DNS does, has one node port for them.
     let (mut of_port, mut own) = (BTreeMap::new(), BTreeSet::new());
-    let about = |port: &Value| (port.get("port").and_then(Value::as_i64), text(port, "protocol").to_owned());
+    let about = |port: &Value| (port.get("port").and_then(Value::as_i64), text(&port["protocol"]).to_owned());
     for (port, number) in ports.iter().filter_map(|port| Some((port, node_port(port)?))) {
         let (served, protocol) = about(port);
         of_port.entry(served).or_insert(number);
@@ -197,7 +198,7 @@ pub fn give(key: &Key, spec: &mut Value, held: &mut Held) -> Result<(), Refusal>
 /// Takes from a Service what `older` ones have, what nobody can have, and what is of no use to its type.
 pub fn take_back(spec: &mut Value, older: &Held) {
     let (needs_ip, needs_ports) = (needs_cluster_ip(spec), needs_node_ports(spec));
-    let ip = text(spec, "clusterIP").to_owned();
+    let ip = text(&spec["clusterIP"]).to_owned();
     let is_free = |ip: u32| CLUSTER_IPS.has(ip) && !older.cluster_ips.contains(&ip);
     let keeps_ip = needs_ip && (ip == HEADLESS || cluster_ip(spec).is_some_and(is_free));
     let Value::Object(fields) = spec else { return };
@@ -210,7 +211,7 @@ pub fn take_back(spec: &mut Value, older: &Held) {
     for port in fields.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
         let Some(number) = node_port(port) else { continue };
         let is_free = NODE_PORTS.has(number) && !older.node_ports.contains(&number);
-        let keeps = needs_ports && is_free && own.insert((text(port, "protocol").to_owned(), number));
+        let keeps = needs_ports && is_free && own.insert((text(&port["protocol"]).to_owned(), number));
         if let Some(port) = port.as_object_mut().filter(|_| !keeps) {
             port.remove("nodePort");
         }
@@ -223,16 +224,12 @@ fn set_cluster_ip(fields: &mut Map<String, Value>, ip: &str) {
 }
 
 fn cluster_ip(spec: &Value) -> Option<u32> {
-    text(spec, "clusterIP").parse().ok().map(Ipv4Addr::to_bits)
+    text(&spec["clusterIP"]).parse().ok().map(Ipv4Addr::to_bits)
 }
 
 /// The elements of `spec.ports`.
 pub fn ports(spec: &Value) -> &[Value] {
     spec.get("ports").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
-}
-
-fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! never know a clock or randomness.
 
 use crate::state::Revision;
+use crate::strings::clip;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -53,7 +54,7 @@ impl Origin<'_> {
 
     /// `base` with five characters behind it, as `generateName` would make it.
     pub fn name(&self, base: &str) -> String {
-        let base = clip(base, BASE_LENGTH_LIMIT);
+        let base = clip(base, BASE_LENGTH_LIMIT).trim_end_matches(['-', '.']);
         format!("{base}-{}", letters(&self.digest("name"), SUFFIX_LENGTH))
     }
 }
@@ -98,14 +99,6 @@ fn letters(digest: &[u8; 32], count: usize) -> String {
         char::from(ALPHABET[number % ALPHABET.len()])
     };
     digest.chunks_exact(3).take(count).map(letter).collect()
-}
-
-fn clip(text: &str, limit: usize) -> &str {
-    let mut end = text.len().min(limit);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text[..end].trim_end_matches(['-', '.'])
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use super::loaded::{create, edit_object, set, to_json};
 use super::names::Origin;
 use super::{Note, NoteKind};
 use crate::state::{Key, Resource, Revision, Store, Txn};
+use crate::strings::clip;
 use k8s_openapi::api::core::v1::{Event, EventSource, ObjectReference};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde_json::json;
@@ -149,14 +150,6 @@ fn kind_of(resource: &Resource) -> (Option<&'static str>, Option<&'static str>) 
         "jobs.batch" => (Some("Job"), Some("batch/v1")),
         _ => (None, None),
     }
-}
-
-fn clip(text: &str, limit: usize) -> &str {
-    let mut end = text.len().min(limit);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The pod fields that gaggle does not honour as a kubelet would. The API warns of each, and the agent does not start a
 //! pod that depends on one. Every other field is honoured: the tests hold both lists against the schema.
 
+use crate::strings::text;
 use serde_json::Value;
 
 /// The prefix of the annotations that preceded `appArmorProfile`. A container's name follows.
@@ -200,10 +201,6 @@ pub(crate) fn containers(spec: &Value) -> impl Iterator<Item = &Value> + Clone {
 
 pub(super) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
-}
-
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 /// Charts write `{}`, `[]` and `""` for what they leave open.

@@ -1,8 +1,9 @@
 //! The controls of the Pod Security Standards up to Kubernetes 1.32
 //! (<https://kubernetes.io/docs/concepts/security/pod-security-standards/>).
 
-use super::super::fields::{APPARMOR_ANNOTATION, containers, items, text};
+use super::super::fields::{APPARMOR_ANNOTATION, containers, items};
 use super::{Level, Policy};
+use crate::strings::text;
 use serde_json::Value;
 
 /// How many offenders one violation names.

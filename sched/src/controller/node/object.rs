@@ -9,6 +9,7 @@ use super::{ASLEEP, ASLEEP_SINCE, GUEST_LABEL, NodeReport, PEER, SLEEP_LABEL, ha
 use crate::confinement::{CONFINED_LABEL, has_confined_label};
 use crate::scheduler::EPHEMERAL_STORAGE;
 use crate::state::{Store, Write};
+use crate::strings::clip;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeSpec, NodeStatus, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -161,16 +162,16 @@ fn apply(value: &mut Value, node: &Node, report: &NodeReport, now: &Time) {
     addresses.push(json!({"type": "Hostname", "address": report.name}));
     set(value, &["status", "addresses"], json!(addresses));
     let info = json!({
-        "machineID": clip(&report.peer),
-        "systemUUID": clip(&report.peer),
+        "machineID": clip(&report.peer, TEXT_LIMIT),
+        "systemUUID": clip(&report.peer, TEXT_LIMIT),
         "bootID": "",
-        "kernelVersion": clip(&report.kernel),
-        "osImage": clip(&report.os_image),
-        "containerRuntimeVersion": clip(&report.engine),
-        "kubeletVersion": clip(&report.version),
+        "kernelVersion": clip(&report.kernel, TEXT_LIMIT),
+        "osImage": clip(&report.os_image, TEXT_LIMIT),
+        "containerRuntimeVersion": clip(&report.engine, TEXT_LIMIT),
+        "kubeletVersion": clip(&report.version, TEXT_LIMIT),
         "kubeProxyVersion": "",
         "operatingSystem": "linux",
-        "architecture": clip(&report.arch),
+        "architecture": clip(&report.arch, TEXT_LIMIT),
     });
     set(value, &["status", "nodeInfo"], info);
     set(value, &["status", "daemonEndpoints"], json!({"kubeletEndpoint": {"Port": report.api_port}}));
@@ -180,7 +181,7 @@ fn apply(value: &mut Value, node: &Node, report: &NodeReport, now: &Time) {
         }
         NodeReport { ready: true, .. } => Health::Ready(&report.labels),
         _ if report.problem.is_empty() => Health::NotReady("KubeletNotReady", "the agent is not ready"),
-        _ => Health::NotReady("KubeletNotReady", clip(&report.problem)),
+        _ => Health::NotReady("KubeletNotReady", clip(&report.problem, TEXT_LIMIT)),
     };
     apply_health(value, node, &health, now);
 }
@@ -196,7 +197,7 @@ fn apply_labels(value: &mut Value, node: &Node, report: &NodeReport) {
     // Older manifests select the beta labels, which kubelets still set.
     for prefix in ["kubernetes.io", "beta.kubernetes.io"] {
         labels.insert(format!("{prefix}/os"), "linux".into());
-        labels.insert(format!("{prefix}/arch"), clip(&report.arch).into());
+        labels.insert(format!("{prefix}/arch"), clip(&report.arch, TEXT_LIMIT).into());
     }
     let before = reported_labels(node);
     // Only what the desktop says anew is applied: a user's change of the same label outlives the next report.
@@ -248,7 +249,8 @@ fn apply_health(value: &mut Value, node: &Node, health: &Health<'_>, now: &Time)
         _ => None,
     };
     let shortage = |label: &str, resource: &str| {
-        reported(label).map(|of| format!("the node is short of {resource}: {}", clip(of).replace('-', " ")))
+        reported(label)
+            .map(|of| format!("the node is short of {resource}: {}", clip(of, TEXT_LIMIT).replace('-', " ")))
     };
     let shortages = [shortage(MEMORY_PRESSURE_LABEL, "memory"), shortage(DISK_PRESSURE_LABEL, "disk"), None];
     let pressures = [
@@ -343,12 +345,4 @@ fn cpu(millis: u64) -> String {
 /// In KiB where they are whole, as Kubernetes' agents report it.
 fn bytes(bytes: u64) -> String {
     if bytes.is_multiple_of(1024) { format!("{}Ki", bytes / 1024) } else { bytes.to_string() }
-}
-
-fn clip(text: &str) -> &str {
-    let mut end = text.len().min(TEXT_LIMIT);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
 }

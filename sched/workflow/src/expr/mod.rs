@@ -20,6 +20,7 @@ mod value;
 mod variables;
 
 pub use functions::signatures;
+pub(crate) use gaggle_sched::strings::clip;
 pub(crate) use tags::tags;
 pub(crate) use variables::time_value;
 
@@ -128,8 +129,4 @@ pub fn print(value: &Value) -> String {
         Value::Number(number) if number.is_f64() => number.as_f64().unwrap_or_default().to_string(),
         other => other.to_string(),
     }
-}
-
-pub(crate) fn clip(text: &str, bytes: usize) -> &str {
-    &text[..text.floor_char_boundary(bytes)]
 }

@@ -24,6 +24,7 @@ mod template;
 mod workflow;
 
 pub use bucket::*;
+pub(crate) use gaggle_sched::strings::text;
 pub use graph::Graph;
 pub(crate) use graph::{depends_terms, topological_order};
 pub use metric::*;
@@ -100,8 +101,4 @@ pub(crate) fn without_nulls(value: &Value) -> Value {
 
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
-}
-
-pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
