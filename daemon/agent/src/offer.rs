@@ -8,7 +8,7 @@
 use super::identity::Owner;
 use gaggle_sched::controller::identity::is_single;
 use gaggle_sched::controller::{DELETION_COST, says_ready};
-use gaggle_sched::state::{Expect, Key, Object, Store, Write};
+use gaggle_sched::state::{Expect, Key, Object, Store, Write, is_final_phase};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{Node, Pod, PodStatus};
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ pub enum Offer {
 pub fn offer(store: &Store, last: &Object, status: Option<&PodStatus>, owner: &Owner) -> Offer {
     let Some(pod) = last.typed::<Pod>() else { return Offer::Never };
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    if is_single(&pod) || last.is_terminating() || matches!(phase, Some("Succeeded" | "Failed")) {
+    if is_single(&pod) || last.is_terminating() || phase.is_some_and(is_final_phase) {
         return Offer::Never;
     }
     // Whoever gives this desktop no place does not take its pods.

@@ -12,6 +12,7 @@ use crate::duration;
 use anyhow::{Context, bail, ensure};
 use axum::http::Method;
 use futures::StreamExt;
+use gaggle_sched::state::is_final_phase;
 use serde_json::Value;
 use std::io::{ErrorKind, Write};
 use std::time::Duration;
@@ -196,7 +197,7 @@ async fn select(connection: &Connection, namespace: &str, selector: &str) -> any
 fn telling(pod: &Value) -> (u8, bool, bool, String) {
     let rank = match pod["status"]["phase"].as_str() {
         Some("Running") => 0,
-        Some("Failed" | "Succeeded") => 1,
+        Some(phase) if is_final_phase(phase) => 1,
         _ => 2,
     };
     let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();

@@ -8,7 +8,7 @@ use crate::{lock, subnet};
 use gaggle_base::network::PodNetwork;
 use gaggle_base::web::Reach;
 use gaggle_sched::confinement::Confinement;
-use gaggle_sched::state::{Key, Object, Store, View, resource_of};
+use gaggle_sched::state::{Key, Store, View, resource_of};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{ContainerPort, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -47,10 +47,6 @@ pub fn named_port(pod: &Pod, name: &str, protocol: Option<&str>) -> Option<i32> 
             && port.protocol.as_deref().unwrap_or("TCP") == protocol.unwrap_or("TCP")
     });
     same.map(|port| port.container_port)
-}
-
-pub fn has_finished(pod: &Object) -> bool {
-    matches!(pod.phase(), "Succeeded" | "Failed")
 }
 
 pub fn uses_host_network(pod: &Pod) -> bool {
@@ -128,7 +124,7 @@ impl Pods {
         let local = store.on_node(node).filter_map(|key| {
             let pod = store
                 .get(key)
-                .filter(|pod| !has_finished(pod))?
+                .filter(|pod| !pod.is_finished())?
                 .typed::<Pod>()
                 .filter(|pod| !uses_host_network(pod))?;
             let reported = pod_address(&pod).filter(|address| !holders.contains_key(address));

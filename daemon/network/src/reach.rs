@@ -5,7 +5,7 @@
 
 use crate::dns::zone::{self, Lookup, Zone};
 use crate::node::recorded_addresses;
-use crate::pods::{LocalPod, Pods, has_finished, pod_address};
+use crate::pods::{LocalPod, Pods, pod_address};
 use crate::policy::{self, Direction};
 use crate::rules::DOCKER_BRIDGES;
 use crate::services::{self, Entry, Locality, Protocol};
@@ -211,7 +211,7 @@ impl Surroundings<'_> {
             return Vec::new();
         }
         let all = self.store.list(&resource_of::<Pod>(), None);
-        let running = all.filter(|(_, pod)| pod.node().is_some() && !has_finished(pod));
+        let running = all.filter(|(_, pod)| pod.node().is_some() && !pod.is_finished());
         let reported = running.filter_map(|(key, pod)| {
             let pod = pod.typed::<Pod>()?;
             Some(LocalPod { key, address: pod_address(&pod)?, pod })

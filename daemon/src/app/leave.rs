@@ -93,7 +93,7 @@ pub async fn leave(
 fn has_unfinished_pods(view: &View, node: &str) -> bool {
     view.read(|store| {
         let mut pods = store.on_node(node).filter_map(|key| store.get(key));
-        pods.any(|pod| !matches!(pod.phase(), "Succeeded" | "Failed"))
+        pods.any(|pod| !pod.is_finished())
     })
 }
 

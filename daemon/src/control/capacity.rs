@@ -42,7 +42,7 @@ fn capacity(store: &Store, node: &Node, labels: &str) -> NodeCapacity {
         cpu_millis: offer("cpu"),
         memory_bytes: offer("memory"),
         gpus: offer("nvidia.com/gpu"),
-        pods: pods.filter(|pod| !matches!(pod.phase(), "Succeeded" | "Failed")).count(),
+        pods: pods.filter(|pod| !pod.is_finished()).count(),
         awaits_reads: node.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(FEATURES_LABEL)),
         version: status
             .and_then(|status| Some(status.node_info.as_ref()?.kubelet_version.clone()))

@@ -77,7 +77,7 @@ pub(super) fn capacities(store: &Store) -> BTreeMap<String, Capacity> {
         let offered = node.status.as_ref()?.allocatable.as_ref()?;
         let amount = |name| offered.get(name).map_or(0, |offer| quantity::amount(name, offer));
         let pods = store.on_node(&key.name).filter_map(|key| store.get(key));
-        let active_pods = pods.filter(|pod| !matches!(pod.phase(), "Succeeded" | "Failed")).count();
+        let active_pods = pods.filter(|pod| !pod.is_finished()).count();
         Some((key.name, Capacity { cpu_millis: amount("cpu"), memory_bytes: amount("memory"), active_pods }))
     });
     nodes.collect()

@@ -106,7 +106,7 @@ pub fn finish(key: &Key, object: &Object) -> Option<Write> {
         let expect = Expect::Uid(object.uid().to_owned());
         return Some(Write::Delete { key: key.clone(), expect, intent: None });
     }
-    if is_finished(object) {
+    if object.is_finished() {
         return None;
     }
     let mut status = object.value().get("status").cloned().unwrap_or_else(|| json!({}));
@@ -121,7 +121,7 @@ pub fn without_finalizer(key: &Key, object: &Object, finalizer: &str) -> Option<
         return None;
     }
     let rest: Vec<&str> = finalizers(object).filter(|name| *name != finalizer).collect();
-    let waits_for_agent = key.resource == PODS && is_bound(object) && !is_finished(object);
+    let waits_for_agent = key.resource == PODS && is_bound(object) && !object.is_finished();
     if rest.is_empty() && object.is_terminating() && !waits_for_agent && !holds_namespace(key, object) {
         let expect = Expect::Revision(object.revision());
         return Some(Write::Delete { key: key.clone(), expect, intent: None });
@@ -131,7 +131,7 @@ pub fn without_finalizer(key: &Key, object: &Object, finalizer: &str) -> Option<
 
 /// Whether a terminating object may be removed now: no finalizer holds it, and no agent has to stop it first.
 pub fn removable(key: &Key, object: &Object) -> bool {
-    let waits_for_agent = key.resource == PODS && is_bound(object) && !is_finished(object);
+    let waits_for_agent = key.resource == PODS && is_bound(object) && !object.is_finished();
     object.is_terminating() && !is_held(key, object) && !waits_for_agent
 }
 
@@ -159,7 +159,7 @@ fn holds_namespace(key: &Key, object: &Object) -> bool {
 
 fn grace_seconds(key: &Key, object: &Object, grace: Grace) -> i64 {
     // Nobody has to stop what runs nowhere. (A finished pod's containers are swept up by its agent.)
-    if key.resource != PODS || !is_bound(object) || is_finished(object) {
+    if key.resource != PODS || !is_bound(object) || object.is_finished() {
         return 0;
     }
     let specified = || object.value().pointer("/spec/terminationGracePeriodSeconds").and_then(Value::as_i64);
@@ -172,11 +172,6 @@ fn grace_seconds(key: &Key, object: &Object, grace: Grace) -> i64 {
 
 fn is_bound(object: &Object) -> bool {
     object.value().pointer("/spec/nodeName").and_then(Value::as_str).is_some_and(|node| !node.is_empty())
-}
-
-fn is_finished(object: &Object) -> bool {
-    let phase = object.value().pointer("/status/phase").and_then(Value::as_str);
-    matches!(phase, Some("Succeeded" | "Failed"))
 }
 
 fn metadata<'a>(object: &'a Object, field: &str) -> &'a Value {

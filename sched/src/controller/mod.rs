@@ -45,7 +45,7 @@ pub(crate) mod harness;
 
 pub use access::AccessController;
 pub use garbage::scope::OF_CLUSTER;
-pub use pods::{DISRUPTION_TARGET, is_batch, is_of_job, is_ready, qos_class, says_ready};
+pub use pods::{DISRUPTION_TARGET, is_batch, is_finished, is_of_job, is_ready, qos_class, says_ready};
 pub use replicaset::DELETION_COST;
 
 use crate::state::{Change, Key, Store, Txn, Write};

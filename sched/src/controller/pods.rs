@@ -4,7 +4,7 @@ use super::instant::{remaining, seconds};
 use super::loaded::Loaded;
 use super::names::Origin;
 use super::owners;
-use crate::state::{Key, Store};
+use crate::state::{Key, Store, is_final_phase};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Container, Pod, PodCondition, PodSpec, PodStatus, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
@@ -26,7 +26,7 @@ pub fn phase(pod: &Pod) -> &str {
 
 /// All its containers have ended and none will be started again.
 pub fn is_finished(pod: &Pod) -> bool {
-    matches!(phase(pod), "Succeeded" | "Failed")
+    is_final_phase(phase(pod))
 }
 
 pub fn is_terminating(pod: &Pod) -> bool {

@@ -66,10 +66,6 @@ impl Controller for QuotaController {
 
 /// Whether a change makes anything free: an object goes, a pod ends, a Service is no longer reached from outside.
 fn frees(before: Option<&Object>, after: Option<&Object>) -> bool {
-    let has_ended = |object: &Object| {
-        let phase = object.value().pointer("/status/phase").and_then(Value::as_str);
-        matches!(phase, Some("Succeeded" | "Failed"))
-    };
     match (before, after) {
         (Some(_), None) => true,
         (Some(before), Some(after)) => {
@@ -77,7 +73,7 @@ fn frees(before: Option<&Object>, after: Option<&Object>) -> bool {
                 object.value().pointer("/spec/ports").and_then(Value::as_array).map(Vec::len)
             };
             let reach = |object: &Object| object.value().pointer("/spec/type").cloned();
-            (has_ended(after) && !has_ended(before))
+            (after.is_finished() && !before.is_finished())
                 || reach(before) != reach(after)
                 || ports(before) > ports(after)
         }

@@ -92,7 +92,7 @@ impl Index for Backlog {
                 self.recent.started(&position.share);
             }
         }
-        let unfinished = object.filter(|object| !matches!(object.phase(), "Succeeded" | "Failed"));
+        let unfinished = object.filter(|object| !object.is_finished());
         let Some(object) = unfinished else { return };
         let Some(pod) = object.typed::<Pod>() else { return };
         let share = Share::of(store, key, object, &pod);

@@ -87,7 +87,7 @@ impl Sleep {
 /// Whether the node has no unfinished pods besides those of DaemonSets.
 pub fn is_unneeded(store: &Store, node: &str) -> bool {
     let pods = store.on_node(node).filter_map(|key| store.get(key));
-    let unfinished = pods.filter(|pod| !matches!(pod.phase(), "Succeeded" | "Failed"));
+    let unfinished = pods.filter(|pod| !pod.is_finished());
     unfinished.filter_map(|pod| pod.typed::<Pod>()).all(|pod| is_daemon(&pod))
 }
 

@@ -20,7 +20,7 @@ pub use depth::{MAX_DEPTH, levels};
 pub use gaps::Gaps;
 pub use history::HISTORY_LIMIT;
 pub use key::{Key, Resource, resource_of};
-pub use object::Object;
+pub use object::{Object, is_final_phase};
 pub use store::{Change, Claim, Expired, Frozen, Lineage, Snapshot, Store};
 pub use tracked::{Index, Tracked};
 pub use txn::{Adopted, Applied, Expect, Heads, Propose, Refused, Txn, TxnId, Unavailable, Write};

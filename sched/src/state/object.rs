@@ -141,6 +141,16 @@ impl Object {
     pub fn phase(&self) -> &str {
         self.packed.as_ref().map_or("", |packed| &packed.phase)
     }
+
+    /// Whether the object, a pod, has succeeded or failed.
+    pub fn is_finished(&self) -> bool {
+        is_final_phase(self.phase())
+    }
+}
+
+/// Whether `phase` is one that a pod never leaves.
+pub fn is_final_phase(phase: &str) -> bool {
+    matches!(phase, "Succeeded" | "Failed")
 }
 
 /// As its JSON tree.

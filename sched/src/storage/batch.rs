@@ -224,7 +224,7 @@ impl Edit<'_> {
 impl Records<'_> {
     /// Whether the pod exists and has not ended. Only such a pod can write or hold a lock.
     pub(super) fn is_running(self, pod: &Key, uid: &str) -> bool {
-        self.0.get(pod).is_some_and(|pod| pod.uid() == uid && !matches!(pod.phase(), "Succeeded" | "Failed"))
+        self.0.get(pod).is_some_and(|pod| pod.uid() == uid && !pod.is_finished())
     }
 
     fn is_repeat(self, session: &Session) -> Result<bool, Error> {

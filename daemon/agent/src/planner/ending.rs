@@ -8,6 +8,7 @@ use crate::engine::RunState;
 use crate::hold::May;
 use crate::identity::{Observed, Role};
 use crate::spec::is_sidecar;
+use gaggle_sched::state::is_final_phase;
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler, PodStatus};
 use std::time::Duration;
 
@@ -40,7 +41,7 @@ pub fn ending(input: &Input, standing: &PodStanding, draft: &mut Draft) -> Optio
         draft.verdict = interruption::deleted_with_node(pod);
         return Some(Ending::Deleted);
     }
-    let is_over = |status: &&PodStatus| matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+    let is_over = |status: &&PodStatus| status.phase.as_deref().is_some_and(is_final_phase);
     let own = input.memory.status.as_ref().filter(|status| !interruption::is_told(status));
     if pod.status.as_ref().filter(is_over).or(own.filter(is_over)).is_some() {
         return Some(Ending::Finished);

@@ -2,6 +2,7 @@
 
 use super::backoff::{CRASH_RESET, after, delay};
 use crate::identity::{Observed, Role};
+use gaggle_sched::state::is_final_phase;
 use k8s_openapi::api::core::v1::PodStatus;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
@@ -206,7 +207,7 @@ impl Memory {
     /// Nothing of a deleted pod is left, nor will be: whoever holds its object waits for a final phase.
     pub fn is_over(&mut self) {
         let Some(status) = &mut self.status else { return };
-        if !matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
+        if !status.phase.as_deref().is_some_and(is_final_phase) {
             status.phase = Some("Failed".to_owned());
         }
     }

@@ -4,6 +4,7 @@ use super::ending::Ending;
 use super::standing::PodStanding;
 use super::{Action, Draft, Input, Verdict, status};
 use gaggle_base::storage::DrainError;
+use gaggle_sched::state::is_final_phase;
 
 /// The state of a pod's writes to shared volumes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -17,7 +18,7 @@ pub(crate) enum Writes {
 
 fn is_reported(input: &Input) -> bool {
     let phase = input.context.pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    matches!(phase, Some("Succeeded" | "Failed"))
+    phase.is_some_and(is_final_phase)
 }
 
 /// Ends and fails a pod whose writes are lost.
@@ -43,7 +44,7 @@ pub(super) fn hold(input: &Input, pod: &PodStanding, writes: &Writes, draft: &mu
         return false;
     }
     let is_deleted = input.context.pod.metadata.deletion_timestamp.is_some();
-    if !is_deleted && !matches!(status::phase(input, pod, draft).0, "Succeeded" | "Failed") {
+    if !is_deleted && !is_final_phase(status::phase(input, pod, draft).0) {
         return false;
     }
     draft.awaits_writes = true;

@@ -5,6 +5,7 @@ use super::{Report, Shell};
 use crate::engine::{Engine, EngineError};
 use crate::planner::{PodNote, note_for};
 use gaggle_sched::scheduler::preassigned::{self, is_preassigned};
+use gaggle_sched::state::is_final_phase;
 use k8s_openapi::api::core::v1::{Node, Pod, PodStatus};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use std::path::PathBuf;
@@ -35,7 +36,7 @@ pub async fn try_engine(engine: Arc<dyn Engine>, dir: PathBuf, reports: mpsc::Se
 }
 
 fn is_finished(status: Option<&PodStatus>) -> bool {
-    matches!(status.and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
+    status.and_then(|status| status.phase.as_deref()).is_some_and(is_final_phase)
 }
 
 /// Whether the pod was let in, by this daemon or an earlier one.

@@ -4,12 +4,11 @@
 //! removed like those of a deleted pod, and then [`fail_forever`] fails it.
 
 use super::Shell;
-use super::control::is_finished;
 use crate::files::layouts::{LayoutError, Layouts};
 use crate::identity::PodId;
 use crate::planner::{self, PodNote, note_for};
 use gaggle_sched::confinement::{Violation, check_claims, check_pod};
-use gaggle_sched::controller::deletion;
+use gaggle_sched::controller::{deletion, is_finished};
 use gaggle_sched::state::{Key, Object, Propose, View, Write};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use std::collections::BTreeMap;

@@ -6,6 +6,7 @@ use crate::engine::{Engine, RunState};
 use crate::identity::{Observed, Role};
 use crate::monitor::{Tracked, TrackedContainer};
 use crate::planner::{Action, EVICTED, Eviction, FROZEN, Plan};
+use gaggle_sched::controller::is_finished;
 use gaggle_sched::controller::node::moves_at_once;
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -192,10 +193,6 @@ pub(super) async fn set_frozen(
     let outcome = engine.freeze(&id, frozen).await.map(|()| Change::Frozen(frozen));
     let outcome = outcome.map_err(|error| error.to_string());
     _ = reports.send(Report::Changed { uid, id, outcome }).await;
-}
-
-pub(super) fn is_finished(pod: &Pod) -> bool {
-    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
 }
 
 pub(super) fn wake(plan: &mut Plan, at: Timestamp) {

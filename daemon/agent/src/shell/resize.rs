@@ -1,12 +1,13 @@
 //! Bringing running containers to the CPU and memory in their pod's spec.
 
-use super::control::{Change, RETRY, is_finished, set_condition, wake};
+use super::control::{Change, RETRY, set_condition, wake};
 use super::entry::Entry;
 use super::{Report, Shell};
 use crate::engine::{ContainerSpec, Engine};
 use crate::identity::{Observed, Role};
 use crate::planner::{Action, Plan, RESIZE_IN_PROGRESS, RESIZE_PENDING};
 use crate::spec::{self, Context, find_container};
+use gaggle_sched::controller::is_finished;
 use gaggle_sched::scheduler::quantity;
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Node, Pod, ResourceRequirements};
 use k8s_openapi::jiff::Timestamp;

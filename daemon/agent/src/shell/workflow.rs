@@ -1,6 +1,5 @@
 //! Holds a workflow's pod back: its containers until its inputs are staged, its end until its outputs are read.
 
-use super::control::is_finished;
 use super::entry::Entry;
 use super::{Report, Shell};
 use crate::identity::Role;
@@ -9,6 +8,8 @@ use crate::planner::{Action, Eviction, Plan, PodNote};
 use crate::workflow::{Stores, inputs, outputs};
 use gaggle_base::storage::ArtifactError;
 use gaggle_base::web::{Client, Origin, Waiting};
+use gaggle_sched::controller::is_finished;
+use gaggle_sched::state::is_final_phase;
 use gaggle_workflow::record::compact;
 use gaggle_workflow::task::{self, CONDITION, PodTask};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
@@ -93,9 +94,7 @@ impl Shell {
     pub(super) fn amend_for_workflow(&mut self, uid: &str, plan: &mut Plan) {
         let Some(entry) = self.entries.get(uid) else { return };
         let state = &entry.workflow;
-        if let Some(used) =
-            state.used.filter(|_| matches!(plan.status.phase.as_deref(), Some("Succeeded" | "Failed")))
-        {
+        if let Some(used) = state.used.filter(|_| plan.status.phase.as_deref().is_some_and(is_final_phase)) {
             let conditions = plan.status.conditions.get_or_insert_default();
             let message = format!(
                 "{}Mi of memory, {}m of CPU",

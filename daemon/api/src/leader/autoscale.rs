@@ -143,7 +143,7 @@ impl Leader<'_> {
         let mut pods: Vec<_> = self.state.view.read(|store| {
             store.list(&resource_of::<Pod>(), Some(namespace)).map(|(_, pod)| pod.clone()).collect()
         });
-        pods.retain(|pod| !matches!(pod.phase(), "Succeeded" | "Failed") && selector.matches(&pod.decoded()));
+        pods.retain(|pod| !pod.is_finished() && selector.matches(&pod.decoded()));
         Ok(pods)
     }
 

@@ -15,7 +15,7 @@ use crate::tokens::Revocations;
 use futures::StreamExt;
 use gaggle_sched::controller::deletion::{FOREGROUND, ORPHAN};
 use gaggle_sched::controller::{DISRUPTION_TARGET, disruption, namespace};
-use gaggle_sched::state::{Expect, Object, Write};
+use gaggle_sched::state::{Expect, Object, Write, is_final_phase};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, json};
@@ -261,7 +261,7 @@ fn disrupt(pod: &mut Value) {
 }
 
 fn is_finished(pod: &Value) -> bool {
-    matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
+    is_final_phase(text(pod, "/status/phase"))
 }
 
 /// Only pods that some desktop runs need time to end.

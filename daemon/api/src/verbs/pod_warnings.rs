@@ -53,8 +53,7 @@ fn of_namespace(store: &Store, namespace: &Value) -> Vec<String> {
     }
     let Some(policy) = Policy::enforced_by(namespace) else { return warnings };
     let (name, pods) = (text(namespace, "/metadata/name"), Resource::fixed("pods"));
-    let unfinished =
-        store.list(&pods, Some(name)).filter(|(_, pod)| !matches!(pod.phase(), "Succeeded" | "Failed"));
+    let unfinished = store.list(&pods, Some(name)).filter(|(_, pod)| !pod.is_finished());
     let mut violating = unfinished
         .take(MAX_PODS_CHECKED)
         .filter_map(|(key, pod)| Some((key, policy.violations(pod.value())?)));

@@ -22,7 +22,7 @@ use crate::model::validate::{self, Problems, metadata};
 use crate::model::value::{as_map, child, int, is_set, items, remove, set, text};
 use crate::state::ApiState;
 use gaggle_sched::controller::identity;
-use gaggle_sched::state::Expect;
+use gaggle_sched::state::{Expect, is_final_phase};
 use serde_json::Value;
 
 /// Which part of an object a request may change.
@@ -393,7 +393,7 @@ pub fn may_go(kind: &Kind, object: &Value) -> bool {
 fn is_running_identity(pod: &Value) -> bool {
     identity::is_single_object(pod)
         && !text(pod, "/spec/nodeName").is_empty()
-        && !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
+        && !is_final_phase(text(pod, "/status/phase"))
 }
 
 /// What was there, with its defaults, and the object to store: what the client may change from `wished`, the rest from

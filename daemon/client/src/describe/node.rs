@@ -3,6 +3,7 @@
 use super::super::table::text;
 use super::age::since;
 use super::page::Page;
+use gaggle_sched::state::is_final_phase;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
@@ -40,7 +41,7 @@ pub fn describe(page: &mut Page, node: &Value, pods: &[Value], now: Timestamp) {
 }
 
 fn running(page: &mut Page, pods: &[Value], now: Timestamp) {
-    let ended = |pod: &&Value| matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
+    let ended = |pod: &&Value| pod["status"]["phase"].as_str().is_some_and(is_final_phase);
     let pods: Vec<&Value> = pods.iter().filter(|pod| !ended(pod)).collect();
     page.pair(0, "Pods", format!("{} not ended", pods.len()));
     if pods.is_empty() {

@@ -2,6 +2,7 @@
 
 use super::{Column, age, column, duration, name, name_column, or_none, wide};
 use crate::value::{int, is_set, items, text};
+use gaggle_sched::state::is_final_phase;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
@@ -81,7 +82,7 @@ fn summarize(pod: &Value) -> Summary {
     if is_set(pod, "/metadata/deletionTimestamp") {
         if reason == "NodeLost" {
             summary.status = "Unknown".into();
-        } else if !matches!(phase, "Succeeded" | "Failed") {
+        } else if !is_final_phase(phase) {
             summary.status = "Terminating".into();
         }
     }

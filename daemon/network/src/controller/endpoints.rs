@@ -2,7 +2,6 @@
 
 use super::slices::{self, Groups, MAX_ENDPOINTS};
 use crate::lock;
-use crate::pods::has_finished;
 use crate::services::SERVICE_NAME;
 use gaggle_sched::controller::names::Origin;
 use gaggle_sched::controller::selector::Labels;
@@ -37,7 +36,7 @@ pub struct EndpointsController(Mutex<BTreeMap<Key, Members>>);
 
 /// The labels of an unfinished pod. Nothing decoded stays cached.
 fn labels_of(pod: &Object) -> Option<Value> {
-    (!has_finished(pod)).then(|| pod.decoded()["metadata"]["labels"].clone())
+    (!pod.is_finished()).then(|| pod.decoded()["metadata"]["labels"].clone())
 }
 
 fn selects(selector: &Labels, labels: &Value) -> bool {

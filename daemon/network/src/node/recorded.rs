@@ -2,7 +2,7 @@
 
 use super::Config;
 use crate::host::links::Routes;
-use crate::pods::{has_finished, pod_address};
+use crate::pods::pod_address;
 use crate::subnet::{self, Claim, Conflict, SUBNET_LABEL};
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::{Key, Object, Store, resource_of};
@@ -85,7 +85,7 @@ fn report_move(config: &Config, old: Ipv4Net, new: Ipv4Net, conflict: &Conflict)
     let message = format!("node {node} moves its pods from {old} to {new}, which stops them: {conflict}");
     let pods: Vec<Key> = config.view.read(|store| {
         let address =
-            |key: &Key| pod_address(&*store.get(key).filter(|pod| !has_finished(pod))?.typed::<Pod>()?);
+            |key: &Key| pod_address(&*store.get(key).filter(|pod| !pod.is_finished())?.typed::<Pod>()?);
         store.on_node(node).filter(|key| address(key).is_some_and(|it| old.contains(&it))).cloned().collect()
     });
     for about in [Key::of::<Node>("", node)].iter().chain(&pods) {

@@ -4,7 +4,7 @@
 
 use crate::Fault;
 use crate::budget::{Budget, EXCEEDED_REASON, Exceeded, MATCHES_PER_ELEMENT, RULE, RULE_WITH_SETS};
-use crate::pods::{LocalPod, container_ports, has_finished, pod_address};
+use crate::pods::{LocalPod, container_ports, pod_address};
 use crate::services::{Protocol, port_number};
 use gaggle_sched::controller::selector::{self, Labels};
 use gaggle_sched::state::{Key, Store, resource_of};
@@ -165,7 +165,7 @@ fn directory(store: &Store, local: &[LocalPod]) -> Directory {
     let entry = |namespace: Arc<Namespace>| {
         let name = namespace.metadata.name.as_deref().unwrap_or_default();
         let placed =
-            store.list(&resource, Some(name)).filter(|(_, pod)| pod.node().is_some() && !has_finished(pod));
+            store.list(&resource, Some(name)).filter(|(_, pod)| pod.node().is_some() && !pod.is_finished());
         let typed = placed.filter_map(|(_, pod)| pod.typed::<Pod>());
         let reported = typed.filter_map(|pod| Some((pod_address(&pod)?, pod)));
         // Local pods count before their addresses are committed.

@@ -36,10 +36,6 @@ struct Backlog {
     pods: BTreeSet<Key>,
 }
 
-pub(crate) fn is_finished(pod: &Object) -> bool {
-    matches!(pod.phase(), "Succeeded" | "Failed")
-}
-
 fn ended_containers(pod: &Object) -> Vec<&str> {
     let lists = ["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"];
     let statuses = lists.iter().filter_map(|list| pod.value()["status"][list].as_array()).flatten();
@@ -117,7 +113,7 @@ impl PodLogs {
     }
 
     fn is_due(&self, pod: &Object) -> bool {
-        pod.node() == Some(&*self.storage.config.node) && is_finished(pod) && !pod.is_terminating()
+        pod.node() == Some(&*self.storage.config.node) && pod.is_finished() && !pod.is_terminating()
     }
 
     fn stored(&self, pod: &PodRef, container: &str) -> Option<Inode> {

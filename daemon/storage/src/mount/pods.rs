@@ -4,7 +4,6 @@ use super::protocol::{Command, DAEMON_SOCKET, MOUNTS, MOUNTS_SOCKET, pod_dir};
 use super::socket::Socket;
 use super::{service, system};
 use crate::Storage;
-use crate::logs::is_finished;
 use crate::storage::{blocking, locked};
 use gaggle_base::LOG_VARIABLE;
 use gaggle_base::pods::{ByteStream, PodRef};
@@ -87,7 +86,7 @@ impl PodMounts {
         *locked(&self.broken) = broken;
         let finished: HashMap<String, bool> = self.storage.config.view.read(|store| {
             let pods = store.on_node(&self.storage.config.node).filter_map(|key| store.get(key));
-            pods.map(|pod| (pod.uid().to_owned(), is_finished(pod))).collect()
+            pods.map(|pod| (pod.uid().to_owned(), pod.is_finished())).collect()
         });
         let is_current = missing_for.is_zero() || self.storage.config.cluster.leader().is_some();
         for uid in uids {

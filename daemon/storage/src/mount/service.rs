@@ -181,9 +181,7 @@ impl Mount<'_> {
     /// False once the pod has ended, so that no read outlasts it for long.
     fn names_its_inputs(&self) -> bool {
         self.storage.config.view.read(|store| {
-            store.get(&self.pod).is_some_and(|pod| {
-                pod.annotation(READS).is_some() && !matches!(pod.phase(), "Succeeded" | "Failed")
-            })
+            store.get(&self.pod).is_some_and(|pod| pod.annotation(READS).is_some() && !pod.is_finished())
         })
     }
 

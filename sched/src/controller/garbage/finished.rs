@@ -48,9 +48,7 @@ impl Index for Finished {
 }
 
 fn is_collectable(pod: &Object) -> bool {
-    matches!(pod.phase(), "Succeeded" | "Failed")
-        && !pod.is_terminating()
-        && deletion::finalizers(pod).next().is_none()
+    pod.is_finished() && !pod.is_terminating() && deletion::finalizers(pod).next().is_none()
 }
 
 /// All finished pods together are one thing to reconcile.

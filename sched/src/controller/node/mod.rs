@@ -397,9 +397,7 @@ fn collect_pods_of_no_node(
     let unknown = store.nodes_in_use().into_iter();
     let unknown = unknown.filter(|node| !known.contains(*node) && !reported.contains_key(node));
     for key in unknown.flat_map(|node| store.on_node(node)).filter(|key| key.resource == PODS) {
-        let unsettled = store
-            .get(key)
-            .filter(|pod| pod.is_terminating() || !matches!(pod.phase(), "Succeeded" | "Failed"));
+        let unsettled = store.get(key).filter(|pod| pod.is_terminating() || !pod.is_finished());
         let Some(pod) = unsettled.and_then(|pod| Loaded::<Pod>::from_object(key.clone(), pod)) else {
             continue;
         };

@@ -118,7 +118,7 @@ pub(super) fn move_pods(store: &Store, node: &Loaded<Node>, now: &Time) -> Plan 
     let wait = instant::remaining(now, condition.last_transition_time.as_ref().unwrap_or(now), MOVE_AFTER);
     let why = condition.message.as_deref().unwrap_or_default();
     let unfinished = store.on_node(&node.key.name).filter_map(|key| {
-        let object = store.get(key).filter(|pod| !matches!(pod.phase(), "Succeeded" | "Failed"))?;
+        let object = store.get(key).filter(|pod| !pod.is_finished())?;
         Loaded::<Pod>::from_object(key.clone(), object)
     });
     for pod in unfinished.filter(|pod| pods::is_active(pod) && is_movable(pod)) {

@@ -2,7 +2,7 @@
 
 use crate::names::{COMPLETED, FINALIZER, NODE_NAME, PODS, owning_workflow};
 use crate::record::{NODES, Node, Phase, RUNS, Records, Run, replace};
-use crate::spec::{PodGcStrategy, text};
+use crate::spec::PodGcStrategy;
 use crate::time::{self, Millis};
 use gaggle_sched::controller::deletion::{self, Grace};
 use gaggle_sched::controller::{Controller, Plan, selector};
@@ -57,7 +57,7 @@ impl Controller for PodCleaner {
         let path = pod.annotation(NODE_NAME).and_then(|name| name.strip_prefix(&records.key.name));
         let node =
             path.and_then(|path| records.node(path)).filter(|node| node.pod.as_ref() == Some(&key.name));
-        let has_ended = matches!(text(&pod.value()["status"]["phase"]), "Succeeded" | "Failed");
+        let has_ended = pod.is_finished();
         let delete = || deletion::delete(key, pod, Grace::AsSpecified, now);
         let write = match node {
             Some(node) if !node.phase.is_finished() && !run.phase.is_finished() => None,

@@ -213,7 +213,7 @@ fn is_disrupted(pod: &Object) -> bool {
 
 /// Whether the pod ended through no fault of its own. An exit code of 0 after SIGTERM is not a success.
 fn is_lost(pod: &Object) -> bool {
-    let has_ended = matches!(text(&pod.value()["status"]["phase"]), "Succeeded" | "Failed");
+    let has_ended = pod.is_finished();
     is_disrupted(pod) && (has_ended || pod.value()["spec"]["nodeName"].is_null())
 }
 

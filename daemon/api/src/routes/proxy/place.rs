@@ -3,7 +3,7 @@
 use crate::model::status::ApiError;
 use crate::model::value::{flag, int, is_set, items, pairs, text};
 use crate::routes::stream::request;
-use gaggle_sched::state::Object;
+use gaggle_sched::state::{Object, is_final_phase};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ pub fn stands_for(pod: &Value, service: &Value) -> bool {
     let says_ready =
         conditions.filter(|one| text(one, "/type") == "Ready").any(|one| text(one, "/status") == "True");
     let is_ready = says_ready && !is_set(pod, "/metadata/deletionTimestamp");
-    let has_ended = matches!(text(pod, "/status/phase"), "Succeeded" | "Failed");
+    let has_ended = is_final_phase(text(pod, "/status/phase"));
     is_selected
         && !has_ended
         && !text(pod, "/spec/nodeName").is_empty()
