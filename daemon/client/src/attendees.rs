@@ -5,8 +5,8 @@ use crate::map::{parse_cpu, parse_memory};
 use crate::{Place, duration, kubeconfig, platform, say};
 use anyhow::{Context, bail};
 use axum::http::Method;
+use gaggle_base::files::{self, Flush};
 use serde_json::{Value, json};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -100,10 +100,7 @@ fn objects(name: &str, args: &AttendeeArgs) -> [(String, Value); 3] {
     ]
 }
 
-/// A temporary file is readable by its owner alone.
 fn write_private(dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
-    let mut temporary = tempfile::NamedTempFile::new_in(dir)?;
-    temporary.write_all(text.as_bytes())?;
-    temporary.persist(dir.join(name))?;
+    files::replace(&dir.join(name), text.as_bytes(), Flush::Nothing)?;
     platform::give_to_invoker(dir, [name.as_ref()])
 }

@@ -4,6 +4,7 @@ use super::Place;
 use super::connection::kubeconfig_file;
 use super::failure::Usage;
 use clap::error::{ContextKind, ErrorKind};
+use gaggle_base::shell::quote;
 use std::path::PathBuf;
 
 const VERBS: &str = "annotate api-resources api-versions attach auth autoscale certificate cluster-info config cordon \
@@ -41,10 +42,4 @@ pub fn advice(error: &clap::Error) -> Option<anyhow::Error> {
         ))
         .into(),
     )
-}
-
-fn quote(word: &str) -> String {
-    let is_plain =
-        !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-+/:=,@%".contains(c));
-    if is_plain { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

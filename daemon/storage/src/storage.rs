@@ -7,6 +7,7 @@ use crate::peers::Pool;
 use crate::status::Statuses;
 use crate::unapplied::Unapplied;
 use crate::{Cluster, LastCopies, upkeep};
+use gaggle_base::files::{self, Flush};
 use gaggle_common::tasks;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::{Key, Propose, View};
@@ -123,10 +124,7 @@ where
 
 /// Replaces a small JSON file, whole or not at all.
 pub(crate) fn save_json(file: &Path, value: &impl Serialize) -> io::Result<()> {
-    let mut new = tempfile::NamedTempFile::new_in(file.parent().unwrap_or(file))?;
-    serde_json::to_writer(&mut new, value)?;
-    new.as_file().sync_data()?;
-    new.persist(file).map(drop).map_err(|error| error.error)
+    files::replace(file, &serde_json::to_vec(value)?, Flush::Data)
 }
 
 /// `None` if the file is missing or damaged.

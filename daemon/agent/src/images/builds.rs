@@ -3,6 +3,7 @@
 use super::catalog::{Arrival, Catalog, is_tracked};
 use super::fetches::Fetches;
 use crate::engine::{Engine, EngineError, Image};
+use gaggle_base::files::{self, Flush};
 use gaggle_common::ticks;
 use gaggle_sched::confinement::Confinement;
 use gaggle_sched::images::{self, Published, architecture};
@@ -10,8 +11,7 @@ use gaggle_sched::scheduler::familiar;
 use gaggle_sched::state::{Propose, View};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -260,9 +260,5 @@ impl Builds {
 
 fn save(file: &Path, catalog: &Catalog) -> io::Result<()> {
     file.parent().map(std::fs::create_dir_all).transpose()?;
-    let part = file.with_extension("part");
-    let mut out = std::fs::File::options().create(true).truncate(true).write(true).mode(0o600).open(&part)?;
-    out.write_all(&serde_json::to_vec(catalog)?)?;
-    out.sync_all()?;
-    std::fs::rename(part, file)
+    files::replace(file, &serde_json::to_vec(catalog)?, Flush::All)
 }

@@ -3,9 +3,10 @@
 
 use crate::engine::RunState;
 use crate::identity::Observed;
+use gaggle_base::files::{self, Flush};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 /// In the agent's directory, since the daemon may restart together with the engine.
@@ -52,10 +53,7 @@ impl EngineRun {
 
     fn save(&self, dir: &Path) -> io::Result<()> {
         std::fs::create_dir_all(dir)?;
-        let mut file = tempfile::NamedTempFile::new_in(dir)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.as_file().sync_data()?;
-        file.persist(dir.join(FILE)).map(drop).map_err(|error| error.error)
+        files::replace(&dir.join(FILE), &serde_json::to_vec(self)?, Flush::Data)
     }
 }
 

@@ -8,6 +8,7 @@ use crate::volume::{PARALLEL, Progress, Source, below, download_each_into, path_
 use crate::{platform, say};
 use anyhow::{Context, ensure};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
+use gaggle_base::files::{self, Flush};
 use gaggle_base::listing::Entry;
 use gaggle_base::platform::{to_bytes, to_path};
 use serde_json::json;
@@ -105,11 +106,8 @@ pub async fn run(
 fn write_objects(manifest: &Manifest, dir: &Path) -> anyhow::Result<()> {
     platform::create_dir_all(dir)?;
     let items: Vec<_> = manifest.objects.iter().map(|saved| &saved.object).collect();
-    let mut file = tempfile::NamedTempFile::new_in(dir)?;
-    file.write_all(&serde_json::to_vec_pretty(
-        &json!({"apiVersion": "v1", "kind": "List", "items": items}),
-    )?)?;
-    file.persist(dir.join("objects.json"))?;
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
+    files::replace(&dir.join("objects.json"), &serde_json::to_vec_pretty(&list)?, Flush::Nothing)?;
     Ok(platform::give_to_invoker(dir, ["objects.json".as_ref()])?)
 }
 

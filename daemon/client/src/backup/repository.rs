@@ -10,10 +10,11 @@ use crate::platform;
 use anyhow::{Context, bail, ensure};
 use futures::TryStreamExt;
 use gaggle_base::bucket::Bucket;
+use gaggle_base::files::{self, Flush};
 use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, io};
@@ -180,10 +181,6 @@ impl Repository {
 
 /// Only its owner can read the file.
 fn write_file(top: &Path, key: &Path, bytes: &[u8]) -> io::Result<()> {
-    let path = top.join(key);
-    let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(top))?;
-    file.write_all(bytes)?;
-    file.as_file().sync_data()?;
-    file.persist(path)?;
+    files::replace(&top.join(key), bytes, Flush::Data)?;
     platform::give_to_invoker(top, [key])
 }

@@ -1,5 +1,6 @@
 //! The text for the projector. Pure.
 
+use gaggle_base::shell::quote;
 use std::collections::BTreeMap;
 
 const CONTAINER: &str =
@@ -8,11 +9,11 @@ const CONTAINER: &str =
 /// `urls`: where each served file is, by its name.
 pub fn text(peer: &str, passphrase: Option<&str>, urls: &BTreeMap<String, String>) -> String {
     let join =
-        format!("--peer {} {}", quoted(peer), passphrase.map_or_else(|| "PASSPHRASE".to_owned(), quoted));
+        format!("--peer {} {}", quote(peer), passphrase.map_or_else(|| "PASSPHRASE".to_owned(), quote));
     let fetch = |ending: &str, then: &str| {
         let files = urls.iter().filter(|(name, _)| name.ends_with(ending));
         files
-            .map(|(name, url)| format!("  curl -fO {}\n  {}\n", quoted(url), then.replace("FILE", name)))
+            .map(|(name, url)| format!("  curl -fO {}\n  {}\n", quote(url), then.replace("FILE", name)))
             .collect::<String>()
     };
     let packages = [
@@ -31,14 +32,6 @@ pub fn text(peer: &str, passphrase: Option<&str>, urls: &BTreeMap<String, String
          {CONTAINER} gaggle-node:{version} {join}\n\
          To leave: docker rm -fv gaggle\n"
     )
-}
-
-/// As one word of a shell.
-fn quoted(word: &str) -> String {
-    match word.chars().all(|c| c.is_ascii_alphanumeric() || "-._:/".contains(c)) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
 
 #[cfg(test)]
