@@ -1,6 +1,6 @@
 //! Lists of many pods, and many watchers.
 
-use crate::writes::{CLIENTS, IN_TIME, MAPS, Side, at, post};
+use super::writes::{CLIENTS, IN_TIME, MAPS, Side, at, post};
 use anyhow::{Context, Result, ensure};
 use futures::future::{join_all, try_join_all};
 use futures::{AsyncBufReadExt, TryStreamExt};

@@ -1,7 +1,7 @@
 //! `idle`: how long a cluster takes to start, and what a node costs while nothing runs, in a small cluster and in a large one.
 
 use anyhow::{Result, ensure};
-use clap::Parser;
+use clap::Args;
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Up};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ const JOINS_WITHIN: Duration = Duration::from_secs(300);
 const SETTLE: Duration = Duration::from_secs(15);
 
 /// Measures idle daemons, each with a Docker engine of its own, in a cluster of three nodes and in a large one.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -25,8 +25,8 @@ struct Arguments {
     seconds: u64,
 }
 
-fn main() -> Result<()> {
-    let Arguments { binary, nodes, seconds } = Arguments::parse();
+pub fn main(arguments: Arguments) -> Result<()> {
+    let Arguments { binary, nodes, seconds } = arguments;
     println!("per node: mean (maximum)");
     let period = Duration::from_secs(seconds);
     let small = measure(&start(binary.clone(), SMALL)?, period)?;

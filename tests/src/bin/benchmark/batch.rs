@@ -1,7 +1,7 @@
 //! `batch`: the cost of workflows and of long queues, each beside a baseline from the same run.
 
 use anyhow::{Context, Result, ensure};
-use clap::{Parser, ValueEnum};
+use clap::{Args, ValueEnum};
 use futures::{StreamExt, TryStreamExt};
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
 use gaggle_tests::client::inside;
@@ -22,8 +22,8 @@ const JOBS: &str = "/apis/batch/v1/namespaces/default/jobs";
 const CONCURRENCY: usize = 3;
 
 /// Measures workflows and queues on three test nodes.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -43,8 +43,8 @@ enum Part {
     Queue,
 }
 
-fn main() -> Result<()> {
-    let Arguments { binary, parts } = Arguments::parse();
+pub fn main(arguments: Arguments) -> Result<()> {
+    let Arguments { binary, parts } = arguments;
     for part in if parts.is_empty() { Part::value_variants() } else { &parts } {
         let bench = Bench::new(BenchConfig { binary: binary.clone(), ..BenchConfig::desktops(3) })?;
         let busybox = bench.image(&Image::busybox())?;

@@ -1,6 +1,6 @@
 //! Etcd as a peer, asked in both ways that it can be: with JSON over HTTP, as gaggle is, and by gRPC, which is its own.
 
-use crate::writes::{Side, object, post, processes, when_up};
+use super::writes::{Side, object, post, processes, when_up};
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use gaggle_tests::bench::{Bench, Desktop, Running};

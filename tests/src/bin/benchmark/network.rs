@@ -1,7 +1,7 @@
 //! `network`: the speed of the pod network and Services, each beside a baseline from the same run.
 
 use anyhow::{Context, Result};
-use clap::Parser;
+use clap::Args;
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
 use gaggle_tests::kube::{SOON, pod_on};
 use gaggle_tests::network::{client, service, tool_pod};
@@ -14,8 +14,8 @@ const SERVICES: usize = 200;
 const ROUNDS: usize = 7;
 
 /// Measures the pod network between three test nodes on links of 1 Gbit/s.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -27,8 +27,8 @@ struct Arguments {
     serve: bool,
 }
 
-fn main() -> Result<()> {
-    let Arguments { binary, seconds, serve } = Arguments::parse();
+pub fn main(arguments: Arguments) -> Result<()> {
+    let Arguments { binary, seconds, serve } = arguments;
     if serve {
         return serve_forever();
     }
@@ -86,7 +86,7 @@ fn bulk(bench: &Bench, seconds: u32) -> Result<()> {
 }
 
 fn http_server(name: &str, node: &str) -> Result<Value> {
-    let mut pod = tool_pod(name, name, node, &["/server", "--serve"]);
+    let mut pod = tool_pod(name, name, node, &["/server", "network", "--serve"]);
     let volume = json!({"name": "server", "hostPath": {"path": std::env::current_exe()?}});
     pod["spec"]["volumes"].as_array_mut().context("no volumes")?.push(volume);
     let mounts = pod["spec"]["containers"][0]["volumeMounts"].as_array_mut().context("no mounts")?;

@@ -1,7 +1,7 @@
 //! `owner`: what pods and autoscalers cost a node's owner, each beside a baseline from the same run.
 
 use anyhow::Result;
-use clap::Parser;
+use clap::Args;
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll_timed};
 use gaggle_tests::kube::{RECOVERS, SOON, deployment};
 use serde_json::json;
@@ -12,15 +12,15 @@ const PODS: usize = 100;
 const WINDOW: Duration = Duration::from_secs(30);
 
 /// Measures, on one test node, the owner's speed beside busy pods, a pause, and the cost of metrics.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
 }
 
-fn main() -> Result<()> {
-    let bench = Bench::new(BenchConfig { binary: Arguments::parse().binary, ..BenchConfig::desktops(1) })?;
+pub fn main(arguments: Arguments) -> Result<()> {
+    let bench = Bench::new(BenchConfig { binary: arguments.binary, ..BenchConfig::desktops(1) })?;
     let node = bench.desktop(1);
     node.load(&bench.image(&Image::busybox())?)?;
     bench.up()?;

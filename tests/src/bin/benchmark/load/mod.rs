@@ -6,7 +6,7 @@ mod reads;
 mod writes;
 
 use anyhow::{Context, Result};
-use clap::Parser;
+use clap::Args;
 use etcd::{ETCDS, Etcd};
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop};
 use gaggle_tests::client::inside;
@@ -18,8 +18,8 @@ use writes::{Side, processes};
 const DESKTOPS: usize = 3;
 
 /// Measures what the API of three desktops bears, beside a group of three etcd members on the same desktops.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -37,8 +37,8 @@ struct Arguments {
     follower: bool,
 }
 
-fn main() -> ExitCode {
-    match run(&Arguments::parse()) {
+pub fn main(arguments: Arguments) -> ExitCode {
+    match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("load: {error:#}");

@@ -1,7 +1,7 @@
 //! `kubernetes`: the same work on a gaggle cluster of one node and on a Kubernetes of one node.
 
 use anyhow::{Context, Result};
-use clap::Parser;
+use clap::Args;
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Up};
 use gaggle_tests::figures::{Figures, spread};
 use gaggle_tests::kubernetes::Kubernetes;
@@ -25,8 +25,8 @@ const MAPS: [(&str, u64, u64, &str); 3] = [
 ];
 
 /// Measures start-up, idle cost, short pods and `gaggle map`. Each round has new clusters, which run one after the other.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -46,8 +46,8 @@ struct Subject<'a> {
     programs: &'a [&'a str],
 }
 
-fn main() -> Result<()> {
-    let Arguments { binary, programs, rounds } = Arguments::parse();
+pub fn main(arguments: Arguments) -> Result<()> {
+    let Arguments { binary, programs, rounds } = arguments;
     let mut results = Vec::new();
     for round in 1..=rounds {
         eprintln!("round {round} of {rounds}");

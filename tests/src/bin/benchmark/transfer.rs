@@ -1,7 +1,7 @@
 //! `transfer`: the speed of shared volumes and image transfers, each beside a baseline from the same run.
 
 use anyhow::{Context, Result};
-use clap::Parser;
+use clap::Args;
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Running, Up, poll};
 use gaggle_tests::kube::{SOON, pod_on};
 use std::path::PathBuf;
@@ -12,8 +12,8 @@ const SMALL_FILES: usize = 2000;
 const DEADLINE: Duration = Duration::from_secs(900);
 
 /// Measures transfers between three test nodes on links of 1 Gbit/s.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -31,8 +31,8 @@ struct Arguments {
     relayed: bool,
 }
 
-fn main() -> Result<()> {
-    let Arguments { binary, file_mb, image_mb, copies, relayed } = Arguments::parse();
+pub fn main(arguments: Arguments) -> Result<()> {
+    let Arguments { binary, file_mb, image_mb, copies, relayed } = arguments;
     let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(3) })?;
     let busybox = bench.image(&Image::busybox())?;
     bench.each(|node| node.load(&busybox))?;

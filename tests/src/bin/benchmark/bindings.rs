@@ -1,7 +1,7 @@
 //! `bindings`: the scheduler's throughput on simulated nodes, with the real store and without Raft, network or agents.
 
 use anyhow::{Result, ensure};
-use clap::Parser;
+use clap::Args;
 use gaggle_sched::controller::Plan;
 use gaggle_sched::controller::node::{NodeConfig, NodeReport, reconcile_nodes};
 use gaggle_sched::scheduler::{Fencing, Round, schedule};
@@ -13,16 +13,12 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// The daemon's.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 const NOW: Time = Time(Timestamp::UNIX_EPOCH);
 const PODS_PER_NODE: u32 = 110;
 
 /// Measures how fast one thread binds the pending pods of a Job, and what the node controller costs.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The sizes of the clusters.
     #[arg(long, value_delimiter = ',', default_value = "100,1000,5000")]
     nodes: Vec<u32>,
@@ -31,8 +27,8 @@ struct Arguments {
     pods: u32,
 }
 
-fn main() -> Result<()> {
-    let Arguments { nodes, pods } = Arguments::parse();
+pub fn main(arguments: Arguments) -> Result<()> {
+    let Arguments { nodes, pods } = arguments;
     println!("nodes  bindings/s  longest call (ms)  node controller (ms)");
     for count in nodes {
         ensure!(pods.div_ceil(PODS_PER_NODE) <= count, "{count} nodes cannot hold {pods} pods; lower --pods");

@@ -1,7 +1,7 @@
 //! `dataset`: how long `gaggle map` takes over a dataset, beside TaskVine and `docker run` on the same nodes.
 
 use anyhow::{Context, Result, ensure};
-use clap::{Parser, ValueEnum};
+use clap::{Args, ValueEnum};
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
 use gaggle_tests::figures::{Figures, spread};
 use std::path::{Path, PathBuf};
@@ -22,8 +22,8 @@ const BATCH: &str = "--batch auto";
 const VINE_PORT: u16 = 9123;
 
 /// Runs a checksum over files that start on one test node. Each round has a new cluster.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -71,8 +71,7 @@ enum Part {
 
 type Measure = fn(&Bench, &Arguments) -> Result<Vec<Figures>>;
 
-fn main() -> Result<()> {
-    let arguments = Arguments::parse();
+pub fn main(arguments: Arguments) -> Result<()> {
     let Arguments { binary, rounds, parts, .. } = &arguments;
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         let (nodes, measure): (usize, Measure) = match part {

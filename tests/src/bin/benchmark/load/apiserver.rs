@@ -1,7 +1,7 @@
 //! Kubernetes' own API server before etcd: the peer that does for a write what gaggle does, and is asked in the same words.
 
-use crate::etcd::Etcd;
-use crate::writes::{Side, processes, when_up};
+use super::etcd::Etcd;
+use super::writes::{Side, processes, when_up};
 use anyhow::{Context, Result};
 use gaggle_tests::bench::{Bench, Desktop, Running};
 use kube::{Client, Config};

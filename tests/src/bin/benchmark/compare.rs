@@ -1,14 +1,14 @@
 //! `compare`: how long people wait after a fault, with gaggle and with Docker Swarm, on the same bench in the same run.
 
 use anyhow::Result;
-use clap::Parser;
+use clap::Args;
 use gaggle_tests::comparison::{Contender, Gaggle, Quantity, Swarm, Times, time};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Kills, cuts off and brings back desktops under gaggle and under Docker Swarm, and prints the medians.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -26,8 +26,7 @@ struct Arguments {
     strict: bool,
 }
 
-fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+pub fn main(arguments: Arguments) -> ExitCode {
     match compare(&arguments) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::from(u8::from(arguments.strict)),

@@ -1,7 +1,7 @@
 //! `measure`: the figures that gaggle promises, beside those of bare Docker engines in the same run.
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::Parser;
+use clap::Args;
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
 use gaggle_tests::engine::Engine;
 use gaggle_tests::kube::{SOON, pod};
@@ -22,8 +22,8 @@ const SETTLES: Duration = Duration::from_secs(10);
 const IDLES: Duration = Duration::from_secs(20);
 
 /// Measures gaggle on a bench of three desktops, against bare Docker engines in the same run.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+pub struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -57,8 +57,7 @@ impl Figure {
     }
 }
 
-fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+pub fn main(arguments: Arguments) -> ExitCode {
     match measure(&arguments) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::from(u8::from(arguments.strict)),
