@@ -73,7 +73,7 @@ fn on_clusters(desktops: usize, test: impl FnOnce(&Bench, Scripts<'_>) -> Result
 }
 
 #[test]
-fn full_a_run_moves_between_the_clusters() -> Result<()> {
+fn a_run_moves_between_the_clusters() -> Result<()> {
     run(&[("moves", cases::MOVES), ("pushed", cases::PUSHED)])
 }
 
