@@ -58,19 +58,26 @@ impl Expr {
 
     /// The dotted names of the variables that it reads, up to the first key that is computed.
     pub fn variables(&self) -> Vec<String> {
-        let mut names = Vec::new();
+        let name = |expr: &Self| {
+            let Self::Variable(root, keys) = expr else { return None };
+            let known = keys.iter().map_while(|key| Some(key.literal()?.text()?.to_owned()));
+            Some(known.fold(root.clone(), |name, key| name + "." + &key))
+        };
+        self.nodes().into_iter().filter_map(name).collect()
+    }
+
+    /// This expression and all that it contains.
+    pub fn nodes(&self) -> Vec<&Self> {
+        let mut nodes = Vec::new();
         let mut unread = vec![self];
         while let Some(expr) = unread.pop() {
+            nodes.push(expr);
             match expr {
                 Self::Literal(_) | Self::Local(_) => {}
-                Self::Variable(root, keys) => {
-                    let known = keys.iter().map_while(|key| Some(key.literal()?.text()?.to_owned()));
-                    names.push(known.fold(root.clone(), |name, key| name + "." + &key));
-                    unread.extend(keys);
-                }
-                Self::List(items) | Self::Call(_, items) | Self::OptionalCall(_, items) => {
-                    unread.extend(items)
-                }
+                Self::Variable(_, items)
+                | Self::List(items)
+                | Self::Call(_, items)
+                | Self::OptionalCall(_, items) => unread.extend(items),
                 Self::Map(entries) => unread.extend(entries.iter().flat_map(|(key, value)| [key, value])),
                 Self::Not(operand) => unread.push(operand),
                 Self::Chain(first, links) => {
@@ -85,7 +92,7 @@ impl Expr {
                 Self::Members(base, keys) => unread.extend(keys.iter().chain([&**base])),
             }
         }
-        names
+        nodes
     }
 
     /// The value of a literal. Lists and maps are given without their contents.

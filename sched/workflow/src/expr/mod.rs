@@ -11,6 +11,7 @@ mod functions;
 mod jsonpath;
 mod layout;
 mod lexer;
+mod lint;
 mod operators;
 mod parser;
 mod pattern;
@@ -27,6 +28,7 @@ pub(crate) use variables::time_value;
 use crate::limits::MAX_COST;
 use crate::time::Millis;
 use error::Error;
+use lint::Lint;
 use serde_json::Value;
 use std::cell::Cell;
 
@@ -108,8 +110,26 @@ impl<'a> Env<'a> {
 
 /// Checks an expression's syntax, and each call's name, number of arguments and literal arguments.
 pub fn check(source: &str) -> Result<(), String> {
-    let parsed = lexer::tokens(source).and_then(parser::parse);
-    parsed.map(drop).map_err(|why| format!("invalid expression '{}': {why}", clip(source, 200)))
+    lint::lints(&parse(source)?).try_for_each(|lint| match lint {
+        Lint::WrongCall(why) => Err(invalid(source, &why)),
+        Lint::ItemsAsText => Ok(()),
+    })
+}
+
+/// Checks an expression's syntax and the names of its functions, and returns its warnings. Unlike [`check`], it accepts
+/// a wrong call, which may be in a branch or a step that is never taken.
+pub(crate) fn warnings(source: &str) -> Result<Vec<String>, String> {
+    Ok(lint::lints(&parse(source)?)
+        .map(|lint| format!("in '{}', {lint}", clip(source.trim(), 200)))
+        .collect())
+}
+
+fn parse(source: &str) -> Result<ast::Expr, String> {
+    lexer::tokens(source).and_then(parser::parse).map_err(|why| invalid(source, &why))
+}
+
+fn invalid(source: &str, why: &Error) -> String {
+    format!("invalid expression '{}': {why}", clip(source, 200))
 }
 
 /// The dotted names of the variables in an expression. An invalid one has none.

@@ -1,4 +1,4 @@
-//! A precedence-climbing parser. It resolves local names and checks each call against the table of functions.
+//! A precedence-climbing parser. It resolves local names and finds each function in the table.
 
 use super::ast::{Callee, Expr, Link, Statement};
 use super::error::{Error, Result};
@@ -294,7 +294,6 @@ impl Parser {
             parser.locals.truncate(outer);
             argument
         })?;
-        callee.check(&arguments)?;
         Ok((callee, arguments))
     }
 

@@ -1,7 +1,6 @@
 //! Checks of what leaves the cluster: artifacts in buckets and Git, logs, `data` templates and metrics.
 
 use super::{Checked, Checker, Usage, ensure, literal};
-use crate::expr;
 use crate::metrics::NAMESPACE_LABEL;
 use crate::spec::git::{self, Git};
 use crate::spec::{Arguments, Artifact, ArtifactGcStrategy, Metrics, Template, decode, logs};
@@ -76,7 +75,7 @@ impl Checker<'_> {
             for (index, step) in data.transformation.iter().enumerate() {
                 let field = format!("{owner}.data.transformation[{index}].expression");
                 ensure(!step.expression.is_empty(), &field, "is required")?;
-                literal(field, Some(&step.expression), expr::check)?;
+                self.expression(&field, Some(&step.expression))?;
             }
         }
         metrics(owner, &template.metrics)

@@ -67,16 +67,18 @@ impl<'a> Validation<'a> {
         if usage != Usage::Schedule {
             return checked;
         }
-        cron(&decode("spec", &object["spec"])?)?;
+        cron(&object["spec"])?;
         checked.map_err(in_cron_workflow)
     }
 
-    /// What a valid object asks for in vain: fields without effect, and tags that stay as text.
+    /// What a valid object asks for in vain: fields without effect, tags that stay as text, and wrong calls.
     pub fn warnings(self) -> Vec<String> {
         let found = self.source.and_then(Program::try_from).and_then(|found| program(&found, self.usage));
         let locate =
             |warning| if self.usage == Usage::Schedule { in_cron_workflow(warning) } else { warning };
-        let mut warnings: Vec<_> = found.into_iter().flatten().map(|one| locate(one).to_string()).collect();
+        let of_schedule = (self.usage == Usage::Schedule).then(|| cron(&self.object["spec"]));
+        let all = of_schedule.into_iter().flatten().flatten().chain(found.into_iter().flatten().map(locate));
+        let mut warnings: Vec<_> = all.take(MAX_WARNINGS + 1).map(|one| one.to_string()).collect();
         if warnings.len() > MAX_WARNINGS {
             warnings[MAX_WARNINGS] = "further warnings are left out".into();
         }
@@ -104,22 +106,36 @@ fn literal<T>(
     value: Option<&str>,
     check: impl Fn(&str) -> Result<T, String>,
 ) -> Checked {
-    let value = value.filter(|value| !value.is_empty() && !value.contains("{{"));
+    let value = value.filter(|value| is_literal(value));
     value.map(check).transpose().map(drop).map_err(|why| Invalid::new(field, why))
 }
 
-fn cron(spec: &CronSpec) -> Checked {
+/// Checks an expression now, unless tags make it known only at run time. Returns its warnings.
+fn expression(field: &str, source: Option<&str>) -> Result<Vec<Invalid>, Invalid> {
+    let Some(source) = source.filter(|source| is_literal(source)) else { return Ok(Vec::new()) };
+    let warnings = expr::warnings(source).map_err(|why| Invalid::new(field, why))?;
+    Ok(warnings.into_iter().map(|warning| Invalid::new(field, warning)).collect())
+}
+
+fn is_literal(value: &str) -> bool {
+    !value.is_empty() && !value.contains("{{")
+}
+
+/// Checks a CronWorkflow's own fields, and returns their warnings.
+fn cron(spec: &Value) -> Result<Vec<Invalid>, Invalid> {
+    let spec: CronSpec = decode("spec", spec)?;
     ensure(spec.schedules().next().is_some(), "spec.schedules", "at least one schedule is required")?;
     literal("spec.timezone", spec.zone(), gaggle_sched::controller::schedule::zone)?;
     for schedule in spec.schedules() {
         spec.parse(schedule).map_err(|why| Invalid::new("spec.schedules", why))?;
     }
-    expr::tags(&spec.when).try_for_each(|tag| literal("spec.when", tag.strip_prefix('='), expr::check))?;
-    literal(
-        "spec.stopStrategy.expression",
-        spec.stop_strategy.as_ref().map(|stop| &*stop.expression),
-        expr::check,
-    )
+    let mut warnings = Vec::new();
+    for tag in expr::tags(&spec.when) {
+        warnings.extend(expression("spec.when", tag.strip_prefix('='))?);
+    }
+    let stop = spec.stop_strategy.as_ref().map(|stop| &*stop.expression);
+    warnings.extend(expression("spec.stopStrategy.expression", stop)?);
+    Ok(warnings)
 }
 
 /// Returns the warnings of a valid program.
@@ -166,6 +182,11 @@ impl<'a> Checker<'a> {
         }
     }
 
+    fn expression(&self, field: &str, source: Option<&str>) -> Checked {
+        expression(field, source)?.into_iter().for_each(|warning| self.warn(warning.field, warning.message));
+        Ok(())
+    }
+
     fn spec(&mut self) -> Checked {
         let (spec, is_library) = (&self.program.spec, self.usage == Usage::Library);
         template::names("spec.arguments", &spec.arguments)?;
@@ -188,10 +209,10 @@ impl<'a> Checker<'a> {
             spec.pod_gc.delete_delay_duration.as_deref(),
             parse_duration,
         )?;
-        template::retry_strategy("spec", spec.retry_strategy.as_ref())?;
+        self.retry_strategy("spec", spec.retry_strategy.as_ref())?;
         self.options("spec", &self.program.source.spec)?;
         for (name, from) in &spec.workflow_metadata.labels_from {
-            literal(format!("spec.workflowMetadata.labelsFrom.{name}"), Some(&from.expression), expr::check)?;
+            self.expression(&format!("spec.workflowMetadata.labelsFrom.{name}"), Some(&from.expression))?;
         }
         for (index, claim) in spec.volume_claim_templates.iter().enumerate() {
             ensure(
@@ -246,7 +267,7 @@ impl<'a> Checker<'a> {
                 format!("{field}.expression"),
                 "is required",
             )?;
-            literal(format!("{field}.expression"), hook.expression.as_deref(), expr::check)?;
+            self.expression(&format!("{field}.expression"), hook.expression.as_deref())?;
             let id = caller.callee(&hook.template, hook.template_ref.as_ref());
             let callee = self.callee(&field, &id)?;
             self.sources(&format!("{field}.arguments"), &hook.arguments)?;

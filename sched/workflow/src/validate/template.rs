@@ -3,7 +3,7 @@
 use super::variables::Visible;
 use super::{Checked, Checker, Usage, ensure, literal};
 use crate::engine::{container_order, format_number};
-use crate::expr::{self, Env};
+use crate::expr::Env;
 use crate::spec::{
     Arguments, Invalid, ResourceTemplate, RetryStrategy, Task, Template, TemplateId, ValueFrom,
 };
@@ -22,8 +22,8 @@ impl Checker<'_> {
             name(&format!("{field}.name"), &template.name, "-")?;
         }
         names(&format!("{field}.inputs"), &template.inputs)?;
-        outputs(template)?;
-        retry_strategy(field, template.retry_strategy.as_ref())?;
+        self.outputs(template)?;
+        self.retry_strategy(field, template.retry_strategy.as_ref())?;
         let max_age = template.memoize.as_ref().and_then(|memoize| memoize.max_age.as_deref());
         literal(format!("{field}.memoize.maxAge"), max_age, parse_duration)?;
         for (name, value) in
@@ -84,6 +84,75 @@ impl Checker<'_> {
         Ok(())
     }
 
+    fn outputs(&self, template: &Template) -> Checked {
+        let (owner, none) = (format!("{}.outputs", template.field), ValueFrom::default());
+        names(&owner, &template.outputs)?;
+        for (index, output) in
+            template.outputs.parameters.iter().enumerate().filter(|(_, output)| output.value.is_none())
+        {
+            let (field, from) = (
+                format!("{owner}.parameters[{index}].valueFrom"),
+                output.value_from.as_ref().unwrap_or(&none),
+            );
+            let (is_valid, needed) = match template {
+                _ if template.is_pod() => (from.path.is_some(), "path"),
+                _ if template.is_group() => {
+                    (from.parameter.is_some() != from.expression.is_some(), "either parameter or expression")
+                }
+                Template { resource: Some(_), .. } => {
+                    (from.json_path.is_some() != from.jq_filter.is_some(), "either jsonPath or jqFilter")
+                }
+                Template { suspend: Some(_), .. } => (from.supplied.is_some(), "supplied"),
+                _ => (false, "to be left out: use outputs.result"),
+            };
+            ensure(is_valid || from.config_map_key_ref.is_some(), &field, format!("needs {needed}"))?;
+            self.expression(&format!("{field}.expression"), from.expression.as_deref())?;
+            let is_path = from.jq_filter.as_deref().is_none_or(|filter| jq_path(filter).is_some());
+            ensure(
+                is_path,
+                format!("{field}.jqFilter"),
+                "only plain paths such as .status.phase are supported",
+            )?;
+        }
+        for (index, output) in template.outputs.artifacts.iter().enumerate() {
+            let field = format!("{owner}.artifacts[{index}]");
+            if template.is_pod() {
+                ensure(output.path.is_some(), format!("{field}.path"), "is required")?;
+                ensure(
+                    output.http.is_none() && output.raw.is_none(),
+                    &field,
+                    "http, git and raw are only supported for inputs",
+                )?;
+            } else {
+                ensure(
+                    template.is_group() && output.has_source(),
+                    &field,
+                    "needs from or fromExpression, in steps or a DAG",
+                )?;
+            }
+            self.expression(&format!("{field}.fromExpression"), output.from_expression.as_deref())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn retry_strategy(&self, owner: &str, strategy: Option<&RetryStrategy>) -> Checked {
+        let Some(RetryStrategy { limit, backoff, expression, .. }) = strategy else { return Ok(()) };
+        let field = |name| format!("{owner}.retryStrategy.{name}");
+        for (name, value) in [("limit", limit), ("backoff.factor", &backoff.factor)] {
+            literal(field(name), value.as_deref(), |value| {
+                value.parse::<u32>().map_err(|_| "must be a whole number".into())
+            })?;
+        }
+        for (name, value) in [
+            ("backoff.duration", &backoff.duration),
+            ("backoff.cap", &backoff.cap),
+            ("backoff.maxDuration", &backoff.max_duration),
+        ] {
+            literal(field(name), value.as_deref(), parse_duration)?;
+        }
+        self.expression(&field("expression"), expression.as_deref())
+    }
+
     fn leaf(&self, template: &Template) -> Checked {
         let field = &template.field;
         let is_patched = template.pod_spec_patch.is_some() || self.program.spec.pod_spec_patch.is_some();
@@ -123,11 +192,7 @@ impl Checker<'_> {
         }
         if let Some(http) = &template.http {
             ensure(!http.url.is_empty(), format!("{field}.http.url"), "is required")?;
-            literal(
-                format!("{field}.http.successCondition"),
-                http.success_condition.as_deref(),
-                expr::check,
-            )?;
+            self.expression(&format!("{field}.http.successCondition"), http.success_condition.as_deref())?;
         }
         template.resource.iter().try_for_each(|template| resource(&format!("{field}.resource"), template))?;
         let duration = template.suspend.as_ref().and_then(|suspend| suspend.duration.as_deref());
@@ -258,69 +323,6 @@ pub fn arguments(owner: &str, given: &Arguments, callee: Option<&Template>) -> C
         )?;
     }
     Ok(())
-}
-
-fn outputs(template: &Template) -> Checked {
-    let (owner, none) = (format!("{}.outputs", template.field), ValueFrom::default());
-    names(&owner, &template.outputs)?;
-    for (index, output) in
-        template.outputs.parameters.iter().enumerate().filter(|(_, output)| output.value.is_none())
-    {
-        let (field, from) =
-            (format!("{owner}.parameters[{index}].valueFrom"), output.value_from.as_ref().unwrap_or(&none));
-        let (is_valid, needed) = match template {
-            _ if template.is_pod() => (from.path.is_some(), "path"),
-            _ if template.is_group() => {
-                (from.parameter.is_some() != from.expression.is_some(), "either parameter or expression")
-            }
-            Template { resource: Some(_), .. } => {
-                (from.json_path.is_some() != from.jq_filter.is_some(), "either jsonPath or jqFilter")
-            }
-            Template { suspend: Some(_), .. } => (from.supplied.is_some(), "supplied"),
-            _ => (false, "to be left out: use outputs.result"),
-        };
-        ensure(is_valid || from.config_map_key_ref.is_some(), &field, format!("needs {needed}"))?;
-        literal(format!("{field}.expression"), from.expression.as_deref(), expr::check)?;
-        let is_path = from.jq_filter.as_deref().is_none_or(|filter| jq_path(filter).is_some());
-        ensure(is_path, format!("{field}.jqFilter"), "only plain paths such as .status.phase are supported")?;
-    }
-    for (index, output) in template.outputs.artifacts.iter().enumerate() {
-        let field = format!("{owner}.artifacts[{index}]");
-        if template.is_pod() {
-            ensure(output.path.is_some(), format!("{field}.path"), "is required")?;
-            ensure(
-                output.http.is_none() && output.raw.is_none(),
-                &field,
-                "http, git and raw are only supported for inputs",
-            )?;
-        } else {
-            ensure(
-                template.is_group() && output.has_source(),
-                &field,
-                "needs from or fromExpression, in steps or a DAG",
-            )?;
-        }
-        literal(format!("{field}.fromExpression"), output.from_expression.as_deref(), expr::check)?;
-    }
-    Ok(())
-}
-
-pub fn retry_strategy(owner: &str, strategy: Option<&RetryStrategy>) -> Checked {
-    let Some(RetryStrategy { limit, backoff, expression, .. }) = strategy else { return Ok(()) };
-    let field = |name| format!("{owner}.retryStrategy.{name}");
-    for (name, value) in [("limit", limit), ("backoff.factor", &backoff.factor)] {
-        literal(field(name), value.as_deref(), |value| {
-            value.parse::<u32>().map_err(|_| "must be a whole number".into())
-        })?;
-    }
-    for (name, value) in [
-        ("backoff.duration", &backoff.duration),
-        ("backoff.cap", &backoff.cap),
-        ("backoff.maxDuration", &backoff.max_duration),
-    ] {
-        literal(field(name), value.as_deref(), parse_duration)?;
-    }
-    literal(field("expression"), expression.as_deref(), expr::check)
 }
 
 fn resource(field: &str, template: &ResourceTemplate) -> Checked {

@@ -1,6 +1,6 @@
 //! Checks that every tag names a variable that exists where the tag stands.
 
-use super::{Checked, Checker, Usage, ensure, literal};
+use super::{Checked, Checker, Usage, ensure};
 use crate::expr;
 use crate::spec::{Template, TemplateId};
 use serde_json::Value;
@@ -60,7 +60,7 @@ impl Checker<'_> {
                             format!("{name} is not a variable here, and is nil in the expression"),
                         );
                     }
-                    literal(field, Some(source), expr::check)
+                    self.expression(field, Some(source))
                 }
                 None => {
                     if stays_as_text(field, tag) || self.lacks_retries(tag, visible) {

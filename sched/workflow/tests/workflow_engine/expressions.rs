@@ -122,7 +122,7 @@ fn items_are_strings_and_otherwise_what_they_spell() {
 }
 
 #[test]
-fn wrong_calls_are_refused_at_submission() {
+fn check_refuses_wrong_calls() {
     let cases = r#"
         split(notes) => wrong number of arguments (1): call it as split(text: string, separator: string, [most: integer])
         notes | upper('x') => wrong number of arguments (2)
@@ -141,6 +141,15 @@ fn wrong_calls_are_refused_at_submission() {
     for (source, expected) in rows(cases) {
         let error = check(source).unwrap_err();
         assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_wrong_call_fails_only_when_it_is_evaluated() {
+    for call in ["upper()", "upper('a', 'b')", "now(1)", "now()?.Unix(1)", "upper(5)"] {
+        let error = with_env(|env| env.evaluate(&format!("false ? 1 : {call}"))).unwrap_err();
+        assert!(error.contains("call it as"), "{error}");
+        assert_eq!(with_env(|env| env.evaluate(&format!("true ? 1 : {call}"))), Ok(json!(1)));
     }
 }
 

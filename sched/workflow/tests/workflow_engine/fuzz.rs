@@ -1,9 +1,10 @@
 //! Fuzz targets. Expressions and templates run in the leader, so no text may make them panic, hang or exhaust its memory.
 
-use crate::cluster::{Cluster, key, yaml};
+use crate::cluster::{Cluster, key, validate, yaml};
 use crate::expressions::{ARGO, rows, with_env};
 use gaggle_fuzz::json::{from_lines, to_lines};
-use gaggle_workflow::expr::{check, jsonpath};
+use gaggle_sched::state::Store;
+use gaggle_workflow::expr::jsonpath;
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize;
 use serde_json::json;
@@ -15,7 +16,13 @@ fn fuzz_expressions() {
     gaggle_fuzz::run(rows(ARGO).map(|(source, _)| source).chain(others), |bytes| {
         let Ok(source) = str::from_utf8(bytes) else { return };
         let value = with_env(|env| env.evaluate(source));
-        assert!(check(source).is_ok() || value.is_err(), "validation refuses what has the value {value:?}");
+        let template =
+            json!({"name": "main", "container": {"image": "i"}, "retryStrategy": {"expression": source}});
+        let workflow = json!({"kind": "Workflow", "spec": {"entrypoint": "main", "templates": [template]}});
+        // Tags in the source are checked as tags.
+        if value.is_ok() && !source.contains("{{") {
+            assert_eq!(validate(&Store::default(), &workflow), Ok(()), "it has the value {value:?}");
+        }
         _ = with_env(|env| env.render(&format!("{{{{={source}\n}}}}")));
         _ = with_env(|env| env.render(source));
         _ = with_env(|env| env.when(source));

@@ -70,6 +70,64 @@ fn what_changes_no_result_is_accepted_with_a_warning() {
     }
 }
 
+/// Release 0.2.0 ran both.
+#[test]
+fn a_wrong_call_in_a_branch_or_step_that_is_not_taken_warns_and_runs() {
+    let branch = r#"container: {image: i, args: ["{{= workflow.name != '' ? 'fine' : upper() }}"]}"#;
+    let step = "steps: [[{name: a, RUN(fine)}, {name: b, template: other, when: 'false'}]]},
+        {name: other, container: {image: i, args: ['{{=upper()}}']}";
+    for template in [branch, step] {
+        let workflow = workflow(&format!("templates: [{{name: main, {template}}}]"));
+        let found = warnings(&workflow);
+        assert!(found.len() == 1 && found[0].contains("call it as upper(text: string)"), "{found:?}");
+        let mut cluster = Cluster::with([workflow]);
+        cluster.finish("Succeeded");
+        assert_eq!(cluster.ran.iter().map(|(_, argument)| argument).collect::<Vec<_>>(), ["fine"]);
+    }
+}
+
+#[test]
+fn a_wrong_call_in_a_field_gets_a_warning() {
+    let mut cron =
+        workflow("templates: [{name: main, container: {image: i}, retryStrategy: {expression: 'len()'}}]");
+    cron["kind"] = "CronWorkflow".into();
+    cron["spec"] = serde_json::json!({
+        "schedules": ["* * * * *"], "stopStrategy": {"expression": "upper(5)"}, "workflowSpec": cron["spec"],
+    });
+    let found = warnings(&cron);
+    let fields: Vec<_> = found.iter().filter_map(|warning| Some(warning.split_once(": in '")?.0)).collect();
+    assert_eq!(
+        fields,
+        ["spec.stopStrategy.expression", "spec.workflowSpec.templates[0].retryStrategy.expression"]
+    );
+}
+
+#[test]
+fn two_items_join_as_text_with_a_warning() {
+    for (source, item, result, is_warned) in [
+        ("item + item", "2", "22", true),
+        ("item.a + item.b", "{a: 1, b: 2}", "12", true),
+        ("item.a < item.b", "{a: 9, b: 10}", "false", true),
+        ("asInt(item) + asInt(item)", "2", "4", false),
+        ("asFloat(item) + item", "2", "4", false),
+        ("string(item) + item", "2", "22", false),
+        ("item * item + item", "2", "6", false),
+        ("item[0] + item[1]", "[1, 2]", "3", false),
+    ] {
+        let mut workflow = workflow(&format!(
+            "templates: [{{name: main, steps: [[{{name: a, RUN(), withItems: [{item}]}}]]}}]"
+        ));
+        workflow["spec"]["templates"][0]["steps"][0][0]["arguments"]["parameters"][0]["value"] =
+            format!("{{{{={source}}}}}").into();
+        let found = warnings(&workflow);
+        assert_eq!(found.len(), usize::from(is_warned), "{source}: {found:?}");
+        assert!(found.iter().all(|warning| warning.contains("asInt(item)")), "{found:?}");
+        let mut cluster = Cluster::with([workflow]);
+        cluster.finish("Succeeded");
+        assert_eq!(cluster.ran[0].1, result, "{source}");
+    }
+}
+
 #[test]
 fn variables_and_other_tools_syntax_get_no_warning() {
     let spec = "

@@ -1,6 +1,6 @@
 //! The table of functions: expr's, Argo's, Sprig's (`sprig.name`) and the methods of values (`.Name`).
 //!
-//! An entry's Rust types are its signature. The parser checks calls against them, and evaluation converts the
+//! An entry's Rust types are its signature. Validation checks calls against them, and evaluation converts the
 //! arguments with them. The table has one section for each kind of value.
 
 /// Defines a section of the table. An entry has its names, its parameters and its result. The first word names
@@ -103,23 +103,28 @@ impl Callee {
 
     /// Checks the number of arguments, and the types of those that are literals.
     pub fn check(self, arguments: &[Expr]) -> Result<()> {
-        let required =
-            self.function.parameters.iter().filter(|parameter| parameter.count == Count::One).count();
-        let arity = || Error::Arity { given: arguments.len(), signature: self.signature() };
-        if arguments.len() < required {
-            return Err(arity());
-        }
+        self.check_count(arguments.len())?;
         for (position, argument) in arguments.iter().enumerate() {
-            let parameter = self.parameter(position).ok_or_else(arity)?;
-            if let Some(value) = argument.literal().and_then(parameter.kind.refuses) {
+            let given = self.parameter(position).zip(argument.literal());
+            if let Some(value) = given.and_then(|(parameter, value)| (parameter.kind.refuses)(value)) {
                 return Err(self.refusal(position, &value));
             }
         }
         Ok(())
     }
 
+    fn check_count(self, given: usize) -> Result<()> {
+        let required =
+            self.function.parameters.iter().filter(|parameter| parameter.count == Count::One).count();
+        if given < required || given.checked_sub(1).is_some_and(|last| self.parameter(last).is_none()) {
+            return Err(Error::Arity { given, signature: self.signature() });
+        }
+        Ok(())
+    }
+
     /// `receiver` is a first argument that is already evaluated.
     pub fn call(self, evaluator: &Evaluator, receiver: Option<Value>, arguments: &[Expr]) -> Result<Value> {
+        self.check_count(usize::from(receiver.is_some()) + arguments.len())?;
         (self.function.body)(evaluator.env, &mut Arguments::new(self, evaluator, receiver, arguments))
     }
 
