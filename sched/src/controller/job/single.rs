@@ -1,11 +1,11 @@
 //! Jobs that show at most one pod.
 //!
 //! In Kubernetes, a Job of one task with `backoffLimit: 0` ends with its first pod, and clients such as Snakemake
-//! rely on never listing two. Here a disrupted pod is replaced, so it is removed in the transaction that creates its
-//! replacement, and the replacement waits until it has ended.
+//! rely on never listing two. Here a disrupted pod is replaced, so it leaves the Job in the transaction that creates
+//! its replacement, and the replacement waits until it has ended. The pod itself stays, for its log.
 
 use super::super::deletion::{self, Grace};
-use super::super::loaded::Loaded;
+use super::super::loaded::{Loaded, set, set_list};
 use super::super::{Note, pods};
 use super::NAME;
 use super::birth::TRACKING;
@@ -15,6 +15,10 @@ use crate::state::{Key, Write};
 use k8s_openapi::api::batch::v1::JobSpec;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use serde_json::json;
+
+/// The label of a disrupted pod that has left its Job. Its value is the Job's name.
+const DISRUPTED_JOB: &str = "gaggle.dev/disrupted-job";
 
 pub(super) fn shows_one_pod(spec: &JobSpec) -> bool {
     spec.backoff_limit == Some(0)
@@ -24,7 +28,7 @@ pub(super) fn shows_one_pod(spec: &JobSpec) -> bool {
         && spec.parallelism.unwrap_or(1) <= 1
 }
 
-/// Removes the finished pods that did not count, in place of their `releases`. The Events keep the reasons.
+/// Takes the finished pods that did not count out of the Job, in place of their `releases`. The Events keep the reasons.
 pub(super) fn remove_disrupted(
     job: &Key,
     groups: &Groups,
@@ -35,15 +39,35 @@ pub(super) fn remove_disrupted(
     let stopped = groups.succeeded.iter().filter(|pod| was_stopped(pod, false));
     let mut notes = Vec::new();
     for pod in failed.chain(stopped) {
-        let removal = deletion::delete_without(&pod.key, &pod.object, TRACKING, Grace::AsSpecified, now);
+        let name = &pod.key.name;
+        let (removal, what) = if pods::is_terminating(pod) {
+            let removal = deletion::delete_without(&pod.key, &pod.object, TRACKING, Grace::AsSpecified, now);
+            (removal, format!("Deleted pod {name}"))
+        } else {
+            (Some(detach(job, pod)), format!("Removed pod {name} from the Job, and kept it for its log"))
+        };
         let Some(removal) = removal else { continue };
         releases.retain(|release| *release.key() != pod.key);
         releases.push(removal);
-        notes.extend(disruption(pod).map(|why| {
-            Note::normal(job, NAME, "DisruptedPodDeleted", format!("Deleted pod {}: {why}", pod.key.name))
-        }));
+        notes.extend(
+            disruption(pod)
+                .map(|why| Note::normal(job, NAME, "DisruptedPodDeleted", format!("{what}: {why}"))),
+        );
     }
     notes
+}
+
+/// Replaces the labels, by which clients list the Job's pods. The Job stays an owner, though not the controller: so
+/// the pod is deleted with it, and no Job counts or adopts the pod.
+fn detach(job: &Key, pod: &Loaded<Pod>) -> Write {
+    let finalizers: Vec<&str> = deletion::finalizers(&pod.object).filter(|name| *name != TRACKING).collect();
+    let mut owners = pod.metadata.owner_references.clone().unwrap_or_default();
+    owners.iter_mut().for_each(|owner| owner.controller = None);
+    pod.edit(|value| {
+        set(value, &["metadata", "labels"], json!({DISRUPTED_JOB: job.name}));
+        set_list(value, &["metadata", "finalizers"], &finalizers);
+        set_list(value, &["metadata", "ownerReferences"], &owners);
+    })
 }
 
 fn disruption(pod: &Loaded<Pod>) -> Option<&str> {

@@ -342,6 +342,11 @@ fn a_job_of_one_attempt_shows_one_pod_through_every_disruption() {
     };
     let lose = |world: &mut World, pod: &Key| world.kill_node(&node_of(world, pod));
     let delete = |world: &mut World, pod: &Key| world.delete(pod);
+    let listed = |world: &World| {
+        let mut pods = world.pods();
+        pods.retain(|(_, pod)| pod.metadata.labels.iter().flatten().any(|(label, _)| label == "job-name"));
+        pods
+    };
     type Disruption<'a> = &'a dyn Fn(&mut World, &Key);
     let disruptions: [Disruption; 5] = [&cut_off, &leave, &leave_in_order, &lose, &delete];
 
@@ -350,20 +355,40 @@ fn a_job_of_one_attempt_shows_one_pod_through_every_disruption() {
     let key = world.create::<Job>("default", "rule", manifest(spec));
     run(&mut world, |_| Act::Serve);
     for (number, disrupt) in disruptions.into_iter().enumerate() {
-        let (old, _) = world.pods().remove(0);
+        let (old, _) = listed(&world).remove(0);
         disrupt(&mut world, &old);
         while world.reconcile_one() {
-            assert!(world.pods().len() <= 1, "disruption {number}");
+            assert!(listed(&world).len() <= 1, "disruption {number}");
         }
-        world.settle(&mut |_| Act::Serve, &mut |world| assert!(world.pods().len() <= 1));
-        let (new, pod) = world.pods().remove(0);
+        world.settle(&mut |_| Act::Serve, &mut |world| assert!(listed(world).len() <= 1));
+        let (new, pod) = listed(&world).remove(0);
         assert!(new != old && pods::is_active(&pod), "disruption {number}");
         assert!(world.value(&key)["status"].get("failed").is_none());
     }
     assert!(world.said("DisruptedPodDeleted").iter().any(|said| said.ends_with("Docker restarted")));
     run(&mut world, |_| Act::Fail(1));
     assert_eq!(ended(&world, &key), Some(("Failed", "BackoffLimitExceeded")));
-    assert_eq!(world.pods().len(), 1, "a pod that failed by itself stays");
+    assert_eq!(listed(&world).len(), 1, "a pod that failed by itself stays");
+}
+
+#[test]
+fn a_disrupted_pod_stays_for_its_log_until_its_job_is_deleted() {
+    let mut world = World::with_nodes(34, 2);
+    let key = world.create::<Job>("default", "rule", manifest(json!({"backoffLimit": 0})));
+    run(&mut world, |_| Act::Serve);
+    let (old, _) = world.pods().remove(0);
+    let condition = json!({"type": pods::DISRUPTION_TARGET, "status": "True"});
+    world.edit(&old, |pod| pod["status"] = json!({"phase": "Failed", "conditions": [condition]}));
+    run(&mut world, |_| Act::Succeed);
+
+    assert_eq!(ended(&world, &key).map(|(end, _)| end), Some("Complete"));
+    assert!(world.value(&key)["status"].get("failed").is_none());
+    let kept = world.value(&old)["metadata"].clone();
+    assert_eq!(kept["labels"], json!({"gaggle.dev/disrupted-job": "rule"}));
+    assert!(kept.get("deletionTimestamp").is_none() && kept.get("finalizers").is_none(), "{kept}");
+    world.delete(&key);
+    run(&mut world, |_| Act::Serve);
+    assert!(world.pods().is_empty(), "{:?}", world.pods());
 }
 
 #[test]
