@@ -39,6 +39,7 @@ use gaggle_base::network::PodNetwork;
 use gaggle_base::pods::{ByteStream, LogOptions, PodRef, Process, ProcessOptions, Reach, StreamError};
 use gaggle_base::storage::PodStorage;
 use gaggle_base::usage::Measured;
+use gaggle_base::web::Loopback;
 use gaggle_sched::confinement::Confinement;
 use gaggle_sched::controller::Note;
 use gaggle_sched::controller::node::GPU_COUNT_LABEL;
@@ -157,6 +158,7 @@ pub struct Agent {
     notes: Arc<Mutex<Option<mpsc::Receiver<Note>>>>,
     left: CancellationToken,
     peer: Arc<std::sync::OnceLock<String>>,
+    loopback: watch::Sender<Loopback>,
     owner: Arc<identity::Owner>,
     meter: Arc<usage::Meter>,
     monitor: monitor::Monitor,
@@ -273,6 +275,7 @@ impl Agent {
             dir: dir.clone(),
         };
         let frozen = watch::Sender::new(false);
+        let loopback = watch::Sender::default();
         let inputs = Inputs {
             confinement,
             frozen: frozen.subscribe(),
@@ -300,6 +303,7 @@ impl Agent {
             questions: asked,
             left: left.clone(),
             peer: Arc::clone(&peer),
+            loopback: loopback.subscribe(),
             stop: stop.clone(),
             engine_state: engine_state_sender,
             images: images_sender,
@@ -318,6 +322,7 @@ impl Agent {
             notes: Arc::new(Mutex::new(Some(notes))),
             left,
             peer,
+            loopback,
             owner: Arc::new(owner),
             meter: Arc::default(),
             monitor,
@@ -463,6 +468,11 @@ impl Agent {
     /// same name. The first call counts.
     pub fn identify(&self, peer: String) {
         self.peer.get_or_init(|| peer);
+    }
+
+    /// Sets whether the inputs and outputs of workflows may use this machine's loopback. At first they may not.
+    pub fn set_workflow_loopback(&self, loopback: Loopback) {
+        self.loopback.send_replace(loopback);
     }
 
     /// The cluster goes on without this desktop: every pod here is cleared away, also what was kept for its logs.

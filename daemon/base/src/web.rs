@@ -6,7 +6,7 @@ mod outage;
 mod route;
 
 pub use outage::{Waiting, through_outages};
-pub use route::{Name, Origin, Reach, Way};
+pub use route::{Loopback, Name, Origin, Reach, Way};
 
 use crate::pods::ByteStream;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
@@ -82,6 +82,7 @@ pub(crate) fn is_transient(status: StatusCode) -> bool {
 #[derive(Clone)]
 pub struct Client {
     origin: Origin,
+    loopback: Loopback,
     proxies: Arc<Matcher>,
     roots: Vec<Certificate>,
     idle_timeout: Duration,
@@ -99,12 +100,24 @@ struct Connections {
 impl Client {
     pub fn new(origin: Origin) -> Self {
         let proxies = Matcher::from_env().into();
-        Self { origin, proxies, roots: Vec::new(), idle_timeout: IDLE_TIMEOUT, last: Arc::default() }
+        Self {
+            origin,
+            loopback: Loopback::Refused,
+            proxies,
+            roots: Vec::new(),
+            idle_timeout: IDLE_TIMEOUT,
+            last: Arc::default(),
+        }
     }
 
     /// Sets how long the client waits for a response's head, and for each part of its body.
     pub fn with_idle_timeout(self, idle_timeout: Duration) -> Self {
         Self { idle_timeout, last: Arc::default(), ..self }
+    }
+
+    /// Sets whether a workflow's requests may reach this machine's loopback.
+    pub fn with_loopback(self, loopback: Loopback) -> Self {
+        Self { loopback, last: Arc::default(), ..self }
     }
 
     /// Trusts these authorities besides the system's.
@@ -144,7 +157,7 @@ impl Client {
         if let Some(fresh) = same.filter(|same| same.checked.elapsed() < ROUTE_LIFETIME) {
             return Ok(fresh.pool.clone());
         }
-        let route = self.origin.route(url, &self.proxies).await?;
+        let route = self.origin.route(url, &self.proxies, self.loopback).await?;
         let pool = match same.filter(|same| same.route == route) {
             Some(same) => same.pool.clone(),
             None => self.build_pool(url, &route).await?,

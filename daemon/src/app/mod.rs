@@ -38,6 +38,7 @@ use crate::pki::ServerCertificate;
 use anyhow::Context;
 use facts::Offer;
 pub use gaggle_base::now;
+use gaggle_base::web::Loopback;
 use gaggle_common::tasks::{self, Supervisor};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::Membership;
@@ -89,6 +90,7 @@ pub struct MoreOptions {
     pub sleep_after: Option<Duration>,
     pub kind: flock::NodeKind,
     pub confinement: Confinement,
+    pub workflow_loopback: Loopback,
 }
 
 /// Runs the daemon until it is told to leave (`gaggle down`) or switched off (SIGINT, SIGTERM, SIGHUP).

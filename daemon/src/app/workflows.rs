@@ -5,6 +5,7 @@ use axum::Router;
 use gaggle_api::ApiState;
 use gaggle_api::argo::{ArgoServer, Executor, REST_PORT, WorkflowRules, rest_router};
 use gaggle_base::network::PodNetwork;
+use gaggle_base::web::Loopback;
 use gaggle_common::tasks;
 use gaggle_sched::controller::Controller;
 use gaggle_sched::runner::Lead;
@@ -24,13 +25,14 @@ pub fn start(
     api: Router,
     lead: watch::Receiver<Option<Lead>>,
     network: Option<Arc<dyn PodNetwork>>,
-    address: IpAddr,
-    tls: Arc<rustls::ServerConfig>,
+    loopback: Loopback,
+    (address, tls): (IpAddr, Arc<rustls::ServerConfig>),
     stop: CancellationToken,
 ) -> Router {
     let router = gaggle_dashboard::on_node(api.clone(), rest_router(api.clone(), state.tokens.clone()));
     let server = ArgoServer { router, tls, stop };
-    tasks::spawn_forever("workflow executor", Executor::new(state, api.clone(), network).run(lead));
+    let executor = Executor::new(state, api.clone(), network).with_loopback(loopback);
+    tasks::spawn_forever("workflow executor", executor.run(lead));
     tasks::spawn("Argo server", serve(address, server.clone()));
     api.layer(axum::Extension(server))
 }

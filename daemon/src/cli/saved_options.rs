@@ -25,6 +25,7 @@ const SAVED: &[&str] = &[
     "--max-pods",
     "--guest",
     "--confine",
+    "--workflow-loopback",
     "--share",
     "--sleep-after",
     "--voters",
@@ -114,6 +115,9 @@ mod tests {
             restored("--label e=f --max-pods 110").unwrap(),
             args("--cpu 1 --max-pods 110 --label e=f")
         );
+        save(&args("--workflow-loopback"), dir.path()).unwrap();
+        assert_eq!(restored("").unwrap(), args("--workflow-loopback"));
+        assert_eq!(restored("--workflow-loopback=false").unwrap(), args("--workflow-loopback=false"));
         std::fs::write(dir.path().join(FILE), "[").unwrap();
         assert!(restored("").unwrap_err().to_string().contains("--reset-options"));
         assert_eq!(restored("--reset-options").unwrap(), args("--reset-options"));

@@ -12,6 +12,7 @@ use crate::options::{
 };
 use crate::owner::Share;
 use anyhow::Context;
+use gaggle_base::web::Loopback;
 use gaggle_client::duration;
 use gaggle_client::failure::Usage;
 use gaggle_sched::confinement::{CONFINED_LABEL, Confinement};
@@ -115,6 +116,9 @@ pub struct OwnerArgs {
     /// Refuse privileged pods, host paths, published ports and whatever else would touch this machine [default: as --guest]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub confine: Option<bool>,
+    /// Let the HTTP requests and buckets of all workflows reach this machine's loopback [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub workflow_loopback: Option<bool>,
     /// When this node runs pods: always, idle (while its owner is away), or local hours such as 19:00-07:00 [default: always]
     #[arg(long, value_name = "WHEN")]
     pub share: Option<Share>,
@@ -231,6 +235,9 @@ impl UpArgs {
         if let Some(confine) = self.owner.confine {
             option("--confine", confine.to_string().into());
         }
+        if let Some(is_allowed) = self.owner.workflow_loopback {
+            option("--workflow-loopback", is_allowed.to_string().into());
+        }
         if let Some(share) = self.owner.share {
             option("--share", share.to_string().into());
         }
@@ -272,6 +279,10 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
         sleep_after: args.owner.sleep_after,
         kind: kind_of(&args, &options)?,
         confinement: confinement_of(&args)?,
+        workflow_loopback: match args.owner.workflow_loopback {
+            Some(true) => Loopback::Allowed,
+            Some(false) | None => Loopback::Refused,
+        },
     };
     if args.service {
         return service::install(&options, &args).await;

@@ -102,6 +102,7 @@ pub struct Inputs {
     pub left: CancellationToken,
     /// See [`crate::Agent::identify`].
     pub peer: Arc<std::sync::OnceLock<String>>,
+    pub loopback: watch::Receiver<gaggle_base::web::Loopback>,
     pub stop: CancellationToken,
     pub engine_state: watch::Sender<EngineState>,
     pub images: watch::Sender<Vec<String>>,

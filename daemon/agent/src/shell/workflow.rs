@@ -148,7 +148,7 @@ impl Shell {
         let reach = self.inputs.network.clone().and_then(|network| network.reach(pod.into()));
         Stores {
             namespace: entry.id.namespace.clone(),
-            web: Client::new(Origin::Workflow(reach)),
+            web: Client::new(Origin::Workflow(reach)).with_loopback(*self.inputs.loopback.borrow()),
             waiting: entry.workflow.waiting.clone(),
             blobs: self.inputs.mounter.shared.clone(),
             view: self.inputs.view.clone(),

@@ -52,6 +52,14 @@ pub enum Origin {
     Workflow(Option<Arc<dyn Reach>>),
 }
 
+/// Whether workflows may connect to a node's loopback. Its owner decides. Link-local addresses are always refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Loopback {
+    #[default]
+    Refused,
+    Allowed,
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Route {
     Direct { addresses: Vec<SocketAddr>, source: Option<Ipv4Addr> },
@@ -89,7 +97,12 @@ struct Destination<'a> {
 }
 
 impl Origin {
-    pub(super) async fn route(&self, url: &Url, proxies: &Matcher) -> Result<Route, Error> {
+    pub(super) async fn route(
+        &self,
+        url: &Url,
+        proxies: &Matcher,
+        loopback: Loopback,
+    ) -> Result<Route, Error> {
         let (Some(host), Some(port), "http" | "https") =
             (url.host(), url.port_or_known_default(), url.scheme())
         else {
@@ -124,21 +137,21 @@ impl Origin {
             Name::Outside(name) if proxy.is_some() => resolve(&name, port, LOOKUP_TIMEOUT_WITH_PROXY).await,
             Name::Outside(name) => resolve(&name, port, LOOKUP_TIMEOUT).await,
         };
-        self.choose(Destination { host: &host.to_string(), addresses }, proxy)
+        self.choose(Destination { host: &host.to_string(), addresses }, proxy, loopback)
     }
 
-    fn choose(&self, to: Destination, proxy: Option<Route>) -> Result<Route, Error> {
+    fn choose(&self, to: Destination, proxy: Option<Route>, loopback: Loopback) -> Result<Route, Error> {
         let addresses = match (to.addresses, &proxy) {
             (Ok(addresses), _) => addresses,
             (Err(error), None) => return Err(error),
-            (Err(_), Some(proxy)) => return self.admit(to.host, None).map(|_| proxy.clone()),
+            (Err(_), Some(proxy)) => return self.admit(to.host, None, loopback).map(|_| proxy.clone()),
         };
         let mut admitted = Vec::new();
         let mut refusal = None;
         let mut way = Way::Outside;
         for address in addresses {
             let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-            match self.admit(to.host, Some(address)) {
+            match self.admit(to.host, Some(address), loopback) {
                 Ok(found) => {
                     admitted.push(address);
                     if !matches!(way, Way::Cluster { source: Some(_) }) && found != Way::Outside {
@@ -158,11 +171,18 @@ impl Origin {
         }
     }
 
-    fn admit(&self, host: &str, to: Option<SocketAddr>) -> Result<Way, Error> {
+    fn admit(&self, host: &str, to: Option<SocketAddr>, loopback: Loopback) -> Result<Way, Error> {
         let local = to.map(|to| to.ip()).filter(|address| is_local(*address));
         match (self, local) {
             // The proxy's loopback is not the user's.
             (Self::User, Some(_)) => Ok(Way::Cluster { source: None }),
+            (Self::Workflow(_), Some(address)) if address.is_loopback() => match loopback {
+                Loopback::Allowed => Ok(Way::Cluster { source: None }),
+                Loopback::Refused => Err(Error::Forbidden(format!(
+                    "a workflow cannot reach {host}, since {address} is a loopback address: use a Service or an \
+                     address on the network, or start the node with --workflow-loopback"
+                ))),
+            },
             (Self::Workflow(_), Some(address)) => Err(Error::Forbidden(format!(
                 "a workflow cannot reach {host}, since {address} is a loopback or link-local address: use a Service, or \
                  an address on the network"
@@ -224,16 +244,32 @@ mod tests {
         for host in hosts.split(' ') {
             let url = Url::parse(&format!("http://{host}:8888")).unwrap();
             for proxies in [proxies(), Matcher::builder().build()] {
-                let route = Origin::Workflow(None).route(&url, &proxies).await;
+                let route = Origin::Workflow(None).route(&url, &proxies, Loopback::Refused).await;
                 assert!(matches!(route, Err(Error::Forbidden(_))), "{host}: {route:?}");
             }
+        }
+    }
+
+    /// A route is only computed: nothing is sent.
+    #[tokio::test]
+    async fn an_allowed_loopback_is_reached_directly_and_opens_nothing_else() {
+        let workflow = Origin::Workflow(Some(Arc::new(Isolated)));
+        let route =
+            async |url| workflow.route(&Url::parse(url).unwrap(), &proxies(), Loopback::Allowed).await;
+        assert_eq!(route("http://localhost:81").await, direct("127.0.0.1:81"));
+        assert_eq!(route("http://[::ffff:127.0.0.2]").await, direct("127.0.0.2:80"));
+        assert_eq!(route("http://[::1]").await, direct("[::1]:80"));
+        for url in ["http://169.254.7.7", "http://[fe80::7]", "http://224.0.0.1", "http://192.0.2.9"] {
+            assert!(matches!(route(url).await, Err(Error::Forbidden(_))), "{url}");
         }
     }
 
     #[tokio::test]
     async fn the_proxy_is_for_what_is_outside_the_cluster() {
         let workflow = Origin::Workflow(Some(Arc::new(Isolated)));
-        let route = async |origin: &Origin, url| origin.route(&Url::parse(url).unwrap(), &proxies()).await;
+        let route = async |origin: &Origin, url| {
+            origin.route(&Url::parse(url).unwrap(), &proxies(), Loopback::Refused).await
+        };
         assert_eq!(route(&workflow, "http://web:81").await, direct("10.96.1.1:81"));
         assert_eq!(route(&workflow, "http://[::ffff:10.96.1.1]").await, direct("10.96.1.1:80"));
         assert_eq!(route(&workflow, "https://192.0.2.2").await, direct("192.0.2.2:443"));
@@ -251,9 +287,13 @@ mod tests {
         };
         let unknown = || Destination { host: "h", addresses: Err(Error::Unavailable("no resolver".into())) };
         let open = Origin::Workflow(None);
-        assert_eq!(open.choose(mixed(), None), direct("192.0.2.1:80"));
-        assert!(open.choose(mixed(), Some(proxy.clone())).is_err());
-        assert_eq!(open.choose(unknown(), Some(proxy.clone())), Ok(proxy.clone()));
-        assert!(Origin::Workflow(Some(Arc::new(Isolated))).choose(unknown(), Some(proxy)).is_err());
+        assert_eq!(open.choose(mixed(), None, Loopback::Refused), direct("192.0.2.1:80"));
+        assert!(open.choose(mixed(), Some(proxy.clone()), Loopback::Refused).is_err());
+        assert_eq!(open.choose(unknown(), Some(proxy.clone()), Loopback::Refused), Ok(proxy.clone()));
+        assert!(
+            Origin::Workflow(Some(Arc::new(Isolated)))
+                .choose(unknown(), Some(proxy), Loopback::Refused)
+                .is_err()
+        );
     }
 }

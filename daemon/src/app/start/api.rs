@@ -94,8 +94,8 @@ impl Endpoint {
             router,
             flock.lead.clone(),
             workloads.network.network.as_ref().map(gaggle_network::Network::pods),
-            address.ip(),
-            certificate.tls_config(),
+            setup.more.workflow_loopback,
+            (address.ip(), certificate.tls_config()),
             stop.clone(),
         );
         let task =

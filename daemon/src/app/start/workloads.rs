@@ -77,6 +77,7 @@ impl Workloads {
             (Some(mounts.clone()), network.network.as_ref().map(gaggle_network::Network::pods)),
         );
         agent.identify(peer);
+        agent.set_workflow_loopback(more.workflow_loopback);
         let policy = (more.share, more.sleep_after.is_some());
         let availability = sharing::watch(policy, pause.pause.subscribe(), agent.clone()).await;
         images.serve(agent.clone())?;

@@ -9,7 +9,7 @@ use crate::model::value::text;
 use crate::state::ApiState;
 use axum::Router;
 use gaggle_base::network::PodNetwork;
-use gaggle_base::web::{Client, Origin, Waiting};
+use gaggle_base::web::{Client, Loopback, Origin, Waiting};
 use gaggle_common::panics::contain_async;
 use gaggle_common::tasks;
 use gaggle_sched::runner::Lead;
@@ -33,6 +33,7 @@ pub struct Executor {
     state: ApiState,
     api: Router,
     network: Option<Arc<dyn PodNetwork>>,
+    loopback: Loopback,
     slots: Arc<Slots>,
 }
 
@@ -44,7 +45,12 @@ pub async fn execute_forever(state: ApiState, api: Router, lead: watch::Receiver
 impl Executor {
     /// Without a pod network there are no Service names and no NetworkPolicies.
     pub fn new(state: ApiState, api: Router, network: Option<Arc<dyn PodNetwork>>) -> Self {
-        Self { state, api, network, slots: Arc::default() }
+        Self { state, api, network, loopback: Loopback::Refused, slots: Arc::default() }
+    }
+
+    /// Sets whether `http` and `data` templates may reach this machine's loopback.
+    pub fn with_loopback(self, loopback: Loopback) -> Self {
+        Self { loopback, ..self }
     }
 
     /// Runs until the sender of `lead` is gone.
@@ -139,7 +145,8 @@ impl Executor {
             spec: Some(PodSpec { node_name: Some(self.state.node.clone()), ..PodSpec::default() }),
             status: None,
         };
-        Ok(Client::new(Origin::Workflow(self.network.clone().and_then(|network| network.reach(pod.into())))))
+        let reach = self.network.clone().and_then(|network| network.reach(pod.into()));
+        Ok(Client::new(Origin::Workflow(reach)).with_loopback(self.loopback))
     }
 
     /// Keeps the node's message equal to the reason why its request waits.
