@@ -13,5 +13,5 @@ pub mod kubernetes;
 pub mod network;
 pub mod script;
 
-pub use gaggle_lab::testing::{kube, runs, shared_volume};
+pub use gaggle_lab::testing::{http, kube, runs, shared_volume};
 pub use gaggle_lab::{bench, nemesis, seed, usage};

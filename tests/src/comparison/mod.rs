@@ -32,6 +32,10 @@ pub trait Contender: Sync {
     fn leader(&self, ask: &Desktop) -> Result<String>;
     /// The names of the nodes that `ask` considers ready.
     fn ready(&self, ask: &Desktop) -> Result<Vec<String>>;
+    /// Whether `ask` considers `desktop` ready.
+    fn is_ready(&self, ask: &Desktop, desktop: &Desktop) -> Result<bool> {
+        Ok(self.ready(ask)?.contains(&desktop.name()))
+    }
     /// Wants so many replicas of a container that sleeps.
     fn deploy(&self, ask: &Desktop, replicas: usize) -> Result<()>;
     fn remove(&self, ask: &Desktop) -> Result<()>;
@@ -186,7 +190,7 @@ impl Race<'_> {
             }
         };
         poll_timed(PATIENCE, "the dead desktop to be known as dead", || {
-            Ok((!contender.ready(ask)?.contains(&dead.name())).then_some(()))
+            Ok((!contender.is_ready(ask, dead)?).then_some(()))
         })?;
         let began = Instant::now();
         // Engine and daemon start side by side, as at a desktop's boot.
@@ -197,7 +201,7 @@ impl Race<'_> {
             engine.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(boot)
         })?;
         poll_timed(PATIENCE, "the returned desktop to be ready", || {
-            Ok(contender.ready(ask)?.contains(&dead.name()).then_some(()))
+            Ok(contender.is_ready(ask, dead)?.then_some(()))
         })?;
         figures.push((Quantity::Return, began.elapsed().as_secs_f64()));
         self.clear()?;
