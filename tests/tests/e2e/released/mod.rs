@@ -1,4 +1,5 @@
-//! Data directories written by earlier releases open in this build: e7928d8 here, 47b1b39 in [`previous`].
+//! Data directories written by earlier releases open in this build: e7928d8 here, 47b1b39 in [`previous`], and
+//! b063d6f6 in [`latest`].
 //!
 //! Each release has the fixtures of a voter (d1) and a non-voting replica (d2), both killed. Their keys belong to
 //! the test cluster's public passphrase. The module's `write_fixtures` made them, with a build of that commit:
@@ -7,7 +8,10 @@
 //! GAGGLE_BINARY=/path/to/old/gaggle cargo test --workspace --test e2e -- --ignored --exact released::write_fixtures
 //! ```
 
+mod latest;
 mod previous;
+mod restored;
+mod surface;
 
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
@@ -36,6 +40,10 @@ fn kill_and_pack(release: &str, bench: &Bench) -> Result<()> {
     bench.each(Desktop::kill_daemon)?;
     // Both hold tokens, and are written again at the start.
     bench.each(|desktop| tar(release, desktop, &["-c", "--exclude=admin.kubeconfig", "--exclude=pods", "."]))
+}
+
+fn require_released_binary() {
+    assert!(std::env::var_os("GAGGLE_BINARY").is_some(), "set GAGGLE_BINARY to the released build");
 }
 
 fn reports_no_damage(node: &Desktop) -> Result<()> {
@@ -67,7 +75,7 @@ fn data_directories_of_the_release_open() {
 #[test]
 #[ignore = "overwrites the fixtures"]
 fn write_fixtures() {
-    assert!(std::env::var_os("GAGGLE_BINARY").is_some(), "set GAGGLE_BINARY to the released build");
+    require_released_binary();
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.start_daemon(&Up::default())?;

@@ -1,7 +1,7 @@
 //! A volume, a half-done workflow and `map` results of release 47b1b39 survive an upgrade to this build, both in its
-//! data directories and in a running cluster.
+//! data directories and in a running cluster. A running cluster of the [latest] release is upgraded in the same way.
 
-use super::{kill_and_pack, reports_no_damage, tar};
+use super::{kill_and_pack, latest, reports_no_damage, require_released_binary, tar};
 use crate::skim::{finish, root};
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
@@ -12,6 +12,7 @@ use std::process::Command;
 use std::time::Duration;
 
 const RELEASE: &str = "47b1b39";
+const BINARY_VARIABLE: &str = "GAGGLE_RELEASED_BINARY";
 const BUILT_WITHIN: Duration = Duration::from_secs(3000);
 const WORKFLOW: &str = include_str!("../../../workflows/half-done.yaml");
 
@@ -57,13 +58,13 @@ fn logged(bench: &Bench, text: &str) -> Result<()> {
     })
 }
 
-fn start_work(bench: &Bench, released: &Path) -> Result<()> {
+pub fn start_work(bench: &Bench, released: &Path) -> Result<()> {
     script(bench, released, START)?;
     bench.desktop(1).apply(WORKFLOW)?;
     logged(bench, "waiting")
 }
 
-fn finish_work(bench: &Bench) -> Result<()> {
+pub fn finish_work(bench: &Bench) -> Result<()> {
     script(bench, &bench.layout().binary, CHECK)?;
     bench.each(Desktop::unblock_jobs)?;
     bench.desktop(1).gaggle("workflow wait half-done")?.ok()?;
@@ -88,7 +89,7 @@ fn data_directories_open_with_their_volume_workflow_and_map_results() {
 #[test]
 #[ignore = "overwrites the fixtures"]
 fn write_fixtures() {
-    assert!(std::env::var_os("GAGGLE_BINARY").is_some(), "set GAGGLE_BINARY to the released build");
+    require_released_binary();
     on_bench(2, |bench| {
         bench.desktop(1).start_daemon(&Up::default())?;
         bench.assembled(&[1])?;
@@ -99,24 +100,22 @@ fn write_fixtures() {
     });
 }
 
-/// `GAGGLE_RELEASED_BINARY`, or a build from the Git history, which is kept in the target directory.
-fn released_binary() -> Result<PathBuf> {
+/// The program that `variable` names, or a build from the Git history, which is kept in the target directory.
+fn released_binary(release: &str, variable: &str) -> Result<PathBuf> {
     const BUILD: &str = r#"
         mkdir -p "$1/source"; git archive "$0" | tar -x -C "$1/source"; cd "$1"
         CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 \
             cargo build --quiet --locked --manifest-path source/Cargo.toml --target-dir build --bin gaggle --workspace
         mv build/debug/gaggle .; rm -r source build"#;
-    if let Some(binary) = std::env::var_os("GAGGLE_RELEASED_BINARY") {
-        return Path::new(&binary).canonicalize().context("GAGGLE_RELEASED_BINARY");
+    if let Some(binary) = std::env::var_os(variable) {
+        return Path::new(&binary).canonicalize().context(variable.to_owned());
     }
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(RELEASE);
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(release);
     if !dir.join("gaggle").exists() {
         let mut command = Command::new("bash");
-        command.args(["-o", "pipefail", "-ec", BUILD, RELEASE]).arg(&dir).current_dir(root());
+        command.args(["-o", "pipefail", "-ec", BUILD, release]).arg(&dir).current_dir(root());
         finish(command, BUILT_WITHIN).with_context(|| {
-            format!(
-                "cannot build commit {RELEASE}: fetch the whole Git history, or set GAGGLE_RELEASED_BINARY"
-            )
+            format!("cannot build commit {release}: fetch the whole Git history, or set {variable}")
         })?;
     }
     Ok(dir.join("gaggle").canonicalize()?)
@@ -144,46 +143,65 @@ fn every_node_writes(bench: &Bench, round: usize) -> Result<()> {
     Ok(())
 }
 
+fn start_cluster(bench: &Bench, released: &Path) -> Result<()> {
+    bench.each(|node| node.start_daemon_from(released, &Up::default()))?;
+    bench.assembled(&[1, 2, 3])?;
+    start_work(bench, released)
+}
+
+fn upgrade_node_by_node(bench: &Bench) -> Result<()> {
+    let one = bench.desktop(1);
+    let before = bench.assembled(&[1, 2, 3])?;
+    one.apply(&deployment("web", 3))?;
+    bench.each(|node| node.mount_volume(&format!("on-{}", node.name()), "data").map(drop))?;
+    one.replicas("web", 3, SOON)?;
+    let running = containers(bench)?;
+    every_node_writes(bench, 0)?;
+
+    // The leader is second, so that it leads an upgraded node and its successor leads an old one or is one.
+    let (leader, others) = bench.leader_and_others(&one.status()?)?;
+    for (upgraded, node) in [others[0], leader, others[1]].into_iter().enumerate() {
+        // As `systemctl restart` does.
+        node.daemon().signal(Signal::SIGUSR1)?;
+        node.daemon().wait_end(SOON)?;
+        node.restart_daemon()?;
+        let after = bench.assembled(&[1, 2, 3])?;
+        ensure!(after.group == before.group && after.epoch == before.epoch, "{before:?} became {after:?}");
+        every_node_writes(bench, upgraded + 1)?;
+        ensure!(containers(bench)? == running, "upgrading {} replaced a container", node.name());
+    }
+    finish_work(bench)?;
+    one.kubectl("scale deployment web --replicas=4")?.ok()?;
+    one.replicas("web", 4, SOON)?;
+    bench.expect_runs("first second")
+}
+
 #[test]
 fn full_a_running_cluster_is_upgraded_node_by_node() -> Result<()> {
-    let released = released_binary()?;
+    let released = released_binary(RELEASE, BINARY_VARIABLE)?;
     on_bench(3, |bench| {
-        let one = bench.desktop(1);
-        bench.each(|node| node.start_daemon_from(&released, &Up::default()))?;
-        let before = bench.assembled(&[1, 2, 3])?;
-        start_work(bench, &released)?;
-        one.apply(&deployment("web", 3))?;
-        bench.each(|node| node.mount_volume(&format!("on-{}", node.name()), "data").map(drop))?;
-        one.replicas("web", 3, SOON)?;
-        let running = containers(bench)?;
-        every_node_writes(bench, 0)?;
+        start_cluster(bench, &released)?;
+        upgrade_node_by_node(bench)
+    });
+    Ok(())
+}
 
-        // The leader is second, so that it leads an upgraded node and its successor leads an old one or is one.
-        let (leader, others) = bench.leader_and_others(&one.status()?)?;
-        for (upgraded, node) in [others[0], leader, others[1]].into_iter().enumerate() {
-            // As `systemctl restart` does.
-            node.daemon().signal(Signal::SIGUSR1)?;
-            node.daemon().wait_end(SOON)?;
-            node.restart_daemon()?;
-            let after = bench.assembled(&[1, 2, 3])?;
-            ensure!(
-                after.group == before.group && after.epoch == before.epoch,
-                "{before:?} became {after:?}"
-            );
-            every_node_writes(bench, upgraded + 1)?;
-            ensure!(containers(bench)? == running, "upgrading {} replaced a container", node.name());
-        }
-        finish_work(bench)?;
-        one.kubectl("scale deployment web --replicas=4")?.ok()?;
-        one.replicas("web", 4, SOON)?;
-        bench.expect_runs("first second")
+#[test]
+fn full_a_cluster_of_the_latest_release_is_upgraded_node_by_node() -> Result<()> {
+    let released = released_binary(latest::RELEASE, "GAGGLE_LATEST_BINARY")?;
+    on_bench(3, |bench| {
+        start_cluster(bench, &released)?;
+        latest::store(bench, &released)?;
+        upgrade_node_by_node(bench)?;
+        latest::the_lock_holds_until_its_pod_is_deleted(bench)?;
+        latest::check(bench)
     });
     Ok(())
 }
 
 #[test]
 fn full_volume_features_wait_until_every_node_is_upgraded() -> Result<()> {
-    let released = released_binary()?;
+    let released = released_binary(RELEASE, BINARY_VARIABLE)?;
     on_bench(2, |bench| {
         let [old, new] = [1, 2].map(|index| bench.desktop(index));
         old.start_daemon_from(&released, &Up::default())?;
@@ -222,7 +240,7 @@ fn full_volume_features_wait_until_every_node_is_upgraded() -> Result<()> {
 
 #[test]
 fn full_a_guest_waits_until_the_leader_is_upgraded() -> Result<()> {
-    let released = released_binary()?;
+    let released = released_binary(RELEASE, BINARY_VARIABLE)?;
     on_bench(2, |bench| {
         let [host, guest] = [1, 2].map(|index| bench.desktop(index));
         let says = |text: &str| {
