@@ -30,6 +30,8 @@ mod lock;
 mod moving;
 mod origins;
 mod params;
+#[cfg(test)]
+mod pinned;
 mod plan;
 mod pod;
 mod preflight;

@@ -15,14 +15,21 @@ pub fn args(line: &str) -> MapArgs {
 
 /// `@` stands for a directory with the equal files `a/x` and `b/x`, and the tables `t.csv` and `inputs.csv`.
 pub fn plan(line: &str) -> Result<(MapArgs, Plan)> {
-    let dir = tempfile::tempdir()?;
-    let root = dir.path().to_str().unwrap();
+    DIR.with(|dir| plan_in(dir.path(), line))
+}
+
+thread_local! {
+    static DIR: tempfile::TempDir = tempfile::tempdir().unwrap();
+}
+
+fn plan_in(dir: &std::path::Path, line: &str) -> Result<(MapArgs, Plan)> {
+    let root = dir.to_str().unwrap();
     let inputs = format!("input,first\n{root}/a/x,0\n{root}/a/x,5\n");
     for (file, text) in
         [("a/x", "1"), ("b/x", "1"), ("t.csv", "Mass,note\n1,n\n2,n\n"), ("inputs.csv", &inputs)]
     {
-        std::fs::create_dir_all(dir.path().join(file).parent().unwrap())?;
-        std::fs::write(dir.path().join(file), text)?;
+        std::fs::create_dir_all(dir.join(file).parent().unwrap())?;
+        std::fs::write(dir.join(file), text)?;
     }
     let args = args(&format!("-o out {}", line.replace('@', root)));
     let (command, items) =

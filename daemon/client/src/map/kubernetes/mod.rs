@@ -7,12 +7,12 @@
 //! | Both | `manifest`, `api` |
 
 mod api;
-mod claim;
+pub mod claim;
 mod files;
 mod helper;
 mod jobs;
 mod launcher;
-mod manifest;
+pub mod manifest;
 mod shell;
 mod status;
 
