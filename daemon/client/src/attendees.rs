@@ -1,11 +1,11 @@
 //! `gaggle invite --users`: for each attendee a namespace under Pod Security, a quota and a kubeconfig that expires.
 
 use crate::connection::{Connection, JSON};
-use crate::map::{parse_cpu, parse_memory};
 use crate::{Place, duration, kubeconfig, platform, say};
 use anyhow::{Context, bail};
 use axum::http::Method;
 use gaggle_base::files::{self, Flush};
+use gaggle_client_base::flags::{parse_cpu, parse_memory};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

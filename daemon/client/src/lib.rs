@@ -5,17 +5,13 @@
 mod apply;
 pub mod attendees;
 mod backup;
-pub mod connection;
 mod cp;
 mod dashboard;
 mod delete;
 mod describe;
 mod discovery;
-pub mod duration;
 mod evict;
 mod exec;
-pub mod failure;
-mod follow;
 mod get;
 mod image;
 mod kubeconfig;
@@ -25,7 +21,6 @@ mod manifests;
 mod map;
 mod output;
 mod pause;
-mod platform;
 mod port_forward;
 pub mod program;
 mod recover;
@@ -42,45 +37,13 @@ mod wait;
 mod workflow;
 
 pub use follow::lines;
+pub use gaggle_client_base::{Place, connection, duration, failure};
 pub use platform::{create_dir_all, give_to_invoker};
 
-use clap::{Args, Subcommand};
-use failure::Usage;
-use gaggle_base::paths::{Account, admin_kubeconfig};
+use clap::Subcommand;
+use gaggle_base::paths::admin_kubeconfig;
+use gaggle_client_base::{follow, platform};
 use std::path::PathBuf;
-
-/// Which daemon is meant.
-#[derive(Args, Clone, Debug, Default, PartialEq)]
-#[command(next_help_heading = "Which daemon")]
-pub struct Place {
-    /// Where the node keeps its data [default: /var/lib/gaggle for root, else ~/.local/share/gaggle]
-    #[arg(long, global = true, value_name = "DIR", env = "GAGGLE_DATA_DIR")]
-    pub data_dir: Option<PathBuf>,
-    /// Reach the API by this kubeconfig instead of the one in the data directory [default without a daemon: $KUBECONFIG]
-    #[arg(long, global = true, value_name = "FILE")]
-    pub kubeconfig: Option<PathBuf>,
-}
-
-impl Place {
-    pub fn data_dir(&self) -> Result<PathBuf, Usage> {
-        let dir = self.data_dir.clone().or_else(|| Account::current().data_dir());
-        let remedy = "there is no home directory to keep the node's data in: name one with --data-dir DIR";
-        dir.ok_or_else(|| Usage(remedy.into()))
-    }
-
-    /// With the first file in `$KUBECONFIG`, unless a kubeconfig is named already.
-    fn with_kubeconfig_variable(mut self) -> Self {
-        let listed = || std::env::split_paths(&std::env::var_os("KUBECONFIG")?).find(|file| file.is_file());
-        self.kubeconfig = self.kubeconfig.or_else(listed);
-        self
-    }
-
-    /// Whether it names no data directory, and this user has never run a daemon here.
-    fn has_no_daemon(&self) -> bool {
-        let has_run = |dir: PathBuf| admin_kubeconfig(&dir).try_exists().unwrap_or(true);
-        self.data_dir.is_none() && !self.data_dir().is_ok_and(has_run)
-    }
-}
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -113,13 +76,26 @@ pub enum Command {
     Version(version::VersionArgs),
 }
 
+/// The place with the first file in `$KUBECONFIG`, unless it names a kubeconfig already.
+fn with_kubeconfig_variable(mut place: Place) -> Place {
+    let listed = || std::env::split_paths(&std::env::var_os("KUBECONFIG")?).find(|file| file.is_file());
+    place.kubeconfig = place.kubeconfig.or_else(listed);
+    place
+}
+
+/// Whether the place names no data directory, and this user has never run a daemon here.
+fn has_no_daemon(place: &Place) -> bool {
+    let has_run = |dir: PathBuf| admin_kubeconfig(&dir).try_exists().unwrap_or(true);
+    place.data_dir.is_none() && !place.data_dir().is_ok_and(has_run)
+}
+
 pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
     // These two act on the node that answers, which must not be someone else's by accident.
     let is_local = matches!(command, Command::Pause(_) | Command::Resume(_));
     // A context is looked for in all files of the variable.
     let has_context = matches!(&command, Command::Map(args) if args.context.is_some());
-    let place = &match place.has_no_daemon() && !is_local && !has_context {
-        true => place.clone().with_kubeconfig_variable(),
+    let place = &match has_no_daemon(place) && !is_local && !has_context {
+        true => with_kubeconfig_variable(place.clone()),
         false => place.clone(),
     };
     match command {

@@ -12,11 +12,9 @@ use gaggle_model::schema::Model;
 use gaggle_model::structure;
 use gaggle_model::typing::Typing;
 use serde_json::Value;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// The largest known manifest, Argo's install.yaml with its schemas, has 3 MB.
-pub const MAX_MANIFEST_BYTES: u64 = 32 << 20;
+pub use gaggle_client_base::file::{read_file, source_name};
 /// Deeper directories are a loop of links.
 const MAX_DIRECTORY_DEPTH: usize = 32;
 
@@ -85,27 +83,6 @@ impl ManifestArgs {
         }
         Ok(())
     }
-}
-
-pub fn source_name(path: &Path) -> String {
-    if path == "-" { "standard input".into() } else { path.display().to_string() }
-}
-
-/// The bytes of a file, or of standard input for `-`.
-pub fn read_file(path: &Path) -> anyhow::Result<Vec<u8>> {
-    let read = || {
-        let source: Box<dyn Read> =
-            if path == "-" { Box::new(std::io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
-        let mut bytes = Vec::new();
-        source.take(MAX_MANIFEST_BYTES + 1).read_to_end(&mut bytes)?;
-        check_size(&bytes).map(|()| bytes)
-    };
-    read().with_context(|| source_name(path))
-}
-
-pub fn check_size(bytes: &[u8]) -> anyhow::Result<()> {
-    ensure!(bytes.len() as u64 <= MAX_MANIFEST_BYTES, "larger than {} MiB", MAX_MANIFEST_BYTES >> 20);
-    Ok(())
 }
 
 /// The documents of a file that are not empty, each with its name for messages.

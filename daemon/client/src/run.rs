@@ -8,8 +8,9 @@ use super::output::{OutputFormat, write_object};
 use super::target::{NamespaceArgs, Query, check_name};
 use super::workflow::text;
 use super::{exec, logs};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use axum::http::Method;
+use gaggle_client_base::pod::{end_of, started};
 use serde_json::{Value, json};
 use std::io::{IsTerminal, Write};
 use std::ops::ControlFlow;
@@ -73,17 +74,6 @@ Examples:
   gaggle run web --image nginx --port 80
   gaggle run shell --image busybox -it --rm -- sh
   gaggle run check --image analysis:1 --rm --command -- python -c 'import uproot'";
-
-/// Reasons to wait that need a person.
-const STUCK: [&str; 7] = [
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "ErrImageNeverPull",
-    "InvalidImageName",
-    "CreateContainerConfigError",
-    "CreateContainerError",
-    "RunContainerError",
-];
 
 fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
     text.split_once('=').map(|(name, value)| (name.into(), value.into())).ok_or("write NAME=VALUE")
@@ -178,7 +168,9 @@ pub async fn run(place: &Place, args: RunArgs) -> Result<()> {
 /// Shows the container's first run, and ends as it did.
 async fn attend(connection: &Connection, pods: &str, args: &RunArgs) -> Result<()> {
     let name = &args.name;
-    started(connection, pods, name).await.with_context(|| format!("the pod {name} cannot start"))?;
+    started(connection, pods, name, |why| eprintln!("{why}"))
+        .await
+        .with_context(|| format!("the pod {name} cannot start"))?;
     let log = Query::default().with("follow", "true").on(&format!("{pods}/{name}/log"));
     let attach = Query::default().with("stdin", "true");
     let attach = if args.has_tty() { attach.with("stdout", "true").with("tty", "true") } else { attach };
@@ -211,34 +203,4 @@ async fn attend(connection: &Connection, pods: &str, args: &RunArgs) -> Result<(
         Some(0) => Ok(()),
         code => Err(Terminated(code.and_then(|code| code.try_into().ok()).unwrap_or(1)).into()),
     }
-}
-
-/// How the container, or else the pod, has ended.
-fn end_of(pod: &Value) -> Option<Value> {
-    let (status, container) = (&pod["status"], &pod["status"]["containerStatuses"][0]);
-    let end = container["state"].get("terminated").or(container["lastState"].get("terminated"));
-    end.or((status["phase"] == "Failed").then_some(status)).cloned()
-}
-
-/// Waits until a pod's only container has started, and says once why it is not scheduled.
-pub async fn started(connection: &Connection, pods: &str, name: &str) -> Result<()> {
-    let mut has_told = false;
-    follow_one(connection, pods, name, |pod| {
-        let pod = pod.context("the pod was deleted")?;
-        let state = &pod["status"]["containerStatuses"][0]["state"];
-        if state.get("running").is_some() || end_of(pod).is_some() {
-            return Ok(ControlFlow::Break(()));
-        }
-        let reason = text(&state["waiting"]["reason"]);
-        if STUCK.contains(&reason) {
-            bail!("{reason}: {}", text(&state["waiting"]["message"]));
-        }
-        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-        if let Some(why) = conditions.find(|condition| condition["reason"] == "Unschedulable" && !has_told) {
-            eprintln!("waiting: {}", text(&why["message"]));
-            has_told = true;
-        }
-        Ok(ControlFlow::Continue(()))
-    })
-    .await
 }

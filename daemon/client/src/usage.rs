@@ -1,11 +1,12 @@
 //! `gaggle usage`, and the peak use that `describe job` and `workflow get` show.
 
 use super::Place;
-use super::connection::{Connection, JSON};
+use super::connection::Connection;
 use super::table::Columns;
-use super::target::{Query, check_name};
+use super::target::Query;
 use crate::duration;
-use gaggle_base::totals::{Item, ROOT, Total, Totals};
+use gaggle_base::totals::{Item, Total, Totals};
+use gaggle_client_base::usage::{fetch, of_owner};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -115,24 +116,9 @@ impl UsageArgs {
     }
 }
 
-async fn fetch(connection: &Connection, namespace: Option<&str>, query: Query) -> anyhow::Result<Totals> {
-    namespace.map(check_name).transpose()?;
-    let scope = namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
-    Ok(serde_json::from_value(connection.get(&query.on(&format!("{ROOT}{scope}/totals")), JSON).await?)?)
-}
-
 fn missing(totals: &Totals) -> Option<String> {
     (!totals.missing.is_empty())
         .then(|| format!("these nodes did not answer and are not counted: {}", totals.missing.join(", ")))
-}
-
-/// The use of a Job's or Workflow's containers. It is empty if there is none, or none to be had: an older daemon or a
-/// narrow role must not spoil the rest of the output.
-pub(super) async fn of_owner(connection: &Connection, object: &Value) -> Totals {
-    let field = |name: &str| object["metadata"][name].as_str();
-    let query =
-        Query::default().with_some("owner", field("uid")).with_some("since", field("creationTimestamp"));
-    fetch(connection, field("namespace"), query).await.unwrap_or_default()
 }
 
 /// A table of the peaks in [`of_owner`].

@@ -4,12 +4,9 @@ use super::batch;
 use super::params::Param;
 use crate::duration;
 use crate::target::NamespaceArgs;
-use gaggle_sched::scheduler::quantity;
+use gaggle_client_base::flags::{parse_cpu, parse_memory};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-/// Docker's minimum.
-const MIN_MEMORY_BYTES: i128 = 6 << 20;
 
 /// Run a command on each of many files or parameter values, one container for each
 ///
@@ -238,21 +235,6 @@ fn in_container(text: &str) -> Result<String, String> {
     Ok(path)
 }
 
-pub(crate) fn parse_cpu(text: &str) -> Result<String, &'static str> {
-    let is_valid = quantity::millis(text).is_ok_and(|millis| millis > 0);
-    is_valid.then(|| text.into()).ok_or("write a number of CPUs, such as 2, 0.5 or 500m")
-}
-
-/// A Kubernetes quantity, or else a size as Docker spells it, where `512m` is 512 MiB and not half a byte.
-pub(crate) fn parse_memory(text: &str) -> Result<String, &'static str> {
-    let upper = text.to_ascii_uppercase().replace(' ', "");
-    let bare = upper.strip_suffix('B').unwrap_or(&upper);
-    let bare = bare.strip_suffix('I').unwrap_or(bare);
-    let binary = if bare.ends_with(['K', 'M', 'G', 'T']) { format!("{bare}i") } else { bare.into() };
-    let is_size = |text: &String| quantity::units(text).is_ok_and(|bytes| bytes >= MIN_MEMORY_BYTES);
-    [text.into(), binary].into_iter().find(is_size).ok_or("write a size of 6Mi or more, such as 512Mi or 2g")
-}
-
 fn parse_label(text: &str) -> Result<(String, String), &'static str> {
     let is_valid = |part: &str| part.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
     let label =
@@ -279,24 +261,6 @@ fn parse_volume(text: &str) -> Result<String, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_are_taken_as_kubernetes_and_docker_spell_them() {
-        let sizes = [
-            ("2Gi", "2Gi"),
-            ("2G", "2G"),
-            ("2g", "2Gi"),
-            ("1.5GB", "1.5Gi"),
-            ("512m", "512Mi"),
-            ("8 GiB", "8Gi"),
-        ];
-        for (given, meant) in sizes {
-            assert_eq!(parse_memory(given).as_deref(), Ok(meant));
-        }
-        for wrong in ["512", "1m", "", "g", "2x", "-2g"] {
-            assert!(parse_memory(wrong).is_err(), "{wrong}");
-        }
-    }
 
     #[test]
     fn mounts_are_read_only_at_the_same_path_unless_stated() {

@@ -5,9 +5,9 @@ use super::identity::Identity;
 use super::preflight::{Preflight, count_nodes};
 use crate::connection::JSON;
 use crate::target::Query;
-use crate::workflow::client::Client;
 use crate::workflow::watch::printable;
 use anyhow::{Result, ensure};
+use gaggle_client_base::workflow::Client;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 

@@ -2,9 +2,9 @@
 
 use super::workflow::unique_name;
 use crate::connection::{JSON, RequestError};
-use crate::workflow::client::Client;
 use anyhow::{Context, Result};
 use axum::http::Method;
+use gaggle_client_base::workflow::Client;
 use k8s_openapi::api::coordination::v1::Lease;
 use serde_json::json;
 use std::cell::Cell;

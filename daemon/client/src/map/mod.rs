@@ -55,17 +55,16 @@ mod workflow;
 mod workflow_runner;
 
 pub use args::MapArgs;
-pub(crate) use args::{parse_cpu, parse_memory};
 
 use super::Place;
 use super::connection::Connection;
 use super::failure::{Killed, Signal, Usage};
 use super::platform::{self, CtrlC};
 use super::target::check_name;
-use super::workflow::client::Client;
 use anyhow::{Result, ensure};
 use cache::Cache;
 use command::Command;
+use gaggle_client_base::workflow::Client;
 use gaggle_model::format::yaml;
 use grid::Item;
 use image::Image;

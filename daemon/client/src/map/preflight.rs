@@ -3,13 +3,13 @@
 use super::MapArgs;
 use super::pod;
 use crate::connection::{JSON, RequestError};
-use crate::run::started;
 use crate::target::Query;
-use crate::workflow::client::Client;
 use crate::workflow::{items, text};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use axum::http::Method;
 use gaggle_base::capacity::NodeCapacity;
+use gaggle_client_base::pod::started;
+use gaggle_client_base::workflow::Client;
 use gaggle_sched::images::NO_BUILD;
 use gaggle_sched::required_paths::{ABSENT, UNCHECKED};
 use gaggle_sched::scheduler::quantity;
@@ -115,7 +115,7 @@ impl<'a> Preflight<'a> {
 
     async fn pull_once(&self) -> Result<()> {
         let name = self.start_trial().await?;
-        let pulled = started(&self.client.connection, &self.pods(), &name).await;
+        let pulled = started(&self.client.connection, &self.pods(), &name, |why| eprintln!("{why}")).await;
         let pulled = pulled.with_context(|| {
             format!(
                 "cannot get the image {}: build it on a node, or use `gaggle image load`",

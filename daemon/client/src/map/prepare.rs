@@ -8,10 +8,10 @@ use super::runner::Prepared;
 use super::store::{NewInputs, input_path};
 use super::{MapArgs, batch, preflight, workflow};
 use crate::volume::Remote;
-use crate::workflow::client::Client;
 use crate::workflow::text;
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_client_base::workflow::Client;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -13,13 +13,13 @@ use super::workflow::State;
 use crate::describe::age::span;
 use crate::failure::AlreadyReported;
 use crate::target::Query;
-use crate::workflow::client::Client;
 use crate::workflow::say;
 use crate::workflow::watch::printable;
 use anyhow::Result;
 use axum::http::Method;
 use futures::TryStreamExt;
 use gaggle_base::listing::Kind;
+use gaggle_client_base::workflow::Client;
 
 /// Failed tasks whose logs are shown, and how much of each.
 const MAX_LOGS: usize = 20;

@@ -23,13 +23,13 @@ use super::preflight::require_quorum;
 use super::workflow::result_patterns;
 use crate::connection::{JSON, RequestError};
 use crate::volume::{
-    Local, Progress, Remote, Sources, Upload, claims, list_uploads, printable, send_all, send_each, walk,
+    Local, PARALLEL, Progress, Remote, Sources, Upload, claims, list_uploads, printable, send_all, walk,
 };
-use crate::workflow::client::Client;
 use anyhow::{Result, bail, ensure};
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::{Entry, Kind, escape};
 use gaggle_base::platform::to_bytes;
+use gaggle_client_base::workflow::Client;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
@@ -138,7 +138,7 @@ impl<'a> Store<'a> {
                 match claims::create(connection, namespace, volume, SIZE, &claims::Options::default()).await {
                     Err(error) if error.downcast_ref().map(RequestError::reason) == Some("AlreadyExists") => {
                     }
-                    created => created?,
+                    created => crate::workflow::say(created?)?,
                 }
             }
             Err(error) => return Err(error.into()),
@@ -292,7 +292,9 @@ impl NewInputs<'_> {
     }
 
     pub async fn send(&self) -> Result<()> {
-        let mut sent = send_each(&self.uploads, &self.progress);
+        let uploads = stream::iter(self.uploads.iter().enumerate());
+        let sends = uploads.map(async |(index, upload)| upload.send(&self.progress).await.map(|()| index));
+        let mut sent = sends.buffer_unordered(PARALLEL);
         let mut unsent = BTreeSet::from_iter(0..self.uploads.len());
         let mut needed = 0;
         // A batch's script follows all its inputs. Those of the next batches keep the link busy meanwhile.

@@ -3,8 +3,8 @@
 use super::kubernetes::{ClaimPath, Helper};
 use super::location::Location;
 use crate::volume::Remote;
-use crate::workflow::client::Client;
 use anyhow::{Result, bail};
+use gaggle_client_base::workflow::Client;
 use std::collections::BTreeSet;
 
 pub enum Volumes<'a> {

@@ -2,7 +2,7 @@
 
 use super::claims;
 use super::ls::Output;
-use super::remote::{Remote, path_of};
+use super::{Remote, path_of};
 use crate::connection::{Connection, JSON};
 use crate::failure::AlreadyReported;
 use crate::output::take_items;

@@ -1,6 +1,6 @@
 //! `gaggle volume ls`.
 
-use super::remote::{Remote, path_of, printable};
+use super::{Remote, path_of, printable};
 use super::{claims, fetch_health};
 use crate::connection::{Connection, JSON};
 use crate::output::{OutputFormat, take_items, write_object};

@@ -1,21 +1,13 @@
 //! `gaggle volume`: shared volumes, and files into and out of them.
 
 mod check;
-pub mod claims;
-pub mod content;
-mod get;
+mod copy;
 mod health;
 mod ls;
-mod progress;
-mod put;
-mod remote;
 mod undo;
 
-pub use get::{Source, download_each_into, download_into, receive};
+pub use gaggle_client_base::volume::*;
 pub use health::{fetch_health, storage_problems};
-pub use progress::{Progress, counter};
-pub use put::{Local, Sources, Upload, is_unchanged, list_uploads, send_all, send_each, walk};
-pub use remote::{Remote, below, path_of, printable};
 pub use undo::time_name;
 
 use super::Place;
@@ -26,9 +18,6 @@ use axum::http::Method;
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::PathBuf;
-
-/// Files that are transferred at once.
-pub const PARALLEL: usize = 4;
 
 /// Create shared volumes and copy files into and out of them
 ///
@@ -117,7 +106,8 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
     let remote = |text: &OsString| Remote::parse(&connection, &namespace, text);
     match args.verb {
         Verb::Create { name, size, options } => {
-            claims::create(&connection, &namespace, &name, &size, &options).await
+            let created = claims::create(&connection, &namespace, &name, &size, &options).await?;
+            Ok(writeln!(std::io::stdout(), "{created}")?)
         }
         Verb::Ls(args) if args.deleted => {
             ls::kept(&claims::deleted(&connection, &namespace, "*").await?, "DELETED", &args.output)
@@ -126,8 +116,8 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
             Some(path) => ls::files(&remote(path)?, &args).await,
             None => ls::volumes(&connection, &namespace, &args).await,
         },
-        Verb::Put { sources, target } => put::run(&sources, &remote(&target)?).await,
-        Verb::Get { source, target } => get::run(&remote(&source)?, &target).await,
+        Verb::Put { sources, target } => copy::put(&sources, &remote(&target)?).await,
+        Verb::Get { source, target } => copy::get(&remote(&source)?, &target).await,
         Verb::Check(args) => check::run(&connection, &namespace, args).await,
         Verb::Snapshot { volume, name } => undo::snapshot(&remote(&volume)?, name).await,
         Verb::Snapshots { volume, output } => {

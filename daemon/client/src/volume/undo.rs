@@ -1,7 +1,7 @@
 //! `gaggle volume snapshot` and `restore`.
 
+use super::Remote;
 use super::claims;
-use super::remote::Remote;
 use crate::connection::{Connection, JSON};
 use crate::failure::Usage;
 use crate::say;
@@ -108,5 +108,6 @@ async fn undelete(connection: &Connection, namespace: &str, deleted: &str, name:
     let size = quantity::written(i128::from(volume.capacity) * 1_000_000_000, quantity::Format::of("1Ki"));
     let mut options = claims::Options::default();
     options.deleted = Some(volume.volume);
-    claims::create(connection, namespace, name, &size, &options).await
+    say(&claims::create(connection, namespace, name, &size, &options).await?);
+    Ok(())
 }

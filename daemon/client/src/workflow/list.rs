@@ -1,6 +1,5 @@
 //! `list` and `delete`, which select objects by the same flags.
 
-use super::client::{Client, WORKFLOWS};
 use super::{say, text, tree, watch};
 use crate::connection::JSON;
 use crate::describe::age;
@@ -12,6 +11,7 @@ use crate::target::Query;
 use anyhow::Result;
 use axum::http::Method;
 use clap::Args;
+use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! `logs`: the lines of a workflow's pods, each after its pod's name.
 
-use super::client::{Client, WORKFLOWS};
 use super::{items, text, watch};
 use crate::connection::JSON;
 use crate::duration;
@@ -11,6 +10,7 @@ use anyhow::Result;
 use axum::http::Method;
 use futures::channel::mpsc;
 use futures::{StreamExt, TryStreamExt};
+use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use gaggle_workflow::names::WORKFLOW;
 use gaggle_workflow::task::MAIN;
 use serde_json::Value;

@@ -1,19 +1,21 @@
 //! `gaggle workflow`, with the verbs and flags of `argo`. A link named `argo` runs it directly.
 
 mod artifacts;
-pub mod client;
 mod list;
 mod logs;
+mod sources;
 mod stored;
 mod submit;
 mod tree;
 pub mod watch;
 
+pub use gaggle_client_base::json::{items, text};
+
 use super::Place;
 use super::failure::{Tally, Usage};
 use super::output::OutputFormat;
 use clap::{Args, Parser, Subcommand};
-use client::{Client, WORKFLOWS};
+use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use gaggle_workflow::submit::{Change, pairs};
 use std::io::Write;
 use std::path::Path;
@@ -152,7 +154,7 @@ pub fn parse_as_argo() -> Option<(Place, WorkflowArgs)> {
         .next()
         .filter(|program| names.iter().any(|name| Path::new(program).ends_with(name)))?;
     let Argo { place, args } = Argo::parse();
-    Some((place.with_kubeconfig_variable(), args))
+    Some((crate::with_kubeconfig_variable(place), args))
 }
 
 pub async fn run(place: &Place, args: WorkflowArgs) -> anyhow::Result<()> {
@@ -233,12 +235,4 @@ async fn change(
 
 pub fn say(line: impl std::fmt::Display) -> anyhow::Result<()> {
     Ok(writeln!(std::io::stdout(), "{line}")?)
-}
-
-pub fn text(value: &serde_json::Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-pub fn items(value: &serde_json::Value) -> &[serde_json::Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }

@@ -1,7 +1,6 @@
 //! `template`, `cluster-template`, `cron` and `lint`.
 
-use super::client::Client;
-use super::{Names, list, say, text};
+use super::{Names, list, say, sources, text};
 use crate::connection::JSON;
 use crate::failure::Tally;
 use crate::output::{OutputFormat, write_object};
@@ -9,6 +8,7 @@ use crate::target::Query;
 use anyhow::{Result, anyhow};
 use axum::http::Method;
 use clap::{Args, Subcommand};
+use gaggle_client_base::workflow::Client;
 use serde_json::json;
 
 #[derive(Args, Debug)]
@@ -52,14 +52,14 @@ pub(super) enum CronVerb {
 pub(super) async fn run(client: &Client, plural: &str, verb: Verb) -> Result<()> {
     match verb {
         Verb::Create(Files { files }) => {
-            for manifest in client.read(&files, Some(plural)).await? {
+            for manifest in sources::read(client, &files, Some(plural)).await? {
                 let created = client.create(&manifest.object, Query::default()).await?;
                 say(format!("{} '{}' created", manifest.kind(), text(&created["metadata"]["name"])))?;
             }
             Ok(())
         }
         Verb::Update(Files { files }) => {
-            for manifest in client.read(&files, Some(plural)).await? {
+            for manifest in sources::read(client, &files, Some(plural)).await? {
                 let (client, name, mut object) =
                     (client.beside(&manifest.object), manifest.name()?, manifest.object.clone());
                 let stored = client.get(plural, name).await?;
@@ -94,7 +94,7 @@ pub(super) async fn cron(client: &Client, verb: CronVerb) -> Result<()> {
 
 pub async fn lint(client: &Client, Files { files }: Files) -> Result<()> {
     let mut tally = Tally::default();
-    for manifest in client.read(&files, None).await? {
+    for manifest in sources::read(client, &files, None).await? {
         let checked = client.create(&manifest.object, Query::default().with("dryRun", "All")).await;
         // The server looks for the name only after it has validated the object.
         if let Some(error) = checked.err().filter(|error| error.reason() != "AlreadyExists") {

@@ -1,6 +1,5 @@
 //! `submit` and `resubmit`.
 
-use super::client::{Client, WORKFLOWS};
 use super::{Names, each, logs, text, tree, watch};
 use crate::failure::{Tally, Usage};
 use crate::manifests;
@@ -8,6 +7,7 @@ use crate::output::OutputFormat;
 use crate::target::Query;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use gaggle_model::typing::Typing;
 use gaggle_workflow::expr::print;
 use gaggle_workflow::submit::{Overrides, plural, resubmission, workflow_from};
@@ -159,8 +159,7 @@ impl Then {
 
 pub async fn submit(client: &Client, args: SubmitArgs) -> Result<()> {
     let workflows = match &args.from {
-        None => client
-            .read(&args.files, Some(WORKFLOWS))
+        None => super::sources::read(client, &args.files, Some(WORKFLOWS))
             .await?
             .into_iter()
             .map(|manifest| manifest.object)

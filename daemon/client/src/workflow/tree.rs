@@ -1,12 +1,12 @@
 //! A workflow as `get` prints it: a summary, and its steps as a tree.
 
-use super::client::{Client, WORKFLOWS};
 use super::{items, say, text};
 use crate::describe::age;
 use crate::output::{OutputFormat, write_object};
 use crate::table::Columns;
 use crate::usage;
 use console::Term;
+use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use gaggle_workflow::expr::print;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;

@@ -1,27 +1,19 @@
 //! `watch` and `wait`. They poll the summary: a watch would send every node of a large workflow each time.
 
-use super::client::{Client, WORKFLOWS};
 use super::{say, text, tree};
 use anyhow::{Result, ensure};
 use console::Term;
+use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use serde_json::Value;
 use std::collections::HashMap;
-use std::time::Duration;
 
-pub const POLL: Duration = Duration::from_millis(250);
-
-pub fn is_finished(workflow: &Value) -> bool {
-    matches!(tree::phase(workflow), "Succeeded" | "Failed" | "Error")
-}
+pub use gaggle_client_base::text::printable;
+pub use gaggle_client_base::workflow::{POLL, is_finished};
 
 pub fn verdict(workflow: &Value) -> Result<()> {
     let (name, phase) = (text(&workflow["metadata"]["name"]), tree::phase(workflow));
     ensure!(phase == "Succeeded", "{name} {phase}: {}", printable(text(&workflow["status"]["message"])));
     Ok(())
-}
-
-pub fn printable(text: &str) -> String {
-    text.replace(char::is_control, " ")
 }
 
 pub async fn until_finished(client: &Client, name: &str) -> Result<Value> {

@@ -3,10 +3,10 @@
 use crate::connection::{JSON, RequestError};
 use crate::follow;
 use crate::target::Query;
-use crate::workflow::client::Client;
 use crate::workflow::items;
 use anyhow::{Context, Result};
 use axum::http::Method;
+use gaggle_client_base::workflow::Client;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, Pod};
 use serde::de::DeserializeOwned;

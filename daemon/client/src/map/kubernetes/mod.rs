@@ -23,9 +23,9 @@ pub use jobs::Jobs;
 use super::MapArgs;
 use crate::connection::JSON;
 use crate::failure::Usage;
-use crate::workflow::client::Client;
 use crate::workflow::text;
 use anyhow::{Result, ensure};
+use gaggle_client_base::workflow::Client;
 
 /// The first minor version in which Jobs have `backoffLimitPerIndex` by default.
 const MIN_MINOR_VERSION: u32 = 29;

@@ -1,14 +1,13 @@
-//! `gaggle volume put`.
+//! Uploads to a shared volume.
 
 use super::PARALLEL;
 use super::progress::Progress;
-use super::remote::{Remote, below, empty_if_absent, own_name, path_of, printable};
-use crate::failure::Usage;
+use super::remote::{Remote, below, empty_if_absent, path_of, printable};
 use crate::platform::is_executable;
 use anyhow::{Context, bail, ensure};
 use axum::body::Body;
 use axum::http::Method;
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::{Entry, Kind, Listed, escape};
 use gaggle_base::platform::to_bytes;
 use std::collections::HashMap;
@@ -32,6 +31,7 @@ pub enum Sources {
     Listed,
 }
 
+/// One file, directory or link to be copied.
 pub struct Upload<'a> {
     sources: Sources,
     source: PathBuf,
@@ -40,26 +40,14 @@ pub struct Upload<'a> {
     present: Option<Entry>,
 }
 
-pub async fn run(sources: &[PathBuf], target: &Remote<'_>) -> anyhow::Result<()> {
-    anyhow::ensure!(target.snapshot.is_none(), Usage("the files of a snapshot cannot be changed".into()));
-    let into_directory = sources.len() > 1
-        || own_name(&target.path).is_none()
-        || target.list_if_present(0).await?.iter().any(|entry| entry.kind == Kind::Directory);
-    let trees = sources.iter().map(|source| {
-        let name = own_name(source).filter(|_| into_directory || source.is_dir());
-        Ok((target.join(name.unwrap_or_default()), walk(source)?))
-    });
-    let uploads = list_uploads(&trees.collect::<anyhow::Result<Vec<_>>>()?, Sources::Current).await?;
-    let progress = Progress::new(uploads.iter().map(Upload::bytes).sum());
-    send_all(&uploads, &progress).await?;
-    Ok(progress.finish()?)
-}
-
 /// A local file, directory or link, and where it goes in a tree.
 #[derive(Clone)]
 pub struct Local {
+    /// Below the top of the tree.
     pub relative: PathBuf,
+    /// The local path.
     pub source: PathBuf,
+    /// From when it was listed.
     pub metadata: Metadata,
 }
 
@@ -108,17 +96,9 @@ pub async fn list_uploads<'a>(
     Ok(uploads)
 }
 
+/// Runs the uploads, a few at a time.
 pub async fn send_all(uploads: &[Upload<'_>], progress: &Progress) -> anyhow::Result<()> {
-    send_each(uploads, progress).map_ok(drop).try_collect().await
-}
-
-/// Starts the uploads in order, and yields the index of each as it ends.
-pub fn send_each(uploads: &[Upload<'_>], progress: &Progress) -> impl Stream<Item = anyhow::Result<usize>> {
-    let sends = uploads.iter().enumerate().map(move |(index, upload)| async move {
-        upload.send(progress).await.with_context(|| format!("cannot copy {}", upload.source.display()))?;
-        Ok(index)
-    });
-    stream::iter(sends).buffer_unordered(PARALLEL)
+    stream::iter(uploads).map(Ok).try_for_each_concurrent(PARALLEL, |upload| upload.send(progress)).await
 }
 
 /// Since 1970, saturating.
@@ -127,6 +107,7 @@ fn nanoseconds(time: SystemTime) -> i64 {
     time.duration_since(UNIX_EPOCH).map_or_else(|earlier| -count(earlier.duration()), count)
 }
 
+/// Whether the file still has this size and modification time.
 pub fn is_unchanged(path: &Path, before: &Metadata) -> bool {
     let stamp = |file: &Metadata| (file.len(), file.modified().ok());
     fs::metadata(path).is_ok_and(|now| stamp(&now) == stamp(before))
@@ -159,10 +140,12 @@ pub fn walk(source: &Path) -> anyhow::Result<Vec<Local>> {
 }
 
 impl Upload<'_> {
+    /// The size of its content.
     pub fn bytes(&self) -> u64 {
         if self.metadata.is_file() { self.metadata.len() } else { 0 }
     }
 
+    /// The local path.
     pub fn source(&self) -> &Path {
         &self.source
     }
@@ -172,7 +155,12 @@ impl Upload<'_> {
         self.present.is_none()
     }
 
-    async fn send(&self, progress: &Progress) -> anyhow::Result<()> {
+    /// Copies it, unless the volume has it already.
+    pub async fn send(&self, progress: &Progress) -> anyhow::Result<()> {
+        self.copy(progress).await.with_context(|| format!("cannot copy {}", self.source.display()))
+    }
+
+    async fn copy(&self, progress: &Progress) -> anyhow::Result<()> {
         let Self { source, metadata, target, present, .. } = self;
         progress.bar.set_message(printable(source));
         if metadata.is_file() {

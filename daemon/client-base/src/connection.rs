@@ -112,7 +112,7 @@ impl Connection {
     }
 
     /// The same for a context, which is looked for where kubectl would.
-    pub(crate) async fn open_context(place: &Place, context: &str) -> anyhow::Result<Self> {
+    pub async fn open_context(place: &Place, context: &str) -> anyhow::Result<Self> {
         let opened = Self::with_kubeconfig(contexts::select(place, context)?).await;
         opened.with_context(|| format!("the context {context} cannot be used"))
     }
@@ -175,7 +175,7 @@ impl Connection {
     }
 
     /// The object that an apply compares with. Without quorum, one that is not committed yet counts as absent.
-    pub(crate) async fn get_for_apply(&self, path: &str) -> Result<Value, RequestError> {
+    pub async fn get_for_apply(&self, path: &str) -> Result<Value, RequestError> {
         let headers = [(header::ACCEPT.as_str(), JSON), ("kubectl-command", "kubectl apply")];
         self.exchange(Method::GET, path, &headers, Vec::new()).await
     }

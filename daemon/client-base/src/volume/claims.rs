@@ -15,6 +15,7 @@ use std::time::Duration;
 
 const BOUND_WITHIN: Duration = Duration::from_secs(30);
 
+/// The API path of a namespace's claims.
 pub fn collection(namespace: &str) -> String {
     format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims")
 }
@@ -33,13 +34,14 @@ pub struct Options {
     pub deleted: Option<String>,
 }
 
+/// Creates the claim and waits until it is bound. Returns a line that says so.
 pub async fn create(
     connection: &Connection,
     namespace: &str,
     name: &str,
     size: &str,
     options: &Options,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<String> {
     // "500m" is a valid quantity, of half a byte.
     if !quantity::units(size).is_ok_and(|bytes| bytes >= 1024) {
         return Err(Usage(format!(
@@ -66,9 +68,10 @@ pub async fn create(
     connection.write(Method::POST, &collection(namespace), JSON, &claim).await?;
     await_binding(connection, namespace, name).await?;
     let verb = if options.deleted.is_some() { "restored" } else { "created" };
-    Ok(writeln!(std::io::stdout(), "volume {name} {verb} ({size})")?)
+    Ok(format!("volume {name} {verb} ({size})"))
 }
 
+/// Waits until the claim is bound, for a limited time.
 pub async fn await_binding(connection: &Connection, namespace: &str, name: &str) -> anyhow::Result<()> {
     let claims = collection(namespace);
     let bound = follow_one(connection, &claims, name, |claim| match claim {
@@ -80,6 +83,7 @@ pub async fn await_binding(connection: &Connection, namespace: &str, name: &str)
     })?
 }
 
+/// Deletes the claim, and prints that.
 pub async fn delete(connection: &Connection, namespace: &str, name: &str) -> anyhow::Result<()> {
     connection.write(Method::DELETE, &format!("{}/{name}", collection(namespace)), JSON, &json!({})).await?;
     Ok(writeln!(std::io::stdout(), "volume {name} deleted; pods that use it keep it until they are gone")?)

@@ -8,16 +8,19 @@ use std::io;
 /// Marks the only part of an [`Entry`] as hashed with SHA-256.
 const PREFIX: &str = "sha256:";
 
+/// The file's SHA-256, in hexadecimal.
 pub fn sha256(mut file: File) -> io::Result<String> {
     let mut hasher = Sha256::new();
     io::copy(&mut file, &mut hasher)?;
     Ok(format!("{:x}", hasher.finalize()))
 }
 
+/// Describes the entry's content by this SHA-256.
 pub fn set_sha256(entry: &mut Entry, hash: &str) {
     entry.parts = vec![(entry.size, Some(format!("{PREFIX}{hash}")))];
 }
 
+/// The hash that [`set_sha256`] has set.
 pub fn sha256_of(entry: &Entry) -> Option<&str> {
     entry.parts.first()?.1.as_deref()?.strip_prefix(PREFIX)
 }

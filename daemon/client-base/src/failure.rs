@@ -22,13 +22,16 @@ pub struct Terminated(pub u8);
 /// We were told to end by a signal. The exit code is the one that shells give to what a signal ended.
 #[derive(Debug, thiserror::Error)]
 #[error("ended by signal {}", *.0 as u8)]
-pub(crate) struct Killed(pub Signal);
+pub struct Killed(pub Signal);
 
 /// With the numbers that POSIX gives them.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Signal {
+pub enum Signal {
+    /// SIGHUP, or a closed console.
     Hangup = 1,
+    /// SIGINT, or Ctrl-C.
     Interrupt = 2,
+    /// SIGTERM.
     Terminate = 15,
 }
 

@@ -1,7 +1,7 @@
 //! Lists a collection and watches what becomes of it, across watches that end and versions that expire.
 
 use super::connection::{Connection, JSON, RequestError};
-use super::target::Query;
+use super::query::Query;
 use axum::body::Bytes;
 use axum::http::Method;
 use futures::stream::BoxStream;
@@ -27,7 +27,9 @@ pub enum Seen<'a> {
     /// The whole collection as it is now, as the server answered; at first, and again whenever the watch had to
     /// begin anew.
     Listed(&'a Value),
+    /// An object that was added or changed.
     Changed(&'a Value),
+    /// The last state of a deleted object.
     Deleted(&'a Value),
 }
 

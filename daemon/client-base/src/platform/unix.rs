@@ -18,6 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 pub use std::os::unix::fs::symlink;
 pub use tokio::signal::unix::Signal as CtrlC;
 
+/// From now on, Ctrl-C goes to the returned stream and does not end the process.
 pub fn ctrl_c() -> io::Result<CtrlC> {
     signal(SignalKind::interrupt())
 }
@@ -61,6 +62,7 @@ impl Drop for RawMode {
     }
 }
 
+/// This computer's name.
 pub fn hostname() -> io::Result<OsString> {
     Ok(unistd::gethostname()?)
 }
@@ -123,10 +125,12 @@ pub fn browser() -> Option<Command> {
     Some(command)
 }
 
+/// Follows symbolic links.
 pub fn file_id(path: &Path) -> io::Result<FileId> {
     std::fs::metadata(path).map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
+/// Whether the file is a program.
 pub fn is_executable(file: &Metadata) -> bool {
     file.mode() & 0o100 != 0
 }
@@ -142,10 +146,12 @@ pub fn create_file(dir: &Dir, path: &Path, mode: u32) -> io::Result<cap_std::fs:
     dir.open_with(path, OpenOptions::new().write(true).create_new(true).mode(mode & 0o777 | 0o600))
 }
 
+/// Creates a symbolic link below a directory.
 pub fn symlink_in(dir: &Dir, target: &Path, link: &Path) -> io::Result<()> {
     dir.symlink_contents(target, link)
 }
 
+/// Makes the directory's entries durable.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

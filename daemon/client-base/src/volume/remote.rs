@@ -4,7 +4,7 @@ use super::claims;
 use crate::connection::{Connection, JSON, RequestError};
 use crate::failure::Usage;
 use crate::follow::lines;
-use crate::target::Query;
+use crate::query::Query;
 use anyhow::Context;
 use axum::body::Body;
 use axum::http::{Method, Request, header};
@@ -18,12 +18,16 @@ use std::ffi::OsStr;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+/// A path in a shared volume or in one of its snapshots.
 #[derive(Clone)]
 pub struct Remote<'a> {
     connection: &'a Connection,
     namespace: &'a str,
+    /// The claim's name.
     pub volume: String,
+    /// `None` for the volume itself.
     pub snapshot: Option<String>,
+    /// Below the volume's root.
     pub path: PathBuf,
 }
 
@@ -39,6 +43,7 @@ pub fn below(base: &Path, relative: &Path) -> PathBuf {
     base.components().chain(relative.components()).collect()
 }
 
+/// The path that a listing has escaped.
 pub fn path_of(escaped: &str) -> PathBuf {
     to_path(&unescape(escaped))
 }
@@ -49,6 +54,7 @@ pub fn printable(path: &Path) -> String {
 }
 
 impl<'a> Remote<'a> {
+    /// Reads `VOLUME[@SNAPSHOT][:PATH]`.
     pub fn parse(connection: &'a Connection, namespace: &'a str, text: &OsStr) -> anyhow::Result<Self> {
         let bytes = to_bytes(text);
         let mut parts = bytes.splitn(2, |byte| *byte == b':');
@@ -70,10 +76,12 @@ impl<'a> Remote<'a> {
         })
     }
 
+    /// A path below this one.
     pub fn join(&self, relative: impl AsRef<Path>) -> Self {
         Self { path: below(&self.path, relative.as_ref()), ..self.clone() }
     }
 
+    /// The parameters that name this path in a request.
     pub fn query(&self) -> Query {
         Query::default()
             .with("path", escape(&to_bytes(&self.path)))
@@ -100,14 +108,17 @@ impl<'a> Remote<'a> {
         self.send(method, query, 0, Body::empty()).await.map(drop)
     }
 
+    /// Replaces the file with a body of this length.
     pub async fn upload(&self, query: Query, length: u64, body: Body) -> anyhow::Result<()> {
         self.send(Method::PUT, query, length, body).await.map(drop)
     }
 
+    /// The file's content.
     pub async fn download(&self) -> anyhow::Result<Body> {
         self.send(Method::GET, self.query(), 0, Body::empty()).await
     }
 
+    /// A part of the file's content.
     pub async fn download_part(&self, offset: u64, length: u64) -> anyhow::Result<Body> {
         let query = self.query().with("offset", offset.to_string()).with("length", length.to_string());
         self.send(Method::GET, query, 0, Body::empty()).await
@@ -124,6 +135,7 @@ impl<'a> Remote<'a> {
         super::receive(self, self.download(), &mut content).await.map(|()| content)
     }
 
+    /// A part of the file, in memory.
     pub async fn read_part(&self, offset: u64, length: u64) -> anyhow::Result<Vec<u8>> {
         let mut content = Vec::new();
         super::receive(self, self.download_part(offset, length), &mut content).await.map(|()| content)

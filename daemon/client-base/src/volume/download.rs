@@ -1,9 +1,9 @@
-//! `gaggle volume get`. All writes go through a handle on the target directory, so no name or link leads out of it.
+//! Downloads. All writes go through a handle on the target directory, so no name or link leads out of it.
 
 use super::PARALLEL;
 use super::content::has_content;
 use super::progress::Progress;
-use super::remote::{Remote, below, own_name, path_of, printable};
+use super::remote::{Remote, below, path_of, printable};
 use crate::platform;
 use anyhow::Context;
 use axum::body::Body;
@@ -19,27 +19,6 @@ use std::time::Duration;
 
 /// Longer than the daemon waits for a node that holds the data.
 const SILENCE: Duration = Duration::from_secs(150);
-
-pub async fn run(source: &Remote<'_>, target: &Path) -> anyhow::Result<()> {
-    if target == Path::new("-") {
-        return source.copy_to(&mut std::io::stdout()).await;
-    }
-    let entries = source.list(u32::MAX).await?;
-    let is_directory = entries.first().is_some_and(|top| top.kind == Kind::Directory);
-    let (root, top) = match own_name(target) {
-        _ if is_directory => (target, own_name(&source.path)),
-        Some(name) if !target.is_dir() => (target.parent().unwrap_or(target), Some(name)),
-        _ => (target, source.path.file_name()),
-    };
-    let top = Path::new(top.unwrap_or(".".as_ref()));
-    let copies = entries.iter().map(|entry| {
-        let relative = path_of(&entry.path);
-        (source.join(&relative), entry, below(top, &relative))
-    });
-    let progress = Progress::new(0);
-    download_into(root, &copies.collect::<Vec<_>>(), &progress).await?;
-    Ok(progress.finish()?)
-}
 
 /// Copies each entry to its path below `root`.
 pub async fn download_into<S: Source>(
@@ -95,7 +74,8 @@ pub async fn download_each_into<S: Source>(
 
 /// Where a file's content comes from.
 pub trait Source: Display {
-    async fn copy_to(&self, to: &mut impl Write) -> anyhow::Result<()>;
+    /// Writes the whole content.
+    fn copy_to(&self, to: &mut impl Write) -> impl Future<Output = anyhow::Result<()>>;
 }
 
 impl Source for Remote<'_> {

@@ -1,0 +1,20 @@
+//! What `gaggle map` and the other client commands share: the connection to the API, transfers of files, and what differs
+//! between operating systems.
+
+pub mod connection;
+pub mod duration;
+pub mod failure;
+pub mod file;
+pub mod flags;
+pub mod follow;
+pub mod json;
+mod place;
+pub mod platform;
+pub mod pod;
+pub mod query;
+pub mod text;
+pub mod usage;
+pub mod volume;
+pub mod workflow;
+
+pub use place::Place;

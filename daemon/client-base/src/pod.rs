@@ -1,0 +1,49 @@
+//! The start and end of a pod with one container.
+
+use crate::connection::Connection;
+use crate::follow::follow_one;
+use crate::json::text;
+use anyhow::{Context, Result, bail};
+use serde_json::Value;
+use std::ops::ControlFlow;
+
+/// Reasons to wait that need a person.
+const STUCK: [&str; 7] = [
+    "ErrImagePull",
+    "ImagePullBackOff",
+    "ErrImageNeverPull",
+    "InvalidImageName",
+    "CreateContainerConfigError",
+    "CreateContainerError",
+    "RunContainerError",
+];
+
+/// How the container, or else the pod, has ended.
+pub fn end_of(pod: &Value) -> Option<Value> {
+    let (status, container) = (&pod["status"], &pod["status"]["containerStatuses"][0]);
+    let end = container["state"].get("terminated").or(container["lastState"].get("terminated"));
+    end.or((status["phase"] == "Failed").then_some(status)).cloned()
+}
+
+/// Waits until a pod's only container has started, and tells once why it is not scheduled.
+pub async fn started(connection: &Connection, pods: &str, name: &str, tell: impl Fn(String)) -> Result<()> {
+    let mut has_told = false;
+    follow_one(connection, pods, name, |pod| {
+        let pod = pod.context("the pod was deleted")?;
+        let state = &pod["status"]["containerStatuses"][0]["state"];
+        if state.get("running").is_some() || end_of(pod).is_some() {
+            return Ok(ControlFlow::Break(()));
+        }
+        let reason = text(&state["waiting"]["reason"]);
+        if STUCK.contains(&reason) {
+            bail!("{reason}: {}", text(&state["waiting"]["message"]));
+        }
+        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+        if let Some(why) = conditions.find(|condition| condition["reason"] == "Unschedulable" && !has_told) {
+            tell(format!("waiting: {}", text(&why["message"])));
+            has_told = true;
+        }
+        Ok(ControlFlow::Continue(()))
+    })
+    .await
+}

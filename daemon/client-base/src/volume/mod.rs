@@ -1,0 +1,16 @@
+//! Shared volumes: their claims, and files into and out of them.
+
+pub mod claims;
+pub mod content;
+mod download;
+mod progress;
+mod remote;
+mod upload;
+
+pub use download::{Source, download_each_into, download_into, receive};
+pub use progress::{Progress, counter};
+pub use remote::{Remote, below, own_name, path_of, printable};
+pub use upload::{Local, Sources, Upload, is_unchanged, list_uploads, send_all, walk};
+
+/// Files that are transferred at once.
+pub const PARALLEL: usize = 4;
