@@ -2,10 +2,7 @@
 
 use serde_json::Value;
 
-/// The string, or an empty one for any other value.
-pub fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
+pub use gaggle_sched::strings::text;
 
 /// The array, or an empty one for any other value.
 pub fn items(value: &Value) -> &[Value] {

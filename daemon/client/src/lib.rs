@@ -18,7 +18,6 @@ mod kubeconfig;
 mod kubectl;
 mod logs;
 mod manifests;
-mod map;
 mod output;
 mod pause;
 mod port_forward;
@@ -58,7 +57,7 @@ pub enum Command {
     Volume(volume::VolumeArgs),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
-    Map(Box<map::MapArgs>),
+    Map(Box<gaggle_map::MapArgs>),
     Run(Box<run::RunArgs>),
     Apply(apply::ApplyArgs),
     Get(get::GetArgs),
@@ -93,7 +92,7 @@ pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
     // These two act on the node that answers, which must not be someone else's by accident.
     let is_local = matches!(command, Command::Pause(_) | Command::Resume(_));
     // A context is looked for in all files of the variable.
-    let has_context = matches!(&command, Command::Map(args) if args.context.is_some());
+    let has_context = matches!(&command, Command::Map(args) if args.has_context());
     let place = &match has_no_daemon(place) && !is_local && !has_context {
         true => with_kubeconfig_variable(place.clone()),
         false => place.clone(),
@@ -110,7 +109,7 @@ pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
         Command::Volume(args) => volume::run(place, args).await,
         Command::Backup(args) => backup::backup(place, args).await,
         Command::Restore(args) => backup::restore(place, args).await,
-        Command::Map(args) => map::run(place, *args).await,
+        Command::Map(args) => gaggle_map::run(place, *args).await,
         Command::Run(args) => run::run(place, *args).await,
         Command::Apply(args) => apply::run(place, args).await,
         Command::Get(args) => get::run(place, args).await,

@@ -1,0 +1,189 @@
+//! The command line of `gaggle map`.
+
+use super::{params, values};
+use crate::plan::repeated;
+use crate::spec::{
+    Amount, BatchSize, Host, Mode, Mount, NewClaim, Param, Policy, Program, Resources, Secret, Sources, Spec,
+};
+use anyhow::{Result, bail};
+use gaggle_client_base::failure::Usage;
+use gaggle_client_base::flags::NamespaceArgs;
+use gaggle_client_base::platform;
+use gaggle_client_base::query::check_name;
+use std::env;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Run a command on each of many files or parameter values, one container for each
+///
+/// Uploads the files, runs them across the cluster and downloads the results. Run again, it does
+/// only the tasks that failed, or whose file, image or command changed.
+///
+/// {input} is the file. {output} is a path to write to; it becomes DIR/NAME, where NAME is the
+/// input's name. Without {output}, the command's standard output is the result.
+#[derive(clap::Args, Debug)]
+#[command(verbatim_doc_comment, after_help = EXAMPLES)]
+pub struct MapArgs {
+    /// The input files: local paths, or VOLUME:PATH for files in a shared volume or a Kubernetes claim
+    #[arg(value_name = "FILE", required_unless_present_any = ["from_list", "param", "params"])]
+    files: Vec<PathBuf>,
+    /// The image; it must contain sh, rm and mkdir, and for --batch also base64, cp, cut, head, ln, sleep and tail
+    #[arg(long, value_name = "NAME")]
+    image: String,
+    /// The local directory for the results
+    #[arg(short, long, value_name = "DIR")]
+    output: PathBuf,
+    /// A list of inputs, one a line: files, or addresses (root://, https://) that the container reads itself
+    #[arg(long, value_name = "FILE|-")]
+    from_list: Option<PathBuf>,
+    /// Run for each value, as {NAME}: NAME=1..100, NAME=a,b,c or NAME=@FILE. Several make a grid
+    #[arg(long, value_name = "NAME=VALUES", value_parser = params::parse)]
+    param: Vec<Param>,
+    /// Run for each row of a CSV or TSV file, with its columns as {NAME}. The column "input" holds input files
+    #[arg(long, value_name = "TABLE|-")]
+    params: Option<PathBuf>,
+    /// A shell line that combines all results {inputs} into {output}, which becomes DIR/reduced
+    #[arg(long, value_name = "LINE")]
+    reduce: Option<String>,
+    /// A local script or directory to put into the command's working directory (may be repeated)
+    #[arg(long, value_name = "PATH")]
+    include: Vec<PathBuf>,
+    /// Run the command through the image's entrypoint, as `docker run` does
+    #[arg(long)]
+    keep_entrypoint: bool,
+    /// Set a variable; without a value, pass on this shell's (may be repeated)
+    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = values::variable)]
+    env: Vec<(String, Vec<u8>)>,
+    /// Mount a directory of the node, read-only by default, and use only nodes that have it (may be repeated)
+    #[arg(long, value_name = "HOSTPATH[:PATH][:rw]", value_parser = values::mount)]
+    mount: Vec<Mount>,
+    /// Give the command a private copy of a local file, by default in /run/secrets (may be repeated)
+    #[arg(long, value_name = "FILE[:PATH]", value_parser = values::secret)]
+    secret: Vec<Secret>,
+    /// CPUs to reserve for each container, such as 2 or 500m
+    #[arg(long, alias = "cpus", value_name = "QUANTITY", default_value = "1", value_parser = values::cpu)]
+    cpu: Amount,
+    /// Memory to reserve for each container, and its limit, such as 2Gi or 2g
+    #[arg(short, long, value_name = "SIZE", value_parser = values::memory)]
+    memory: Option<Amount>,
+    /// NVIDIA GPUs for each task
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    gpus: u16,
+    /// Use only nodes with this label (may be repeated)
+    #[arg(long, value_name = "LABEL=VALUE", value_parser = values::label)]
+    on: Vec<(String, String)>,
+    /// The longest time that a task may run, such as 90s or 2h
+    #[arg(long, value_name = "DURATION", value_parser = values::timeout)]
+    timeout: Option<Duration>,
+    /// How often a failed task is tried again
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    retries: u16,
+    /// Stop the run once this many tasks have failed
+    #[arg(long, value_name = "N", conflicts_with = "detach", value_parser = clap::value_parser!(u32).range(1..))]
+    max_fails: Option<u32>,
+    /// The most containers at a time [default: as many as fit; on Kubernetes, at most 100]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    parallel: Option<u32>,
+    /// Run this many tasks one after another in each container; much faster for short tasks
+    #[arg(long, value_name = "N|auto", conflicts_with = "dry_run", value_parser = values::batch_size)]
+    batch: Option<BatchSize>,
+    /// Run all tasks again, even those that are up to date
+    #[arg(long)]
+    force: bool,
+    /// A name for the run, in the dashboard and in the name of its Workflow or Job
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// Return once the tasks are submitted. Repeat the command without this flag for the results
+    #[arg(long)]
+    detach: bool,
+    /// Print the Argo Workflow for all the tasks, and change nothing
+    #[arg(long, conflicts_with = "detach")]
+    dry_run: bool,
+    /// The shared volume that keeps inputs and results; created if missing. On Kubernetes, a claim
+    #[arg(long, value_name = "NAME", default_value = "gaggle-map", value_parser = values::volume)]
+    volume: String,
+    /// On Kubernetes: create a missing --volume in this class
+    #[arg(long, value_name = "NAME", requires = "storage_size")]
+    storage_class: Option<String>,
+    /// On Kubernetes: the size of that claim, such as 100Gi
+    #[arg(long, value_name = "SIZE", requires = "storage_class", value_parser = values::memory)]
+    storage_size: Option<Amount>,
+    /// On Kubernetes: its access mode. ReadWriteOnce keeps all tasks on one node
+    #[arg(long, value_name = "MODE", requires = "storage_class", default_value = "ReadWriteMany",
+          value_parser = ["ReadWriteMany", "ReadWriteOnce"])]
+    access_mode: String,
+    /// Run on the cluster of this context, from --kubeconfig, $KUBECONFIG or ~/.kube/config
+    #[arg(long, value_name = "NAME")]
+    context: Option<String>,
+    #[command(flatten)]
+    namespace: NamespaceArgs,
+    /// The command and its arguments, after --
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    command: Vec<String>,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  gaggle map --image analysis:1 --output results/ data/*.root -- python skim.py {input} {output}
+  gaggle map --image busybox -o counts/ --reduce 'cat {inputs} | sort -n' *.txt -- wc -l {input}
+  gaggle map --image python:3 -o out/ --include fit.py --from-list urls.txt -- python fit.py {input} {output}.json
+  gaggle map --image generator:1 -o mc/ --param seed=1..100 -- generate --seed {seed} {output}.root";
+
+impl MapArgs {
+    /// Whether `--context` names the cluster.
+    pub fn has_context(&self) -> bool {
+        self.context.is_some()
+    }
+
+    /// Refuses options that contradict each other.
+    pub(crate) fn into_spec(self) -> Result<Spec> {
+        check_name(&self.volume)?;
+        let paths =
+            self.mount.iter().map(|mount| &mount.path).chain(self.secret.iter().map(|secret| &secret.path));
+        if let Some(path) = repeated(paths) {
+            bail!(Usage(format!(
+                "--mount or --secret names {path} twice; add :PATH to put one of them elsewhere"
+            )));
+        }
+        if let Some(label) = repeated(self.on.iter().map(|(label, _)| label)) {
+            bail!(Usage(format!("--on names {label} twice, but a node has one value for each label")));
+        }
+        let Self { image, command, reduce, include, keep_entrypoint, mount: mounts, secret: secrets, .. } =
+            self;
+        let Self {
+            cpu, memory, gpus, force, timeout, retries, max_fails, parallel, batch, access_mode, ..
+        } = self;
+        let variables = self.env.into_iter().collect();
+        let mode = if self.detach { Mode::Detach } else { Mode::Follow };
+        let mode = if self.dry_run { Mode::DryRun } else { mode };
+        let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
+        let cache = cache.or_else(|| Some(env::home_dir()?.join(".cache"))).map(|dir| dir.join("gaggle"));
+        Ok(Spec {
+            sources: Sources {
+                files: self.files,
+                list: self.from_list,
+                table: self.params,
+                params: self.param,
+            },
+            program: Program { image, command, reduce, include, keep_entrypoint, variables, mounts, secrets },
+            resources: Resources { cpu, memory, gpus, labels: self.on.into_iter().collect() },
+            policy: Policy { mode, force, timeout, retries, max_fails, parallel, batch },
+            output: self.output,
+            name: self.name,
+            volume: self.volume,
+            new_claim: self.storage_class.zip(self.storage_size).map(|(class, size)| NewClaim {
+                class,
+                size,
+                access_mode,
+            }),
+            context: self.context,
+            namespace: self.namespace.namespace,
+            host: Host {
+                name: platform::hostname()?,
+                login: platform::login_name(),
+                cache,
+                docker: Some("docker".into()),
+            },
+        })
+    }
+}

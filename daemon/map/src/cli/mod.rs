@@ -1,0 +1,6 @@
+//! The command line.
+
+pub(crate) mod args;
+pub(crate) mod params;
+pub(crate) mod run;
+pub(crate) mod values;

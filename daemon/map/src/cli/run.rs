@@ -1,0 +1,139 @@
+//! Connects to the cluster, and chooses the store and the runner for it.
+
+use super::args::MapArgs;
+use crate::cluster::{Api, Helper};
+use crate::event::{Event, Events};
+use crate::manifest::workflow::{self, Workflow};
+use crate::plan::{Kind, Pods, Results, Work};
+use crate::report::printer::Printer;
+use crate::runner::interface::Runner;
+use crate::runner::job::Jobs;
+use crate::runner::namespace::ApiNamespace;
+use crate::runner::workflow::image;
+use crate::runner::workflow::runner::Workflows;
+use crate::session::start::{Backend, Gathered};
+use crate::spec::{Mode, Spec};
+use crate::store::{Claims, SharedVolumes, Store};
+use anyhow::{Result, ensure};
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::Usage;
+use gaggle_client_base::json::text;
+use gaggle_client_base::workflow::Client;
+use gaggle_client_base::{Place, platform};
+use gaggle_model::format::yaml;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The first minor version in which Jobs have `backoffLimitPerIndex` by default.
+const MIN_MINOR_VERSION: u32 = 29;
+
+/// Runs `gaggle map` on the cluster at `place`, and prints its progress and its summary.
+pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
+    let spec = args.into_spec()?;
+    let printer = Arc::new(Mutex::new(Printer::default()));
+    let shared = printer.clone();
+    let events =
+        Events(Arc::new(move |event| shared.lock().unwrap_or_else(PoisonError::into_inner).print(event)));
+    Box::pin(dispatch(place, &spec, &events)).await?;
+    let failure = printer.lock().unwrap_or_else(PoisonError::into_inner).failure.take();
+    Ok(failure.map_or(Ok(()), Err)?)
+}
+
+async fn dispatch(place: &Place, spec: &Spec, events: &Events) -> Result<()> {
+    let is_dry = spec.policy.mode == Mode::DryRun;
+    let (client, kind) = match connect(place, spec, events).await {
+        Ok(connected) => connected,
+        // A context that does not exist, or an option that the named cluster cannot serve.
+        Err(error) if error.is::<Usage>() && (spec.context.is_some() || place.kubeconfig.is_some()) => {
+            return Err(error);
+        }
+        // Mistakes in the command line are reported first, and a dry run needs no cluster.
+        Err(error) => {
+            let gathered = Gathered::read(spec, Err(&format!("{error:#}")), events).await?;
+            return if is_dry { dry_run(Err(error), gathered).await } else { Err(error) };
+        }
+    };
+    let api = Api { client: &client, kind, spec, events };
+    if is_dry {
+        let store: &dyn Store = &SharedVolumes(api);
+        let volumes = (kind == Kind::Workflow).then_some(store);
+        let volumes = volumes.ok_or("only a pod can list a claim, and --dry-run starts none");
+        return dry_run(Ok(api), Gathered::read(spec, volumes, events).await?).await;
+    }
+    if kind == Kind::Workflow {
+        return run_on(api, &SharedVolumes(api), &Workflows::new(api)).await;
+    }
+    let helper = &Helper::new(api);
+    helper.attend(run_on(api, &Claims(helper), &Jobs::new(helper))).await
+}
+
+async fn run_on(api: Api<'_>, store: &dyn Store, runner: &dyn Runner) -> Result<()> {
+    let gathered = Gathered::read(api.spec, Ok(store), api.events).await?;
+    let backend = Backend { store, runner, namespace: &ApiNamespace::new(api) };
+    // Not earlier, since a read from standard input would not notice it.
+    let mut signal = platform::ctrl_c()?;
+    gathered.run(backend, async || _ = signal.recv().await).await
+}
+
+/// Asks the cluster what it is, and refuses the options that cannot work there.
+async fn connect(place: &Place, spec: &Spec, events: &Events) -> Result<(Client, Kind)> {
+    let connection = match &spec.context {
+        Some(context) => Connection::open_context(place, context).await?,
+        None => Connection::open(place).await?,
+    };
+    let client = Client::on(connection, spec.namespace.clone())?;
+    let version = client.connection.get("/version", JSON).await?;
+    let version = text(&version["gitVersion"]);
+    if version.contains("+gaggle") {
+        if spec.new_claim.is_some() {
+            events
+                .warn("--storage-class, --storage-size and --access-mode have no effect on a gaggle cluster");
+        }
+        return Ok((client, Kind::Workflow));
+    }
+    let minor = version.strip_prefix("v1.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
+    ensure!(
+        minor.is_none_or(|minor| minor >= MIN_MINOR_VERSION),
+        "gaggle map needs Kubernetes 1.{MIN_MINOR_VERSION} or later, and this cluster has {version}"
+    );
+    ensure!(
+        !spec.program.keep_entrypoint,
+        Usage(
+            "--keep-entrypoint needs a gaggle cluster, since Kubernetes does not report an image's entrypoint; \
+             begin the command with it, as in: -- /opt/entrypoint.sh COMMAND"
+                .into()
+        )
+    );
+    if spec.policy.mode == Mode::DryRun {
+        events.warn("this is the Workflow for a gaggle cluster; on Kubernetes the tasks run in Jobs");
+    }
+    Ok((client, Kind::Job))
+}
+
+async fn dry_run(api: Result<Api<'_>>, mut gathered: Gathered<'_>) -> Result<()> {
+    let Gathered { spec, events, .. } = gathered;
+    let name = &spec.program.image;
+    let image = async { image::look_up(api?).await }.await;
+    let image = image.inspect_err(|error| events.warn(format!("the image's build is unknown: {error:#}")));
+    let mut image = image.unwrap_or_default();
+    if image.id.is_empty() {
+        image.id.clone_from(name);
+    }
+    let is_known = image.entrypoint.is_some() || !spec.program.keep_entrypoint;
+    ensure!(is_known, "the entrypoint is unknown until a node has the image {name}");
+    let plan = &gathered.plan(image).await?;
+    let groups: Vec<_> = plan.tasks.iter().map(|task| vec![task]).collect();
+    let fitting = workflow::capacity(plan, Pods::Tasks, &groups);
+    ensure!(
+        fitting == groups.len(),
+        "{} are too many for one Workflow, which takes {fitting} of them; without --dry-run they run in several",
+        plan.count(groups.len())
+    );
+    let reduce = Results::new(plan).reduce("");
+    let work = Work { name: String::new(), pods: Pods::Tasks, groups, reduce, awaits_inputs: false };
+    let mut workflow = Workflow::new(spec, plan, &work);
+    workflow.metadata.name = None;
+    workflow.metadata.generate_name = Some(format!("{}-", workflow::prefix(spec)));
+    let text = yaml::to_string(&workflow.to_json());
+    events.send(Event::Output(text.strip_suffix('\n').unwrap_or(&text).into()));
+    Ok(())
+}

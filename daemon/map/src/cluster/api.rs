@@ -1,0 +1,160 @@
+//! Requests in the run's namespace.
+
+use crate::event::Events;
+use crate::plan::Kind;
+use crate::spec::Spec;
+use anyhow::{Context, Result, ensure};
+use axum::http::Method;
+use gaggle_base::capacity::NodeCapacity;
+use gaggle_client_base::connection::{JSON, RequestError};
+use gaggle_client_base::follow;
+use gaggle_client_base::json::items;
+use gaggle_client_base::query::Query;
+use gaggle_client_base::workflow::{Client, POLL};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Event, Pod, PodTemplateSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
+use k8s_openapi::{ListableResource, Resource};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// The label with a Job's name on its pods.
+pub(crate) const JOB_NAME: &str = "batch.kubernetes.io/job-name";
+pub(crate) const NO_QUORUM: &str = "the cluster has no quorum: switch on more of its nodes, or go on without them with \
+                             `gaggle recover`. `gaggle status` lists them";
+/// Nodes that have just started find each other within this.
+const QUORUM_WITHIN: Duration = Duration::from_secs(5);
+
+/// The cluster of a run.
+#[derive(Clone, Copy)]
+pub(crate) struct Api<'a> {
+    pub client: &'a Client,
+    pub kind: Kind,
+    pub spec: &'a Spec,
+    pub events: &'a Events,
+}
+
+impl Api<'_> {
+    pub(crate) fn collection<T: Resource>(&self) -> String {
+        let root = if T::GROUP.is_empty() { "api" } else { "apis" };
+        format!("/{root}/{}/namespaces/{}/{}", T::API_VERSION, self.client.namespace, T::URL_PATH_SEGMENT)
+    }
+
+    /// An empty selector selects all.
+    pub(crate) async fn list<T: ListableResource + DeserializeOwned>(
+        &self,
+        labels: &str,
+        fields: &str,
+    ) -> Result<Vec<T>> {
+        let query = Query::default().with("labelSelector", labels).with("fieldSelector", fields);
+        let list = follow::list(&self.client.connection, &self.collection::<T>(), &query, JSON).await?;
+        items(&list["items"]).iter().map(|item| Ok(T::deserialize(item)?)).collect()
+    }
+
+    /// `None` if it does not exist.
+    pub(crate) async fn get<T: Resource + DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
+        match self.client.connection.get(&format!("{}/{name}", self.collection::<T>()), JSON).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            found => Ok(Some(serde_json::from_value(found?)?)),
+        }
+    }
+
+    pub(crate) async fn create<T: Resource + Serialize + DeserializeOwned>(&self, object: &T) -> Result<T> {
+        let created =
+            self.client.connection.write(Method::POST, &self.collection::<T>(), JSON, &json!(object)).await;
+        Ok(serde_json::from_value(created.with_context(|| format!("cannot create a {}", T::KIND))?)?)
+    }
+
+    /// Succeeds if it does not exist.
+    pub(crate) async fn delete<T: Resource>(&self, name: &str, options: DeleteOptions) -> Result<()> {
+        let path = format!("{}/{name}", self.collection::<T>());
+        match self.client.connection.write(Method::DELETE, &path, JSON, &json!(options)).await {
+            Err(error) if error.is_not_found() => Ok(()),
+            deleted => deleted.map(drop).with_context(|| format!("cannot delete the {} {name}", T::KIND)),
+        }
+    }
+
+    /// The Job's pods are deleted once it is this old.
+    pub(crate) async fn set_deadline(&self, job: &str, seconds: u64) -> Result<()> {
+        let patch = json!({"spec": {"activeDeadlineSeconds": seconds}});
+        let path = format!("{}/{job}", self.collection::<Job>());
+        self.client.connection.write(Method::PATCH, &path, "application/merge-patch+json", &patch).await?;
+        Ok(())
+    }
+
+    pub(crate) async fn pods_of(&self, job: &str) -> Result<Vec<Pod>> {
+        self.list(&format!("{JOB_NAME}={job}"), "").await
+    }
+
+    /// Why the cluster would refuse pods of this template. A Job would only retry them. A full quota is no refusal.
+    pub(crate) async fn refusal(&self, template: PodTemplateSpec) -> Result<Option<String>> {
+        let mut pod =
+            Pod { metadata: template.metadata.unwrap_or_default(), spec: template.spec, status: None };
+        pod.metadata.generate_name = Some("map-".into());
+        let path = Query::default().with("dryRun", "All").on(&self.collection::<Pod>());
+        match self.client.connection.write(Method::POST, &path, JSON, &json!(pod)).await {
+            Err(RequestError::Refused(status)) if matches!(status.code, 400 | 403 | 422) => {
+                Ok(Some(status.message).filter(|message| !message.contains("exceeded quota")))
+            }
+            answer => Ok(answer.map(|_| None)?),
+        }
+    }
+
+    /// The latest warning about the object of this name.
+    pub(crate) async fn warning(&self, name: &str) -> Result<Option<Event>> {
+        let events: Vec<Event> = self.list("", &format!("involvedObject.name={name},type=Warning")).await?;
+        Ok(events.into_iter().max_by_key(|event| event.last_timestamp.clone()))
+    }
+
+    /// Always, on Kubernetes.
+    pub(crate) async fn has_quorum(&self) -> Result<bool> {
+        if self.kind == Kind::Job {
+            return Ok(true);
+        }
+        match self.client.connection.stream(Method::GET, "/readyz", "*/*").await {
+            Err(RequestError::Refused(status)) if status.code >= 500 => Ok(false),
+            answer => Ok(answer.map(|_| true)?),
+        }
+    }
+
+    pub(crate) async fn require_quorum(&self) -> Result<()> {
+        let began = Instant::now();
+        while !self.has_quorum().await? {
+            ensure!(began.elapsed() < QUORUM_WITHIN, NO_QUORUM);
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Those with the run's labels and the `extra` one are selected. `None` from release 0.2.0, and on Kubernetes, where
+    /// the role `edit` cannot list nodes.
+    pub(crate) async fn nodes(&self, extra: Option<String>) -> Result<Option<Vec<NodeCapacity>>> {
+        if self.kind == Kind::Job {
+            return Ok(None);
+        }
+        let labels = Vec::from_iter(self.spec.resources.selectors().into_iter().chain(extra)).join(",");
+        let path = format!("/gaggle/v1/namespaces/{}/capacity", self.client.namespace);
+        match self.client.connection.get(&Query::default().with("labels", labels).on(&path), JSON).await {
+            Err(RequestError::Refused(status)) if matches!(status.code, 403 | 404) => Ok(None),
+            answer => Ok(Some(serde_json::from_value(answer?)?)),
+        }
+    }
+}
+
+/// The reason with which the API has refused a request, such as `AlreadyExists`.
+pub(crate) fn reason<T>(answer: &Result<T>) -> Option<&str> {
+    Some(answer.as_ref().err()?.downcast_ref::<RequestError>()?.reason())
+}
+
+pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
+    !matches!(error.downcast_ref(), Some(RequestError::Refused(status)) if status.code < 500 && status.code != 429)
+}
+
+/// As the API would generate it. An object whose name is known beforehand can be removed even if its creation is interrupted.
+pub(crate) fn unique_name(prefix: &str) -> String {
+    const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
+    let suffix: String = (0..5).map(|_| char::from(LETTERS[rand::random_range(0..LETTERS.len())])).collect();
+    format!("{prefix}-{suffix}")
+}

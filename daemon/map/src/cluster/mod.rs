@@ -1,0 +1,9 @@
+//! The requests that stores and runners share.
+
+mod api;
+mod helper;
+pub(crate) mod status;
+
+pub(crate) use api::{Api, JOB_NAME, NO_QUORUM, is_transient, reason, unique_name};
+pub(crate) use helper::pod::Helper;
+pub(crate) use helper::shell::{Error, Request};

@@ -1,0 +1,156 @@
+//! What the status of Jobs and pods says. Pure.
+
+use crate::manifest::job::CONTAINER;
+use crate::plan::Lifecycle;
+use gaggle_sched::controller::DISRUPTION_TARGET;
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Pod;
+use std::collections::HashSet;
+
+/// How far a helper pod has come.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    Waiting,
+    /// With its image's id.
+    Running(String),
+    MaybeRoot,
+    NoImage(String),
+    Failed(String),
+}
+
+pub(crate) fn start(pod: &Pod) -> Start {
+    if let Some(why) = failure(pod) {
+        return Start::Failed(why);
+    }
+    // A webhook may have added others.
+    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let container = containers.find(|container| container.name == CONTAINER);
+    let Some(container) = container.filter(|_| pod.metadata.deletion_timestamp.is_none()) else {
+        return Start::Waiting;
+    };
+    let state = container.state.clone().unwrap_or_default();
+    // A pod on a silent node keeps its container's state, but is not ready.
+    if state.running.is_some() && has_condition(pod, "Ready") {
+        return Start::Running(container.image_id.clone());
+    }
+    let waiting = state.waiting.unwrap_or_default();
+    let message = waiting.message.unwrap_or_default();
+    match waiting.reason.as_deref().unwrap_or_default() {
+        "CreateContainerConfigError" if message.contains("runAsNonRoot") => Start::MaybeRoot,
+        "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" => Start::NoImage(message),
+        _ => Start::Waiting,
+    }
+}
+
+/// Why a pod has failed. `None` if it has not, or was only lost: deleted, disrupted, or turned away by its node.
+pub(crate) fn failure(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref().filter(|status| status.phase.as_deref() == Some("Failed"))?;
+    if pod.metadata.deletion_timestamp.is_some() || has_condition(pod, DISRUPTION_TARGET) {
+        return None;
+    }
+    // Without the condition, the pod has exceeded a limit of its own.
+    if status.reason.as_deref() == Some("Evicted") {
+        return status.message.clone();
+    }
+    let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    let mut ends = containers.filter_map(|container| container.state.as_ref()?.terminated.as_ref());
+    let end =
+        ends.find(|end| end.exit_code != 0 && end.reason.as_deref() != Some("ContainerStatusUnknown"))?;
+    let message = end.message.as_deref().map(str::trim).filter(|message| !message.is_empty());
+    Some(format!("{} (exit code {})", message.or(end.reason.as_deref()).unwrap_or("Error"), end.exit_code))
+}
+
+/// The node that a pod is bound to.
+pub(crate) fn node(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.node_name.as_deref()
+}
+
+fn has_condition(pod: &Pod, name: &str) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == name && condition.status == "True")
+}
+
+/// The reference by digest in a container's image id, and that digest.
+pub(crate) fn pinned(image_id: &str) -> Option<(&str, &str)> {
+    let reference = image_id.rsplit("://").next()?;
+    Some((reference, reference.rsplit_once('@')?.1))
+}
+
+pub(crate) fn lifecycle(job: &Job) -> Lifecycle {
+    let mut conditions = job.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    if conditions.any(|it| matches!(it.type_.as_str(), "Complete" | "Failed") && it.status == "True") {
+        Lifecycle::Finished
+    } else if is_stopped(job) {
+        Lifecycle::Stopping
+    } else {
+        Lifecycle::Running
+    }
+}
+
+/// Only stopping gives a Job of tasks a deadline.
+pub(crate) fn is_stopped(job: &Job) -> bool {
+    job.spec.as_ref().is_some_and(|spec| spec.active_deadline_seconds.is_some())
+}
+
+pub(crate) fn completed_indexes(job: &Job) -> HashSet<usize> {
+    let list = job.status.as_ref().and_then(|status| status.completed_indexes.as_deref()).unwrap_or_default();
+    let ranges = list.split(',').filter_map(|range| {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        Some(first.parse().ok()?..=last.parse().ok()?)
+    });
+    ranges.flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn a_lost_pod_has_not_failed() {
+        let failed = |change: Value| {
+            let mut pod = json!({"metadata": {}, "status": {"phase": "Failed", "containerStatuses": [
+                {"state": {"terminated": {"exitCode": 143, "reason": "Error"}}},
+            ]}});
+            json_patch::merge(&mut pod, &change);
+            failure(&serde_json::from_value(pod).unwrap())
+        };
+        assert_eq!(failed(json!({})).as_deref(), Some("Error (exit code 143)"));
+        assert_eq!(
+            failed(json!({"status": {"reason": "Evicted", "message": "disk"}})).as_deref(),
+            Some("disk")
+        );
+        for loss in [
+            json!({"metadata": {"deletionTimestamp": "2025-01-01T00:00:00Z"}}),
+            json!({"status": {"reason": "Evicted", "message": "disk", "conditions": [{"type": DISRUPTION_TARGET, "status": "True"}]}}),
+            json!({"status": {"reason": "OutOfcpu", "containerStatuses": null}}),
+        ] {
+            assert_eq!(failed(loss.clone()), None, "{loss}");
+        }
+    }
+
+    #[test]
+    fn the_image_of_a_sidecar_is_not_taken_for_the_tasks() {
+        let running = |name: &str| json!({"name": name, "imageID": name, "state": {"running": {}}});
+        let pod = json!({"metadata": {}, "status": {
+            "conditions": [{"type": "Ready", "status": "True"}],
+            "containerStatuses": [running("istio-proxy"), running(CONTAINER)],
+        }});
+        assert_eq!(start(&serde_json::from_value(pod).unwrap()), Start::Running(CONTAINER.into()));
+    }
+
+    #[test]
+    fn completed_indexes_are_ranges() {
+        let indexes = |list: &str| {
+            completed_indexes(&serde_json::from_value(json!({"status": {"completedIndexes": list}})).unwrap())
+        };
+        assert_eq!(indexes("0,2-4,10"), HashSet::from([0, 2, 3, 4, 10]));
+        assert!(indexes("").is_empty());
+    }
+
+    #[test]
+    fn only_a_registry_digest_pins_an_image() {
+        assert_eq!(pinned("docker-pullable://a/b@sha256:1"), Some(("a/b@sha256:1", "sha256:1")));
+        assert_eq!(pinned("sha256:1"), None);
+    }
+}

@@ -1,0 +1,264 @@
+//! Inputs times table rows times parameter values: what each task is about, and the name of its result.
+
+use super::files::{self, Named, Volumes};
+use super::table::{self, Row, Table};
+use crate::event::Events;
+use crate::plan::{Command, Input, Item, digest, repeated};
+use crate::spec::{MAX_TASKS, Spec, Values};
+use anyhow::{Context, Result, bail, ensure};
+use gaggle_client_base::failure::Usage;
+use gaggle_client_base::file::{read_file, source_name};
+use gaggle_client_base::volume::printable;
+use std::collections::{HashMap, HashSet};
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The column of a table that holds inputs.
+const INPUT: &str = "input";
+/// Characters of one value, and bytes of all, in a result's name.
+const MAX_VALUE_CHARS: usize = 40;
+const MAX_SUFFIX_BYTES: usize = 120;
+
+/// Reads the lists and the table.
+pub(crate) async fn gather(
+    spec: &Spec,
+    volumes: Volumes<'_>,
+    events: &Events,
+) -> Result<(Command, Vec<Item>)> {
+    let sources = &spec.sources;
+    let read = |path: &PathBuf| table::parse(&read_file(path)?).with_context(|| source_name(path));
+    let table = sources.table.as_ref().map(read).transpose()?;
+    let table = table.unwrap_or_else(|| Table { columns: Vec::new(), rows: vec![Row::default()] });
+    let mut files = sources.files.iter().map(|file| files::locate(file)).collect::<Result<Vec<_>>>()?;
+    if let Some(list) = &sources.list {
+        files.extend(files::read_list(list, |line| files::locate(line.as_ref()))?);
+    }
+    let command = command(spec, &table, !files.is_empty(), events)?;
+    let mut axes =
+        vec![rows(&table, &command, sources.table.as_deref().unwrap_or("".as_ref()), volumes, events).await?];
+    if !files.is_empty() {
+        let inputs = files::resolve(files, volumes).await?.into_iter();
+        axes.insert(
+            0,
+            inputs.map(|(_, input)| Item { input: Some(input.into()), ..Item::default() }).collect(),
+        );
+    }
+    for param in &sources.params {
+        let name = Arc::<str>::from(param.name.as_str());
+        let values = match &param.values {
+            Values::Given(values) => values.clone().into_iter(),
+            Values::InFile(file) => files::read_list(file, |line| Ok(line.to_owned()))?.into_iter(),
+        };
+        axes.push(
+            values.map(|value| Item { values: vec![(name.clone(), value)], ..Item::default() }).collect(),
+        );
+    }
+    let items = product(axes, events)?;
+    items.iter().try_for_each(|item| command.check(item)).map_err(Usage)?;
+    Ok((command, items))
+}
+
+fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Result<Command, Usage> {
+    let has_column = table.columns.iter().any(|column| column == INPUT);
+    if has_column && has_files {
+        return Err(Usage("the table has the column \"input\", so name no other input files".into()));
+    }
+    let columns: Vec<_> =
+        table.columns.iter().filter(|column| *column != INPUT).map(String::as_str).collect();
+    let names: Vec<_> =
+        columns.iter().copied().chain(spec.sources.params.iter().map(|param| param.name.as_str())).collect();
+    if let Some(name) = repeated([INPUT, "inputs", "output"].iter().chain(&names)) {
+        return Err(Usage(format!(
+            "{{{name}}} has a meaning already; give the parameter or column another name"
+        )));
+    }
+    let command = Command::parse(&spec.program, &names, has_column || has_files).map_err(Usage)?;
+    if let Some(unused) = spec.sources.params.iter().find(|param| !command.uses(&param.name)) {
+        return Err(Usage(format!(
+            "the command does not use {{{}}}, so its tasks would all do the same",
+            unused.name
+        )));
+    }
+    let unused: Vec<_> = columns.iter().copied().filter(|column| !command.uses(column)).collect();
+    let listed = printable(unused.join(", ").as_ref());
+    match command.unknown_placeholder(&names).filter(|_| !names.is_empty()) {
+        Some(name) if !unused.is_empty() => Err(Usage(format!(
+            "{{{name}}} is none of the table's columns ({listed}); if it is no placeholder, write {{ {name} }}"
+        ))),
+        _ if !has_column && !columns.is_empty() && unused.len() == columns.len() => Err(Usage(format!(
+            "the command uses none of the table's columns ({listed}); its first line must name them, for use as {{NAME}}"
+        ))),
+        unknown => {
+            unknown.inspect(|name| {
+                events.warn(format!("{{{name}}} is no parameter, and is passed on as it is"))
+            });
+            if !unused.is_empty() {
+                events.note(format!("the command does not use these columns: {listed}"));
+            }
+            Ok(command)
+        }
+    }
+}
+
+async fn rows(
+    table: &Table,
+    command: &Command,
+    path: &Path,
+    volumes: Volumes<'_>,
+    events: &Events,
+) -> Result<Vec<Item>> {
+    let input = table.columns.iter().position(|column| column == INPUT);
+    let others = || table.columns.iter().enumerate().filter(|(index, _)| Some(*index) != input);
+    let used: Vec<_> = others().filter(|(_, name)| command.uses(name)).map(|(index, _)| index).collect();
+    for index in &used {
+        let name = &table.columns[*index];
+        // Such as a row of units or totals.
+        if let Some(row) = table.rows.iter().find(|row| row.cells[*index].is_empty()) {
+            events.warn(format!("{}: line {}: the cell of {name:?} is empty", source_name(path), row.line));
+        }
+        if table.rows.iter().all(|row| Path::new(&row.cells[*index]).is_file()) {
+            events.warn(format!(
+                "the files in the column {name:?} are not uploaded; for that, name it \"input\""
+            ));
+        }
+    }
+    let needed =
+        |row: &Row| used.iter().chain(&input).map(|index| row.cells[*index].clone()).collect::<Vec<_>>();
+    let is_distinct = table.rows.iter().map(needed).collect::<HashSet<_>>().len() == table.rows.len();
+    let naming = others().filter(|(index, _)| !is_distinct || used.contains(index));
+    let naming: Vec<(usize, Arc<str>)> = naming.map(|(index, name)| (index, name.as_str().into())).collect();
+    let item = |row: &Row, input: Option<Input>| Item {
+        input: input.map(Arc::new),
+        values: naming.iter().map(|(index, name)| (name.clone(), row.cells[*index].clone())).collect(),
+        result: PathBuf::new(),
+    };
+    let Some(input) = input else { return Ok(table.rows.iter().map(|row| item(row, None)).collect()) };
+    let locate = |row: &Row| {
+        files::locate(row.cells[input].as_ref())
+            .with_context(|| format!("{}: line {}", source_name(path), row.line))
+    };
+    let named = table.rows.iter().map(locate).collect::<Result<Vec<Named>>>()?;
+    Ok(files::resolve(named, volumes)
+        .await?
+        .into_iter()
+        .map(|(row, input)| item(&table.rows[row], Some(input)))
+        .collect())
+}
+
+/// All combinations, the last axis varying fastest.
+fn product(mut axes: Vec<Vec<Item>>, events: &Events) -> Result<Vec<Item>> {
+    for axis in &mut axes {
+        let mut seen = HashSet::new();
+        axis.retain(|item| {
+            let is_new =
+                seen.insert((item.input.as_ref().map(|input| input.identity()), item.values.clone()));
+            if !is_new {
+                events.warn(format!("{item} is named more than once; it counts once"));
+            }
+            is_new
+        });
+    }
+    let count = axes.iter().fold(1, |count: usize, axis| count.saturating_mul(axis.len()));
+    ensure!(
+        count <= MAX_TASKS,
+        Usage(format!(
+            "these are {count} tasks, and a run has at most {MAX_TASKS}; give each task more work"
+        ))
+    );
+    let combine = |outer: &Item, inner: &Item| Item {
+        input: outer.input.clone().or(inner.input.clone()),
+        values: [outer.values.as_slice(), &inner.values].concat(),
+        result: PathBuf::new(),
+    };
+    let mut items = axes.iter().fold(vec![Item::default()], |items, axis| {
+        items.iter().flat_map(|outer| axis.iter().map(move |inner| combine(outer, inner))).collect()
+    });
+    let mut uses = HashMap::<PathBuf, usize>::new();
+    items.iter().for_each(|item| *uses.entry(result_name(item, false)).or_default() += 1);
+    let mut owners = HashMap::new();
+    for item in &mut items {
+        item.result = result_name(item, uses[&result_name(item, false)] > 1);
+        if let Some(other) = owners.insert(item.result.clone(), item.to_string()) {
+            let name = printable(&item.result);
+            bail!(Usage(format!(
+                "{other} and {item} would both give a result named {name}; run them separately"
+            )));
+        }
+    }
+    Ok(items)
+}
+
+/// `a.root` and `seed=1` give `a_seed-1.root`. A hash stands for what a file name cannot show.
+fn result_name(item: &Item, is_ambiguous: bool) -> PathBuf {
+    let file = item.input.as_ref().map_or(Path::new(""), |input| &input.relative);
+    if item.values.is_empty() {
+        return file.into();
+    }
+    let is_kept = |c: char| c.is_alphanumeric() || "_.+-".contains(c);
+    let shown =
+        |text: &str| text.replace(|c| !is_kept(c), "_").chars().take(MAX_VALUE_CHARS).collect::<String>();
+    let join = |show: &dyn Fn(&str) -> String| {
+        item.values
+            .iter()
+            .map(|(name, value)| format!("{}-{}", shown(name), show(value)))
+            .collect::<Vec<_>>()
+            .join("_")
+    };
+    let mut suffix = join(&shown);
+    suffix.truncate(suffix.floor_char_boundary(MAX_SUFFIX_BYTES));
+    if is_ambiguous || suffix != join(&str::to_owned) {
+        suffix += &format!("_{:.8}", digest(item.values.iter().map(|(_, value)| value)));
+    }
+    let stem = file.file_stem().map(|stem| [stem, "_".as_ref()]);
+    let extension = file.extension().map(|extension| [".".as_ref(), extension]);
+    let name = stem.into_iter().flatten().chain([suffix.as_ref()]).chain(extension.into_iter().flatten());
+    file.with_file_name(name.collect::<OsString>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::silent;
+
+    fn axis(name: &str, values: &[&str]) -> Vec<Item> {
+        values
+            .iter()
+            .map(|value| Item { values: vec![(name.into(), (*value).into())], ..Item::default() })
+            .collect()
+    }
+
+    fn results(axes: Vec<Vec<Item>>) -> Vec<String> {
+        product(axes, &silent()).unwrap().iter().map(|item| item.result.display().to_string()).collect()
+    }
+
+    #[test]
+    fn results_are_named_after_their_file_and_values() {
+        assert_eq!(
+            results(vec![axis("mass", &["1.5", "-2"]), axis("seed", &["01", "2", "01"])]),
+            ["mass-1.5_seed-01", "mass-1.5_seed-2", "mass--2_seed-01", "mass--2_seed-2"]
+        );
+        let Named::Input(mut input) = files::locate("root://h/a.root".as_ref()).unwrap() else { panic!() };
+        input.relative = "mc/a.root".into();
+        let files = vec![Item { input: Some(input.into()), ..Item::default() }];
+        assert_eq!(results(vec![files, axis("first", &["0"])]), ["mc/a_first-0.root"]);
+    }
+
+    #[test]
+    fn any_values_give_distinct_plain_names() {
+        let long = "é".repeat(300);
+        let hard = ["a b", "a_b", "a/b", "../..", "", "1_y-2", "1", "2_y-1", &long, &long[2..]];
+        let names = results(vec![axis("x", &hard), axis("y", &hard)]);
+        assert_eq!(names.iter().collect::<HashSet<_>>().len(), hard.len() * hard.len());
+        assert!(
+            names.iter().all(|name| name.starts_with("x-") && !name.contains(['/', ' ']) && name.len() < 140)
+        );
+    }
+
+    #[test]
+    fn a_grid_that_is_too_large_is_refused_before_it_is_built() {
+        let values: Vec<_> = (0..1000).map(|value| value.to_string()).collect();
+        let wide = axis("x", &values.iter().map(String::as_str).collect::<Vec<_>>());
+        assert!(product(vec![wide; 9], &silent()).unwrap_err().to_string().contains("at most 100000"));
+    }
+}

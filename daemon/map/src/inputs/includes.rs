@@ -1,0 +1,190 @@
+//! `--include`: the files of the working directory.
+
+use crate::event::Events;
+use crate::plan::repeated;
+use crate::spec::Spec;
+use anyhow::{Context, Result, bail, ensure};
+use gaggle_client_base::platform::{self, FileId};
+use gaggle_client_base::volume::{Local, below, printable, walk};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+/// A link into one of these, such as a virtual environment's `python`, means the container's own file.
+const SYSTEM: [&str; 8] = ["/bin", "/cvmfs", "/dev", "/gaggle", "/lib", "/lib64", "/sbin", "/usr"];
+
+/// Lists the files, without the output directory and the secrets.
+pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
+    // "." stands for its contents.
+    let tops =
+        spec.program.include.iter().map(|path| (Path::new(path.file_name().unwrap_or_default()), &**path));
+    let tops: Vec<_> = tops.collect();
+    ensure!(
+        repeated(tops.iter().map(|(name, _)| name)).is_none(),
+        "two --include paths have the same name; include their directory"
+    );
+    let secrets: Vec<_> = spec.program.secrets.iter().filter_map(|secret| file_id(&secret.file)).collect();
+    let output = file_id(&spec.output);
+    let mounts = spec.program.mounts.iter().map(|mount| mount.path.as_str());
+    let mut walker = Walker {
+        events,
+        tops: &tops,
+        excluded: secrets.iter().copied().chain(output).collect(),
+        in_container: mounts.chain(SYSTEM).collect(),
+        ancestors: Vec::new(),
+        found: BTreeMap::new(),
+    };
+    for (name, path) in &tops {
+        // This refuses what is neither a file nor a directory.
+        if !path.is_dir() {
+            walk(path)?;
+        }
+        let id = file_id(path);
+        ensure!(
+            id.is_none_or(|id| !secrets.contains(&id)),
+            "{} is a --secret; do not --include it",
+            printable(path)
+        );
+        if id == output {
+            events.warn("--output is itself included, so each run's results make them outdated; choose a directory below it");
+        }
+        walker.follow(name, path)?;
+    }
+    Ok(walker.found.into_values().collect())
+}
+
+fn file_id(path: &Path) -> Option<FileId> {
+    platform::file_id(path).ok()
+}
+
+struct Walker<'a> {
+    events: &'a Events,
+    /// The given paths, after their names in the working directory.
+    tops: &'a [(&'a Path, &'a Path)],
+    excluded: Vec<FileId>,
+    /// Directories that the container has of its own.
+    in_container: Vec<&'a str>,
+    ancestors: Vec<FileId>,
+    found: BTreeMap<PathBuf, Local>,
+}
+
+impl Walker<'_> {
+    /// Adds what `source` leads to, and all below it.
+    fn follow(&mut self, relative: &Path, source: &Path) -> Result<()> {
+        let unreadable = || format!("cannot read {}", printable(source));
+        let metadata = fs::metadata(source).with_context(unreadable)?;
+        if metadata.is_dir() {
+            let id = platform::file_id(source).with_context(unreadable)?;
+            ensure!(
+                !self.ancestors.contains(&id),
+                "{} leads back to a directory that contains it; remove the link",
+                printable(source)
+            );
+            self.ancestors.push(id);
+            for entry in fs::read_dir(source).with_context(unreadable)? {
+                let entry = entry.with_context(unreadable)?;
+                self.visit(&relative.join(entry.file_name()), &entry.path())?;
+            }
+            self.ancestors.pop();
+        }
+        self.add(Local { relative: relative.into(), source: source.into(), metadata })
+    }
+
+    fn visit(&mut self, relative: &Path, source: &Path) -> Result<()> {
+        if file_id(source).is_some_and(|id| self.excluded.contains(&id)) {
+            return Ok(());
+        }
+        let Ok(target) = fs::read_link(source) else { return self.follow(relative, source) };
+        let link = format!("{} -> {}", printable(source), printable(&target));
+        if self.in_container.iter().any(|directory| target.starts_with(directory)) {
+            self.events.note(format!("the link {link} stays a link, so the container must have that path"));
+        } else if !source.exists() {
+            self.events.warn(format!("the link {link} is dangling, and is included as it is"));
+        } else if !self.stays_inside(relative, &target, source) {
+            if source.is_dir() {
+                self.events.note(format!("following the link {link}"));
+            }
+            return self.follow(relative, source);
+        }
+        self.add(Local {
+            relative: relative.into(),
+            source: source.into(),
+            metadata: fs::symlink_metadata(source)?,
+        })
+    }
+
+    /// Whether a link leads to the same file in the working directory as it does here.
+    fn stays_inside(&self, relative: &Path, target: &Path, source: &Path) -> bool {
+        let mut inside = relative.parent().unwrap_or(relative).to_owned();
+        for step in target.components() {
+            match step {
+                Component::Normal(name) => inside.push(name),
+                Component::CurDir => {}
+                Component::ParentDir if inside.pop() => {}
+                _ => return false,
+            }
+        }
+        let mut local =
+            self.tops.iter().filter_map(|(name, path)| Some(below(path, inside.strip_prefix(name).ok()?)));
+        local.any(|path| file_id(&path) == file_id(source))
+    }
+
+    fn add(&mut self, file: Local) -> Result<()> {
+        match self.found.get(&file.relative) {
+            Some(other)
+                if file_id(&other.source) != file_id(&file.source)
+                    && !(other.metadata.is_dir() && file.metadata.is_dir()) =>
+            {
+                bail!(
+                    "{} and {} would have the same name; include their directory",
+                    printable(&other.source),
+                    printable(&file.source)
+                )
+            }
+            _ => self.found.insert(file.relative.clone(), file),
+        };
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{silent, spec};
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn links_out_of_the_tree_are_followed_and_results_and_secrets_are_left_out() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |path: &str| dir.path().join(path);
+        for file in ["code/run", "code/proxy", "code/res/old", "shared/calib"] {
+            fs::create_dir_all(at(file).parent().unwrap()).unwrap();
+            fs::write(at(file), file).unwrap();
+        }
+        for (link, target) in [
+            ("calib", "../shared/calib"),
+            ("all", "../shared"),
+            ("alias", "run"),
+            ("gone", "no"),
+            ("sh", "/bin/sh"),
+        ] {
+            symlink(target, at("code").join(link)).unwrap();
+        }
+        let listed = |more: &str| {
+            let options = format!("f -o @/code/res --secret @/code/proxy --include @/code {more} -- x");
+            let files = list(&spec(&options.replace('@', dir.path().to_str().unwrap())), &silent())?;
+            let shown = |file: &Local| {
+                format!("{}{}", file.relative.display(), if file.metadata.is_symlink() { "@" } else { "" })
+            };
+            anyhow::Ok(files.iter().map(shown).collect::<Vec<_>>().join(" ").replace("code/", ""))
+        };
+        assert_eq!(listed("").unwrap(), "code alias@ all all/calib calib gone@ run sh@");
+        assert_eq!(
+            listed("--include @/shared").unwrap(),
+            "code alias@ all@ calib@ gone@ run sh@ shared shared/calib"
+        );
+        assert!(listed("--include @/code/proxy").unwrap_err().to_string().contains("is a --secret"));
+        symlink(dir.path(), at("shared/up")).unwrap();
+        assert!(listed("").unwrap_err().to_string().contains("leads back"));
+    }
+}

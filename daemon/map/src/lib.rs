@@ -1,0 +1,39 @@
+//! `gaggle map`: one container per file or parameter value. The client uploads, submits a Workflow (on Kubernetes, a Job) and
+//! downloads. All state is in a volume, under hashes of what each result depends on.
+//!
+//! A module imports only those below it in this table.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `cli` | Turns the command line into a `Spec`, and chooses the store and the runner |
+//! | `session` | Carries out one run |
+//! | `report` | The summary, and the only code that prints |
+//! | `runner` | Submits, follows and stops Workflows or Jobs |
+//! | `inputs` | Reads lists, tables and files, and hashes them |
+//! | `output` | The local directory of results, and its receipts |
+//! | `store` | Files in shared volumes or claims |
+//! | `cluster` | Requests to the API, and the helper pod on Kubernetes |
+//! | `manifest` | Workflows, Jobs, pods and their scripts. Pure |
+//! | `plan` | Tasks and keys; what is up to date, what to submit and what to accept. Pure |
+//! | `event`, `spec` | What a run reports, and its description |
+
+#![warn(missing_docs, unreachable_pub)]
+
+mod cli;
+mod cluster;
+mod event;
+mod inputs;
+mod manifest;
+mod output;
+mod plan;
+mod report;
+mod runner;
+mod session;
+mod spec;
+mod store;
+
+pub use cli::args::MapArgs;
+pub use cli::run::run;
+
+#[cfg(test)]
+mod tests;

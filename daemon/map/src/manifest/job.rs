@@ -1,0 +1,257 @@
+//! The Jobs of a run on Kubernetes, and the task list that they read.
+
+use super::pod::{self, DATA, GPU, KEPT_SECONDS, Parts, RECIPE, quantities};
+use super::script::{self, BATCH_DIRECTORY, SERVE, quoted};
+use crate::plan::layout::{BATCHES, INPUTS, TASKS};
+use crate::plan::{Plan, Pods, Step, Work};
+use crate::spec::Spec;
+use gaggle_sched::controller::DISRUPTION_TARGET;
+use k8s_openapi::api::batch::v1::{self as batch, Job, JobSpec};
+use k8s_openapi::api::core::v1::{self as core, Container, EnvVar, PodSpec, PodTemplateSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use std::time::Duration;
+
+pub(crate) const CONTAINER: &str = "main";
+/// The annotation with the [name](Pods::name) of what a Job's pods run.
+pub(crate) const WORK: &str = "gaggle.dev/map-work";
+/// The annotation of a Job's pod with its attempt.
+pub(crate) const FAILURE_COUNT: &str = "batch.kubernetes.io/job-index-failure-count";
+/// The label of the pods that must share a node, with the claim that makes them.
+pub(crate) const SINGLE_NODE: &str = "gaggle.dev/map-single-node";
+/// The user of [`User::Substitute`], and the group of the files in a claim that `gaggle map` created.
+pub(crate) const SUBSTITUTE_ID: i64 = 1000;
+/// Pods at a time without `--parallel`. A Job creates that many at once, whether they fit or not.
+const DEFAULT_PARALLEL: u32 = 100;
+const HELPER_MEMORY: &str = "64Mi";
+
+/// What pods must know of the claim.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Claim {
+    pub uid: String,
+    pub is_bound: bool,
+    /// Only one node can mount it at a time.
+    pub is_single_node: bool,
+    /// `gaggle map` created it, so pods may change the group of its files.
+    pub is_own: bool,
+}
+
+/// Who runs the containers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum User {
+    /// The image's user, whose number is not 0.
+    #[default]
+    NonRoot,
+    /// The image's user, with the default capabilities. Pod Security's `restricted` refuses this.
+    Any,
+    Substitute,
+}
+
+/// What the helper has found out about the cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Profile {
+    /// With its digest, once that is known.
+    pub image: String,
+    pub user: User,
+    pub claim: Claim,
+    /// The other claims, which hold inputs.
+    pub inputs: Vec<String>,
+    /// The first of all these that only one node can mount at a time.
+    pub single_node_claim: Option<String>,
+    /// The namespace refuses tasks without a CPU limit.
+    pub limits_cpu: bool,
+    /// Tasks are about to run.
+    pub needs_room: bool,
+}
+
+pub(crate) fn parallelism(spec: &Spec) -> usize {
+    spec.policy.parallel.unwrap_or(DEFAULT_PARALLEL) as usize
+}
+
+pub(crate) fn helper_pod(spec: &Spec, profile: &Profile, node: Option<&str>) -> PodTemplateSpec {
+    let mut parts = Parts::default();
+    parts.mount(DATA, "/gaggle/volume");
+    parts.add_input_volumes(spec, profile.inputs.iter().collect());
+    let serve =
+        EnvVar { name: "GAGGLE_SERVE".into(), value: Some(SERVE.replace('$', "$$")), value_from: None };
+    parts.container.env = Some(vec![serve]);
+    parts.container.command =
+        Some(vec!["sh".into(), "-c".into(), script::inline("helper", &[]).replace('$', "$$")]);
+    let resources = parts.container.resources.get_or_insert_default();
+    resources.requests = Some(quantities([("cpu", "100m"), ("memory", HELPER_MEMORY)]));
+    resources.limits = Some(quantities([("cpu", "1"), ("memory", "256Mi")]));
+    let mut template = pod_template(spec, profile, parts);
+    if let Some(node) = node {
+        let values = Some(vec![node.into()]);
+        let field =
+            core::NodeSelectorRequirement { key: "metadata.name".into(), operator: "In".into(), values };
+        let term = core::NodeSelectorTerm { match_fields: Some(vec![field]), match_expressions: None };
+        let affinity = template.spec.get_or_insert_default().affinity.get_or_insert_default();
+        affinity.node_affinity.get_or_insert_default().required_during_scheduling_ignored_during_execution =
+            Some(core::NodeSelector { node_selector_terms: vec![term] });
+    }
+    template
+}
+
+/// A helper with a second container of a task's size. It only has to be scheduled.
+pub(crate) fn scout_pod(spec: &Spec, profile: &Profile) -> PodTemplateSpec {
+    let needs = &spec.resources;
+    let mut template = helper_pod(spec, profile, None);
+    // A namespace may need limits.
+    let memory = needs.memory.as_ref().map_or(HELPER_MEMORY, |memory| &memory.text);
+    let mut size = quantities([("cpu", needs.cpu.text.as_str()), ("memory", memory)]);
+    size.extend(quantities((needs.gpus > 0).then_some((GPU, needs.gpus.to_string().as_str()))));
+    let resources =
+        core::ResourceRequirements { requests: Some(size.clone()), limits: Some(size), claims: None };
+    let containers = &mut template.spec.get_or_insert_default().containers;
+    containers.push(Container { name: "task".into(), resources: Some(resources), ..containers[0].clone() });
+    template
+}
+
+pub(crate) fn helper_job(spec: &Spec, name: &str, template: PodTemplateSpec, lease: Duration) -> Job {
+    let job = JobSpec {
+        template,
+        backoff_limit: Some(0),
+        active_deadline_seconds: Some(lease.as_secs().cast_signed()),
+        ttl_seconds_after_finished: Some(10),
+        ..JobSpec::default()
+    };
+    Job { metadata: pod::labelled(spec, Some(name)), spec: Some(job), status: None }
+}
+
+/// An Indexed Job.
+pub(crate) fn job(spec: &Spec, plan: &Plan, profile: &Profile, work: &Work<'_>) -> Job {
+    let count = work.groups.len() + work.reduce.iter().len();
+    let mut metadata = pod::labelled(spec, Some(&work.name));
+    let own = [(RECIPE.into(), plan.recipe.clone()), (WORK.into(), work.pods.name().into())];
+    metadata.annotations.insert(pod::annotations(spec)).extend(own);
+    let disrupted = batch::PodFailurePolicyOnPodConditionsPattern {
+        type_: DISRUPTION_TARGET.into(),
+        status: "True".into(),
+    };
+    let on_pod_conditions = Some(vec![disrupted]);
+    let rule =
+        batch::PodFailurePolicyRule { action: "Ignore".into(), on_pod_conditions, on_exit_codes: None };
+    let job = JobSpec {
+        completion_mode: Some("Indexed".into()),
+        completions: count.try_into().ok(),
+        parallelism: parallelism(spec).min(count).try_into().ok(),
+        backoff_limit_per_index: Some(spec.policy.retries.into()),
+        ttl_seconds_after_finished: Some(KEPT_SECONDS),
+        pod_failure_policy: Some(batch::PodFailurePolicy { rules: vec![rule] }),
+        template: task_pod(spec, plan, profile, &work.name, work.pods),
+        ..JobSpec::default()
+    };
+    Job { metadata, spec: Some(job), status: None }
+}
+
+/// The pods of the Job of this name.
+pub(crate) fn task_pod(
+    spec: &Spec,
+    plan: &Plan,
+    profile: &Profile,
+    job: &str,
+    pods: Pods,
+) -> PodTemplateSpec {
+    let step = if pods == Pods::Reduce { Step::Reduce } else { Step::Map };
+    let (mut parts, name, script) = if pods == Pods::Batches {
+        let script =
+            script::inline("job-batch", &[("job", job), ("batch", &script::lines("batch-pod", &[]))]);
+        (Parts::for_batch(spec, plan, job), "batch", script)
+    } else {
+        let mut parts = Parts::new(spec);
+        // For the link that stands in for a mount of the task's directory.
+        parts.add_empty("gaggle", "/gaggle");
+        parts.mount_data(&format!("/gaggle/{TASKS}"), TASKS);
+        parts.mount_data(&format!("/gaggle/{INPUTS}"), INPUTS).read_only = Some(true);
+        parts.mount_data(BATCH_DIRECTORY, &format!("{BATCHES}/{}/{job}", plan.recipe)).read_only = Some(true);
+        let task = script::task(spec, plan, step, job);
+        (parts, step.name(), script::lines("job-task", &[("job", job), ("task", &task)]))
+    };
+    parts.complete(spec, plan, step, job);
+    parts.run(name, &script, Vec::new());
+    let from = |name: &str, field_path: String| {
+        let field_ref = Some(core::ObjectFieldSelector { field_path, api_version: None });
+        let value_from = Some(core::EnvVarSource { field_ref, ..Default::default() });
+        EnvVar { name: name.into(), value: None, value_from }
+    };
+    let attempt = from("GAGGLE_ATTEMPT", format!("metadata.annotations['{FAILURE_COUNT}']"));
+    parts.container.env = Some(vec![from("GAGGLE_POD", "metadata.uid".into()), attempt]);
+    pod_template(spec, profile, parts)
+}
+
+/// Fits a pod to what the namespace admits.
+fn pod_template(spec: &Spec, profile: &Profile, parts: Parts) -> PodTemplateSpec {
+    let Parts { container, init, mut volumes, .. } = parts;
+    let is_restricted = profile.user != User::Any;
+    let complete = |mut container: Container| {
+        container.image = Some(profile.image.clone());
+        // A node's copy of a tag may be outdated.
+        container.image_pull_policy =
+            Some(if profile.image.contains('@') { "IfNotPresent" } else { "Always" }.into());
+        if profile.limits_cpu {
+            pod::set_limit(&mut container, "cpu", &spec.resources.cpu.text);
+        }
+        container.security_context = is_restricted.then(|| core::SecurityContext {
+            allow_privilege_escalation: Some(false),
+            capabilities: Some(core::Capabilities { drop: Some(vec!["ALL".into()]), add: None }),
+            ..Default::default()
+        });
+        container
+    };
+    // Otherwise the kubelet would apply `fsGroup` to the files of these claims too.
+    for claim in volumes.iter_mut().filter_map(|volume| volume.persistent_volume_claim.as_mut()) {
+        claim.read_only = Some(true);
+    }
+    volumes.push(pod::claim(DATA, &spec.volume));
+    let security = core::PodSecurityContext {
+        seccomp_profile: Some(core::SeccompProfile {
+            type_: "RuntimeDefault".into(),
+            localhost_profile: None,
+        }),
+        run_as_non_root: is_restricted.then_some(true),
+        run_as_user: (profile.user == User::Substitute).then_some(SUBSTITUTE_ID),
+        // A new disk belongs to root. In another claim this would change the group of other people's files.
+        fs_group: profile.claim.is_own.then_some(SUBSTITUTE_ID),
+        fs_group_change_policy: profile.claim.is_own.then(|| "OnRootMismatch".into()),
+        ..Default::default()
+    };
+    let mut pod = PodSpec {
+        restart_policy: Some("Never".into()),
+        automount_service_account_token: Some(false),
+        enable_service_links: Some(false),
+        security_context: Some(security),
+        node_selector: Some(spec.resources.labels.clone()),
+        volumes: Some(volumes),
+        init_containers: Some(init.map(complete).into_iter().collect()),
+        containers: vec![complete(Container { name: CONTAINER.into(), ..container })],
+        // Clouds taint their GPU nodes, and the helper and the reduce step may have to follow the tasks there.
+        tolerations: (spec.resources.gpus > 0).then(|| vec![pod::toleration(GPU, "NoSchedule", None)]),
+        ..PodSpec::default()
+    };
+    let mut metadata = pod::labelled(spec, None);
+    // The first of these pods may go to any node, and the others follow it.
+    if let Some(claim) = &profile.single_node_claim {
+        let label = [(SINGLE_NODE.to_owned(), claim.clone())];
+        metadata.labels.get_or_insert_default().extend(label.clone());
+        let label_selector =
+            Some(LabelSelector { match_labels: Some(label.into()), match_expressions: None });
+        let topology_key = "kubernetes.io/hostname".into();
+        let affinity = pod.affinity.get_or_insert_default().pod_affinity.get_or_insert_default();
+        affinity.required_during_scheduling_ignored_during_execution =
+            Some(vec![core::PodAffinityTerm { label_selector, topology_key, ..Default::default() }]);
+    }
+    PodTemplateSpec { metadata: Some(metadata), spec: Some(pod) }
+}
+
+/// A line of shell code for each index of a Job without batches.
+pub(crate) fn task_list(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Vec<u8> {
+    let tasks =
+        work.groups.iter().flatten().map(|task| (&task.key, script::task_arguments(spec, plan, task)));
+    let reduce = work.reduce.iter().map(|reduce| (&reduce.key, script::reduce_arguments(spec, plan, reduce)));
+    let lines = tasks.chain(reduce).flat_map(|(key, arguments)| {
+        // The arguments are escaped for a pod's `args`, so they have no line breaks, and each `$` is doubled.
+        let arguments = quoted(arguments.iter().map(|word| word.replace("$$", "$")));
+        script::section("job-line", &[("key", key.as_bytes()), ("arguments", &arguments)])
+    });
+    lines.collect()
+}

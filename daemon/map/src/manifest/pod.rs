@@ -1,0 +1,210 @@
+//! What the pods of Workflows and Jobs have in common: mounts, resources and annotations.
+
+use super::script::{self, BATCH_DIRECTORY, STORED_DIRECTORY, TASK_DIRECTORY, VOLUMES_DIRECTORY};
+use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, TASKS};
+use crate::plan::{Plan, Source, Step, quote};
+use crate::spec::Spec;
+use gaggle_sched::images::{PINS, Pins};
+use gaggle_sched::required_paths::REQUIRE;
+use gaggle_sched::scheduler::{READS, USER};
+use k8s_openapi::api::core::v1 as core;
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements, Volume, VolumeMount};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The label of Workflows, Jobs and claims with the volume's name.
+pub(crate) const LABEL: &str = "gaggle.dev/map";
+/// The annotation of a Workflow of batches, or of a Job, with its [recipe](Plan::recipe).
+pub(crate) const RECIPE: &str = "gaggle.dev/map-recipe";
+/// The pod's volume of the run.
+pub(crate) const DATA: &str = "data";
+/// The pod's volume of the Secret.
+pub(crate) const SECRETS: &str = "secrets";
+pub(crate) const GPU: &str = "nvidia.com/gpu";
+/// Finished Workflows and Jobs are kept for their logs. Results outlive them.
+pub(crate) const KEPT_SECONDS: i32 = 7 * 86_400;
+const MAX_SHOWN_CHARS: usize = 1000;
+
+/// A pod, without the volume [`DATA`].
+#[derive(Default)]
+pub(crate) struct Parts {
+    pub container: Container,
+    pub init: Option<Container>,
+    pub volumes: Vec<Volume>,
+    pub annotations: BTreeMap<String, String>,
+}
+
+impl Parts {
+    /// The parts that decide where a task runs.
+    pub(crate) fn new(spec: &Spec) -> Self {
+        let memory = spec.resources.memory.as_ref().map(|memory| ("memory", memory.text.as_str()));
+        let requests =
+            Some(quantities(memory.into_iter().chain([("cpu", spec.resources.cpu.text.as_str())])));
+        let limits = memory.map(|memory| quantities([memory]));
+        let mut pod = Self::default();
+        pod.container.image = Some(spec.program.image.clone());
+        pod.container.image_pull_policy = Some("IfNotPresent".into());
+        pod.container.resources = Some(ResourceRequirements { requests, limits, claims: None });
+        pod.container.volume_mounts = Some(Vec::new());
+        for (index, given) in spec.program.mounts.iter().enumerate() {
+            let name = format!("host-{index}");
+            let source =
+                core::HostPathVolumeSource { path: given.host_path.clone(), type_: Some("Directory".into()) };
+            let mount = pod.mount(&name, &given.path);
+            mount.read_only = Some(!given.is_writable);
+            // With propagation the container sees what autofs mounts later.
+            mount.mount_propagation = Some("HostToContainer".into());
+            pod.volumes.push(Volume { name, host_path: Some(source), ..Volume::default() });
+            pod.annotations.insert(REQUIRE.into(), "true".into());
+        }
+        pod
+    }
+
+    /// With the mounts of a batch of the Workflow or Job `owner`.
+    pub(crate) fn for_batch(spec: &Spec, plan: &Plan, owner: &str) -> Self {
+        let mut pod = Self::new(spec);
+        pod.add_empty("task", TASK_DIRECTORY);
+        pod.add_empty(INPUTS, &format!("/gaggle/{INPUTS}"));
+        pod.mount_data(BATCH_DIRECTORY, &format!("{BATCHES}/{}/{owner}", plan.recipe));
+        pod.mount_data(STORED_DIRECTORY, INPUTS).read_only = Some(true);
+        pod.mount_data(&format!("/gaggle/{TASKS}"), TASKS);
+        pod
+    }
+
+    pub(crate) fn mount(&mut self, volume: &str, path: &str) -> &mut VolumeMount {
+        self.container.volume_mounts.get_or_insert_default().push_mut(mount(volume, path))
+    }
+
+    /// Mounts a directory of the run's volume.
+    pub(crate) fn mount_data(&mut self, path: &str, directory: &str) -> &mut VolumeMount {
+        let mount = self.mount(DATA, path);
+        mount.sub_path = Some(directory.into());
+        mount
+    }
+
+    pub(crate) fn add_empty(&mut self, name: &str, path: &str) {
+        self.volumes.push(empty_dir(name));
+        self.mount(name, path);
+    }
+
+    /// Mounts the volumes that hold inputs.
+    pub(crate) fn add_input_volumes(&mut self, spec: &Spec, volumes: BTreeSet<&String>) {
+        for (index, volume) in volumes.into_iter().enumerate() {
+            let name = if *volume == spec.volume { DATA.into() } else { format!("inputs-{index}") };
+            self.mount(&name, &format!("{VOLUMES_DIRECTORY}/{volume}")).read_only = Some(true);
+            self.volumes.extend((name != DATA).then(|| claim(&name, volume)));
+        }
+    }
+
+    /// Adds what all pods of a run have.
+    pub(crate) fn complete(&mut self, spec: &Spec, plan: &Plan, step: Step, owner: &str) {
+        self.add_empty("work", "/gaggle/work");
+        let volumes = plan.tasks.iter().filter_map(|task| match task.source()? {
+            Source::Volume(file) if step == Step::Map => Some(&file.volume),
+            _ => None,
+        });
+        self.add_input_volumes(spec, volumes.collect());
+        if !spec.program.secrets.is_empty() {
+            let mounts = vec![mount(SECRETS, "/gaggle/secrets"), mount("private", "/gaggle/private")];
+            self.init = Some(Container {
+                name: SECRETS.into(),
+                command: Some(vec!["sh".into(), "-c".into(), script::inline("copy-secrets", &[])]),
+                volume_mounts: Some(mounts),
+                ..self.container.clone()
+            });
+            let secret =
+                Some(core::SecretVolumeSource { secret_name: Some(owner.into()), ..Default::default() });
+            self.volumes
+                .extend([Volume { name: SECRETS.into(), secret, ..Volume::default() }, empty_dir("private")]);
+        }
+        for (index, secret) in spec.program.secrets.iter().enumerate() {
+            self.mount("private", &secret.path).sub_path = Some(index.to_string());
+        }
+        if let Some((hash, _)) = &plan.files.includes {
+            self.mount_data("/gaggle/include", &format!("{INCLUDES}/{hash}")).read_only = Some(true);
+            self.container.working_dir = Some("/gaggle/work".into());
+        }
+        if spec.resources.gpus > 0 && step == Step::Map {
+            set_limit(&mut self.container, GPU, &spec.resources.gpus.to_string());
+        }
+        if !plan.image.builds.is_empty() {
+            let pins = Pins::from([(spec.program.image.clone(), plan.image.builds.clone())]);
+            self.annotations.insert(PINS.into(), serde_json::json!(pins).to_string());
+        }
+        // With this annotation, reads of included files and of results also wait for nodes that are off.
+        self.annotations.insert(READS.into(), String::new());
+    }
+
+    /// `name` is the script's `$0`. It follows [`Self::complete`], so that the init container gets no arguments.
+    pub(crate) fn run(&mut self, name: &str, script: &str, arguments: Vec<String>) {
+        self.container.command = Some(vec!["sh".into(), "-c".into(), script.replace('$', "$$"), name.into()]);
+        self.container.args = Some(arguments);
+    }
+}
+
+fn mount(volume: &str, path: &str) -> VolumeMount {
+    VolumeMount { name: volume.into(), mount_path: path.into(), ..VolumeMount::default() }
+}
+
+fn empty_dir(name: &str) -> Volume {
+    Volume { name: name.into(), empty_dir: Some(Default::default()), ..Volume::default() }
+}
+
+pub(crate) fn claim(name: &str, claim: &str) -> Volume {
+    let source = core::PersistentVolumeClaimVolumeSource { claim_name: claim.into(), read_only: None };
+    Volume { name: name.into(), persistent_volume_claim: Some(source), ..Volume::default() }
+}
+
+pub(crate) fn quantities<'a>(
+    amounts: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> BTreeMap<String, Quantity> {
+    amounts.into_iter().map(|(name, amount)| (name.into(), Quantity(amount.into()))).collect()
+}
+
+pub(crate) fn set_limit(container: &mut Container, name: &str, amount: &str) {
+    let resources = container.resources.get_or_insert_default();
+    resources.limits.get_or_insert_default().extend(quantities([(name, amount)]));
+}
+
+pub(crate) fn toleration(key: &str, effect: &str, toleration_seconds: Option<i64>) -> core::Toleration {
+    let [key, effect, operator] = [key, effect, "Exists"].map(|text| Some(text.into()));
+    core::Toleration { key, effect, operator, toleration_seconds, value: None }
+}
+
+/// Metadata with the label [`LABEL`].
+pub(crate) fn labelled(spec: &Spec, name: Option<&str>) -> ObjectMeta {
+    let labels = Some([(LABEL.into(), spec.volume.clone())].into());
+    ObjectMeta { name: name.map(Into::into), labels, ..ObjectMeta::default() }
+}
+
+/// What the dashboard shows of a Workflow or Job.
+pub(crate) fn annotations(spec: &Spec) -> BTreeMap<String, String> {
+    let is_plain = |word: &str| word.chars().all(|c| c.is_alphanumeric() || "{}._-+/:=,@%".contains(c));
+    let words = spec.program.command.iter().map(|word| match !word.is_empty() && is_plain(word) {
+        true => word.clone(),
+        false => String::from_utf8_lossy(&quote(word.as_bytes())).into(),
+    });
+    let command = ("gaggle.dev/command", Some(words.collect::<Vec<_>>().join(" ")));
+    // The API replaces the user with the name in a token. Those who share the administrator's differ by their login.
+    let given =
+        [command, ("workflows.argoproj.io/title", spec.name.clone()), (USER, spec.host.login.clone())];
+    let given = given.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    given.map(|(name, value)| (name.into(), format!("{value:.MAX_SHOWN_CHARS$}"))).collect()
+}
+
+/// A pod that does nothing, on a node that could run a task.
+pub(crate) fn trial(spec: &Spec, name: &str) -> Pod {
+    let Parts { container, volumes, annotations, .. } = Parts::new(spec);
+    let command = Some(["sh", "-c", ":"].map(String::from).into());
+    let pod = PodSpec {
+        restart_policy: Some("Never".into()),
+        containers: vec![Container { name: "pull".into(), command, ..container }],
+        volumes: Some(volumes),
+        node_selector: Some(spec.resources.labels.clone()),
+        ..PodSpec::default()
+    };
+    let metadata =
+        ObjectMeta { name: Some(name.into()), annotations: Some(annotations), ..Default::default() };
+    Pod { metadata, spec: Some(pod), status: None }
+}

@@ -1,0 +1,135 @@
+//! The shell scripts around the user's command, and their arguments.
+//!
+//! The text is in `shell/`. A line `#= NAME` begins a section, whose comments and empty lines are dropped. `__NAME__` stands
+//! for a value; alone on a line, for whole lines.
+
+use crate::plan::layout::{INPUTS, LIST, OUTPUT, REDUCED, TASKS, UNPACK};
+use crate::plan::{Plan, Reduce, Source, Step, Task, escape, quote};
+use crate::spec::Spec;
+use gaggle_base::platform::to_bytes;
+use gaggle_client_base::duration::whole_seconds;
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+/// Where a task has its own directory of the volume.
+pub(crate) const TASK_DIRECTORY: &str = "/gaggle/task";
+/// Where the volumes that hold inputs are, by name.
+pub(crate) const VOLUMES_DIRECTORY: &str = "/gaggle/volumes";
+/// Where a batch has its script and journal, and a Job its task list.
+pub(crate) const BATCH_DIRECTORY: &str = "/gaggle/batch";
+/// Where a batch has the uploaded inputs.
+pub(crate) const STORED_DIRECTORY: &str = "/gaggle/stored";
+/// Where the reduce step unpacks the results that batches have packed.
+pub(crate) const PACKED_DIRECTORY: &str = "/gaggle/packed";
+/// What answers the client in the helper pod.
+pub(crate) const SERVE: &str = include_str!("shell/serve.sh");
+
+static SECTIONS: LazyLock<HashMap<&str, Vec<&str>>> = LazyLock::new(|| {
+    let files = [include_str!("shell/task.sh"), include_str!("shell/batch.sh"), include_str!("shell/job.sh")];
+    let sections = files.iter().flat_map(|file| file.split("\n#= ").skip(1));
+    let code = |text: &'static str| text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let named = sections.filter_map(|text| text.split_once('\n'));
+    named.map(|(name, text)| (name, code(text).collect())).collect()
+});
+
+/// A section with its values filled in. A name without a value stands for nothing.
+pub(crate) fn section(name: &str, values: &[(&str, &[u8])]) -> Vec<u8> {
+    let value = |name: &str| values.iter().find(|(own, _)| *own == name).map_or(&[][..], |(_, value)| value);
+    let mut script = Vec::new();
+    for line in &SECTIONS[name] {
+        let pieces: Vec<_> = line.split("__").collect();
+        for (index, piece) in pieces.iter().enumerate() {
+            script.extend(if index % 2 == 0 { piece.as_bytes() } else { value(piece) });
+        }
+        script.extend((!matches!(pieces[..], ["", _, ""])).then_some(b'\n'));
+    }
+    script
+}
+
+/// As [`section`], with values that are text.
+pub(crate) fn lines(name: &str, values: &[(&str, &str)]) -> String {
+    let values: Vec<_> = values.iter().map(|(name, value)| (*name, value.as_bytes())).collect();
+    String::from_utf8_lossy(&section(name, &values)).into_owned()
+}
+
+/// As [`lines`], without the last line break.
+pub(crate) fn inline(name: &str, values: &[(&str, &str)]) -> String {
+    let mut text = lines(name, values);
+    text.pop();
+    text
+}
+
+/// Words that a shell takes as they are.
+pub(crate) fn quoted<T: AsRef<[u8]>>(words: impl IntoIterator<Item = T>) -> Vec<u8> {
+    words.into_iter().map(|word| quote(word.as_ref())).collect::<Vec<_>>().join(&b' ')
+}
+
+/// Runs the command in a clean task directory, and marks that done if it succeeds. `owner` names the Workflow or Job.
+pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String {
+    let directory = lines(if plan.files.includes.is_some() { "copy-includes" } else { "mirror" }, &[]);
+    let limit = spec.policy.timeout.filter(|_| step == Step::Map);
+    let timeout = limit.map(|limit| lines("timeout", &[("seconds", &whole_seconds(limit).to_string())]));
+    lines("task", &[("directory", &directory), ("timeout", &timeout.unwrap_or_default()), ("owner", owner)])
+}
+
+/// The arguments of [`task`]. `output` and `words` are escaped.
+pub(crate) fn arguments(
+    spec: &Spec,
+    plan: &Plan,
+    step: Step,
+    output: &str,
+    words: Vec<String>,
+) -> Vec<String> {
+    let stdout = if plan.command.writes_output(step) { "-" } else { output };
+    let variables = spec.program.variables.iter().map(|(name, value)| format!("{name}={}", escape(value)));
+    let entrypoint = plan.entrypoint.iter().map(|word| escape(word.as_bytes()));
+    let before = [stdout.into(), output.into()].into_iter().chain(variables).chain(["--".into()]);
+    before.chain(entrypoint).chain(words).collect()
+}
+
+pub(crate) fn task_arguments(spec: &Spec, plan: &Plan, task: &Task) -> Vec<String> {
+    let output = output(&escape(&to_bytes(&task.name)));
+    let names: Vec<_> = plan.command.parameters().collect();
+    let value = |index: usize| escape(task.item.value(names[index]).as_bytes());
+    let words = plan.command.map_words(&input(plan, task).unwrap_or_default(), &output, value);
+    arguments(spec, plan, Step::Map, &output, words)
+}
+
+pub(crate) fn reduce_arguments(spec: &Spec, plan: &Plan, reduce: &Reduce) -> Vec<String> {
+    let file = |name: &str| format!("/gaggle/{INPUTS}/{}/{name}", reduce.list);
+    let output = output(REDUCED);
+    let mut line = inline("reduce", &[("list", &file(LIST)), ("line", &plan.command.reduce_line(&output))]);
+    if reduce.packed().next().is_some() {
+        line = inline("unpack", &[("script", &file(UNPACK)), ("reduce", &line)]);
+    }
+    arguments(spec, plan, Step::Reduce, &output, vec!["sh".into(), "-c".into(), escape(line.as_bytes())])
+}
+
+/// The line that tells the reduce step where the results are.
+pub(crate) fn result_patterns(reduce: &Reduce) -> String {
+    let patterns = reduce.parts.iter().map(|(key, depth)| {
+        let directory = match reduce.elsewhere.get(key) {
+            None => format!("/gaggle/{TASKS}/{key}/{OUTPUT}"),
+            Some(stored) if stored.packed.is_some() => format!("{PACKED_DIRECTORY}/{key}/{OUTPUT}"),
+            Some(stored) => format!("/gaggle/{}", stored.as_input()),
+        };
+        format!("{directory}/{}* ", "*/".repeat(*depth))
+    });
+    patterns.collect::<String>() + "\n"
+}
+
+/// A task's `{input}`, escaped.
+pub(crate) fn input(plan: &Plan, task: &Task) -> Option<String> {
+    Some(match task.source()? {
+        Source::File(_) => format!("/gaggle/{}", escape(&to_bytes(&plan.upload_of(task)?.1))),
+        Source::Address(address) => escape(address.as_bytes()),
+        Source::Volume(file) => {
+            format!("{VOLUMES_DIRECTORY}/{}/{}", file.volume, escape(&to_bytes(&file.path)))
+        }
+    })
+}
+
+/// The `{output}` of a task whose result has this name.
+pub(crate) fn output(name: &str) -> String {
+    format!("{TASK_DIRECTORY}/{OUTPUT}/{name}")
+}

@@ -1,0 +1,145 @@
+//! Downloads into `--output`.
+
+use crate::plan::layout::REDUCED;
+use crate::plan::{Delivery, Item, Source, Stored, files};
+use crate::store::{Location, Run, Store};
+use anyhow::{Context, Result, bail};
+use gaggle_base::listing::{Entry, Kind};
+use gaggle_base::platform::DistinctNames;
+use gaggle_client_base::failure::Usage;
+use gaggle_client_base::platform::{self, FileId, file_id};
+use gaggle_client_base::volume::{self, Progress, below, download_into, path_of, printable, walk};
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+pub(crate) struct Directory {
+    root: PathBuf,
+    inputs: HashSet<FileId>,
+    /// The results that are in place: the workflow that produced each, by key.
+    delivered: RefCell<HashMap<String, String>>,
+    /// The name of the result that each file belongs to.
+    owners: RefCell<HashMap<PathBuf, PathBuf>>,
+    names: RefCell<DistinctNames>,
+}
+
+enum Content<'a> {
+    File(&'a dyn Store, Location, &'a Entry),
+    Packed(&'a [u8]),
+}
+
+impl fmt::Display for Content<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(_, file, _) => file.fmt(f),
+            Self::Packed(_) => f.write_str("a result"),
+        }
+    }
+}
+
+impl volume::Source for Content<'_> {
+    async fn copy_to(&self, to: &mut impl Write) -> Result<()> {
+        match self {
+            Self::File(store, file, entry) => store.download(file, entry, to).await,
+            Self::Packed(bytes) => Ok(to.write_all(bytes)?),
+        }
+    }
+}
+
+impl Directory {
+    pub(crate) fn new(root: &Path, items: &[Item]) -> Result<Self> {
+        let files = items.iter().filter_map(|item| match &item.input.as_ref()?.source {
+            Source::File(path) => file_id(path).ok(),
+            _ => None,
+        });
+        let directory = Self {
+            root: root.into(),
+            inputs: files.collect(),
+            delivered: RefCell::default(),
+            owners: RefCell::default(),
+            names: RefCell::default(),
+        };
+        items.iter().try_for_each(|item| directory.protect_input(&item.result))?;
+        Ok(directory)
+    }
+
+    pub(crate) fn create(&self) -> Result<()> {
+        platform::create_dir_all(&self.root)
+            .with_context(|| format!("cannot use {} as a directory", self.root.display()))
+    }
+
+    pub(crate) fn is_input(&self, path: &Path) -> bool {
+        file_id(path).is_ok_and(|file| self.inputs.contains(&file))
+    }
+
+    fn protect_input(&self, relative: &Path) -> Result<()> {
+        let path = self.root.join(relative);
+        if self.is_input(&path) {
+            bail!(Usage(format!(
+                "a result would overwrite the input {}; choose another --output",
+                printable(&path)
+            )));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_delivered(&self, stored: &Stored) -> bool {
+        self.delivered.borrow().get(&stored.key) == Some(&stored.workflow)
+    }
+
+    /// Downloads the files that are missing or differ.
+    pub(crate) async fn download(
+        &self,
+        run: &Run<'_>,
+        results: &[Delivery<'_>],
+        progress: &Progress,
+    ) -> Result<()> {
+        let results: Vec<_> = results.iter().filter(|(_, stored)| !self.has_delivered(stored)).collect();
+        let mut copies = Vec::new();
+        let mut directories = Vec::new();
+        for (task, stored) in &results {
+            let name = task.map_or(Path::new(REDUCED), |task| &task.item.result);
+            let output = run.volume.output(&stored.key);
+            for (entry, path) in files(*task, stored) {
+                if let Some(other) =
+                    self.owners.borrow_mut().insert(path.clone(), name.into()).filter(|other| other != name)
+                {
+                    bail!(
+                        "{} and {} both gave a result named {}; write to {{output}} or {{output}}.SUFFIX",
+                        printable(&other),
+                        printable(name),
+                        printable(&path)
+                    );
+                }
+                self.names.borrow_mut().add(&path)?;
+                self.protect_input(&path)?;
+                directories.extend(
+                    (entry.kind == Kind::Directory && path.parent() == name.parent()).then(|| path.clone()),
+                );
+                let content = match &stored.packed {
+                    _ if stored.local.is_some() => continue,
+                    Some(bytes) => Content::Packed(bytes),
+                    None => Content::File(run.volume.store, output.join(path_of(&entry.path)), entry),
+                };
+                copies.push((content, entry, path));
+            }
+        }
+        download_into(&self.root, &copies, progress).await?;
+        self.delivered
+            .borrow_mut()
+            .extend(results.iter().map(|(_, stored)| (stored.key.clone(), stored.workflow.clone())));
+        for directory in directories {
+            let mut found =
+                walk(&self.root.join(&directory))?.into_iter().map(|file| below(&directory, &file.relative));
+            if let Some(extra) = found.find(|path| !self.owners.borrow().contains_key(path)) {
+                run.events.warn(format!(
+                    "{} is not from this run; remove it if it is outdated",
+                    printable(&self.root.join(extra))
+                ));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,6 @@
+//! The local directory of results.
+
+pub(crate) mod directory;
+pub(crate) mod moving;
+pub(crate) mod origins;
+pub(crate) mod receipts;

@@ -1,0 +1,100 @@
+//! Warnings before a run replaces local files that are not earlier results of the same inputs.
+//!
+//! The record of which input each result is from is kept in the volume, so that `--output` holds only results.
+
+use crate::plan::layout::ORIGINS;
+use crate::plan::{Results, Stored, Task, digest, files};
+use crate::store::Run;
+use anyhow::Result;
+use gaggle_base::listing::{Kind, escape};
+use gaggle_base::platform::to_bytes;
+use gaggle_client_base::volume::content::has_content;
+use gaggle_client_base::volume::printable;
+use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Replaced results that are named one by one.
+const MAX_NAMED: usize = 3;
+const READ_WITHIN: Duration = Duration::from_secs(5);
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Origin {
+    input: String,
+    key: String,
+}
+
+/// By the escaped name of the result.
+type Record = BTreeMap<String, Origin>;
+
+/// Warns, and records the plan's inputs if the volume can be changed.
+pub(crate) async fn check(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Result<()> {
+    let Run { spec, plan, events, volume, .. } = run;
+    let place = [spec.host.name.clone(), spec.output.canonicalize()?.into()];
+    let file =
+        volume.root.join(ORIGINS).join(digest(place.iter().map(|part| part.as_encoded_bytes())) + ".json");
+    // Without the record there are only more warnings, so a node that is off must not hold the run up.
+    let bytes = timeout(READ_WITHIN, volume.store.read(&file, None)).await.ok().and_then(Result::ok);
+    let before: Record = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+    let mut after = before.clone();
+    let mut listings = Listings::default();
+    let mut warnings = Vec::new();
+    for task in &plan.tasks {
+        let input = task.item.input.as_ref().map(|input| printable(&input.origin)).unwrap_or_default();
+        let path = spec.output.join(&task.item.result);
+        let own = Origin { input, key: task.key.clone() };
+        let stored = results.borrow().of(task).cloned();
+        let was = match after.insert(escape(&to_bytes(&task.item.result)), own.clone()) {
+            Some(other) if other.input == own.input || other.key == own.key => continue,
+            _ if !listings.has_result(&path) => continue,
+            _ if stored.as_ref().is_some_and(|stored| stored.local.is_some()) => continue,
+            Some(other) => format!("is the result of {}", other.input),
+            None if stored.is_some_and(|stored| is_in_place(task, &stored, &spec.output)) => continue,
+            None => "is not a known result".into(),
+        };
+        warnings.push(format!("{} {was}, and the result of {} will replace it", printable(&path), task.item));
+    }
+    warnings.iter().take(MAX_NAMED).for_each(|warning| events.warn(warning));
+    if warnings.len() > MAX_NAMED {
+        events.warn(format!("{} more files will be replaced in the same way", warnings.len() - MAX_NAMED));
+    }
+    if !warnings.is_empty() {
+        events.note("To keep both, name all inputs in one run, or choose another --output.");
+    }
+    if after != before && volume.store.is_writable().await? {
+        volume.store.write(&file, serde_json::to_vec(&after)?).await?;
+    }
+    Ok(())
+}
+
+/// Whether no local file differs from the result.
+fn is_in_place(task: &Task, stored: &Stored, output: &Path) -> bool {
+    files(Some(task), stored).filter(|(entry, _)| entry.kind == Kind::File).all(|(entry, path)| {
+        File::open(output.join(path)).ok().is_none_or(|file| has_content(entry, file).unwrap_or(false))
+    })
+}
+
+/// The names in local directories.
+#[derive(Default)]
+struct Listings(HashMap<PathBuf, BTreeSet<Vec<u8>>>);
+
+impl Listings {
+    /// Whether `path` exists, possibly with a suffix such as `.json`.
+    fn has_result(&mut self, path: &Path) -> bool {
+        let names = self.0.entry(path.parent().unwrap_or(path).into()).or_insert_with_key(|directory| {
+            fs::read_dir(directory)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|entry| entry.file_name().into_encoded_bytes())
+                .collect()
+        });
+        let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+        let mut suffixes = names.range(name.to_vec()..).map_while(|other| other.strip_prefix(name));
+        suffixes.any(|suffix| !suffix.first().is_some_and(u8::is_ascii_alphanumeric))
+    }
+}

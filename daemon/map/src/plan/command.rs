@@ -1,0 +1,281 @@
+//! The user's command with its placeholders, and how text reaches the container unchanged.
+
+use super::item::{Item, Source};
+use crate::spec::Program;
+use gaggle_base::platform::{to_bytes, to_path};
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+
+const INPUT: &str = "{input}";
+const INPUTS: &str = "{inputs}";
+const OUTPUT: &str = "{output}";
+const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ash", "zsh"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Map,
+    Reduce,
+}
+
+impl Step {
+    pub(crate) fn name(self) -> &'static str {
+        if self == Self::Map { "map" } else { "reduce" }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Command {
+    pub words: Vec<String>,
+    pub reduce: Option<String>,
+    /// The placeholders of the parameters that it uses, with their braces.
+    parameters: Vec<String>,
+    /// Placeholders that stand inside code, as in `sh -c 'cat {input}'`, where no quoting is right for every language.
+    in_code: Vec<String>,
+}
+
+impl Command {
+    pub(crate) fn parse(program: &Program, parameters: &[&str], has_inputs: bool) -> Result<Self, String> {
+        let words = &program.command;
+        let reduce = program.reduce.as_deref();
+        let uses = |placeholder: &str| words.iter().any(|word| has(word, placeholder));
+        match (has_inputs, uses(INPUT)) {
+            (true, false) => {
+                return Err(
+                    "the command must name its file with {input}, as in: -- python skim.py {input} {output}"
+                        .into(),
+                );
+            }
+            (false, true) => return Err("the command has {input}, but no input file is named".into()),
+            _ => {}
+        }
+        if reduce.is_some_and(|line| !has(line, INPUTS)) {
+            return Err(
+                "--reduce must name the results with {inputs}, as in: 'hadd {output} {inputs}'".into()
+            );
+        }
+        let mut parameters: Vec<_> = parameters.iter().map(|name| format!("{{{name}}}")).collect();
+        if let Some(name) = parameters.iter().find(|name| reduce.is_some_and(|line| has(line, name))) {
+            return Err(format!("--reduce runs once for all values, so it cannot use {name}"));
+        }
+        parameters.retain(|placeholder| uses(placeholder));
+        let all: Vec<_> = [INPUT, OUTPUT]
+            .into_iter()
+            .chain(parameters.iter().map(String::as_str))
+            .map(|name| (name, ""))
+            .collect();
+        let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
+        let code = words.iter().enumerate().filter(|(index, word)| {
+            let before = &words[..*index];
+            let is_shell_line = before.iter().any(is_shell)
+                && before.last().is_some_and(|flag| flag.starts_with('-') && flag.ends_with('c'));
+            is_shell_line || !is_plain(&fill(word, &all, str::to_owned))
+        });
+        let in_code = all.iter().filter(|(name, _)| code.clone().any(|(_, word)| has(word, name)));
+        let in_code = in_code.map(|(name, _)| (*name).to_owned()).collect();
+        Ok(Self { words: words.to_vec(), reduce: reduce.map(str::to_owned), parameters, in_code })
+    }
+
+    /// The names of the parameters that it uses.
+    pub(crate) fn parameters(&self) -> impl Iterator<Item = &str> {
+        self.parameters.iter().map(|placeholder| &placeholder[1..placeholder.len() - 1])
+    }
+
+    pub(crate) fn uses(&self, parameter: &str) -> bool {
+        self.parameters().any(|name| name == parameter)
+    }
+
+    /// A `{name}` that looks like a placeholder and is none.
+    pub(crate) fn unknown_placeholder(&self, known: &[&str]) -> Option<&str> {
+        let opened =
+            self.words.iter().flat_map(|word| word.match_indices('{').map(move |(at, _)| word.split_at(at)));
+        let names = opened
+            .filter(|(before, _)| !before.ends_with('$'))
+            .filter_map(|(_, rest)| rest[1..].split_once('}'));
+        names
+            .map(|(name, _)| name)
+            .find(|name| is_identifier(name) && !matches!(*name, "input" | "output") && !known.contains(name))
+    }
+
+    fn is_in_code(&self, placeholder: &str) -> bool {
+        self.in_code.iter().any(|name| name == placeholder)
+    }
+
+    /// Refuses text that code could misread. An uploaded file gets a plain name instead.
+    pub(crate) fn check(&self, item: &Item) -> Result<(), String> {
+        let input = item.input.as_ref().and_then(|input| match &input.source {
+            Source::File(_) => None,
+            Source::Address(address) => Some((INPUT, address.clone())),
+            Source::Volume(file) => {
+                Some((INPUT, String::from_utf8_lossy(&to_bytes(&file.path)).into_owned()))
+            }
+        });
+        let values = self
+            .parameters
+            .iter()
+            .zip(self.parameters())
+            .map(|(placeholder, name)| (placeholder.as_str(), item.value(name).into()));
+        let is_safe = |text: &str| !text.is_empty() && is_plain(&text.replace(char::is_alphanumeric, ""));
+        match input.into_iter().chain(values).find(|(name, text)| self.is_in_code(name) && !is_safe(text)) {
+            Some((name, _)) => Err(format!(
+                "{item}: {name} is empty or has characters that a script would misread; make it an argument of its \
+                 own, as in: sh -c 'program \"$1\"' sh {name}"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The relative path that a file has in the container. No part is hidden, since results are found with `*`.
+    pub(crate) fn path_inside(&self, path: &Path) -> PathBuf {
+        let is_script = self.is_in_code(INPUT) || self.is_in_code(OUTPUT);
+        let is_kept = |(index, byte): (usize, u8)| match byte {
+            b'.' => index > 0,
+            _ => !is_script || byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+'),
+        };
+        let plain = |name: &OsStr| {
+            let name = to_bytes(name);
+            let bytes = name.iter().copied().enumerate();
+            to_path(&bytes.map(|at| if is_kept(at) { at.1 } else { b'_' }).collect::<Vec<_>>())
+        };
+        path.iter().map(plain).collect()
+    }
+
+    /// Otherwise the step's standard output is its result.
+    pub(crate) fn writes_output(&self, step: Step) -> bool {
+        match step {
+            Step::Map => self.words.iter().any(|word| has(word, OUTPUT)),
+            Step::Reduce => self.reduce.iter().any(|line| has(line, OUTPUT)),
+        }
+    }
+
+    /// The escaped command. `value` stands for a parameter, by its place in [`Self::parameters`]. All three are escaped already.
+    pub(crate) fn map_words(
+        &self,
+        input: &str,
+        output: &str,
+        value: impl Fn(usize) -> String,
+    ) -> Vec<String> {
+        let values: Vec<_> = (0..self.parameters.len()).map(value).collect();
+        let parameters =
+            self.parameters.iter().zip(&values).map(|(name, value)| (name.as_str(), value.as_str()));
+        let all: Vec<_> = [(INPUT, input), (OUTPUT, output)].into_iter().chain(parameters).collect();
+        self.words.iter().map(|word| fill(word, &all, |text| escape(text.as_bytes()))).collect()
+    }
+
+    /// The shell line of the reduce step, for a shell whose arguments are the results.
+    pub(crate) fn reduce_line(&self, output: &str) -> String {
+        let line = self.reduce.as_deref().unwrap_or_default();
+        let line = line.replace("\"{inputs}\"", INPUTS).replace("'{inputs}'", INPUTS);
+        fill(&line, &[(INPUTS, "\"$@\""), (OUTPUT, output)], str::to_owned)
+    }
+}
+
+pub(crate) fn is_identifier(text: &str) -> bool {
+    text.starts_with(|c: char| !c.is_ascii_digit())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+}
+
+/// The first item that equals an earlier one.
+pub(crate) fn repeated<T: Copy + Eq + std::hash::Hash>(items: impl IntoIterator<Item = T>) -> Option<T> {
+    let mut seen = std::collections::HashSet::new();
+    items.into_iter().find(|item| !seen.insert(*item))
+}
+
+fn is_plain(text: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || "._-+/:=,@%".contains(c))
+}
+
+/// `${input}` is a shell's variable, and no placeholder.
+fn find(word: &str, placeholder: &str) -> Option<usize> {
+    word.match_indices(placeholder).map(|(at, _)| at).find(|at| !word[..*at].ends_with('$'))
+}
+
+fn has(word: &str, placeholder: &str) -> bool {
+    find(word, placeholder).is_some()
+}
+
+/// Replaces the placeholders in one pass, and passes the text between them through `between`.
+fn fill(mut word: &str, values: &[(&str, &str)], between: fn(&str) -> String) -> String {
+    let mut filled = String::new();
+    while let Some((at, name, value)) =
+        values.iter().filter_map(|(name, value)| Some((find(word, name)?, name, value))).min()
+    {
+        filled += &between(&word[..at]);
+        filled += value;
+        word = &word[at + name.len()..];
+    }
+    filled + &between(word)
+}
+
+/// A word that a shell takes as it is.
+pub(crate) fn quote(word: &[u8]) -> Vec<u8> {
+    let parts: Vec<_> = word.split(|byte| *byte == b'\'').collect();
+    [b"'", parts.join(&br"'\''"[..]).as_slice(), b"'"].concat()
+}
+
+/// Hides text from Argo's `{{tags}}` and Kubernetes' `$(VARIABLES)`. The container undoes it with `printf %b`.
+pub(crate) fn escape(bytes: &[u8]) -> String {
+    let octal = |byte: &u8| format!("\\0{byte:03o}");
+    let mut escaped = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c {
+                '$' => escaped += "$$",
+                '\\' | '{' | '}' | '\x01'..='\x1f' => escaped += &octal(&(c as u8)),
+                _ => escaped.push(c),
+            }
+        }
+        escaped.extend(chunk.invalid().iter().map(octal));
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn command(words: &[&str]) -> Command {
+        let mut program = crate::tests::spec("-o out f -- x").program;
+        program.command = words.iter().map(|word| (*word).to_owned()).collect();
+        Command::parse(&program, &["n"], true).unwrap()
+    }
+
+    #[test]
+    fn names_are_made_plain_only_inside_code() {
+        for (words, name) in [
+            (&["wc", "-c", "{input}"][..], "a $(b).txt"),
+            (&["x", "--in={input}", "{output}.json"], "a $(b).txt"),
+            (&["sh", "-c", "cat \"$1\" ${input}", "sh", "{input}"], "a $(b).txt"),
+            (&["sh", "-c", "cat {input}"], "a___b_.txt"),
+            (&["/bin/bash", "-ec", "{input}"], "a___b_.txt"),
+            (&["root", "-q", "skim.C(\"{output}\")", "{input}"], "a___b_.txt"),
+        ] {
+            assert_eq!(command(words).path_inside("a $(b).txt".as_ref()), Path::new(name), "{words:?}");
+        }
+        assert_eq!(command(&["cat", "{input}"]).path_inside(".d/.a.b".as_ref()), Path::new("_d/_a.b"));
+    }
+
+    #[test]
+    fn escaping_can_be_undone() {
+        let bytes: Vec<u8> = (0..=255).chain(*br"$$ \0101 $\").chain("é".bytes()).collect();
+        assert_eq!(gaggle_sched::scheduler::unescape(&escape(&bytes)), bytes);
+    }
+
+    #[test]
+    fn only_placeholders_are_replaced() {
+        let command = command(&["x", "{{{input}}}", "${output} $(HOME)", "{n}{m}${k}"]);
+        let words = command.map_words("{n}", "OUT", |_| "{input}".into());
+        let last = r"{input}\0173m\0175$$\0173k\0175";
+        assert_eq!(words, ["x", r"\0173\0173{n}\0175\0175", r"$$\0173output\0175 $$(HOME)", last]);
+        assert_eq!(command.unknown_placeholder(&["n"]), Some("m"));
+    }
+
+    #[test]
+    fn a_value_that_code_would_misread_needs_an_argument_of_its_own() {
+        for (value, is_safe) in [("-1.5e3", true), ("µ", true), ("a b", false), ("$(x)", false), ("", false)]
+        {
+            let item = Item { values: vec![("n".into(), value.into())], ..Item::default() };
+            assert_eq!(command(&["sh", "-c", "x {n}", "{input}"]).check(&item).is_ok(), is_safe, "{value}");
+            assert_eq!(command(&["sh", "-c", "x {input}", "--n={n}"]).check(&item), Ok(()));
+        }
+    }
+}

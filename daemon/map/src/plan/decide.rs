@@ -1,0 +1,118 @@
+//! The decisions of a run: which stored results to accept, which submissions to follow, and what to submit.
+
+use super::history::History;
+use super::item::Source;
+use super::results::Results;
+use super::stored::{Reduce, Seal};
+use super::submission::{Kind, Lifecycle, Pods, Submission, Work};
+use super::tasks::Task;
+use crate::spec::{Mode, Policy};
+use gaggle_workflow::record::Phase;
+
+/// What to do with a task directory that has a marker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Accept,
+    /// Accept and seal it, unless its input has changed.
+    Seal,
+    /// Its pod may still fail, or the volume cannot be changed now.
+    Wait,
+    Discard,
+    Damaged,
+}
+
+/// A marker in a shared volume is not enough: a pod fails after its command has succeeded if its files could not be
+/// stored. `phase` is the task's, if the runner still knows it.
+pub(crate) fn verdict(seal: Seal, phase: Option<Phase>, can_write: bool) -> Verdict {
+    match (seal, phase) {
+        (Seal::Broken, _) => Verdict::Damaged,
+        (Seal::Missing, None | Some(Phase::Succeeded)) if can_write => Verdict::Seal,
+        (Seal::Intact, _) | (_, None | Some(Phase::Succeeded)) => Verdict::Accept,
+        (_, Some(phase)) if phase.is_failure() && can_write => Verdict::Discard,
+        _ => Verdict::Wait,
+    }
+}
+
+/// The submissions that have tasks of this run. Two must not work on one key at the same time. A finished one counts if
+/// it could have had such tasks.
+pub(crate) fn related(results: &Results<'_>, mut submissions: Vec<Submission>) -> Vec<Submission> {
+    let plan = results.plan;
+    let reduce = results.reduce_key();
+    submissions.retain(|it| {
+        let mut keys = it.pod_keys().chain(it.members.iter().flatten().flatten());
+        it.stage == Lifecycle::Finished && it.recipe.as_ref() == Some(&plan.recipe)
+            || keys.any(|key| plan.task(key).is_some() || Some(key) == reduce.as_ref())
+    });
+    submissions
+}
+
+/// What is left to run.
+pub(crate) struct Missing<'a> {
+    pub tasks: Vec<&'a Task>,
+    reduce: Option<Reduce>,
+}
+
+/// What a submission of this name should run. `None` if the run is over.
+pub(crate) fn missing<'a>(
+    results: &Results<'a>,
+    history: &History,
+    policy: &Policy,
+    name: &str,
+) -> Option<Missing<'a>> {
+    if history.stop.is_some() || history.failures_left(policy) == Some(0) {
+        return None;
+    }
+    let tasks = results.plan.tasks.iter().filter(|task| results.of(task).is_none());
+    let (failed, tasks): (Vec<_>, Vec<_>) = tasks.partition(|task| history.has(&task.key));
+    let reduce = results.reduce(name).filter(|_| failed.is_empty());
+    let reduce = reduce.filter(|reduce| results.get(&reduce.key).is_none() && !history.has(&reduce.key));
+    (!tasks.is_empty() || reduce.is_some()).then_some(Missing { tasks, reduce })
+}
+
+/// How a runner would take the first of the missing tasks.
+pub(crate) struct Division<'a> {
+    pub kind: Kind,
+    /// The tasks of each pod, for as many pods as fit one submission.
+    pub groups: Vec<Vec<&'a Task>>,
+    /// Its pods can wait for inputs.
+    pub can_await_inputs: bool,
+}
+
+/// The next submission. The reduce step is left for a later one unless this can run it after all tasks.
+pub(crate) fn work<'a>(
+    name: String,
+    missing: Missing<'a>,
+    division: Division<'a>,
+    policy: &Policy,
+) -> Work<'a> {
+    let Division { kind, groups, can_await_inputs } = division;
+    let pods = match policy.batch {
+        _ if groups.is_empty() => Pods::Reduce,
+        Some(_) => Pods::Batches,
+        None => Pods::Tasks,
+    };
+    // Where the results of batches are is known only afterwards.
+    let has_all = kind == Kind::Workflow && pods == Pods::Tasks && groups.len() == missing.tasks.len();
+    let reduce = missing.reduce.filter(|_| pods == Pods::Reduce || has_all);
+    // A task whose input is in another volume would wait in vain if that file were removed.
+    let reads_volume = groups.iter().flatten().any(|task| matches!(task.source(), Some(Source::Volume(_))));
+    let awaits_inputs = can_await_inputs && policy.mode != Mode::Detach && !reads_volume;
+    Work { name, pods, groups, reduce, awaits_inputs }
+}
+
+/// What a submission may still wait for, since its own command can have ended before it had uploaded everything.
+pub(crate) fn awaited<'a>(results: &Results<'a>, submission: &Submission) -> Option<Work<'a>> {
+    let tasks = |keys: &Vec<String>| Vec::from_iter(keys.iter().filter_map(|key| results.plan.task(key)));
+    let groups = match &submission.members {
+        _ if !submission.awaits_inputs || submission.stage != Lifecycle::Running => return None,
+        Some(members) => members.iter().map(tasks).collect(),
+        None => vec![tasks(&submission.keys).into_iter().filter(|task| results.of(task).is_none()).collect()],
+    };
+    Some(Work {
+        name: submission.name().into(),
+        pods: submission.pods,
+        groups,
+        reduce: None,
+        awaits_inputs: true,
+    })
+}

@@ -1,0 +1,126 @@
+//! What happened to the tasks while this process watched them.
+
+use super::layout::batch_key;
+use super::results::Results;
+use super::submission::Submission;
+use crate::spec::Policy;
+use gaggle_workflow::record::Phase;
+use std::collections::{BTreeMap, HashMap};
+
+/// Failed tasks whose logs are shown, and how much of each.
+pub(crate) const MAX_LOGS: usize = 20;
+pub(crate) const LOG_LINES: usize = 10;
+/// Up to this run time, a container's start and end take a good part of a task's place.
+const SHORT_SECONDS: i64 = 3;
+/// With fewer short tasks, `--batch` saves nothing to speak of.
+const MIN_SHORT: usize = 10;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct State {
+    /// Over all attempts.
+    pub phase: Phase,
+    /// These are of the latest attempt.
+    pub pod: Option<String>,
+    pub message: String,
+    /// The end of its log, if it has failed.
+    pub log: Option<Vec<u8>>,
+}
+
+impl State {
+    /// Whether the workflow ended before the task had its turn, or cut it off.
+    pub(crate) fn was_stopped(&self) -> bool {
+        !self.phase.is_finished() || self.message.starts_with("Stopped with strategy")
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct History {
+    /// Every key of the workflows that were followed.
+    pub states: HashMap<String, State>,
+    /// Why tasks did not run.
+    pub stop: Option<String>,
+    /// The tasks that were started again, by the reason.
+    pub restarts: BTreeMap<String, Vec<String>>,
+    /// Seconds, and the task.
+    pub longest: Option<(i64, String)>,
+    /// `None` if the cluster does not measure it.
+    pub peak_bytes: Option<u64>,
+    /// The run time of each task that succeeded in a container of its own.
+    pub seconds: Vec<i64>,
+}
+
+impl History {
+    /// Whether a followed submission had this key.
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.states.contains_key(key)
+    }
+
+    /// How many more tasks may fail.
+    pub(crate) fn failures_left(&self, policy: &Policy) -> Option<usize> {
+        let failed = self.states.values().filter(|state| state.phase.is_failure()).count();
+        policy.max_fails.map(|limit| (limit as usize).saturating_sub(failed))
+    }
+
+    /// Replaces the state of each batch by those of its tasks.
+    pub(crate) fn open_batches(&mut self, results: &Results<'_>, submission: &Submission) {
+        let Some(members) = submission.members.clone() else { return };
+        let outcomes = results.outcomes.get(submission.name());
+        for (index, keys) in members.into_iter().enumerate() {
+            let batch = self.states.remove(&batch_key(index));
+            for key in keys {
+                let state = match outcomes.and_then(|outcomes| outcomes.get(&key)) {
+                    Some(Ok(_)) => State { phase: Phase::Succeeded, ..State::default() },
+                    Some(Err(failure)) => State {
+                        phase: Phase::Failed,
+                        pod: batch.as_ref().and_then(|batch| batch.pod.clone()),
+                        message: failure.cause.message(),
+                        log: Some(failure.log.clone()),
+                    },
+                    None => match &batch {
+                        Some(batch) => batch.clone(),
+                        None => continue,
+                    },
+                };
+                self.states.insert(key, state);
+            }
+        }
+        let outcomes = outcomes.into_iter().flatten();
+        let times =
+            outcomes.filter_map(|(key, outcome)| Some((outcome.as_ref().ok()?, results.plan.task(key)?)));
+        let longest = times.max_by_key(|(took, _)| *took);
+        self.longest = longest.map(|(took, task)| (took.as_secs().cast_signed(), task.item.to_string()));
+    }
+
+    pub(crate) fn suggests_batches(&self) -> bool {
+        let short = self.seconds.iter().filter(|seconds| **seconds <= SHORT_SECONDS).count();
+        short >= MIN_SHORT && 2 * short > self.seconds.len()
+    }
+
+    pub(crate) fn merge(&mut self, later: Self) {
+        self.states.extend(later.states);
+        self.stop = later.stop;
+        for (why, names) in later.restarts {
+            self.restarts.entry(why).or_default().extend(names);
+        }
+        self.longest = self.longest.take().max(later.longest);
+        self.peak_bytes = self.peak_bytes.max(later.peak_bytes);
+        self.seconds.extend(later.seconds);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_are_suggested_after_many_tasks_of_which_most_were_short() {
+        for (short, long, expected) in [(10, 9, true), (10, 10, false), (9, 0, false)] {
+            let seconds = [vec![SHORT_SECONDS; short], vec![SHORT_SECONDS + 1; long]].concat();
+            assert_eq!(
+                History { seconds, ..History::default() }.suggests_batches(),
+                expected,
+                "{short} {long}"
+            );
+        }
+    }
+}

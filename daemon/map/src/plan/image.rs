@@ -1,0 +1,75 @@
+//! The build of the image that a run uses, and whether two clusters run the same one. gaggle knows an image by its id, and
+//! Kubernetes by its registry digest.
+
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct Image {
+    /// Stands for the image in keys. Empty while no node has it.
+    #[serde(skip)]
+    pub id: String,
+    /// Ids by architecture. Empty for a name with a digest.
+    pub builds: BTreeMap<String, String>,
+    /// `None` if no node that has the image answers.
+    pub entrypoint: Option<Vec<String>>,
+    /// For comparing it with the image on another cluster.
+    #[serde(default, rename = "digests")]
+    pub identity: Identity,
+}
+
+/// Each build that a task may have run, with the digests that it is known to have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Identity(pub BTreeMap<String, BTreeSet<String>>);
+
+impl Identity {
+    pub(crate) fn of_digest(digest: &str) -> Self {
+        Self::of_builds([digest])
+    }
+
+    pub(crate) fn of_builds<'a>(ids: impl IntoIterator<Item = &'a str>) -> Self {
+        Self(ids.into_iter().map(|id| (id.to_owned(), BTreeSet::from([id.to_owned()]))).collect())
+    }
+
+    /// Takes what `other` knows of the same builds.
+    pub(crate) fn add_digests_from(&mut self, other: &Self) {
+        for (id, digests) in &mut self.0 {
+            digests.extend(other.0.get(id).into_iter().flatten().cloned());
+        }
+    }
+
+    /// Builds for several architectures are one image only if each has the digest.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let shares = |digests: &BTreeSet<_>| other.0.values().all(|theirs| !theirs.is_disjoint(digests));
+        !self.0.is_empty() && !other.0.is_empty() && self.0.values().all(shares)
+    }
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.0.keys().map(|id| format!("{id:.19}"))).join(" and "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn every_build_must_have_the_digest() {
+        let is_same = |digests: Value| {
+            let mut builds = Identity::of_builds(["amd", "arm"]);
+            builds.add_digests_from(&serde_json::from_value(digests).unwrap());
+            let pulled = Identity::of_digest("index");
+            assert_eq!(builds.is_same(&pulled), pulled.is_same(&builds));
+            builds.is_same(&pulled)
+        };
+        assert!(is_same(json!({"amd": ["index"], "arm": ["mirror", "index"]})));
+        assert!(!is_same(json!({"amd": ["index"], "arm": ["other"]})));
+        assert!(!is_same(json!({"amd": ["index"], "older": ["index"]})));
+        assert!(Identity::of_digest("id").is_same(&Identity::of_builds(["id"])));
+        assert!(!Identity::default().is_same(&Identity::default()));
+    }
+}

@@ -1,0 +1,93 @@
+//! What a task is about: an input, values of parameters, or both.
+
+use gaggle_client_base::volume::printable;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Characters of one value in messages.
+const MAX_SHOWN_CHARS: usize = 80;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Source {
+    File(PathBuf),
+    /// The container reads it itself.
+    Address(String),
+    Volume(VolumeFile),
+}
+
+/// A file that is in a volume already.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct VolumeFile {
+    pub volume: String,
+    pub path: PathBuf,
+    /// A hash that changes when its content does.
+    pub content: String,
+}
+
+#[derive(Debug)]
+pub(crate) struct Input {
+    pub source: Source,
+    /// Its whole path, without an address's credentials and query, which may be secret.
+    pub origin: PathBuf,
+    /// Its path below the directory that all inputs share. The result gets the same below `--output`.
+    pub relative: PathBuf,
+}
+
+impl Input {
+    pub(crate) fn new(source: Source, origin: PathBuf) -> Self {
+        Self { source, relative: origin.clone(), origin }
+    }
+
+    /// The same however the input was spelt.
+    pub(crate) fn identity(&self) -> Source {
+        match &self.source {
+            Source::File(_) => Source::File(self.origin.clone()),
+            other => other.clone(),
+        }
+    }
+}
+
+impl fmt::Display for Input {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.source {
+            Source::File(path) => f.write_str(&printable(path)),
+            Source::Address(_) => f.write_str(&printable(&self.relative)),
+            Source::Volume(file) => write!(f, "{}:{}", file.volume, printable(&file.path)),
+        }
+    }
+}
+
+/// One point of the grid.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Item {
+    pub input: Option<Arc<Input>>,
+    /// The parameters that the command uses or that tell tasks apart, with their values.
+    pub values: Vec<(Arc<str>, String)>,
+    /// Below `--output`.
+    pub result: PathBuf,
+}
+
+impl Item {
+    pub(crate) fn value(&self, name: &str) -> &str {
+        self.values.iter().find(|(own, _)| **own == *name).map_or("", |(_, value)| value)
+    }
+
+    /// As [`fmt::Display`], without the directories that all inputs share.
+    pub(crate) fn title(&self) -> String {
+        self.after(self.input.as_ref().map(|input| printable(&input.relative)))
+    }
+
+    fn after(&self, input: Option<String>) -> String {
+        let values = self.values.iter().map(|(name, value)| {
+            printable(format!("{name}={}", console::truncate_str(value, MAX_SHOWN_CHARS, "…")).as_ref())
+        });
+        input.into_iter().chain(values).collect::<Vec<_>>().join(" ")
+    }
+}
+
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.after(self.input.as_ref().map(ToString::to_string)))
+    }
+}

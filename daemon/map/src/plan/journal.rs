@@ -1,0 +1,113 @@
+//! The journal of a batch, as `runner.sh` writes it.
+//!
+//! Each task that ends adds the line `>HUNDREDTHS,WHAT,SUFFIX,BASE64:KEY:END:`. A line may be repeated, or cut short.
+//!
+//! | `WHAT` | `END` | `BASE64` |
+//! |---|---|---|
+//! | `packed` | `ok` | The result: the file `{output}SUFFIX` |
+//! | `stored` | `ok` | Empty. The result is in the task's directory |
+//! | An exit code, `late` or `empty` | The attempt, from 0 | The end of the log |
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use std::time::Duration;
+
+/// How a task of a batch ended: its run time, or its last failure.
+pub(crate) type Outcome = Result<Duration, Failure>;
+
+/// A record and where it is from.
+pub(crate) struct Found {
+    pub workflow: String,
+    pub mtime_ns: i64,
+    pub record: Record,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub key: String,
+    pub took: Duration,
+    pub end: End,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    Packed { suffix: String, content: Vec<u8> },
+    Stored,
+    Failed(Failure),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Failure {
+    pub cause: Cause,
+    pub attempt: u32,
+    pub log: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Exit(u8),
+    Timeout,
+    NoOutput,
+}
+
+impl Cause {
+    pub(crate) fn message(self) -> String {
+        match self {
+            Self::Exit(137) => "killed, perhaps for lack of memory (exit code 137)".into(),
+            Self::Exit(code) => format!("Error (exit code {code})"),
+            Self::Timeout => "timed out".into(),
+            Self::NoOutput => "the command wrote nothing to its {output}".into(),
+        }
+    }
+}
+
+impl Record {
+    /// `None` unless the line is whole.
+    pub(crate) fn parse(line: &[u8]) -> Option<Self> {
+        let line = str::from_utf8(line).ok()?.strip_prefix('>')?.strip_suffix(':')?;
+        let [fields, key, end] = line.split(':').collect::<Vec<_>>().try_into().ok()?;
+        let [hundredths, what, suffix, digits] = fields.split(',').collect::<Vec<_>>().try_into().ok()?;
+        let bytes = BASE64_STANDARD.decode(digits.replace(' ', "")).ok()?;
+        let cause = match what {
+            "late" => Some(Cause::Timeout),
+            "empty" => Some(Cause::NoOutput),
+            code => code.parse().ok().map(Cause::Exit),
+        };
+        let end = match (what, end) {
+            ("packed", "ok") if !suffix.contains(['/', '\0']) => {
+                End::Packed { suffix: suffix.into(), content: bytes }
+            }
+            ("stored", "ok") => End::Stored,
+            (_, attempt) => {
+                End::Failed(Failure { cause: cause?, attempt: attempt.parse().ok()?, log: bytes })
+            }
+        };
+        Some(Self { key: key.into(), took: Duration::from_millis(hundredths.parse().ok()?) * 10, end })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_whole_line_counts() {
+        let line = b">150,packed,.txt,aGVs bG8=:key:ok:";
+        let end = End::Packed { suffix: ".txt".into(), content: b"hello".into() };
+        assert_eq!(
+            Record::parse(line),
+            Some(Record { key: "key".into(), took: Duration::from_millis(1500), end })
+        );
+        for cut in 1..line.len() {
+            assert_eq!((Record::parse(&line[..cut]), Record::parse(&line[cut..])), (None, None), "{cut}");
+        }
+        assert_eq!(Record::parse(b">1,packed,/../x,:key:ok:"), None);
+    }
+
+    #[test]
+    fn a_failure_has_its_cause_attempt_and_log() {
+        for (what, cause) in [("3", Cause::Exit(3)), ("late", Cause::Timeout), ("empty", Cause::NoOutput)] {
+            let record = Record::parse(format!(">0,{what},,bm8=:key:2:").as_bytes()).unwrap();
+            assert_eq!(record.end, End::Failed(Failure { cause, attempt: 2, log: b"no".into() }));
+        }
+    }
+}

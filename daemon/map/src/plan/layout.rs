@@ -1,0 +1,40 @@
+//! The names in the volume of `gaggle map`:
+//!
+//! | Path | Contents |
+//! |---|---|
+//! | `inputs/HASH/PATH` | An input file; or for the reduce step, its list or a result from another cluster |
+//! | `includes/HASH/` | A working directory |
+//! | `tasks/KEY/output/` | What a task wrote |
+//! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
+//! | `batches/RECIPE/WORKFLOW/` | The keys of each pod, and a Job's task list or each batch's script and journal |
+//! | `origins/HASH.json` | Which input each result in one local directory is from |
+//! | `partial/`, `tasks/.attempts/` | Unfinished uploads and outputs, in a Kubernetes claim |
+//!
+//! Once its pod is known to have succeeded, a result is sealed: `done-WORKFLOW` becomes a link to the hash of the output.
+
+pub(crate) const INPUTS: &str = "inputs";
+pub(crate) const INCLUDES: &str = "includes";
+pub(crate) const TASKS: &str = "tasks";
+pub(crate) const OUTPUT: &str = "output";
+pub(crate) const DONE: &str = "done-";
+pub(crate) const LIST: &str = "results.txt";
+pub(crate) const UNPACK: &str = "unpack.sh";
+pub(crate) const BATCHES: &str = "batches";
+pub(crate) const KEYS: &str = "keys";
+pub(crate) const TASK_LIST: &str = "tasks";
+pub(crate) const SCRIPT: &str = ".sh";
+pub(crate) const JOURNAL: &str = ".journal";
+pub(crate) const ORIGINS: &str = "origins";
+/// The name of the reduce step's `{output}`.
+pub(crate) const REDUCED: &str = "reduced";
+/// Inputs and results of batches up to about this size are packed into scripts and journals.
+pub(crate) const SMALL_BYTES: u64 = 4096;
+
+/// What stands for a batch where a pod of one task has that task's key. Also the name of its files.
+pub(crate) fn batch_key(index: usize) -> String {
+    format!("batch-{}", index + 1)
+}
+
+pub(crate) fn is_batch_key(key: &str) -> bool {
+    key.starts_with("batch-")
+}

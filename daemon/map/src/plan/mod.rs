@@ -1,0 +1,28 @@
+//! The tasks of a run and every decision about them. Pure: no I/O, clock or randomness.
+
+mod command;
+pub(crate) mod decide;
+mod digest;
+mod division;
+mod history;
+mod image;
+mod item;
+mod journal;
+pub(crate) mod layout;
+mod results;
+mod stored;
+mod submission;
+mod tasks;
+
+pub(crate) use command::{Command, Step, escape, is_identifier, quote, repeated};
+pub(crate) use digest::{cache_name, digest, of_entry};
+pub(crate) use history::{History, LOG_LINES, MAX_LOGS, State};
+pub(crate) use image::{Identity, Image};
+pub(crate) use item::{Input, Item, Source, VolumeFile};
+#[cfg(test)]
+pub(crate) use journal::End;
+pub(crate) use journal::{Found, Record};
+pub(crate) use results::{Delivery, Results};
+pub(crate) use stored::{Reduce, Seal, Stored, files};
+pub(crate) use submission::{Kind, Lifecycle, Members, Pods, Submission, Work};
+pub(crate) use tasks::{Files, Plan, Task, Version};

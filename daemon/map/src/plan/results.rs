@@ -1,0 +1,118 @@
+//! The results that a run has accepted, and so what is up to date.
+
+use super::digest::digest;
+use super::journal::{End, Found, Outcome};
+use super::stored::{Reduce, Stored};
+use super::tasks::{Plan, Task};
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+
+/// A result and its task, which is `None` for the reduce step.
+pub(crate) type Delivery<'a> = (Option<&'a Task>, Rc<Stored>);
+
+pub(crate) struct Results<'a> {
+    pub plan: &'a Plan,
+    stored: HashMap<String, Rc<Stored>>,
+    /// Results of other clusters in the output directory. They were downloaded later than any of this cluster, and so
+    /// come first.
+    adopted: HashMap<String, Rc<Stored>>,
+    /// Of the tasks of batches, by submission and key.
+    pub outcomes: HashMap<String, HashMap<String, Outcome>>,
+    /// Keys of tasks whose input in a volume changed before their result was accepted.
+    pub outdated: HashSet<String>,
+}
+
+impl<'a> Results<'a> {
+    pub(crate) fn new(plan: &'a Plan) -> Self {
+        let none = HashMap::new;
+        Self { plan, stored: none(), adopted: none(), outcomes: HashMap::new(), outdated: HashSet::new() }
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&Rc<Stored>> {
+        self.adopted.get(key).or(self.stored.get(key))
+    }
+
+    pub(crate) fn of(&self, task: &Task) -> Option<&Rc<Stored>> {
+        task.keys().find_map(|key| self.get(key))
+    }
+
+    /// Those of all tasks that have one.
+    pub(crate) fn deliveries(&self) -> Vec<Delivery<'a>> {
+        self.plan.tasks.iter().filter_map(|task| Some((Some(task), self.of(task)?.clone()))).collect()
+    }
+
+    pub(crate) fn insert(&mut self, stored: Stored) {
+        let results = if stored.local.is_some() { &mut self.adopted } else { &mut self.stored };
+        results.insert(stored.key.clone(), stored.into());
+    }
+
+    /// Returns whether the result had a directory in the volume.
+    pub(crate) fn remove(&mut self, key: &str) -> bool {
+        self.stored.remove(key).is_some_and(|stored| stored.packed.is_none())
+    }
+
+    /// Takes in a line of a journal. Returns its key if that task has newly succeeded: a journal may repeat a line.
+    pub(crate) fn record(&mut self, Found { workflow, mtime_ns, record }: Found) -> Option<String> {
+        let task = self.plan.task(&record.key)?;
+        let outcome = match record.end {
+            End::Packed { suffix, content } => {
+                let stored = Stored::from_journal(task, &workflow, mtime_ns, &suffix, content);
+                self.stored.entry(record.key.clone()).or_insert(stored.into());
+                Ok(record.took)
+            }
+            End::Stored => Ok(record.took),
+            End::Failed(failure) => Err(failure),
+        };
+        let is_ok = outcome.is_ok();
+        let earlier = self.outcomes.entry(workflow).or_default().insert(record.key.clone(), outcome);
+        (is_ok && !matches!(earlier, Some(Ok(_)))).then_some(record.key)
+    }
+
+    /// The reduce step, if the submission `next` produces the results that are missing. Running a task again may give
+    /// another result under the same key, so the submissions are part of this step's key.
+    pub(crate) fn reduce(&self, next: &str) -> Option<Reduce> {
+        let line = self.plan.command.reduce.as_deref()?;
+        let tasks = &self.plan.tasks;
+        let sources = tasks.iter().map(|task| match self.of(task) {
+            Some(stored) => (stored.key.as_str(), stored.workflow.as_str()),
+            None => (task.key.as_str(), next),
+        });
+        let (keys, workflows): (Vec<_>, Vec<_>) = sources.unzip();
+        let list = digest([line].iter().chain(&keys));
+        let is_old = tasks.iter().zip(&keys).all(|(task, key)| task.key != *key);
+        let key = if is_old { list.clone() } else { digest([&list, &digest(workflows)]) };
+        let parts =
+            tasks.iter().zip(keys).map(|(task, key)| (key.into(), task.directory(key).iter().count()));
+        let used = tasks.iter().filter_map(|task| self.of(task));
+        let elsewhere = used.filter(|stored| stored.packed.is_some() || stored.local.is_some());
+        Some(Reduce {
+            // With local results, the list differs from that of a run with another output directory.
+            list: if self.adopted.is_empty() { list } else { key.clone() },
+            key,
+            parts: parts.collect(),
+            elsewhere: elsewhere.map(|stored| (stored.key.clone(), stored.clone())).collect(),
+        })
+    }
+
+    /// The key of the reduce step over the present results.
+    pub(crate) fn reduce_key(&self) -> Option<String> {
+        Some(self.reduce("")?.key)
+    }
+
+    /// The result of that step.
+    pub(crate) fn reduced(&self) -> Option<&Rc<Stored>> {
+        self.get(&self.reduce_key()?)
+    }
+
+    /// A key without the image, and so the same on every cluster. The reduce step has one once all tasks have results.
+    pub(crate) fn portable_key(&self, task: Option<&Task>) -> Option<String> {
+        let plan = self.plan;
+        if let Some(task) = task {
+            return Some(plan.portable_key(task));
+        }
+        let line = plan.command.reduce.clone()?;
+        let parts =
+            plan.tasks.iter().map(|task| Some(digest([&plan.portable_key(task), &self.of(task)?.workflow])));
+        Some(digest([line, digest(&plan.entrypoint), digest(parts.collect::<Option<Vec<_>>>()?)]))
+    }
+}

@@ -1,0 +1,107 @@
+//! A Workflow or Job, before and after it is submitted.
+
+use super::layout::batch_key;
+use super::stored::Reduce;
+use super::tasks::Task;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::jiff::Timestamp;
+
+/// What a cluster runs tasks in: gaggle in Workflows, and Kubernetes in Indexed Jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Workflow,
+    Job,
+}
+
+/// What the pods run. A Workflow of tasks may end with the reduce step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Pods {
+    #[default]
+    Tasks,
+    Batches,
+    Reduce,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Lifecycle {
+    #[default]
+    Running,
+    Stopping,
+    Finished,
+}
+
+/// The keys that each pod works on.
+pub(crate) type Members = Vec<Vec<String>>;
+
+/// The part of a run that goes into one submission.
+pub(crate) struct Work<'a> {
+    pub name: String,
+    pub pods: Pods,
+    /// The tasks of each pod.
+    pub groups: Vec<Vec<&'a Task>>,
+    pub reduce: Option<Reduce>,
+    /// Its pods wait for inputs that have yet to be uploaded.
+    pub awaits_inputs: bool,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Submission {
+    /// Its name, and what a Secret needs to belong to it.
+    pub object: OwnerReference,
+    pub created: Option<Timestamp>,
+    pub stage: Lifecycle,
+    pub pods: Pods,
+    /// Set if its [`Members`] are in the volume, below this [recipe](super::Plan::recipe).
+    pub recipe: Option<String>,
+    /// The key of each pod's task or batch, without the reduce step.
+    pub keys: Vec<String>,
+    pub reduce: Option<String>,
+    /// Set if its pods are batches. May be missing once it has finished.
+    pub members: Option<Members>,
+    pub retries: u32,
+    /// Whether a Secret of its name belongs to it.
+    pub has_secret: bool,
+    pub awaits_inputs: bool,
+    /// The command with which a user ends it.
+    pub stop_command: String,
+}
+
+impl Pods {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Tasks => "tasks",
+            Self::Batches => "batches",
+            Self::Reduce => "reduce",
+        }
+    }
+}
+
+impl Work<'_> {
+    pub(crate) fn members(&self) -> Members {
+        let keys = self.groups.iter().map(|tasks| tasks.iter().map(|task| task.key.clone()).collect());
+        keys.chain(self.reduce.iter().map(|reduce| vec![reduce.key.clone()])).collect()
+    }
+}
+
+impl Submission {
+    pub(crate) fn name(&self) -> &str {
+        &self.object.name
+    }
+
+    /// Completes one that has a recipe.
+    pub(crate) fn set_members(&mut self, members: Members) {
+        match self.pods {
+            Pods::Tasks => self.keys = members.concat(),
+            Pods::Reduce => self.reduce = members.concat().pop(),
+            Pods::Batches => {
+                self.keys = (0..members.len()).map(batch_key).collect();
+                self.members = Some(members);
+            }
+        }
+    }
+
+    /// The key of each pod, with that of the reduce step.
+    pub(crate) fn pod_keys(&self) -> impl Iterator<Item = &String> {
+        self.keys.iter().chain(&self.reduce)
+    }
+}

@@ -1,0 +1,113 @@
+//! Prints events: on a terminal with bars, and in a pipe with a line for each tenth of the tasks and whenever they stall.
+
+use crate::event::{Activity, Counts, Event, TaskProgress};
+use gaggle_client_base::text::{printable, span};
+use indicatif::{HumanBytes, HumanDuration, MultiProgress, ProgressBar, ProgressStyle};
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+/// A pipe gets a line after this long without one. The time doubles while nothing changes.
+const FIRST_REMINDER: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct Printer {
+    screen: MultiProgress,
+    /// Of the ongoing activities, the innermost last.
+    bars: Vec<ProgressBar>,
+    following: Option<Following>,
+    /// The first error on standard output. It does not end the run.
+    pub failure: Option<io::Error>,
+}
+
+struct Following {
+    bar: ProgressBar,
+    /// The submission's age when following began.
+    head_start: Duration,
+    /// The last count of ended tasks, when it was reached, and the time that then seemed left.
+    estimate: Option<(usize, Instant, Duration)>,
+    tenths: usize,
+    printed: Instant,
+    reminder: Duration,
+}
+
+impl Printer {
+    pub(crate) fn print(&mut self, event: Event) {
+        match event {
+            Event::Output(line) => {
+                let written = self.screen.suspend(|| writeln!(io::stdout(), "{line}"));
+                self.failure = self.failure.take().or(written.err());
+            }
+            Event::Note(line) => self.screen.suspend(|| eprintln!("{}", printable(&line))),
+            Event::Warning(line) => self.print(Event::Note(format!("Warning: {line}"))),
+            Event::Began(activity) => {
+                let bar = self.bar(activity);
+                self.bars.push(self.screen.add(bar));
+            }
+            Event::Counted(count) => self.bars.last().into_iter().for_each(|bar| bar.inc(count as u64)),
+            Event::Tasks(progress) => {
+                self.following.iter_mut().for_each(|following| following.show(&progress))
+            }
+            Event::Ended => {
+                self.bars.pop().inspect(|bar| self.screen.remove(bar));
+                _ = self.screen.clear();
+            }
+        }
+    }
+
+    fn bar(&mut self, activity: Activity) -> ProgressBar {
+        let bar = ProgressBar::hidden();
+        let template = match activity {
+            Activity::Transfer(bar) => return bar,
+            Activity::Counting { verb, noun, total } => {
+                bar.set_length(total as u64);
+                format!("{verb} {{bar:32}} {{pos}}/{{len}} {noun} {{eta}}")
+            }
+            Activity::Following(head_start) => {
+                let printed = Instant::now();
+                let bar = bar.clone();
+                self.following = Some(Following {
+                    bar,
+                    head_start,
+                    estimate: None,
+                    tenths: 0,
+                    printed,
+                    reminder: FIRST_REMINDER,
+                });
+                "{bar:20} {elapsed_precise} {wide_msg}".into()
+            }
+        };
+        bar.with_style(ProgressStyle::with_template(&template).expect("the templates are valid"))
+    }
+}
+
+impl Following {
+    fn show(&mut self, TaskProgress { counts, running, upload, slowest }: &TaskProgress) {
+        let Counts { total, done, failed } = *counts;
+        let ended = done + failed;
+        if ended > self.estimate.map_or(0, |(before, ..)| before) {
+            let each = (self.head_start + self.bar.elapsed()).div_f64(ended as f64);
+            self.estimate = Some((ended, Instant::now(), each.mul_f64(total.saturating_sub(ended) as f64)));
+        }
+        let mut line = format!("{done}/{total} done, {running} running");
+        line.extend((failed > 0).then(|| format!(", {failed} failed")));
+        line.extend(
+            upload.map(|(sent, all)| format!(", {} of {} uploaded", HumanBytes(sent), HumanBytes(all))),
+        );
+        let left = self.estimate.map(|(_, at, left)| left.saturating_sub(at.elapsed()));
+        let left = left.filter(|left| left.as_secs() > 0);
+        line.extend(left.map(|left| format!(", about {} left", HumanDuration(left))));
+        let names: Vec<_> =
+            slowest.iter().map(|(name, seconds)| format!("{name} ({})", span(*seconds))).collect();
+        line.extend((!names.is_empty()).then(|| format!("; slowest: {}", names.join(", "))));
+        let tenths = ended * 10 / total.max(1);
+        if self.bar.is_hidden() && (tenths > self.tenths || self.printed.elapsed() > self.reminder) {
+            self.reminder = if tenths > self.tenths { FIRST_REMINDER } else { self.reminder * 2 };
+            self.tenths = tenths;
+            self.printed = Instant::now();
+            eprintln!("{line}");
+        }
+        self.bar.set_length(total as u64);
+        self.bar.set_position(ended as u64);
+        self.bar.set_message(line);
+    }
+}

@@ -1,0 +1,172 @@
+//! What a run says when it has submitted tasks, and at its end.
+
+use crate::event::{Event, Events};
+use crate::plan::layout::is_batch_key;
+use crate::plan::{
+    History, Kind, LOG_LINES, MAX_LOGS, Plan, Pods, Results, State, Step, Stored, Task, Work, files,
+};
+use crate::spec::Spec;
+use anyhow::Result;
+use gaggle_base::listing;
+use gaggle_client_base::failure::AlreadyReported;
+use gaggle_client_base::text::span;
+
+const LINE_CHARS: usize = 300;
+/// Tasks that one line names.
+const MAX_NAMED: usize = 3;
+
+/// `missing` tasks were left to run.
+pub(crate) fn submitted(plan: &Plan, kind: Kind, work: &Work<'_>, missing: usize) -> String {
+    let noun = if kind == Kind::Job { "job" } else { "workflow" };
+    let count = work.groups.iter().map(Vec::len).sum();
+    let then = match missing - count {
+        0 => work.reduce.as_ref().map_or("", |_| ", then --reduce").to_owned(),
+        more => format!("; {more} more do not fit one {noun}, and follow it"),
+    };
+    let batches = match (work.pods, work.groups.len()) {
+        (Pods::Batches, 1) => " in 1 batch".into(),
+        (Pods::Batches, count) => format!(" in {count} batches"),
+        _ => String::new(),
+    };
+    format!("{noun} {}: {}{batches}{then}", work.name, plan.count(count))
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Summary<'a> {
+    pub spec: &'a Spec,
+    pub events: &'a Events,
+    pub results: &'a Results<'a>,
+    pub history: &'a History,
+}
+
+impl Summary<'_> {
+    /// Fails unless every task and the reduce step have a result.
+    pub(crate) fn report(self) -> Result<()> {
+        let Self { spec, events, results, history } = self;
+        let plan = results.plan;
+        let state = |key: &str| history.states.get(key);
+        let (done, missing): (Vec<_>, Vec<_>) =
+            plan.tasks.iter().partition(|task| results.of(task).is_some());
+        let (not_run, failed): (Vec<_>, Vec<&Task>) =
+            missing.iter().partition(|task| state(&task.key).is_none_or(State::was_stopped));
+        let new = done.iter().filter(|task| task.keys().any(|key| state(key).is_some())).count();
+        // Scripts for release 0.2.0 rely on "0 failed" meaning that nothing is missing.
+        let rest = match spec.policy.max_fails {
+            Some(_) if !not_run.is_empty() => format!("{} failed, {} not run", failed.len(), not_run.len()),
+            _ => format!("{} failed", missing.len()),
+        };
+        events.send(Event::Output(format!(
+            "{}: {new} done, {} up to date, {rest}; results are in {}",
+            plan.count(plan.tasks.len()),
+            done.len() - new,
+            spec.output.display()
+        )));
+        self.report_figures();
+        self.warn_of_results();
+        let mut failures: Vec<_> =
+            failed.iter().map(|task| (task.item.to_string(), task.key.clone())).collect();
+        match results.reduce_key().filter(|key| results.get(key).is_none()) {
+            Some(key) if missing.is_empty() => failures.push(("--reduce".into(), key)),
+            Some(_) => events.note("--reduce was not run, because results are missing"),
+            None => {}
+        }
+        if failures.is_empty() && not_run.is_empty() {
+            return Ok(());
+        }
+        events.note(
+            "Repeat the command to run only what is missing. Earlier results of these were left in place.",
+        );
+        if let Some(names) = some(not_run.iter().map(|task| &task.item)) {
+            let why = history.stop.as_deref().unwrap_or("--max-fails is reached");
+            events.note(format!("NOT RUN {names}: {why}"));
+        }
+        for (index, (name, key)) in failures.into_iter().enumerate() {
+            let state = state(&key).cloned().unwrap_or_default();
+            let why = match state.message.trim_start_matches("main: ") {
+                _ if results.outdated.contains(&key) => "its input changed during the run",
+                "" => history.stop.as_deref().unwrap_or("its result is missing from the volume"),
+                why => why,
+            };
+            let pod = state.pod.as_ref().map(|pod| format!(" [pod {pod}]")).unwrap_or_default();
+            events.note(format!("FAILED {name}: {why}{pod}"));
+            let log = state.log.filter(|_| index < MAX_LOGS && state.pod.is_some()).unwrap_or_default();
+            for line in last_lines(&log) {
+                events.note(format!("    {line:.LINE_CHARS$}"));
+            }
+        }
+        Err(AlreadyReported.into())
+    }
+
+    fn report_figures(self) {
+        let Self { spec, events, results, history } = self;
+        let History { restarts, longest, peak_bytes, .. } = history;
+        let limit = spec.resources.memory.as_ref().map_or("a node had free", |memory| &memory.text);
+        let is_killed = history.states.values().any(|state| state.message.contains("OOMKilled"));
+        let memory = match peak_bytes {
+            _ if is_killed => Some(format!("more than {limit}")),
+            Some(0) => longest.as_ref().map(|_| "too short to measure".into()),
+            bytes => bytes.map(|bytes| format!("{} MiB", bytes.div_ceil(1 << 20))),
+        };
+        let memory = memory.map(|memory| format!("peak memory: {memory}"));
+        let time =
+            longest.as_ref().map(|(seconds, name)| format!("longest time: {} ({name})", span(*seconds)));
+        let figures: Vec<_> = memory.into_iter().chain(time).collect();
+        if !figures.is_empty() {
+            events.note(figures.join("; "));
+        }
+        for (why, names) in restarts {
+            let what = match names.iter().all(|name| is_batch_key(name)) {
+                true => "unfinished tasks".to_owned(),
+                false => results.plan.count(names.len()),
+            };
+            events.note(format!("{what} started again ({why}): {}", some(names.iter()).unwrap_or_default()));
+        }
+        if history.suggests_batches() {
+            events.note(
+                "Most tasks took only seconds. --batch auto is faster: it runs many in each container.",
+            );
+        }
+    }
+
+    fn warn_of_results(self) {
+        let Self { events, results, .. } = self;
+        let done = results.plan.tasks.iter().filter_map(|task| Some((task, results.of(task)?)));
+        let is_empty = |task, stored: &Stored| {
+            files(task, stored).all(|(entry, _)| entry.kind == listing::Kind::Directory || entry.size == 0)
+        };
+        let advice = |step| match results.plan.command.writes_output(step) {
+            true => "",
+            false => {
+                ". Standard output is the result; a program that writes a file must write it to {output}"
+            }
+        };
+        let empty = done.clone().filter(|(task, stored)| is_empty(Some(task), stored));
+        if let Some(names) = some(empty.map(|(task, _)| &task.item)) {
+            events.warn(format!("an empty result for {names}{}", advice(Step::Map)));
+        }
+        if results.reduced().is_some_and(|stored| is_empty(None, stored)) {
+            events.warn(format!("an empty result for --reduce{}", advice(Step::Reduce)));
+        }
+        let old = done.filter(|(task, stored)| task.directory(&stored.key) != task.directory(&task.key));
+        if let Some(names) = some(old.map(|(task, _)| &task.item)) {
+            events.warn(format!(
+                "release 0.2.0 did not show the command the directory of {names}; if that matters, pass --force"
+            ));
+        }
+    }
+}
+
+fn last_lines(log: &[u8]) -> Vec<String> {
+    // Of a line that a progress bar has redrawn, the last state.
+    let visible = |line: &str| line.rsplit('\r').next().unwrap_or(line).to_owned();
+    let mut lines: Vec<_> = String::from_utf8_lossy(log).lines().map(visible).collect();
+    lines.split_off(lines.len().saturating_sub(LOG_LINES))
+}
+
+/// "a, b, c and 7 more". `None` for no names.
+fn some(mut names: impl Iterator<Item = impl ToString>) -> Option<String> {
+    let named =
+        names.by_ref().take(MAX_NAMED).map(|name| name.to_string()).reduce(|all, name| all + ", " + &name)?;
+    let more = names.count();
+    Some(if more == 0 { named } else { format!("{named} and {more} more") })
+}

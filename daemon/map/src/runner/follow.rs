@@ -1,0 +1,115 @@
+//! Following one Workflow or Job until it ends.
+
+use super::tracker::Followed;
+use super::waiting::Waiting;
+use crate::cluster::{Api, is_transient};
+use crate::plan::{History, LOG_LINES, MAX_LOGS};
+use anyhow::{Context, Result};
+use axum::http::Method;
+use futures::TryStreamExt;
+use gaggle_client_base::connection::JSON;
+use gaggle_client_base::follow::{self, Seen};
+use gaggle_client_base::json::items;
+use gaggle_client_base::query::Query;
+use gaggle_client_base::workflow::POLL;
+use k8s_openapi::api::core::v1::Pod;
+use serde::Deserialize;
+
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+/// A daemon that restarts is back within this.
+const PATIENCE: Duration = Duration::from_secs(60);
+const EXPLAIN_EVERY: Duration = Duration::from_secs(1);
+
+pub(crate) struct Follower<'a> {
+    pub api: Api<'a>,
+    pub followed: Followed<'a>,
+    /// The label that has the submission's name on each of its pods.
+    pub label: &'static str,
+}
+
+impl Follower<'_> {
+    /// Returns the object, which `ended` gives once it has finished. `why_no_pod` names a reason such as a full quota.
+    pub(crate) async fn run<T>(
+        &self,
+        ended: impl AsyncFn() -> Result<Option<T>>,
+        why_no_pod: impl AsyncFn() -> Result<Option<String>>,
+    ) -> Result<T> {
+        let polling = async {
+            let mut waiting = Waiting::new(self.api, self.followed);
+            let mut answered = Instant::now();
+            let mut explained = Instant::now();
+            loop {
+                sleep(POLL).await;
+                match ended().await {
+                    Ok(Some(object)) => return Ok(object),
+                    Ok(None) => answered = Instant::now(),
+                    Err(error) if is_transient(&error) && answered.elapsed() < PATIENCE => continue,
+                    // A workflow that was submitted just as quorum was lost appears when that returns.
+                    Err(_) if !self.api.has_quorum().await? => {}
+                    Err(error) => return Err(error),
+                }
+                if explained.elapsed() >= EXPLAIN_EVERY {
+                    explained = Instant::now();
+                    // The next look reports a daemon that is gone.
+                    _ = waiting.explain(&why_no_pod).await;
+                }
+            }
+        };
+        let ended = tokio::select! {
+            biased;
+            never = self.watch_pods() => match never {},
+            ended = polling => ended,
+        };
+        ended.with_context(|| {
+            format!("lost track of {}; repeat the command to continue", self.followed.submission.name())
+        })
+    }
+
+    async fn watch_pods(&self) -> Infallible {
+        let path = self.api.collection::<Pod>();
+        let query = Query::default()
+            .with("labelSelector", format!("{}={}", self.label, self.followed.submission.name()));
+        loop {
+            let watched = follow::follow(&self.api.client.connection, &path, &query, JSON, |seen| {
+                let mut tracker = self.followed.tracker.borrow_mut();
+                let pods = match seen {
+                    Seen::Listed(list) => {
+                        tracker.forget_unfinished();
+                        items(&list["items"])
+                    }
+                    Seen::Changed(pod) | Seen::Deleted(pod) => std::slice::from_ref(pod),
+                };
+                for pod in pods {
+                    tracker.observe(&Pod::deserialize(pod)?, Instant::now());
+                }
+                Ok(ControlFlow::<()>::Continue(()))
+            });
+            _ = watched.await;
+            sleep(EXPLAIN_EVERY).await;
+        }
+    }
+
+    /// Reads the logs of the first pods that have failed.
+    pub(crate) async fn add_logs(&self, history: &mut History) {
+        let states =
+            self.followed.submission.pod_keys().filter_map(|key| Some((key, history.states.get(key)?)));
+        let failed = states.filter(|(_, state)| state.phase.is_failure() && !state.was_stopped());
+        let pods: Vec<_> =
+            failed.filter_map(|(key, state)| Some((key, state.pod.clone()?))).take(MAX_LOGS).collect();
+        for (key, pod) in pods {
+            let log = self.log(&pod).await.unwrap_or_else(|error| format!("(no log: {error})").into());
+            history.states.entry(key.clone()).or_default().log = Some(log);
+        }
+    }
+
+    async fn log(&self, pod: &str) -> Result<Vec<u8>> {
+        let query = Query::default().with("tailLines", LOG_LINES.to_string()).with("limitBytes", "1048576");
+        let path = query.on(&format!("{}/{pod}/log", self.api.collection::<Pod>()));
+        let log = self.api.client.connection.stream(Method::GET, &path, "*/*").await?;
+        Ok(log.map_ok(Vec::from).try_concat().await?)
+    }
+}

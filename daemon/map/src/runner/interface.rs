@@ -1,0 +1,55 @@
+//! What a run needs from whatever runs its tasks.
+
+use super::tracker::Followed;
+use crate::plan::decide::Division;
+use crate::plan::{History, Image, Plan, State, Submission, Task, Work};
+use anyhow::Result;
+use async_trait::async_trait;
+use k8s_openapi::ByteString;
+
+use std::collections::{BTreeMap, HashMap};
+
+#[async_trait(?Send)]
+pub(crate) trait Runner {
+    /// Makes the image and the volume available. Returns the image's build, and what receipts call this cluster.
+    async fn open(&self) -> Result<(Image, String)>;
+
+    /// Refuses a run that could never start, and waits until it is the only writer of its results. `reduce` is the key
+    /// of its reduce step.
+    async fn check(&self, plan: &Plan, reduce: Option<&str>) -> Result<()>;
+
+    /// The submissions that use the volume.
+    async fn list(&self) -> Result<Vec<Submission>>;
+
+    /// The tasks of a submission that have begun. Empty if it was deleted, or if a marker is proof of success.
+    async fn states(&self, name: &str) -> Result<HashMap<String, State>>;
+
+    async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>>;
+
+    async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission>;
+
+    /// Shows its pods to the tracker until it has ended. Tasks that get no state are submitted again.
+    async fn follow(&self, followed: Followed<'_>) -> Result<History>;
+
+    async fn stop(&self, name: &str) -> Result<()>;
+
+    /// Comes last, also after an error or an interruption.
+    async fn close(&self) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// What is the same for Workflows and Jobs.
+#[async_trait(?Send)]
+pub(crate) trait Namespace {
+    /// One command at a time may look for related submissions and add its own.
+    async fn lock(&self) -> Result<()>;
+
+    /// Also after a [`Self::lock`] that was interrupted.
+    async fn unlock(&self);
+
+    /// The Secret has the name of its submission, whose pods wait for it, and is deleted with that at the latest.
+    async fn create_secret(&self, owner: &Submission, files: &BTreeMap<String, ByteString>) -> Result<()>;
+
+    async fn delete_secret(&self, name: &str) -> Result<()>;
+}

@@ -1,0 +1,181 @@
+//! The runner on Kubernetes: each submission is an Indexed Job, and so is the reduce step.
+
+use super::follow::Follower;
+use super::interface::Runner;
+use super::tracker::{Followed, attempt_of, index_of};
+use crate::cluster::{Api, Helper, JOB_NAME, status};
+use crate::manifest::job::{self, Profile, WORK};
+use crate::manifest::pod::{LABEL, RECIPE, SECRETS};
+use crate::plan::decide::Division;
+use crate::plan::{History, Image, Kind, Lifecycle, Plan, Pods, State, Submission, Task, Work};
+use anyhow::{Result, bail};
+use async_trait::async_trait;
+use gaggle_client_base::connection::JSON;
+use gaggle_client_base::text::printable;
+use gaggle_workflow::record::Phase;
+use k8s_openapi::Resource;
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, HashMap};
+
+/// Of one Job. Each pod reads the task list up to its own line.
+const MAX_PODS: usize = 10_000;
+/// Jobs that may lose the pod of one task. A cluster that deletes failed pods would otherwise get the same tasks for ever.
+const MAX_LOSSES: u32 = 3;
+
+pub(crate) struct Jobs<'a> {
+    api: Api<'a>,
+    helper: &'a Helper<'a>,
+    limits_cpu: Cell<bool>,
+    /// How often each task's pod was lost, by key.
+    losses: RefCell<HashMap<String, u32>>,
+}
+
+impl<'a> Jobs<'a> {
+    pub(crate) fn new(helper: &'a Helper<'a>) -> Self {
+        Self { api: helper.api, helper, limits_cpu: Cell::new(false), losses: RefCell::default() }
+    }
+
+    fn profile(&self) -> Profile {
+        Profile { limits_cpu: self.limits_cpu.get(), ..self.helper.profile() }
+    }
+
+    async fn refusal(&self, plan: &Plan) -> Result<Option<String>> {
+        self.api.refusal(job::task_pod(self.api.spec, plan, &self.profile(), "map", Pods::Tasks)).await
+    }
+
+    /// Whether the task or batch at this index has been lost too often to be submitted again.
+    fn gives_up(&self, submission: &Submission, index: usize, key: &str) -> bool {
+        let task = submission.members.as_ref().and_then(|members| members.get(index)?.last());
+        let mut losses = self.losses.borrow_mut();
+        let count = losses.entry(task.map_or(key, String::as_str).into()).or_default();
+        *count += 1;
+        *count > MAX_LOSSES
+    }
+
+    fn submission(&self, job: Job) -> Submission {
+        let stage = status::lifecycle(&job);
+        let mut annotations = job.metadata.annotations.unwrap_or_default();
+        let is_work = |pods: &Pods| annotations.get(WORK).is_some_and(|work| work == pods.name());
+        let name = job.metadata.name.unwrap_or_default();
+        let uid = job.metadata.uid.unwrap_or_default();
+        let spec = job.spec.unwrap_or_default();
+        let volumes = spec.template.spec.and_then(|pod| pod.volumes).unwrap_or_default();
+        let [api_version, kind] = [Job::API_VERSION, Job::KIND].map(String::from);
+        Submission {
+            stop_command: format!("kubectl delete job -n {} {name}", self.api.client.namespace),
+            object: OwnerReference { api_version, kind, name, uid, ..OwnerReference::default() },
+            created: job.metadata.creation_timestamp.map(|time| time.0),
+            stage,
+            pods: [Pods::Batches, Pods::Reduce].into_iter().find(is_work).unwrap_or_default(),
+            recipe: annotations.remove(RECIPE),
+            retries: spec.backoff_limit_per_index.unwrap_or_default().unsigned_abs(),
+            has_secret: volumes.iter().any(|it| it.name == SECRETS),
+            ..Submission::default()
+        }
+    }
+}
+
+#[async_trait(?Send)]
+impl Runner for Jobs<'_> {
+    async fn open(&self) -> Result<(Image, String)> {
+        Ok((self.helper.start(BTreeSet::new()).await?, self.profile().claim.uid))
+    }
+
+    async fn check(&self, plan: &Plan, _: Option<&str>) -> Result<()> {
+        let Api { spec, events, .. } = self.api;
+        let mut refusal = self.refusal(plan).await?;
+        if refusal.as_ref().is_some_and(|why| why.contains("limits.cpu") || why.contains("cpu limit")) {
+            let cpu = &spec.resources.cpu.text;
+            events.note(format!("the namespace needs a CPU limit, so each container gets at most {cpu} CPU"));
+            self.limits_cpu.set(true);
+            refusal = self.refusal(plan).await?;
+        }
+        let Some(why) = refusal else {
+            events.note("if the image has an entrypoint, it is skipped; begin the command with it to use it");
+            return self.helper.make_room().await;
+        };
+        let advice = if why.contains("hostPath") {
+            ". Leave out --mount, or --include the files"
+        } else if why.contains("memory") && spec.resources.memory.is_none() {
+            ". Pass --memory"
+        } else {
+            ""
+        };
+        bail!("the cluster refuses the tasks' pods: {}{advice}", printable(&why))
+    }
+
+    async fn list(&self) -> Result<Vec<Submission>> {
+        let jobs = self.api.list(&format!("{LABEL}={}", self.api.spec.volume), "").await?;
+        Ok(jobs.into_iter().map(|job| self.submission(job)).collect())
+    }
+
+    async fn states(&self, _: &str) -> Result<HashMap<String, State>> {
+        Ok(HashMap::new())
+    }
+
+    async fn divide<'a>(&self, _: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
+        let spec = self.api.spec;
+        let size = spec.policy.batch.map_or(1, |size| size.of_each(tasks.len(), job::parallelism(spec)));
+        let groups = tasks.chunks(size).take(MAX_PODS).map(<[_]>::to_vec).collect();
+        Ok(Division { kind: Kind::Job, groups, can_await_inputs: false })
+    }
+
+    async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {
+        Ok(self.submission(self.api.create(&job::job(self.api.spec, plan, &self.profile(), work)).await?))
+    }
+
+    /// A Job counts a deleted pod as failed. Its task gets no state, and so runs again in the next Job.
+    async fn follow(&self, followed: Followed<'_>) -> Result<History> {
+        let Followed { plan, submission, tracker } = followed;
+        let name = submission.name();
+        let path = format!("{}/{name}", self.api.collection::<Job>());
+        let ended = async || {
+            let job = serde_json::from_value(self.api.client.connection.get(&path, JSON).await?)?;
+            Ok(Some(job).filter(|job| status::lifecycle(job) == Lifecycle::Finished))
+        };
+        let why_no_pod = async || {
+            let event =
+                self.api.warning(name).await?.filter(|event| event.reason.as_deref() == Some("FailedCreate"));
+            Ok(event.and_then(|event| event.message))
+        };
+        tracker.borrow_mut().indexed = submission.pod_keys().cloned().collect();
+        let follower = Follower { api: self.api, followed, label: JOB_NAME };
+        let job = follower.run(ended, why_no_pod).await?;
+        let mut history = tracker.borrow().history(plan);
+        if status::is_stopped(&job) {
+            history.stop = Some(format!("{name} was stopped"));
+            history.restarts.clear();
+        }
+        let pods = self.api.pods_of(name).await?;
+        let last_attempts = pods.iter().filter(|pod| attempt_of(pod) >= submission.retries);
+        let mut failures: HashMap<_, _> = last_attempts
+            .filter_map(|pod| Some((index_of(pod)?, (pod.metadata.name.clone(), status::failure(pod)?))))
+            .collect();
+        let completed = status::completed_indexes(&job);
+        for (index, key) in submission.pod_keys().enumerate() {
+            let state = if completed.contains(&index) {
+                State { phase: Phase::Succeeded, ..State::default() }
+            } else if let Some((pod, message)) = failures.remove(&index) {
+                State { phase: Phase::Failed, pod, message, log: None }
+            } else if history.stop.is_some() {
+                State::default()
+            } else if self.gives_up(submission, index, key) {
+                let message =
+                    "its pods were deleted or turned away again and again; see `kubectl get events`".into();
+                State { phase: Phase::Failed, message, ..State::default() }
+            } else {
+                continue;
+            };
+            history.states.insert(key.clone(), state);
+        }
+        follower.add_logs(&mut history).await;
+        Ok(history)
+    }
+
+    /// Unlike deletion, this keeps the Job until its pods have ended, and the logs of finished ones.
+    async fn stop(&self, name: &str) -> Result<()> {
+        self.api.set_deadline(name, 1).await
+    }
+}

@@ -1,0 +1,9 @@
+//! Running tasks: the interface and its two back ends.
+
+pub(crate) mod follow;
+pub(crate) mod interface;
+pub(crate) mod job;
+pub(crate) mod namespace;
+pub(crate) mod tracker;
+pub(crate) mod waiting;
+pub(crate) mod workflow;

@@ -1,0 +1,266 @@
+//! What the pods of a Workflow or Job say about its tasks. Pure.
+//!
+//! Pods tell more than the Workflow does, and sooner: a large one is published only every few seconds.
+
+use crate::event::{Counts, TaskProgress};
+use crate::manifest::job::FAILURE_COUNT;
+use crate::manifest::script::TASK_DIRECTORY;
+use crate::manifest::workflow::BATCH;
+use crate::plan::layout::{TASKS, is_batch_key};
+use crate::plan::{History, Plan, Submission};
+use gaggle_sched::controller::DISRUPTION_TARGET;
+use gaggle_workflow::names::NODE_NAME;
+use indicatif::ProgressBar;
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use k8s_openapi::jiff::Timestamp;
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::time::Instant;
+
+/// The annotation of a Job's pod with its index.
+pub(crate) const INDEX: &str = "batch.kubernetes.io/job-completion-index";
+/// Tasks that are named, once they have run for this long.
+const MAX_SLOWEST: usize = 2;
+const SLOW_SECONDS: i64 = 3;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// Without a node, with the scheduler's reason.
+    Queued(String),
+    /// With the agent's reason, if it gives one.
+    Starting(String),
+    Running(Timestamp),
+    /// With its run time in seconds.
+    Succeeded(i64),
+    /// With no attempt left.
+    Failed,
+}
+
+/// A task's latest pod.
+#[derive(Clone, Debug)]
+pub(crate) struct Attempt {
+    pub pod: String,
+    pub node: String,
+    pub stage: Stage,
+    /// When it was first seen in this kind of stage.
+    pub since: Instant,
+    uid: String,
+}
+
+#[derive(Default)]
+pub(crate) struct Tracker {
+    pub retries: u32,
+    /// The key of each index, if the pods are a Job's.
+    pub indexed: Vec<String>,
+    /// Set if its pods are batches, from their journals.
+    pub batched: Option<Counts>,
+    /// Counts the bytes, while this command uploads inputs.
+    pub upload: Option<ProgressBar>,
+    /// By key.
+    pub attempts: HashMap<String, Attempt>,
+    /// Keys that have succeeded, until the caller takes them.
+    pub succeeded: Vec<String>,
+    /// The key and the reason of each pod that was lost with work done, by uid.
+    pub lost: HashMap<String, (String, String)>,
+}
+
+/// A submission, and where its pods are recorded.
+#[derive(Clone, Copy)]
+pub(crate) struct Followed<'a> {
+    pub plan: &'a Plan,
+    pub submission: &'a Submission,
+    pub tracker: &'a RefCell<Tracker>,
+}
+
+impl Followed<'_> {
+    pub(crate) fn progress(&self, now: Timestamp) -> TaskProgress {
+        let tracker = self.tracker.borrow();
+        let tasks = tracker.attempts.iter().filter(|(key, _)| self.submission.reduce.as_ref() != Some(key));
+        let count =
+            |is_wanted: fn(&Stage) -> bool| tasks.clone().filter(|(_, it)| is_wanted(&it.stage)).count();
+        let counts = tracker.batched.unwrap_or_else(|| Counts {
+            total: self.submission.keys.len(),
+            done: count(|stage| matches!(stage, Stage::Succeeded(_))),
+            failed: count(|stage| *stage == Stage::Failed),
+        });
+        let running = tracker.attempts.iter().filter_map(|(key, attempt)| match attempt.stage {
+            Stage::Running(since) => Some((since, key)),
+            _ => None,
+        });
+        let mut running: Vec<_> = running.collect();
+        running.sort();
+        let ages = running.iter().map(|(since, key)| (self.title(key), now.duration_since(*since).as_secs()));
+        let slowest = ages.take(MAX_SLOWEST).filter(|(_, seconds)| *seconds >= SLOW_SECONDS).collect();
+        let upload = tracker.upload.as_ref().and_then(|bar| Some((bar.position(), bar.length()?)));
+        TaskProgress { counts, running: count(|stage| matches!(stage, Stage::Running(_))), upload, slowest }
+    }
+
+    /// What users know a pod's key as.
+    pub(crate) fn title(&self, key: &str) -> String {
+        match self.plan.task(key) {
+            Some(task) => task.item.title(),
+            None if is_batch_key(key) => key.into(),
+            None if self.submission.reduce.as_deref() == Some(key) => "--reduce".into(),
+            None => "a task of another run".into(),
+        }
+    }
+}
+
+impl Tracker {
+    pub(crate) fn new(retries: u32) -> Self {
+        Self { retries, ..Self::default() }
+    }
+
+    /// Without states.
+    pub(crate) fn history(&self, plan: &Plan) -> History {
+        let mut history = History::default();
+        for (key, why) in self.lost.values() {
+            history.restarts.entry(why.clone()).or_default().push(plan.describe(key));
+        }
+        let times = self.attempts.iter().filter_map(|(key, attempt)| match attempt.stage {
+            Stage::Succeeded(seconds) => Some((seconds, plan.task(key)?.item.to_string())),
+            _ => None,
+        });
+        history.seconds = times.clone().map(|(seconds, _)| seconds).collect();
+        history.longest = times.max();
+        history
+    }
+
+    /// Before all pods are listed again, since some may be gone.
+    pub(crate) fn forget_unfinished(&mut self) {
+        self.attempts.retain(|_, attempt| matches!(attempt.stage, Stage::Succeeded(_) | Stage::Failed));
+    }
+
+    pub(crate) fn observe(&mut self, pod: &Pod, now: Instant) {
+        let indexed = index_of(pod).and_then(|index| self.indexed.get(index));
+        let key = indexed.map(String::as_str).or_else(|| key_of(pod));
+        let Some((key, status)) = key.zip(pod.status.as_ref()) else { return };
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default();
+        let condition =
+            |name: &str| status.conditions.iter().flatten().find(|condition| condition.type_ == name);
+        let earlier = self.attempts.get(key).filter(|earlier| earlier.uid == uid);
+        let disruption = condition(DISRUPTION_TARGET).filter(|condition| condition.status == "True");
+        // Kubernetes sets no condition on a pod that a user deletes.
+        let is_deleted = indexed.is_some()
+            && pod.metadata.deletion_timestamp.is_some()
+            && status.phase.as_deref() != Some("Succeeded")
+            && earlier.is_none_or(|earlier| earlier.stage != Stage::Failed);
+        let disruption = disruption
+            .map(|condition| condition.message.as_deref().unwrap_or_default())
+            .or(is_deleted.then_some("the pod was deleted"));
+        if let Some(disruption) =
+            disruption.filter(|_| !matches!(earlier.map(|earlier| &earlier.stage), Some(Stage::Succeeded(_))))
+            && !node.is_empty()
+        {
+            let why = format!("on {node}: {disruption}");
+            self.lost.insert(uid.clone(), (key.into(), why));
+        }
+        let stage = match status.phase.as_deref() {
+            _ if disruption.is_some() => None,
+            Some("Succeeded") => Some(Stage::Succeeded(run_time(status).unwrap_or_default())),
+            Some("Failed") => (attempt_of(pod) >= self.retries).then_some(Stage::Failed),
+            _ if pod.metadata.deletion_timestamp.is_some() => None,
+            _ if node.is_empty() => Some(Stage::Queued(
+                condition("PodScheduled").and_then(|it| it.message.clone()).unwrap_or_default(),
+            )),
+            _ => Some(started(status).map_or_else(|| Stage::Starting(waiting(status)), Stage::Running)),
+        };
+        let Some(stage) = stage else {
+            if earlier.is_some() {
+                self.attempts.remove(key);
+            }
+            return;
+        };
+        let same = earlier
+            .filter(|earlier| std::mem::discriminant(&earlier.stage) == std::mem::discriminant(&stage));
+        let since = same.map_or(now, |earlier| earlier.since);
+        if same.is_none() && matches!(stage, Stage::Succeeded(_)) {
+            self.succeeded.push(key.into());
+        }
+        let pod = pod.metadata.name.clone().unwrap_or_default();
+        self.attempts.insert(key.into(), Attempt { pod, node, stage, since, uid });
+    }
+}
+
+fn key_of(pod: &Pod) -> Option<&str> {
+    if let Some(batch) = annotation(pod, BATCH) {
+        return Some(batch);
+    }
+    let mut mounts = pod.spec.as_ref()?.containers.first()?.volume_mounts.iter().flatten();
+    let own = mounts.find(|mount| mount.mount_path == TASK_DIRECTORY)?;
+    own.sub_path.as_ref()?.strip_prefix(TASKS)?.strip_prefix('/')
+}
+
+fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
+    pod.metadata.annotations.as_ref()?.get(name).map(String::as_str)
+}
+
+/// Of a pod of an Indexed Job.
+pub(crate) fn index_of(pod: &Pod) -> Option<usize> {
+    annotation(pod, INDEX)?.parse().ok()
+}
+
+/// Counted from 0. In a Workflow, the node of an attempt has its number at the end of its name.
+pub(crate) fn attempt_of(pod: &Pod) -> u32 {
+    let in_name = || Some(annotation(pod, NODE_NAME)?.strip_suffix(')')?.rsplit_once('(')?.1);
+    annotation(pod, FAILURE_COUNT).or_else(in_name).and_then(|number| number.parse().ok()).unwrap_or(0)
+}
+
+/// Also of a container that has ended while its files are still being stored.
+fn started(status: &PodStatus) -> Option<Timestamp> {
+    let state = status.container_statuses.as_ref()?.first()?.state.as_ref()?;
+    let running = state.running.as_ref().and_then(|running| running.started_at.as_ref());
+    Some(running.or(state.terminated.as_ref().and_then(|ended| ended.started_at.as_ref()))?.0)
+}
+
+fn run_time(status: &PodStatus) -> Option<i64> {
+    let ended = status.container_statuses.as_ref()?.first()?.state.as_ref()?.terminated.as_ref()?;
+    Some(ended.finished_at.as_ref()?.0.duration_since(started(status)?).as_secs())
+}
+
+fn waiting(status: &PodStatus) -> String {
+    let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    let mut messages =
+        containers.filter_map(|container| container.state.as_ref()?.waiting.as_ref()?.message.clone());
+    messages.find(|message| !message.is_empty()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn see(tracker: &mut Tracker, uid: &str, attempt: u32, status: Value) -> Option<Stage> {
+        let pod = json!({
+            "metadata": {"uid": uid, "annotations": {NODE_NAME: format!("w[0].map(7:key:k)({attempt})")}},
+            "spec": {"nodeName": "pc1", "containers": [{"name": "main", "volumeMounts": [
+                {"name": "data", "mountPath": TASK_DIRECTORY, "subPath": "tasks/k"},
+            ]}]},
+            "status": status,
+        });
+        tracker.observe(&serde_json::from_value(pod).unwrap(), Instant::now());
+        tracker.attempts.get("k").map(|attempt| attempt.stage.clone())
+    }
+
+    #[test]
+    fn only_the_last_attempt_fails_a_task() {
+        let mut tracker = Tracker::new(1);
+        assert_eq!(see(&mut tracker, "a", 0, json!({"phase": "Failed"})), None);
+        assert_eq!(see(&mut tracker, "b", 1, json!({"phase": "Failed"})), Some(Stage::Failed));
+        assert_eq!(see(&mut tracker, "a", 0, json!({"phase": "Failed"})), Some(Stage::Failed));
+    }
+
+    #[test]
+    fn a_disrupted_pod_is_lost_whatever_its_exit_code() {
+        let mut tracker = Tracker::new(0);
+        let disrupted = json!({"phase": "Succeeded", "conditions": [{"type": DISRUPTION_TARGET, "status": "True", "message": "gone"}]});
+        assert_eq!(see(&mut tracker, "a", 0, disrupted.clone()), None);
+        for _ in 0..2 {
+            assert_eq!(see(&mut tracker, "b", 0, json!({"phase": "Succeeded"})), Some(Stage::Succeeded(0)));
+            assert_eq!(see(&mut tracker, "a", 0, disrupted.clone()), Some(Stage::Succeeded(0)));
+        }
+        assert_eq!(tracker.succeeded, ["k"]);
+        assert_eq!(Vec::from_iter(tracker.lost.into_values()), [("k".into(), "on pc1: gone".into())]);
+    }
+}

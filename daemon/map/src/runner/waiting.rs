@@ -1,0 +1,167 @@
+//! What a run waits for: quorum, a silent node, an image, an input, or a free place.
+
+use super::tracker::{Attempt, Followed, Stage};
+use crate::cluster::{Api, NO_QUORUM};
+
+use anyhow::Result;
+use gaggle_base::capacity::NodeCapacity;
+use gaggle_base::storage::INPUT_OFFLINE;
+use gaggle_sched::scheduler::NOT_THERE_YET;
+use k8s_openapi::api::core::v1::Event;
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::{Duration, Instant};
+
+/// A shorter wait needs no explanation.
+const STALL: Duration = Duration::from_secs(3);
+/// Events and the whole Workflow are read at most this often.
+const INQUIRE_EVERY: Duration = Duration::from_secs(5);
+const SUPERSEDED: &str = "the build of the image that this run began with is out of reach; start a node that has it, \
+                          or press Ctrl-C and repeat the command with a newer build. ";
+
+pub(crate) struct Waiting<'a> {
+    api: Api<'a>,
+    followed: Followed<'a>,
+    /// When a task last had a node.
+    active: Instant,
+    inquired: Option<Instant>,
+    /// The topics of the last look, which are not repeated while they last.
+    told: HashSet<String>,
+    /// The reasons of the last inquiry, by topic.
+    details: BTreeMap<String, String>,
+    /// The UIDs of the Events that have been printed.
+    shown_events: HashSet<Option<String>>,
+}
+
+/// The scheduler's message without the part that only repeats it.
+pub(crate) fn without_preemption(message: &str) -> &str {
+    message.split(". preemption:").next().unwrap_or(message)
+}
+
+impl<'a> Waiting<'a> {
+    pub(crate) fn new(api: Api<'a>, followed: Followed<'a>) -> Self {
+        Self {
+            api,
+            followed,
+            active: Instant::now(),
+            inquired: None,
+            told: HashSet::new(),
+            details: BTreeMap::new(),
+            shown_events: HashSet::new(),
+        }
+    }
+
+    /// Reports the reasons that are new.
+    pub(crate) async fn explain(
+        &mut self,
+
+        why_no_pod: impl AsyncFn() -> Result<Option<String>>,
+    ) -> Result<()> {
+        let mut open = Vec::from_iter(self.followed.tracker.borrow().attempts.clone());
+        open.retain(|(_, attempt)| !matches!(attempt.stage, Stage::Succeeded(_) | Stage::Failed));
+        let placed = || open.iter().filter(|(_, attempt)| !attempt.node.is_empty());
+        if placed().next().is_some() {
+            self.active = Instant::now();
+        }
+        let nodes = self.api.nodes(None).await?.unwrap_or_default();
+        let mut reasons = BTreeMap::new();
+        for node in nodes.iter().filter(|node| !node.ready).map(|node| &node.name) {
+            let own = placed().filter(|(_, attempt)| attempt.node == *node);
+            let mut names: Vec<_> = own.map(|(key, _)| self.followed.title(key)).collect();
+            names.sort();
+            if !names.is_empty() {
+                let why =
+                    format!("waiting for node {node}, which does not answer: it has {}", names.join(", "));
+                reasons.insert(format!("node {node}"), why);
+            }
+        }
+        if nodes.iter().any(|node| !node.ready) {
+            self.explain_reads(&open).await?;
+        }
+        let is_stalled = self.active.elapsed() > STALL;
+        if !self.api.has_quorum().await? {
+            reasons.insert("quorum".into(), format!("waiting: {NO_QUORUM}"));
+        } else if is_stalled {
+            let is_uploading = self.followed.tracker.borrow().upload.is_some();
+            let all = open.iter().filter_map(|(_, attempt)| queued(&attempt.stage, &nodes));
+            let first = all.filter(|why| !(is_uploading && why.ends_with(NOT_THERE_YET))).min();
+            reasons.extend(first.map(|why| (why.clone(), why)));
+        }
+        let slow = open.iter().filter(|(_, attempt)| {
+            matches!(attempt.stage, Stage::Starting(_)) && attempt.since.elapsed() > STALL
+        });
+        let slow: BTreeMap<_, _> = slow.map(|(_, attempt)| (&attempt.node, attempt)).collect();
+        let has_no_pod = is_stalled && open.is_empty();
+        if slow.is_empty() && !has_no_pod {
+            self.details.clear();
+        } else if self.inquired.is_none_or(|at| at.elapsed() > INQUIRE_EVERY) {
+            self.inquired = Some(Instant::now());
+            self.details = if has_no_pod {
+                let why = why_no_pod().await?;
+                why.map(|why| ("pod".into(), format!("waiting: {why}"))).into_iter().collect()
+            } else {
+                self.starting(slow.into_values()).await?
+            };
+        }
+        reasons.extend(self.details.clone());
+        let new = reasons.iter().filter(|(topic, _)| !self.told.contains(*topic));
+        new.for_each(|(_, why)| self.api.events.note(why));
+        self.told = reasons.into_keys().collect();
+        Ok(())
+    }
+
+    /// Names the running tasks that wait in a read.
+    async fn explain_reads(&mut self, open: &[(String, Attempt)]) -> Result<()> {
+        for event in self.api.list::<Event>("", &format!("reason={INPUT_OFFLINE}")).await? {
+            let pod = event.involved_object.name.unwrap_or_default();
+            if let Some((key, _)) = open.iter().find(|(_, attempt)| attempt.pod == pod)
+                && self.shown_events.insert(event.metadata.uid)
+            {
+                let name = self.followed.title(key);
+                self.api.events.note(format!("waiting in {name}: {}", event.message.unwrap_or_default()));
+            }
+        }
+        Ok(())
+    }
+
+    async fn starting(&self, attempts: impl Iterator<Item = &Attempt>) -> Result<BTreeMap<String, String>> {
+        let image = &self.api.spec.program.image;
+        let mut reasons = BTreeMap::new();
+        for Attempt { pod, node, stage, .. } in attempts {
+            if let Stage::Starting(why) = stage
+                && !why.is_empty()
+            {
+                // A build that has lost its tag is fetched by its id.
+                let is_superseded = why.contains("@sha256:") && !image.contains("sha256:");
+                let advice = if is_superseded { SUPERSEDED } else { "" };
+                reasons.insert(format!("start on {node}"), format!("waiting on node {node}: {advice}{why}"));
+                continue;
+            }
+            let events = self.api.list::<Event>("", &format!("involvedObject.name={pod}")).await?;
+            let find = |reason: &str| events.iter().find(|event| event.reason.as_deref() == Some(reason));
+            if let Some(event) = find("FailedMount").or(find("FailedAttachVolume")) {
+                let why = event.message.as_deref().unwrap_or_default();
+                reasons.insert(format!("mount on {node}"), format!("waiting on node {node}: {why}"));
+            }
+            if find("Pulling").is_some() && find("Pulled").is_none() {
+                let why = format!("waiting for the image {image}: node {node} is fetching it");
+                reasons.insert(format!("image on {node}"), why);
+            }
+        }
+        Ok(reasons)
+    }
+}
+
+/// Why a task has no node, when none of the run's has one.
+fn queued(stage: &Stage, nodes: &[NodeCapacity]) -> Option<String> {
+    let Stage::Queued(message) = stage else { return None };
+    let message = without_preemption(message);
+    let ahead: usize = nodes.iter().filter(|node| node.selected && node.ready).map(|node| node.pods).sum();
+    if ahead > 0 && (message.contains("Insufficient") || message.contains("Too many pods")) {
+        let plural = if ahead == 1 { "" } else { "s" };
+        return Some(format!(
+            "waiting for a free place, with {ahead} running task{plural} ahead ({message})"
+        ));
+    }
+    (!message.is_empty()).then(|| format!("waiting: {message}"))
+}

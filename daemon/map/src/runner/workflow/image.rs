@@ -1,0 +1,103 @@
+//! Which build an image name stands for, so that all tasks run it and a rebuilt image makes its results outdated.
+
+use super::preflight::Preflight;
+use crate::cluster::Api;
+use crate::plan::{Identity, Image};
+use anyhow::{Result, ensure};
+use gaggle_client_base::connection::JSON;
+use gaggle_client_base::query::Query;
+
+/// What release 0.2.0 calls itself.
+const OLD_VERSION: &str = "0.1.0";
+
+/// What the nodes know of the image now.
+pub(crate) async fn look_up(Api { client, spec, .. }: Api<'_>) -> Result<Image> {
+    let name = &spec.program.image;
+    let path = format!("/gaggle/v1/namespaces/{}/image-builds", client.namespace);
+    let mut image: Image = serde_json::from_value(
+        client.connection.get(&Query::default().with("name", name).on(&path), JSON).await?,
+    )?;
+    if let Some(at) = name.find("sha256:") {
+        image.id = name.into();
+        image.identity = Identity::of_digest(&name[at..]);
+    } else if !image.builds.is_empty() {
+        image.id = serde_json::to_string(&image.builds)?;
+        let mut identity = Identity::of_builds(image.builds.values().map(String::as_str));
+        identity.add_digests_from(&image.identity);
+        image.identity = identity;
+    }
+    Ok(image)
+}
+
+/// Has a node pull the image if none has it. A misspelt name fails here, before anything is uploaded.
+pub(crate) async fn resolve(api: Api<'_>, preflight: &Preflight<'_>) -> Result<Image> {
+    let name = &api.spec.program.image;
+    let is_complete = |image: &Image| {
+        !image.id.is_empty() && (image.entrypoint.is_some() || !api.spec.program.keep_entrypoint)
+    };
+    let mut image = look_up(api).await?;
+    if !is_complete(&image) {
+        preflight.pull().await?;
+        image = look_up(api).await?;
+    }
+    ensure!(!image.id.is_empty(), "no node reports the image {name}; see `gaggle image ls`");
+    ensure!(is_complete(&image), "no node tells the entrypoint of {name}; upgrade gaggle on the nodes");
+    tell_skipped_entrypoint(api, &image);
+    warn_of_missing_build(api, &image).await?;
+    Ok(image)
+}
+
+/// The tasks pin the image's builds, so nodes of another architecture run none.
+async fn warn_of_missing_build(api: Api<'_>, image: &Image) -> Result<()> {
+    let name = &api.spec.program.image;
+    for [built, lacking] in [["amd64", "arm64"], ["arm64", "amd64"]] {
+        if image.builds.contains_key(built)
+            && !image.builds.contains_key(lacking)
+            && let Some(nodes) = api.nodes(Some(format!("kubernetes.io/arch={lacking}"))).await?
+            && let count @ 1.. = nodes.iter().filter(|node| node.selected).count()
+        {
+            api.events.warn(format!(
+                "the cluster has {name} only for {built}. To use its {count} {lacking} node(s), build or pull the \
+                 image on one of them"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Says nothing if the command names the entrypoint itself.
+fn tell_skipped_entrypoint(api: Api<'_>, image: &Image) {
+    let program = &api.spec.program;
+    if let Some(words) = &image.entrypoint
+        && !(program.keep_entrypoint || program.command.starts_with(words))
+    {
+        let words = words.join(" ");
+        api.events.note(format!(
+            "the image's entrypoint ({words}) is skipped; --keep-entrypoint runs the command through it"
+        ));
+    }
+}
+
+/// Compares the image that tasks have run with the present one.
+pub(crate) async fn warn_of_rebuild(api: Api<'_>, before: &Image) {
+    let name = &api.spec.program.image;
+    let Ok(now) = look_up(api).await else { return };
+    if before.entrypoint.is_none() {
+        // No node that answered had the image then.
+        tell_skipped_entrypoint(api, &now);
+    }
+    if before.builds.iter().all(|(architecture, id)| now.builds.get(architecture).is_none_or(|new| new == id))
+    {
+        return;
+    }
+    let nodes = api.nodes(None).await.ok().flatten();
+    match nodes.is_some_and(|nodes| nodes.iter().all(|node| !node.version.ends_with(OLD_VERSION))) {
+        true => api.events.note(format!(
+            "{name} was rebuilt during the run; all results are from the build that the run began with"
+        )),
+        false => api.events.warn(format!(
+            "{name} was rebuilt during the run, and nodes with release 0.2.0 may have run the new build. \
+             Upgrade them, and repeat the command with --force"
+        )),
+    }
+}

@@ -1,0 +1,135 @@
+//! [`Runner`] for Workflows.
+
+use super::preflight::Preflight;
+use super::{image, status, stopping};
+use crate::cluster::{Api, reason};
+use crate::manifest::pod::LABEL;
+use crate::manifest::workflow::{self, Workflow};
+use crate::plan::decide::Division;
+use crate::plan::{History, Image, Kind, Plan, Pods, Source, State, Submission, Task, Work};
+use crate::runner::follow::Follower;
+use crate::runner::interface::Runner;
+use crate::runner::tracker::Followed;
+use crate::store::{Location, SharedVolumes};
+use anyhow::{Context, Result};
+use async_trait::async_trait;
+use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_client_base::query::Query;
+use gaggle_client_base::usage;
+use gaggle_client_base::workflow::{WORKFLOWS, is_finished};
+use gaggle_workflow::names::WORKFLOW;
+use gaggle_workflow::submit::Change;
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap};
+
+/// Requests at a time.
+const PARALLEL: usize = 8;
+/// A smaller input is fetched about as fast as its holders are looked up.
+const MIN_LOCATED_BYTES: u64 = 256 << 10;
+
+pub(crate) struct Workflows<'a> {
+    api: Api<'a>,
+    preflight: Preflight<'a>,
+    /// The run's image, once tasks were followed.
+    used: RefCell<Option<Image>>,
+}
+
+impl<'a> Workflows<'a> {
+    pub(crate) fn new(api: Api<'a>) -> Self {
+        Self { api, preflight: Preflight::new(api), used: RefCell::default() }
+    }
+
+    /// The nodes that store a task's input already.
+    async fn holders(&self, plan: &Plan, task: &Task) -> Result<BTreeSet<String>> {
+        let at = match (task.source(), plan.upload_of(task)) {
+            (Some(Source::Volume(file)), _) => Location::root(&file.volume).join(&file.path),
+            (_, Some((local, path))) if plan.files.versions[local].size >= MIN_LOCATED_BYTES => {
+                Location::root(&self.api.spec.volume).join(path)
+            }
+            _ => return Ok(BTreeSet::new()),
+        };
+        SharedVolumes(self.api).remote(&at)?.holders().await
+    }
+}
+
+#[async_trait(?Send)]
+impl Runner for Workflows<'_> {
+    async fn open(&self) -> Result<(Image, String)> {
+        let image = image::resolve(self.api, &self.preflight).await?;
+        SharedVolumes(self.api).create().await?;
+        Ok((image, "gaggle".into()))
+    }
+
+    async fn check(&self, plan: &Plan, reduce: Option<&str>) -> Result<()> {
+        self.preflight.check().await?;
+        stopping::wait(self.api, plan, reduce).await
+    }
+
+    async fn list(&self) -> Result<Vec<Submission>> {
+        let query = Query::default().with("labelSelector", format!("{LABEL}={}", self.api.spec.volume));
+        Ok(self.api.client.list(WORKFLOWS, query).await?.iter().map(status::submission).collect())
+    }
+
+    async fn states(&self, name: &str) -> Result<HashMap<String, State>> {
+        let found = self.api.client.get(WORKFLOWS, name).await;
+        Ok(if reason(&found) == Some("NotFound") { HashMap::new() } else { status::states(&found?) })
+    }
+
+    async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
+        self.api.require_quorum().await?;
+        let nodes = self.api.nodes(None).await?;
+        let can_await_inputs = nodes.as_ref().is_some_and(|nodes| nodes.iter().all(|node| node.awaits_reads));
+        let mut pods = Pods::Tasks;
+        let mut groups: Vec<_> = tasks.iter().map(|task| vec![*task]).collect();
+        if let Some(size) = self.api.spec.policy.batch.filter(|_| !tasks.is_empty()) {
+            let nodes = nodes.context("--batch needs a newer gaggle on the nodes")?;
+            let holders = stream::iter(tasks).map(|task| self.holders(plan, task)).buffered(PARALLEL);
+            let batches = size.divide(self.api.spec, &nodes, &holders.try_collect::<Vec<_>>().await?);
+            pods = Pods::Batches;
+            groups = batches.iter().map(|batch| batch.iter().map(|at| tasks[*at]).collect()).collect();
+        }
+        groups.truncate(workflow::capacity(plan, pods, &groups));
+        Ok(Division { kind: Kind::Workflow, groups, can_await_inputs })
+    }
+
+    async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {
+        let workflow = Workflow::new(self.api.spec, plan, work).to_json();
+        Ok(status::submission(&self.api.client.create(&workflow, Query::default()).await?))
+    }
+
+    async fn follow(&self, followed: Followed<'_>) -> Result<History> {
+        let Followed { plan, submission, tracker } = followed;
+        let client = self.api.client;
+        let name = submission.name();
+        let ended = async || match is_finished(&client.summary(name).await?) {
+            true => client.get(WORKFLOWS, name).await.map(Some),
+            false => Ok(None),
+        };
+        let why_no_pod = async || {
+            let states = self.states(name).await?.into_values();
+            let waiting = states.filter(|state| !state.phase.is_finished() && !state.message.is_empty());
+            Ok(waiting.map(|state| state.message).min())
+        };
+        let follower = Follower { api: self.api, followed, label: WORKFLOW };
+        let ended = follower.run(ended, why_no_pod).await?;
+        self.used.replace(Some(plan.image.clone()));
+        let mut history = tracker.borrow().history(plan);
+        status::add_end(&mut history, submission, &ended);
+        follower.add_logs(&mut history).await;
+        let totals = usage::of_owner(&client.connection, &ended).await.items;
+        history.peak_bytes = Some(totals.iter().map(|item| item.total.peak_bytes).max().unwrap_or_default());
+        Ok(history)
+    }
+
+    async fn stop(&self, name: &str) -> Result<()> {
+        let patch = Change::default().patch("terminate").map_err(anyhow::Error::msg)?;
+        self.api.client.patch(WORKFLOWS, name, &patch).await.map(drop)
+    }
+
+    async fn close(&self) -> Result<()> {
+        if let Some(used) = self.used.take() {
+            image::warn_of_rebuild(self.api, &used).await;
+        }
+        self.preflight.clean_up().await
+    }
+}

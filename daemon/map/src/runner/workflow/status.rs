@@ -1,0 +1,80 @@
+//! What a Workflow of `gaggle map` says about itself and its tasks. A user may have edited it. Pure.
+
+use crate::manifest::pod::{RECIPE, SECRETS};
+use crate::plan::{History, Lifecycle, Pods, State, Submission};
+use gaggle_client_base::json::{items, text};
+use gaggle_client_base::workflow::is_finished;
+use gaggle_sched::scheduler::AWAIT_READS;
+use gaggle_workflow::record::Phase;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::HashMap;
+
+pub(crate) fn submission(workflow: &Value) -> Submission {
+    let metadata = &workflow["metadata"];
+    let spec = &workflow["spec"];
+    let steps = items(&spec["templates"][0]["steps"]).iter().map(|group| &group[0]);
+    let keys = steps.clone().flat_map(|step| items(&step["withItems"])).map(|item| text(&item["key"]).into());
+    let reduce = steps.filter(|step| step["withItems"].is_null()).find_map(|step| key_in(&step["arguments"]));
+    let template = &spec["templates"][1];
+    let recipe = metadata["annotations"][RECIPE].as_str().map(str::to_owned);
+    let [api_version, kind, name, uid] =
+        [&workflow["apiVersion"], &workflow["kind"], &metadata["name"], &metadata["uid"]]
+            .map(|it| text(it).into());
+    Submission {
+        stop_command: format!("gaggle workflow terminate {name}"),
+        object: OwnerReference { api_version, kind, name, uid, ..OwnerReference::default() },
+        created: text(&metadata["creationTimestamp"]).parse().ok(),
+        stage: match spec["shutdown"] {
+            _ if is_finished(workflow) => Lifecycle::Finished,
+            Value::Null => Lifecycle::Running,
+            _ => Lifecycle::Stopping,
+        },
+        pods: if recipe.is_some() { Pods::Batches } else { Pods::Tasks },
+        recipe,
+        keys: keys.collect(),
+        reduce: reduce.map(str::to_owned),
+        members: None,
+        retries: text(&template["retryStrategy"]["limit"]).parse().unwrap_or(0),
+        has_secret: items(&template["volumes"]).iter().any(|volume| volume["name"] == SECRETS),
+        awaits_inputs: template["metadata"]["annotations"][AWAIT_READS] == "true",
+    }
+}
+
+/// Gives each of its pods a state, from the finished Workflow.
+pub(crate) fn add_end(history: &mut History, submission: &Submission, ended: &Value) {
+    let mut states = states(ended);
+    history
+        .states
+        .extend(submission.pod_keys().map(|key| (key.clone(), states.remove(key).unwrap_or_default())));
+    let status = &ended["status"];
+    if ended["spec"]["shutdown"].is_string()
+        || status["phase"] == "Error" && history.states.values().any(State::was_stopped)
+    {
+        history.stop = Some(format!("{} ended first ({})", submission.name(), text(&status["message"])));
+    }
+}
+
+/// The tasks that have begun, by key.
+pub(crate) fn states(workflow: &Value) -> HashMap<String, State> {
+    let mut nodes: Vec<_> =
+        workflow["status"]["nodes"].as_object().into_iter().flat_map(|nodes| nodes.values()).collect();
+    // The attempts of a task in their order, and then the node that spans them.
+    nodes.sort_by_key(|node| (node["type"] == "Retry", text(&node["name"]).len(), text(&node["name"])));
+    let mut states = HashMap::<String, State>::new();
+    for node in nodes {
+        let Some(key) = key_in(&node["inputs"]) else { continue };
+        let state = states.entry(key.into()).or_default();
+        state.phase = Phase::deserialize(&node["phase"]).unwrap_or_default();
+        if node["type"] != "Retry" {
+            state.pod = node["podName"].as_str().map(Into::into);
+            state.message = text(&node["message"]).into();
+        }
+    }
+    states
+}
+
+fn key_in(arguments: &Value) -> Option<&str> {
+    items(&arguments["parameters"]).iter().find(|parameter| parameter["name"] == "key")?["value"].as_str()
+}

@@ -1,0 +1,63 @@
+//! Pods that outlast their workflow.
+//!
+//! A workflow that is terminated or deleted ends before its pods do. Until a pod has ended, it may still write to the
+//! directory of its task, or empty it.
+
+use crate::cluster::Api;
+use crate::manifest::pod::LABEL;
+use crate::plan::Plan;
+use crate::plan::layout::{BATCHES, TASKS};
+use anyhow::Result;
+use gaggle_client_base::json::text;
+use gaggle_client_base::query::Query;
+use gaggle_client_base::workflow::{POLL, WORKFLOWS, is_finished};
+use gaggle_workflow::names::WORKFLOW;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use std::collections::BTreeSet;
+
+/// Waits until no such pod can write to a result of this plan. `reduce` is the key of its reduce step.
+pub(crate) async fn wait(api: Api<'_>, plan: &Plan, reduce: Option<&str>) -> Result<()> {
+    let is_ours = |directory: &str| match directory.split('/').collect::<Vec<_>>()[..] {
+        [TASKS, key] => plan.task(key).is_some() || Some(key) == reduce,
+        [BATCHES, recipe, _] => recipe == plan.recipe,
+        _ => false,
+    };
+    let mut named = BTreeSet::new();
+    loop {
+        let mut pods = list(api).await?;
+        pods.retain(|pod| directories(pod, &api.spec.volume).any(is_ours));
+        if pods.is_empty() {
+            return Ok(());
+        }
+        let nodes = pods.into_iter().filter_map(|pod| pod.node_name);
+        let new: Vec<_> = nodes.filter(|node| named.insert(node.clone())).collect();
+        if !new.is_empty() {
+            api.events.note(format!("waiting for the tasks of a stopped run to end on {}", new.join(", ")));
+        }
+        api.require_quorum().await?;
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// The unfinished pods of all workflows, except those that `gaggle map` still runs in this volume.
+async fn list(api: Api<'_>) -> Result<Vec<PodSpec>> {
+    let query = Query::default().with("labelSelector", format!("{LABEL}={}", api.spec.volume));
+    let workflows = api.client.list(WORKFLOWS, query).await?;
+    let running = workflows.iter().filter(|workflow| !is_finished(workflow));
+    let exceptions: String =
+        running.map(|workflow| format!(",{WORKFLOW}!={}", text(&workflow["metadata"]["name"]))).collect();
+    let fields = "status.phase!=Succeeded,status.phase!=Failed";
+    let pods: Vec<Pod> = api.list(&format!("{WORKFLOW}{exceptions}"), fields).await?;
+    Ok(pods.into_iter().filter_map(|pod| pod.spec).collect())
+}
+
+/// The directories of a claim that a pod mounts.
+fn directories<'a>(pod: &'a PodSpec, claim: &str) -> impl Iterator<Item = &'a str> {
+    let volume = pod.volumes.iter().flatten().find(|volume| {
+        volume.persistent_volume_claim.as_ref().is_some_and(|source| source.claim_name == claim)
+    });
+    let mounts = pod.containers.iter().flat_map(|container| container.volume_mounts.iter().flatten());
+    mounts
+        .filter(move |mount| volume.is_some_and(|volume| volume.name == mount.name))
+        .filter_map(|mount| mount.sub_path.as_deref())
+}

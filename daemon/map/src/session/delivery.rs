@@ -1,0 +1,85 @@
+//! Brings results to the output directory, while tasks run and at the end.
+
+use super::cache::Cache;
+use crate::event::Activity;
+use crate::output::directory::Directory;
+use crate::output::moving;
+use crate::output::receipts::Receipts;
+use crate::plan::Delivery;
+use crate::runner::tracker::Followed;
+use crate::store::Run;
+use anyhow::Result;
+use gaggle_client_base::volume::Progress;
+use gaggle_client_base::workflow::POLL;
+
+use std::collections::HashMap;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) struct Deliverer<'a> {
+    pub run: &'a Run<'a>,
+    pub cache: &'a Cache<'a>,
+    pub directory: Directory,
+    pub receipts: Receipts,
+    pub progress: Progress,
+}
+
+impl Deliverer<'_> {
+    /// Downloads the results that are not in place yet.
+    pub(crate) async fn download_rest(&self) -> Result<()> {
+        self.cache.refresh().await?;
+        let mut results = self.cache.results.borrow().deliveries();
+        results.extend(self.cache.results.borrow().reduced().map(|stored| (None, stored.clone())));
+        let _shown = self.run.events.begin(Activity::Transfer(self.progress.bar.clone()));
+        self.download(&results).await?;
+        self.run.events.note(format!("download: {}", self.progress.summary()));
+        Ok(())
+    }
+
+    /// Downloads the results of a submission as its tasks succeed.
+    pub(crate) async fn download_until(&self, end: &CancellationToken, of: Followed<'_>) -> Result<()> {
+        let Followed { plan, submission, tracker } = of;
+        // With --force, these are about to be replaced.
+        let mut results =
+            if self.run.spec.policy.force { Vec::new() } else { self.cache.results.borrow().deliveries() };
+        while !end.is_cancelled() {
+            if tracker.borrow().batched.is_some() {
+                end.run_until_cancelled(sleep(POLL)).await;
+                self.follow_journals(of).await;
+            }
+            let mut keys = std::mem::take(&mut tracker.borrow_mut().succeeded);
+            keys.retain(|key| plan.task(key).is_some());
+            self.cache.collect(&keys, submission.name()).await?;
+            let stored = |key: &str| self.cache.results.borrow().get(key).cloned();
+            results.extend(keys.iter().filter_map(|key| Some((plan.task(key), stored(key)?))));
+            match results.is_empty() {
+                true => _ = end.run_until_cancelled(sleep(POLL / 5)).await,
+                false => self.download(&std::mem::take(&mut results)).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The receipts come first, so that a download that is cut off leaves no file without one.
+    async fn download(&self, results: &[Delivery<'_>]) -> Result<()> {
+        let new = results.iter().filter(|(_, stored)| !self.directory.has_delivered(stored));
+        self.receipts.add(new.filter_map(|result| moving::receipt(&self.cache.results.borrow(), result)));
+        self.directory.download(self.run, results, &self.progress).await
+    }
+
+    async fn follow_journals(&self, of: Followed<'_>) {
+        let mut succeeded = Vec::new();
+        // A journal may be out of reach for a while. An error that lasts is reported when the workflow has ended.
+        _ = self.cache.read_journals(&mut succeeded).await;
+        let results = self.cache.results.borrow();
+        let own = || results.outcomes.get(of.submission.name()).into_iter().flat_map(HashMap::values);
+        let tracker = &mut *of.tracker.borrow_mut();
+        tracker.succeeded.extend(succeeded);
+        if let Some(counts) = &mut tracker.batched {
+            counts.done = own().filter(|outcome| outcome.is_ok()).count();
+            counts.failed = own()
+                .filter(|outcome| outcome.as_ref().is_err_and(|failure| failure.attempt >= tracker.retries))
+                .count();
+        }
+    }
+}

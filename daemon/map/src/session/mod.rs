@@ -1,0 +1,6 @@
+//! One run, on any store and runner. The decisions are those of [`crate::plan`].
+
+pub(crate) mod cache;
+pub(crate) mod delivery;
+pub(crate) mod start;
+pub(crate) mod steps;

@@ -1,0 +1,291 @@
+//! The steps of a run: attach to earlier submissions, submit what is left, download and report.
+
+use super::cache::Cache;
+use super::delivery::Deliverer;
+use crate::cluster::{is_transient, reason, unique_name};
+use crate::event::{Activity, Counts, Event};
+use crate::manifest::{job, workflow};
+use crate::output::{moving, origins};
+use crate::plan::layout::TASK_LIST;
+use crate::plan::{History, Kind, Lifecycle, Pods, Submission, Task, Work, decide};
+use crate::report::summary::{self, Summary};
+use crate::runner::interface::{Namespace, Runner};
+use crate::runner::tracker::{Followed, Tracker};
+use crate::spec::Mode;
+use crate::store::{Run, Upload};
+use anyhow::Result;
+use gaggle_client_base::workflow::POLL;
+use k8s_openapi::ByteString;
+use k8s_openapi::jiff::Timestamp;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashSet};
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use tokio_util::sync::CancellationToken;
+
+/// From this many tasks on, `--batch` is mentioned before they run.
+const MANY_TASKS: usize = 1000;
+
+pub(crate) struct Session<'a> {
+    pub run: &'a Run<'a>,
+    pub runner: &'a dyn Runner,
+    pub namespace: &'a dyn Namespace,
+    pub cache: &'a Cache<'a>,
+    pub deliverer: Deliverer<'a>,
+    pub secrets: BTreeMap<String, ByteString>,
+    /// The unfinished submission that this process has made, or is about to.
+    pub own: RefCell<Option<String>>,
+    /// The related submissions whose results have been taken into account.
+    pub known: RefCell<HashSet<String>>,
+    pub history: RefCell<History>,
+}
+
+impl<'a> Session<'a> {
+    pub(crate) async fn run(&self) -> Result<()> {
+        let Run { spec, events, .. } = self.run;
+        self.cache.refresh().await?;
+        moving::adopt(self.run, &self.cache.results, &self.deliverer.receipts).await?;
+        origins::check(self.run, &self.cache.results).await?;
+        if self.attach().await?.is_break() || self.submit_missing().await?.is_break() {
+            return Ok(());
+        }
+        if spec.policy.mode == Mode::Detach {
+            events.send(Event::Output(
+                "all is done; repeat the command without --detach to download the results".into(),
+            ));
+            return Ok(());
+        }
+        let downloaded = self.deliverer.download_rest().await;
+        let summary =
+            Summary { spec, events, results: &self.cache.results.borrow(), history: &self.history.borrow() };
+        downloaded.and(summary.report())
+    }
+
+    /// Stops what this process has started.
+    pub(crate) async fn stop(&self) -> Result<()> {
+        self.namespace.unlock().await;
+        let Some(name) = self.own.take() else { return Ok(()) };
+        let stopped = self.runner.stop(&name).await;
+        if reason(&stopped) == Some("NotFound") {
+            return Ok(());
+        }
+        stopped.map(|()| self.run.events.note(format!("stopped {name}")))?;
+        if self.secrets.is_empty() { Ok(()) } else { self.namespace.delete_secret(&name).await }
+    }
+
+    async fn related(&self) -> Result<Vec<Submission>> {
+        let mut all = self.runner.list().await?;
+        for submission in all.iter_mut().filter(|it| it.recipe.as_ref() == Some(&self.run.plan.recipe)) {
+            if submission.stage != Lifecycle::Finished {
+                submission.set_members(self.run.batches.members(submission.name()).await?);
+            }
+        }
+        Ok(decide::related(&self.cache.results.borrow(), all))
+    }
+
+    /// Follows the submissions that are at work on these tasks.
+    async fn attach(&self) -> Result<ControlFlow<()>> {
+        let Run { spec, events, volume, .. } = self.run;
+        for submission in self.related().await? {
+            let name = submission.name();
+            self.known.borrow_mut().insert(name.into());
+            if submission.stage == Lifecycle::Finished {
+                // One that was detached has nobody else to do this.
+                if submission.has_secret && volume.store.is_writable().await? {
+                    self.namespace.delete_secret(name).await?;
+                }
+                continue;
+            }
+            let awaited = decide::awaited(&self.cache.results.borrow(), &submission);
+            let rest = match awaited {
+                Some(work) => Some(Upload::begin(self.run, &work).await?).filter(|rest| !rest.is_empty()),
+                None => None,
+            };
+            if spec.policy.mode == Mode::Detach {
+                if let Some(rest) = rest {
+                    rest.finish().await?;
+                }
+                events.send(Event::Output(format!(
+                    "{name} is still at work on these files; nothing was submitted"
+                )));
+                return Ok(ControlFlow::Break(()));
+            }
+            let stop = &submission.stop_command;
+            events.note(format!("{name} is at work on these files; following it. To end it: {stop}"));
+            let history = self.follow(&submission, rest).await?;
+            // What a submission leaves undone that is being stopped already is for this run to do.
+            if submission.stage == Lifecycle::Running {
+                self.history.borrow_mut().merge(history);
+            }
+        }
+        // A submission may have ended between the first look at the volume and the list.
+        self.cache.refresh().await.map(ControlFlow::Continue)
+    }
+
+    async fn check(&self) -> Result<()> {
+        let reduce = self.cache.results.borrow().reduce_key();
+        self.runner.check(self.run.plan, reduce.as_deref()).await
+    }
+
+    /// Runs the tasks without a result, in as many submissions as they need.
+    async fn submit_missing(&self) -> Result<ControlFlow<()>> {
+        let Run { spec, plan, events, .. } = self.run;
+        let policy = &spec.policy;
+        let mut is_checked = policy.force;
+        if policy.force {
+            self.check().await?;
+            let keys = plan.tasks.iter().flat_map(Task::keys).filter(|key| !self.history.borrow().has(key));
+            self.cache.discard(keys.collect()).await?;
+        }
+        loop {
+            let name = unique_name(&workflow::prefix(spec));
+            let missing =
+                decide::missing(&self.cache.results.borrow(), &self.history.borrow(), policy, &name);
+            let Some(missing) = missing else { return Ok(ControlFlow::Continue(())) };
+            if !std::mem::replace(&mut is_checked, true) {
+                self.check().await?;
+            }
+            let count = missing.tasks.len();
+            if policy.batch.is_none() && count >= MANY_TASKS && self.history.borrow().states.is_empty() {
+                events.note(
+                    "Each of these tasks gets a container. If they are short, --batch auto is much faster.",
+                );
+            }
+            let division = self.runner.divide(plan, &missing.tasks).await?;
+            let kind = division.kind;
+            let mut work = decide::work(name, missing, division, policy);
+            let rest = self.upload(kind, &mut work).await?;
+            let Some(created) = self.submit(&work).await? else {
+                if self.attach().await?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+                is_checked = false;
+                continue;
+            };
+            events.note(summary::submitted(plan, kind, &work, count));
+            if policy.mode == Mode::Detach {
+                let flags = if policy.force { "--detach and --force" } else { "--detach" };
+                events.note(format!(
+                    "repeat the command without {flags} to follow it and download the results"
+                ));
+                events.send(Event::Output(work.name));
+                return Ok(ControlFlow::Break(()));
+            }
+            let history = self.follow(&created, rest).await?;
+            self.own.take();
+            self.history.borrow_mut().merge(history);
+        }
+    }
+
+    /// Returns the part of the upload that the pods will wait for.
+    async fn upload(&self, kind: Kind, work: &mut Work<'a>) -> Result<Option<Upload<'a>>> {
+        let Run { spec, plan, volume, batches, .. } = self.run;
+        if kind == Kind::Job || work.pods == Pods::Batches {
+            batches.write_members(&work.name, &work.members()).await?;
+        }
+        if kind == Kind::Job && work.pods != Pods::Batches {
+            let list = batches.root.join(&work.name).join(TASK_LIST);
+            volume.store.write(&list, job::task_list(spec, plan, work)).await?;
+        }
+        let rest = Upload::begin(self.run, work).await?;
+        work.awaits_inputs &= !rest.is_empty();
+        if work.awaits_inputs { Ok(Some(rest)) } else { rest.finish().await.map(|()| None) }
+    }
+
+    /// `None` if another command has submitted some of the tasks since [`Self::attach`].
+    async fn submit(&self, work: &Work<'_>) -> Result<Option<Submission>> {
+        let created = async {
+            self.namespace.lock().await?;
+            if self.related().await?.iter().any(|other| !self.known.borrow().contains(other.name())) {
+                return Ok(None);
+            }
+            self.known.borrow_mut().insert(work.name.clone());
+            self.own.replace(Some(work.name.clone()));
+            self.runner.submit(self.run.plan, work).await.map(Some)
+        };
+        let created = created.await;
+        self.namespace.unlock().await;
+        let Some(mut created) = created? else { return Ok(None) };
+        if created.recipe.is_some() {
+            created.set_members(work.members());
+        }
+        if !self.secrets.is_empty()
+            && let Err(error) = self.namespace.create_secret(&created, &self.secrets).await
+        {
+            return self.stop().await.and(Err(error));
+        }
+        Ok(Some(created))
+    }
+
+    /// Uploads the `rest` of the inputs and downloads results while the submission runs.
+    async fn follow(&self, submission: &Submission, rest: Option<Upload<'_>>) -> Result<History> {
+        let Run { plan, events, .. } = self.run;
+        let name = submission.name();
+        let age =
+            submission.created.and_then(|created| Timestamp::now().duration_since(created).try_into().ok());
+        let _shown = events.begin(Activity::Following(age.unwrap_or_default()));
+        let batched = submission.members.as_ref().map(|members| Counts {
+            total: members.iter().flatten().filter(|key| plan.task(key).is_some()).count(),
+            ..Counts::default()
+        });
+        let tracker = &RefCell::new(Tracker { batched, ..Tracker::new(submission.retries) });
+        let followed = Followed { plan, submission, tracker };
+        let uploading = async {
+            if let Some(rest) = rest {
+                tracker.borrow_mut().upload = Some(rest.progress.bar.clone());
+                rest.send().await?;
+                tracker.borrow_mut().upload = None;
+            }
+            std::future::pending::<Result<Infallible>>().await
+        };
+        let end = CancellationToken::new();
+        let following = async {
+            let _end = end.drop_guard_ref();
+            tokio::select! {
+                biased;
+                Err(error) = uploading => {
+                    // Its remaining tasks would wait for ever. The upload's error is the one to act on.
+                    _ = self.stop().await.inspect_err(|error| events.warn(format!("cannot stop {name}: {error:#}")));
+                    Err(error)
+                }
+                ended = self.runner.follow(followed) => ended,
+                Err(error) = self.supervise(followed) => Err(error),
+            }
+        };
+        let downloading = async {
+            if let Err(error) = self.deliverer.download_until(&end, followed).await {
+                events.warn(format!(
+                    "the remaining results are downloaded at the end, since this failed: {error:#}"
+                ));
+            }
+        };
+        let mut history = tokio::join!(following, downloading).0?;
+        events.send(Event::Tasks(followed.progress(Timestamp::now())));
+        if submission.has_secret {
+            self.namespace.delete_secret(name).await?;
+        }
+        self.cache.refresh().await?;
+        history.open_batches(&self.cache.results.borrow(), submission);
+        Ok(history)
+    }
+
+    /// Reports progress, and stops the submission when `--max-fails` is reached.
+    async fn supervise(&self, followed: Followed<'_>) -> Result<Infallible> {
+        let Run { spec, events, .. } = self.run;
+        let submission = followed.submission;
+        let mut limit = self.history.borrow().failures_left(&spec.policy);
+        limit.take_if(|_| submission.stage != Lifecycle::Running);
+        loop {
+            tokio::time::sleep(POLL).await;
+            let progress = followed.progress(Timestamp::now());
+            if limit.is_some_and(|limit| progress.counts.failed >= limit) {
+                match self.runner.stop(submission.name()).await {
+                    Err(error) if is_transient(&error) => continue,
+                    stopped => limit = stopped.map(|()| None)?,
+                }
+                events.note(format!("stopping {}: --max-fails is reached", submission.name()));
+            }
+            events.send(Event::Tasks(progress));
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The description of a run. Its values have been checked.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Tasks of one run. A cluster's volumes could not hold the results of more.
+pub(crate) const MAX_TASKS: usize = 100_000;
+
+pub(crate) struct Spec {
+    pub sources: Sources,
+    pub program: Program,
+    pub resources: Resources,
+    pub policy: Policy,
+    pub output: PathBuf,
+    pub name: Option<String>,
+    /// The volume or claim that keeps inputs and results.
+    pub volume: String,
+    /// How that claim is created on Kubernetes, if it is missing.
+    pub new_claim: Option<NewClaim>,
+    pub context: Option<String>,
+    pub namespace: Option<String>,
+    pub host: Host,
+}
+
+/// The axes of the grid of tasks.
+pub(crate) struct Sources {
+    pub files: Vec<PathBuf>,
+    pub list: Option<PathBuf>,
+    pub table: Option<PathBuf>,
+    pub params: Vec<Param>,
+}
+
+/// What runs, and what it sees in its container.
+pub(crate) struct Program {
+    pub image: String,
+    pub command: Vec<String>,
+    pub reduce: Option<String>,
+    pub include: Vec<PathBuf>,
+    pub keep_entrypoint: bool,
+    pub variables: BTreeMap<String, Vec<u8>>,
+    pub mounts: Vec<Mount>,
+    pub secrets: Vec<Secret>,
+}
+
+/// What each container needs of its node. No key depends on it.
+pub(crate) struct Resources {
+    /// In thousandths of a CPU.
+    pub cpu: Amount,
+    /// In bytes.
+    pub memory: Option<Amount>,
+    pub gpus: u16,
+    pub labels: BTreeMap<String, String>,
+}
+
+/// How tasks are run. No key depends on it.
+pub(crate) struct Policy {
+    pub mode: Mode,
+    pub force: bool,
+    pub timeout: Option<Duration>,
+    pub retries: u16,
+    pub max_fails: Option<u32>,
+    pub parallel: Option<u32>,
+    pub batch: Option<BatchSize>,
+}
+
+/// The computer that the command runs on.
+pub(crate) struct Host {
+    pub name: OsString,
+    pub login: Option<String>,
+    /// The directory for receipts and hashes.
+    pub cache: Option<PathBuf>,
+    /// The Docker client that is asked for the digests of images.
+    pub docker: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Follow,
+    Detach,
+    DryRun,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BatchSize {
+    Auto,
+    Tasks(usize),
+}
+
+/// A Kubernetes quantity, and its value.
+#[derive(Clone, Debug)]
+pub(crate) struct Amount {
+    pub text: String,
+    pub value: i128,
+}
+
+pub(crate) struct NewClaim {
+    pub class: String,
+    pub size: Amount,
+    pub access_mode: String,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Param {
+    pub name: String,
+    pub values: Values,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Values {
+    Given(Vec<String>),
+    InFile(PathBuf),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Mount {
+    pub host_path: String,
+    pub path: String,
+    pub is_writable: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Secret {
+    pub file: PathBuf,
+    pub path: String,
+}
+
+impl Resources {
+    pub(crate) fn memory_bytes(&self) -> i128 {
+        self.memory.as_ref().map_or(0, |memory| memory.value)
+    }
+
+    /// The labels as `NAME=VALUE`.
+    pub(crate) fn selectors(&self) -> Vec<String> {
+        self.labels.iter().map(|(name, value)| format!("{name}={value}")).collect()
+    }
+}

@@ -1,0 +1,76 @@
+//! The files of submissions in the volume, below `batches/RECIPE/WORKFLOW`.
+
+use super::interface::{Location, Store};
+use super::volume::Volume;
+use crate::plan::layout::{BATCHES, JOURNAL, KEYS};
+use crate::plan::{Found, Members, Record};
+use anyhow::{Context, Result};
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap};
+
+/// The submissions of all runs with one recipe.
+pub(crate) struct Batches<'a> {
+    store: &'a dyn Store,
+    pub root: Location,
+    /// How many bytes of each journal have been read.
+    read: RefCell<HashMap<String, u64>>,
+}
+
+impl<'a> Batches<'a> {
+    pub(crate) fn new(volume: &Volume<'a>, recipe: &str) -> Self {
+        Self { store: volume.store, root: volume.root.join(BATCHES).join(recipe), read: RefCell::default() }
+    }
+
+    pub(crate) async fn write_members(&self, workflow: &str, members: &Members) -> Result<()> {
+        let lines: String = members.iter().map(|keys| keys.join(" ") + "\n").collect();
+        self.store.write(&self.root.join(workflow).join(KEYS), lines.into()).await
+    }
+
+    pub(crate) async fn members(&self, workflow: &str) -> Result<Members> {
+        let bytes = self.store.read(&self.root.join(workflow).join(KEYS), None).await;
+        let text = String::from_utf8(bytes.with_context(|| format!("cannot read the tasks of {workflow}"))?)?;
+        Ok(text.lines().map(|line| line.split(' ').map(str::to_owned).collect()).collect())
+    }
+
+    /// Passes on the records that were added since the last call.
+    pub(crate) async fn read_new(&self, mut take: impl FnMut(Found)) -> Result<()> {
+        for entry in self.store.list(&self.root, 2).await? {
+            let Some((workflow, _)) = entry.path.split_once('/').filter(|(_, name)| name.ends_with(JOURNAL))
+            else {
+                continue;
+            };
+            let offset =
+                self.read.borrow().get(&entry.path).copied().filter(|read| *read <= entry.size).unwrap_or(0);
+            if offset == entry.size {
+                continue;
+            }
+            let bytes = self.store.read(&self.root.join(&entry.path), Some(offset..entry.size)).await?;
+            let whole = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            for record in bytes[..whole].split(|byte| *byte == b'\n').filter_map(Record::parse) {
+                take(Found { workflow: workflow.into(), mtime_ns: entry.mtime_ns, record });
+            }
+            self.read.borrow_mut().insert(entry.path.clone(), offset + whole as u64);
+        }
+        Ok(())
+    }
+
+    /// Takes the records of these keys out of all journals.
+    pub(crate) async fn discard(&self, keys: &BTreeSet<&str>) -> Result<()> {
+        for entry in
+            self.store.list(&self.root, 2).await?.iter().filter(|entry| entry.path.ends_with(JOURNAL))
+        {
+            let journal = self.root.join(&entry.path);
+            let before = self.store.read(&journal, None).await?;
+            let is_kept = |line: &&[u8]| {
+                Record::parse(line.trim_ascii_end()).is_none_or(|record| !keys.contains(record.key.as_str()))
+            };
+            let after =
+                before.split_inclusive(|byte| *byte == b'\n').filter(is_kept).collect::<Vec<_>>().concat();
+            if after.len() < before.len() {
+                self.read.borrow_mut().remove(&entry.path);
+                self.store.write(&journal, after).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,90 @@
+//! What a run needs from a cluster's volumes.
+
+use crate::plan::of_entry;
+use anyhow::Result;
+use async_trait::async_trait;
+use futures::stream::LocalBoxStream;
+use gaggle_base::listing::Entry;
+use gaggle_client_base::volume::{Local, Progress, below, printable};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::io::Write;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+/// A path in a shared volume or a claim.
+#[derive(Clone)]
+pub(crate) struct Location {
+    pub volume: String,
+    pub path: PathBuf,
+}
+
+/// Local files, and the place that they are copied to.
+pub(crate) type Tree = (Location, Vec<Local>);
+
+/// What is to be uploaded. A store may defer new `inputs`, since pods can wait for them.
+pub(crate) struct Trees {
+    pub inputs: Vec<Tree>,
+    pub others: Vec<Tree>,
+}
+
+/// Uploads that a store has left for later: their sources in order, and a stream that yields each index as it is sent.
+pub(crate) type Deferred<'a> = (Vec<PathBuf>, LocalBoxStream<'a, Result<usize>>);
+
+#[async_trait(?Send)]
+pub(crate) trait Store {
+    /// Must come once, before other volumes than the run's own are read.
+    async fn mount(&self, _volumes: BTreeSet<&str>) -> Result<()> {
+        Ok(())
+    }
+
+    async fn is_writable(&self) -> Result<bool>;
+
+    /// The entry at this path, then those up to `depth` levels below it, parents first. Empty if the path does not
+    /// exist. Hashes and link targets may be missing until [`Self::complete`].
+    async fn list(&self, at: &Location, depth: u32) -> Result<Vec<Entry>>;
+
+    /// Adds hashes and link targets to entries that were listed at this path.
+    async fn complete(&self, _at: &Location, _entries: &mut [Entry]) -> Result<()> {
+        Ok(())
+    }
+
+    /// For each entry that was listed at this path, a hash that changes when its content does.
+    async fn versions(&self, _at: &Location, entries: &[Entry]) -> Result<Vec<String>> {
+        Ok(entries.iter().map(of_entry).collect())
+    }
+
+    async fn read(&self, at: &Location, part: Option<Range<u64>>) -> Result<Vec<u8>>;
+
+    /// `entry` is this file's, and is complete.
+    async fn download(&self, at: &Location, entry: &Entry, to: &mut dyn Write) -> Result<()>;
+
+    /// Replaces the file in one step.
+    async fn write(&self, at: &Location, content: Vec<u8>) -> Result<()>;
+
+    /// Replaces the file by a symbolic link.
+    async fn link(&self, at: &Location, target: &str) -> Result<()>;
+
+    /// Removes whatever is at this path.
+    async fn remove(&self, at: &Location) -> Result<()>;
+
+    /// Copies the files that are not there yet.
+    async fn upload(&self, trees: Trees, progress: Rc<Progress>) -> Result<Deferred<'_>>;
+}
+
+impl Location {
+    pub(crate) fn root(volume: &str) -> Self {
+        Self { volume: volume.into(), path: PathBuf::new() }
+    }
+
+    pub(crate) fn join(&self, relative: impl AsRef<Path>) -> Self {
+        Self { volume: self.volume.clone(), path: below(&self.path, relative.as_ref()) }
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.volume, printable(&self.path))
+    }
+}

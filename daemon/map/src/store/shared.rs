@@ -1,0 +1,106 @@
+//! The store on gaggle: shared volumes.
+
+use super::interface::{Deferred, Location, Store, Tree, Trees};
+use crate::cluster::{Api, reason};
+use crate::event::Event;
+use anyhow::{Result, ensure};
+use async_trait::async_trait;
+use axum::http::Method;
+use futures::{StreamExt, stream};
+use gaggle_base::listing::Entry;
+use gaggle_client_base::volume::{
+    PARALLEL, Progress, Remote, Source, Sources, Upload, claims, list_uploads, send_all,
+};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use std::io::Write;
+use std::ops::Range;
+use std::rc::Rc;
+
+/// A limit, not a reservation.
+const SIZE: &str = "1Ti";
+
+#[derive(Clone, Copy)]
+pub(crate) struct SharedVolumes<'a>(pub Api<'a>);
+
+impl<'a> SharedVolumes<'a> {
+    /// Creates the run's volume if it is missing.
+    pub(crate) async fn create(&self) -> Result<()> {
+        let Api { client, spec, events, .. } = self.0;
+        let name = &spec.volume;
+        if let Some(claim) = self.0.get::<PersistentVolumeClaim>(name).await? {
+            ensure!(
+                claim.metadata.deletion_timestamp.is_none(),
+                "the volume {name} is being deleted; delete the workflows that use it, or pass another --volume"
+            );
+            return Ok(());
+        }
+        self.0.require_quorum().await?;
+        let created =
+            claims::create(&client.connection, &client.namespace, name, SIZE, &Default::default()).await;
+        if reason(&created) != Some("AlreadyExists") {
+            events.send(Event::Output(created?));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn remote(&self, at: &Location) -> Result<Remote<'a>> {
+        Ok(Remote::parse(&self.0.client.connection, &self.0.client.namespace, at.volume.as_ref())?
+            .join(&at.path))
+    }
+
+    async fn uploads(&self, trees: Vec<Tree>) -> Result<Vec<Upload<'a>>> {
+        let trees = trees.into_iter().map(|(top, files)| Ok((self.remote(&top)?, files)));
+        list_uploads(&trees.collect::<Result<Vec<_>>>()?, Sources::Listed).await
+    }
+}
+
+#[async_trait(?Send)]
+impl Store for SharedVolumes<'_> {
+    async fn is_writable(&self) -> Result<bool> {
+        self.0.has_quorum().await
+    }
+
+    async fn list(&self, at: &Location, depth: u32) -> Result<Vec<Entry>> {
+        self.remote(at)?.list_if_present(depth).await
+    }
+
+    async fn read(&self, at: &Location, part: Option<Range<u64>>) -> Result<Vec<u8>> {
+        match part {
+            Some(part) => self.remote(at)?.read_part(part.start, part.end - part.start).await,
+            None => self.remote(at)?.read().await,
+        }
+    }
+
+    async fn download(&self, at: &Location, _: &Entry, mut to: &mut dyn Write) -> Result<()> {
+        self.remote(at)?.copy_to(&mut to).await
+    }
+
+    async fn write(&self, at: &Location, content: Vec<u8>) -> Result<()> {
+        self.remote(at)?.write(content).await
+    }
+
+    async fn link(&self, at: &Location, target: &str) -> Result<()> {
+        let path = self.remote(at)?;
+        path.change(Method::PUT, path.query().with("target", target)).await
+    }
+
+    async fn remove(&self, at: &Location) -> Result<()> {
+        let path = self.remote(at)?;
+        let removed = path.change(Method::DELETE, path.query().with("recursive", "true")).await;
+        if reason(&removed) == Some("NotFound") { Ok(()) } else { removed }
+    }
+
+    async fn upload(&self, trees: Trees, progress: Rc<Progress>) -> Result<Deferred<'_>> {
+        let mut first = self.uploads(trees.inputs).await?;
+        let later: Vec<_> = first.extract_if(.., |upload| upload.is_new()).collect();
+        first.extend(self.uploads(trees.others).await?);
+        progress.bar.inc_length(first.iter().chain(&later).map(Upload::bytes).sum());
+        send_all(&first, &progress).await?;
+        let sources = later.iter().map(|upload| upload.source().to_owned()).collect();
+        let sends = stream::iter(later).enumerate().map(move |(index, upload)| {
+            let progress = progress.clone();
+            async move { upload.send(&progress).await.map(|()| index) }
+        });
+        Ok((sources, sends.buffer_unordered(PARALLEL).boxed_local()))
+    }
+}

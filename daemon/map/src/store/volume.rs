@@ -1,0 +1,64 @@
+//! The results in the [volume](crate::plan::layout) of a run.
+
+use super::interface::{Location, Store};
+use crate::plan::layout::{DONE, OUTPUT, TASKS};
+use crate::plan::{Stored, VolumeFile};
+use anyhow::Result;
+use std::collections::{BTreeMap, HashSet};
+
+pub(crate) struct Volume<'a> {
+    pub store: &'a dyn Store,
+    pub root: Location,
+}
+
+impl Volume<'_> {
+    fn task(&self, key: &str) -> Location {
+        self.root.join(TASKS).join(key)
+    }
+
+    pub(crate) fn output(&self, key: &str) -> Location {
+        self.task(key).join(OUTPUT)
+    }
+
+    /// The results whose keys are wanted.
+    pub(crate) async fn list(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Stored>> {
+        let dir = self.root.join(TASKS);
+        let mut entries = self.store.list(&dir, u32::MAX).await?;
+        let paths = entries.iter().filter_map(|entry| entry.path.split_once('/'));
+        let marked = paths.filter(|(key, path)| path.starts_with(DONE) && is_wanted(key));
+        let marked: HashSet<_> = marked.map(|(key, _)| key.to_owned()).collect();
+        entries.retain(|entry| entry.path.split_once('/').is_some_and(|(key, _)| marked.contains(key)));
+        self.store.complete(&dir, &mut entries).await?;
+        let mut tasks = BTreeMap::new();
+        for entry in &entries {
+            if let Some((key, path)) = entry.path.split_once('/') {
+                tasks.entry(key).or_insert_with(|| Stored::new(key, "", Vec::new())).add(path, entry);
+            }
+        }
+        Ok(tasks.into_values().filter(Stored::is_done).collect())
+    }
+
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<Stored>> {
+        let mut stored = Stored::new(key, "", Vec::new());
+        let mut entries = self.store.list(&self.task(key), u32::MAX).await?;
+        self.store.complete(&self.task(key), &mut entries).await?;
+        entries.iter().for_each(|entry| stored.add(&entry.path, entry));
+        Ok(stored.is_done().then_some(stored))
+    }
+
+    pub(crate) async fn seal(&self, stored: &Stored) -> Result<()> {
+        self.store
+            .link(&self.task(&stored.key).join(format!("{DONE}{}", stored.workflow)), &stored.hash())
+            .await
+    }
+
+    pub(crate) async fn discard(&self, key: &str) -> Result<()> {
+        self.store.remove(&self.task(key)).await
+    }
+
+    /// A task reads a file in a volume where it is, so that file may no longer be the one in its key.
+    pub(crate) async fn has_changed(&self, file: &VolumeFile) -> Result<bool> {
+        let at = Location::root(&file.volume).join(&file.path);
+        Ok(self.store.versions(&at, &self.store.list(&at, 0).await?).await?.first() != Some(&file.content))
+    }
+}

@@ -1,0 +1,72 @@
+//! Tests that span modules, and their helpers.
+
+mod imports;
+mod pinned;
+mod planning;
+
+use crate::MapArgs;
+use crate::event::Events;
+use crate::plan::{Image, Plan, Pods, Work};
+use crate::session::start::Gathered;
+use crate::spec::Spec;
+use anyhow::Result;
+use clap::Parser;
+use futures::executor::block_on;
+use std::sync::Arc;
+
+#[derive(Parser)]
+struct Line {
+    #[command(flatten)]
+    args: MapArgs,
+}
+
+thread_local! {
+    static DIR: tempfile::TempDir = tempfile::tempdir().unwrap();
+}
+
+pub(crate) fn silent() -> Events {
+    Events(Arc::new(drop))
+}
+
+/// It touches neither the user's cache nor Docker.
+fn spec_of<'a>(words: impl IntoIterator<Item = &'a str>) -> Spec {
+    let words = ["map", "--image", "i"].into_iter().chain(words);
+    let mut spec = Line::try_parse_from(words).unwrap().args.into_spec().unwrap();
+    spec.host = crate::spec::Host { name: "pc".into(), login: None, cache: None, docker: None };
+    spec
+}
+
+pub(crate) fn spec(line: &str) -> Spec {
+    spec_of(line.split_whitespace())
+}
+
+fn plan_of(spec: &Spec) -> Result<Plan> {
+    let image = Image { id: "id".into(), entrypoint: Some(vec!["/entry".into()]), ..Image::default() };
+    block_on(async { Gathered::read(spec, Err("no daemon"), &silent()).await?.plan(image).await })
+}
+
+/// `@` stands for a directory with the equal files `a/x` and `b/x`, and the tables `t.csv` and `inputs.csv`.
+fn plan(line: &str) -> Result<(Spec, Plan)> {
+    let dir = DIR.with(|dir| dir.path().to_owned());
+    let root = dir.to_str().unwrap();
+    let inputs = format!("input,first\n{root}/a/x,0\n{root}/a/x,5\n");
+    for (file, text) in
+        [("a/x", "1"), ("b/x", "1"), ("t.csv", "Mass,note\n1,n\n2,n\n"), ("inputs.csv", &inputs)]
+    {
+        std::fs::create_dir_all(dir.join(file).parent().unwrap())?;
+        std::fs::write(dir.join(file), text)?;
+    }
+    let spec = spec(&format!("-o out {}", line.replace('@', root)));
+    plan_of(&spec).map(|plan| (spec, plan))
+}
+
+/// All tasks under the name `name`: in a pod each, in one batch, or none but the reduce step.
+fn work(plan: &Plan, pods: Pods) -> Work<'_> {
+    let groups = match pods {
+        Pods::Tasks => plan.tasks.iter().map(|task| vec![task]).collect(),
+        Pods::Batches => vec![plan.tasks.iter().collect()],
+        Pods::Reduce => Vec::new(),
+    };
+    let reduce = crate::plan::Results::new(plan).reduce("w").filter(|_| pods == Pods::Reduce);
+    Work { name: "name".into(), pods, groups, reduce, awaits_inputs: false }
+}

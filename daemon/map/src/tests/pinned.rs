@@ -1,0 +1,89 @@
+//! Keys, manifests and stored files must stay what release 0.3.0 made them, which `pinned.jsonl` records.
+
+use super::{plan, work};
+use crate::manifest::job::{self, Claim, Profile, User};
+use crate::manifest::workflow::Workflow;
+use crate::manifest::{batch, pod, script};
+use crate::plan::{Pods, Results, Stored, Work, digest};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const CASES: [(&str, &str); 3] = [
+    ("plain", "@/a/x --reduce {inputs} -- cat {input}"),
+    (
+        "options",
+        "@/a/x @/b/x --param n=1,$2 --reduce {inputs}>{output} --include @/b --keep-entrypoint -e A=$1 --mount /a:/b:rw \
+         --secret @/t.csv --cpu 2 -m 1g --gpus 1 --on a=b --timeout 1.5s --retries 2 --parallel 3 --name Skim --volume v \
+         -n lab -- x {input} {output}.txt {n} '{{y}}'",
+    ),
+    ("addresses", "root://h/a.root root://h/b.root --timeout 9 --reduce {inputs} -- sh -c {input}"),
+];
+
+fn made(line: &str) -> BTreeMap<&'static str, Value> {
+    let (spec, mut plan) = plan(line).unwrap();
+    plan.image.builds = [("amd64".into(), "sha256:1".into())].into();
+    let spec = &spec;
+    let plan = &plan;
+    let text = |bytes: Vec<u8>| Value::from(String::from_utf8(bytes).unwrap());
+    let workflow = |work: &Work<'_>| {
+        let mut workflow = Workflow::new(spec, plan, work);
+        workflow.metadata.name = None;
+        workflow.to_json()
+    };
+    let mut results = Results::new(plan);
+    plan.tasks.iter().for_each(|task| results.insert(Stored::new(&task.key, "w", Vec::new())));
+    let packed = Stored::from_journal(&plan.tasks[0], "w", 1, ".txt", b"a\n'%".into());
+    let mut reduce = results.reduce("").unwrap();
+    let mut made = BTreeMap::new();
+    let keys = plan.tasks.iter().map(|task| json!([task.key, task.old_key, plan.portable_key(task)]));
+    made.insert("task keys", keys.collect());
+    let portable = results.portable_key(None);
+    made.insert("other keys", json!([plan.recipe, reduce.key, reduce.list, portable, packed.as_input()]));
+    made.insert("workflow", workflow(&Work { reduce: results.reduce(""), ..work(plan, Pods::Tasks) }));
+    made.insert("batch workflow", workflow(&work(plan, Pods::Batches)));
+    made.insert("trial", json!(pod::trial(spec, "name")));
+    made.insert("task list", text(job::task_list(spec, plan, &work(plan, Pods::Tasks))));
+    reduce.elsewhere.insert(packed.key.clone(), packed.into());
+    made.insert("result list", script::result_patterns(&reduce).into());
+    made.insert("unpack script", text(batch::unpacking(&reduce)));
+    let reducing = Work { reduce: Some(reduce), ..work(plan, Pods::Reduce) };
+    made.insert("reduce line", text(job::task_list(spec, plan, &reducing)));
+    let tasks = plan.tasks.iter().map(|task| (task, plan.packed_input(task).map(|_| b"1".into())));
+    made.insert("batch script", digest([batch::script(spec, plan, &tasks.collect::<Vec<_>>())]).into());
+    let profile = match spec.resources.gpus {
+        0 => Profile { image: "i".into(), user: User::Any, ..Profile::default() },
+        _ => Profile {
+            image: "i@sha256:1".into(),
+            user: User::Substitute,
+            claim: Claim { is_own: true, ..Claim::default() },
+            inputs: vec!["data".into()],
+            single_node_claim: Some("data".into()),
+            limits_cpu: true,
+            needs_room: true,
+        },
+    };
+    for (name, pods) in
+        [("task job", Pods::Tasks), ("batch job", Pods::Batches), ("reduce job", Pods::Reduce)]
+    {
+        let work = Work { groups: vec![Vec::new(); 2], reduce: None, ..work(plan, pods) };
+        made.insert(name, json!(job::job(spec, plan, &profile, &work)));
+    }
+    let helper = job::helper_pod(spec, &profile, Some("node"));
+    made.insert("helper job", json!(job::helper_job(spec, "name", helper, Duration::from_secs(60))));
+    made.insert("scout", json!(job::scout_pod(spec, &profile)));
+    made
+}
+
+#[test]
+fn keys_manifests_and_scripts_are_those_of_the_release() {
+    let all = CASES
+        .iter()
+        .flat_map(|(case, line)| made(line).into_iter().map(move |(what, it)| json!([case, what, it])));
+    let all: Vec<_> = all.collect();
+    let pinned: Vec<Value> = include_str!("pinned.jsonl").lines().map(|line| line.parse().unwrap()).collect();
+    assert_eq!(all.len(), pinned.len());
+    for (now, then) in all.iter().zip(&pinned) {
+        assert!(now == then, "{} {}: {}", then[0], then[1], json_patch::diff(then, now));
+    }
+}

@@ -1,0 +1,151 @@
+//! From a command line to keys and to manifests.
+
+use super::{plan, work};
+use crate::manifest::job::{self, Profile, SINGLE_NODE};
+use crate::manifest::script::result_patterns;
+use crate::manifest::workflow::{self, Workflow};
+use crate::plan::{Pods, Results, Work, repeated};
+use crate::runner::workflow::status;
+use crate::spec::BatchSize;
+use serde_json::{Value, json};
+
+fn keys(line: &str) -> Vec<String> {
+    plan(line).unwrap().1.tasks.into_iter().map(|task| task.key).collect()
+}
+
+#[test]
+fn a_key_covers_what_a_result_depends_on_and_nothing_else() {
+    let key = |options: &str| keys(&format!("@/a/x {options} -- cat {{input}}")).remove(0);
+    let neutral =
+        "--cpu 2 -m 1g --gpus 1 --on a=b --timeout 5 --retries 2 --name n --batch 2 --secret @/t.csv --force";
+    assert_eq!(key(neutral), key(""));
+    assert_eq!(key("-e A=0 -e B=2 -e A=1"), key("-e B=2 -e A=1"));
+    let changes = [
+        "",
+        "--keep-entrypoint",
+        "-e A=1",
+        "-e A=2",
+        "-e B=1",
+        "--mount /a",
+        "--mount /b:/a",
+        "--include @/b",
+        "@/b/x",
+    ];
+    assert_eq!(repeated(&changes.map(key)), None);
+}
+
+#[test]
+fn a_portable_key_covers_the_same_except_the_image() {
+    let key = |line: &str| {
+        let (_, plan) = plan(&format!("@/a/x {line} {{input}}")).unwrap();
+        plan.portable_key(&plan.tasks[0])
+    };
+    assert_eq!(key("--keep-entrypoint -- cat"), key("--cpu 2 --batch 2 -- /entry cat"));
+    let changes = [
+        "-- cat",
+        "-- tac",
+        "--keep-entrypoint -- cat",
+        "-e A=1 -- cat",
+        "--mount /a -- cat",
+        "--include @/b -- cat",
+        "@/b/x -- cat",
+        "--param n=1 -- cat {n}",
+        "--param n=2 -- cat {n}",
+    ];
+    assert_eq!(repeated(&changes.map(key)), None);
+}
+
+#[test]
+fn equal_files_in_different_directories_are_different_tasks() {
+    let (_, both) = plan("@/a/x @/b/x -- cat {input}").unwrap();
+    assert_ne!(both.tasks[0].key, both.tasks[1].key);
+    assert!(both.tasks.iter().all(|task| task.old_key.is_none()), "release 0.2.0 ran them as one");
+    assert!(plan("@/a/x -- cat {input}").unwrap().1.tasks[0].old_key.is_some());
+    assert!(plan("@/a/x -e A=1 -- cat {input}").unwrap().1.tasks[0].old_key.is_none());
+}
+
+#[test]
+fn running_a_task_again_outdates_the_reduced_result() {
+    let (_, plan) = plan("@/a/x @/b/x --reduce {inputs} -- cat {input}").unwrap();
+    let [first, second] = ["one", "two"].map(|workflow| Results::new(&plan).reduce(workflow).unwrap());
+    assert_ne!(first.key, second.key);
+    assert!(result_patterns(&first).ends_with("/output/*/* \n"));
+}
+
+#[test]
+fn files_rows_and_values_form_a_grid() {
+    let results = |line: &str| {
+        let names =
+            plan(line).unwrap().1.tasks.into_iter().map(|task| task.item.result.display().to_string());
+        names.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(results("--params @/inputs.csv -- x {input} {first}"), "x_first-0 x_first-5");
+    assert_eq!(results("--params @/t.csv -- x {note}"), "Mass-1_note-n Mass-2_note-n");
+    assert_eq!(
+        results("@/a/x @/b/x --params @/t.csv --param s=7 -- x {input} {Mass} {s}"),
+        "a/x_Mass-1_s-7 a/x_Mass-2_s-7 b/x_Mass-1_s-7 b/x_Mass-2_s-7"
+    );
+}
+
+#[test]
+fn placeholders_and_parameters_that_do_not_match_are_refused() {
+    for (line, why) in [
+        ("--param seed=1 -- x {sead}", "does not use {seed}"),
+        ("--params @/t.csv -- x {mass} {note}", "{mass} is none of the table's columns (Mass)"),
+        ("--params @/t.csv -- x", "first line must name them"),
+        ("--param s=1 -- x {s} {input}", "no input file"),
+        ("--param s=1 --param s=2 -- x {s}", "{s} has a meaning already"),
+        ("--param output=1 -- x {output}", "{output} has a meaning already"),
+        ("--param s=1 --reduce {inputs}{s} -- x {s}", "cannot use {s}"),
+        ("@/a/x --params @/inputs.csv -- x {input}", "no other input files"),
+        ("1 -- x {input}", "use --param"),
+    ] {
+        let told = format!("{:#}", plan(line).err().unwrap());
+        assert!(told.contains(why), "{line}: {told}");
+    }
+}
+
+#[test]
+fn tasks_beyond_one_workflow_are_left_for_the_next() {
+    let (spec, plan) = plan("--param s=1..20000 --gpus 2 --reduce {inputs} -- x {s}").unwrap();
+    let mut work = Work { reduce: Results::new(&plan).reduce(""), ..work(&plan, Pods::Tasks) };
+    work.groups.truncate(workflow::capacity(&plan, Pods::Tasks, &work.groups));
+    assert!((10_000..20_000).contains(&work.groups.len()), "{}", work.groups.len());
+    let workflow = Workflow::new(&spec, &plan, &work).to_json();
+    let items = &workflow["spec"]["templates"][0]["steps"][0][0]["withItems"];
+    assert!(json!({"items": items}).to_string().len() <= gaggle_workflow::limits::MAX_VALUE_BYTES);
+    let gpus = |template: usize| {
+        &workflow["spec"]["templates"][template]["container"]["resources"]["limits"]["nvidia.com/gpu"]
+    };
+    assert!(gpus(1) == "2" && gpus(2).is_null(), "the reduce step needs no GPU");
+}
+
+#[test]
+fn the_largest_run_fits_one_workflow_of_batches() {
+    let (spec, plan) = plan("--param s=1..100000 --batch auto -- x {s}").unwrap();
+    let batches = BatchSize::Auto.divide(&spec, &[], &vec![Default::default(); plan.tasks.len()]);
+    let batches: Vec<Vec<_>> =
+        batches.iter().map(|batch| batch.iter().map(|index| &plan.tasks[*index]).collect()).collect();
+    assert_eq!((workflow::capacity(&plan, Pods::Batches, &batches), batches.concat().len()), (100, 100_000));
+    let workflow =
+        Workflow::new(&spec, &plan, &Work { groups: batches, ..work(&plan, Pods::Batches) }).to_json();
+    assert!(status::submission(&workflow).recipe == Some(plan.recipe) && workflow.to_string().len() < 20_000);
+}
+
+#[test]
+fn pods_follow_only_those_that_share_a_single_node_claim() {
+    let (spec, plan) = plan("@/a/x --reduce {inputs} -- cat {input}").unwrap();
+    let pods = |profile: &Profile| {
+        let helpers = [job::helper_pod(&spec, profile, Some("node")), job::scout_pod(&spec, profile)];
+        let others = [Pods::Tasks, Pods::Batches, Pods::Reduce]
+            .map(|pods| job::task_pod(&spec, &plan, profile, "name", pods));
+        helpers.iter().chain(&others).map(|pod| json!(pod)).collect::<Vec<Value>>()
+    };
+    let profile = Profile { single_node_claim: Some("data".into()), ..Profile::default() };
+    for (pod, free) in pods(&profile).iter().zip(pods(&Profile::default())) {
+        let terms = &pod["spec"]["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+        assert_eq!(terms[0]["labelSelector"]["matchLabels"], json!({SINGLE_NODE: "data"}));
+        assert_eq!(pod["metadata"]["labels"][SINGLE_NODE], "data");
+        assert!(!free.to_string().contains(SINGLE_NODE));
+    }
+}
