@@ -1,6 +1,8 @@
 //! Tests that span modules, and their helpers.
 
 mod imports;
+mod memory;
+mod model;
 mod pinned;
 mod planning;
 

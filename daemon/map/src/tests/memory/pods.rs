@@ -1,0 +1,228 @@
+//! The state of the cluster, and what its pods do to it. Pods read only what was uploaded.
+
+use crate::plan::{Kind, Lifecycle, Pods, Submission};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use gaggle_workflow::record::Phase;
+use rand::Rng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Steps without progress after which a user stops a submission whose inputs will never come.
+const ABANDONED_AFTER: u32 = 400;
+
+/// Directories exist only as parts of paths.
+#[derive(Clone, Debug)]
+pub(crate) enum Node {
+    File(String),
+    Link(String),
+}
+
+/// A task, or the reduce step.
+pub(crate) struct Command {
+    pub key: String,
+    pub name: String,
+    /// Its input, or the reduce step's list.
+    pub input: String,
+    pub script: String,
+    /// Stands for the image, the variables and the parameters.
+    pub settings: String,
+    /// What it appends to `{output}`, for each file that it writes.
+    pub suffixes: &'static [&'static str],
+    pub is_reduce: bool,
+}
+
+pub(crate) struct Pod {
+    pub key: String,
+    /// Those that it has yet to run.
+    pub commands: Vec<Command>,
+    /// `None` if a Job has lost it.
+    pub phase: Option<Phase>,
+    pub was_stopped: bool,
+}
+
+pub(crate) struct Submitted {
+    pub submission: Submission,
+    pub pods: Vec<Pod>,
+    /// Of its scripts and journals.
+    pub directory: String,
+    pub is_stopped: bool,
+    pub idle: u32,
+}
+
+pub(crate) struct Cluster {
+    pub kind: Kind,
+    pub name: String,
+    /// By `VOLUME/PATH`. The run's volume is `v`.
+    pub files: BTreeMap<String, Node>,
+    pub submitted: Vec<Submitted>,
+    pub secrets: BTreeSet<String>,
+    pub is_locked: bool,
+    pub random: StdRng,
+    /// How likely a task is to fail or to lose its pod.
+    pub faults: f64,
+    /// The keys of the tasks that have succeeded, in order. A result has its place in this list, so no two are equal.
+    pub succeeded: Vec<String>,
+}
+
+impl Cluster {
+    pub(crate) fn new(kind: Kind, name: &str, random: StdRng) -> Self {
+        Self {
+            kind,
+            name: name.into(),
+            files: BTreeMap::new(),
+            submitted: Vec::new(),
+            secrets: BTreeSet::new(),
+            is_locked: false,
+            random,
+            faults: 0.0,
+            succeeded: Vec::new(),
+        }
+    }
+
+    pub(crate) fn below(&self, path: &str) -> impl Iterator<Item = (&String, &Node)> {
+        self.files.range(format!("{path}/")..format!("{path}0"))
+    }
+
+    pub(crate) fn read(&self, path: &str) -> Option<&str> {
+        match self.files.get(path)? {
+            Node::File(content) => Some(content),
+            Node::Link(_) => None,
+        }
+    }
+
+    pub(crate) fn remove(&mut self, path: &str) {
+        let below: Vec<_> = self.below(path).map(|(path, _)| path.clone()).collect();
+        below.iter().map(String::as_str).chain([path]).for_each(|path| drop(self.files.remove(path)));
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        self.submitted.iter().any(|it| it.submission.stage != Lifecycle::Finished)
+    }
+
+    /// Lets one pod of each submission take one step.
+    pub(crate) fn step(&mut self) {
+        let mut submitted = std::mem::take(&mut self.submitted);
+        submitted
+            .iter_mut()
+            .filter(|it| it.submission.stage != Lifecycle::Finished)
+            .for_each(|it| self.step_in(it));
+        self.submitted = submitted;
+    }
+
+    fn step_in(&mut self, Submitted { submission, pods, directory, is_stopped, idle }: &mut Submitted) {
+        let is_open = |pod: &Pod| pod.phase.is_some_and(|phase| !phase.is_finished());
+        *is_stopped |= *idle > ABANDONED_AFTER;
+        if *is_stopped {
+            for pod in pods.iter_mut().filter(|pod| is_open(pod)) {
+                pod.phase = Some(Phase::Failed);
+                pod.was_stopped = true;
+            }
+        }
+        let has_all = pods.iter().take(submission.keys.len()).all(|pod| pod.phase == Some(Phase::Succeeded));
+        let open =
+            (0..pods.len()).filter(|at| is_open(&pods[*at]) && (has_all || !pods[*at].commands[0].is_reduce));
+        let Some(at) = open.collect::<Vec<_>>().choose(&mut self.random).copied() else {
+            submission.stage = Lifecycle::Finished;
+            return;
+        };
+        let pod = &mut pods[at];
+        let batch = (submission.pods == Pods::Batches).then(|| format!("{directory}/{}", pod.key));
+        let script = batch.as_ref().map(|batch| self.read(&format!("{batch}.sh")));
+        let command = &pod.commands[0];
+        let output = match script {
+            Some(None) => None,
+            // The command that finished an upload leaves out the tasks that are not its own.
+            Some(Some(script)) if !script.contains(&command.key) => Some(None),
+            script => self.output(command, script.flatten()).map(Some),
+        };
+        let Some(output) = output else {
+            assert!(
+                submission.awaits_inputs,
+                "{} started before {} was there",
+                submission.name(),
+                command.input
+            );
+            *idle += 1;
+            return;
+        };
+        *idle = 0;
+        let name = submission.name();
+        if pod.phase == Some(Phase::Pending) {
+            pod.phase = Some(Phase::Running);
+            if batch.is_none() {
+                self.remove(&format!("v/tasks/{}", command.key));
+            }
+            // On gaggle a marker may be visible before the files are safe.
+            if batch.is_none() && self.kind == Kind::Workflow && self.random.random() {
+                self.store(command, name, "unfinished");
+            }
+            return;
+        }
+        let fails = self.random.random_bool(self.faults);
+        match (output, batch) {
+            (None, _) => {}
+            _ if fails && self.kind == Kind::Job && self.random.random() => return pod.phase = None,
+            (_, None) if fails => return pod.phase = Some(Phase::Failed),
+            (_, Some(batch)) if fails => self.record(&batch, &format!("1,,bm8=:{}:0:", command.key)),
+            (Some(output), Some(batch)) if command.suffixes.len() == 1 && command.input.starts_with("v/") => {
+                let digits = BASE64_STANDARD.encode(output);
+                self.record(&batch, &format!("packed,{},{digits}:{}:ok:", command.suffixes[0], command.key));
+                self.succeeded.push(command.key.clone());
+            }
+            (Some(output), batch) => {
+                self.store(command, name, &output);
+                batch.inspect(|batch| self.record(batch, &format!("stored,,:{}:ok:", command.key)));
+                self.succeeded.extend((!command.is_reduce).then(|| command.key.clone()));
+            }
+        }
+        pod.commands.remove(0);
+        if pod.commands.is_empty() {
+            pod.phase = Some(Phase::Succeeded);
+        }
+    }
+
+    /// What the command writes. `None` if a file that it reads is missing.
+    fn output(&self, command: &Command, batch: Option<&str>) -> Option<String> {
+        if command.is_reduce {
+            let unpack = self.read(&command.input.replace("results.txt", "unpack.sh"));
+            let parts = self.read(&command.input)?.split_whitespace().map(|pattern| {
+                let directory = pattern.trim_end_matches(['*', '/']);
+                let inside = directory.replace("/gaggle", "v");
+                let stored = self.below(&inside).filter_map(|(path, _)| self.read(path));
+                let content: String =
+                    stored.chain(unpack.and_then(|script| printed(script, directory))).collect();
+                Some(content).filter(|content| !content.is_empty())
+            });
+            return parts.collect::<Option<String>>().map(|parts| format!("{}{parts}", command.settings));
+        }
+        let packed = batch.and_then(|script| printed(script, &command.input.replacen("v/", "/gaggle/", 1)));
+        let input = packed.or(self.read(&command.input))?;
+        let serial = format!("{}{}", self.name, self.succeeded.len());
+        Some(format!("{} {} {input},{serial}.", command.settings, self.read(&command.script)?))
+    }
+
+    fn store(&mut self, command: &Command, submission: &str, output: &str) {
+        let directory = format!("v/tasks/{}", command.key);
+        self.remove(&directory);
+        for suffix in command.suffixes {
+            self.files
+                .insert(format!("{directory}/output/{}{suffix}", command.name), Node::File(output.into()));
+        }
+        self.files.insert(format!("{directory}/done-{submission}"), Node::File(String::new()));
+    }
+
+    /// Journals may repeat a line, and have lines that were cut off.
+    fn record(&mut self, batch: &str, line: &str) {
+        let path = format!("{batch}.journal");
+        let repeated = &line[..self.random.random_range(line.len() - 2..=line.len())];
+        let journal = format!("{}\n>1,{repeated}\n>1,{line}\n", self.read(&path).unwrap_or_default());
+        self.files.insert(path, Node::File(journal));
+    }
+}
+
+/// The content that a script writes to this path, or below it.
+fn printed<'a>(script: &'a str, path: &str) -> Option<&'a str> {
+    let mut files = script.lines().filter_map(|line| line.strip_prefix("printf '")?.split_once("' > '"));
+    files.find(|(_, target)| target.starts_with(path)).map(|(content, _)| content)
+}

@@ -1,0 +1,348 @@
+//! Random edits, failures, interruptions and moves between clusters in memory. Whenever a run succeeds, its output must be
+//! what the command gives on the present files, and no work may have been done twice without a reason.
+
+use super::memory::{Client, Cluster, Node};
+use super::spec;
+use crate::event::{Event, Events};
+use crate::plan::Kind;
+use crate::session::start::{Backend, Gathered};
+use gaggle_client_base::failure::{AlreadyReported, Killed};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashSet};
+use std::fs;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use tokio::sync::Notify;
+
+const SEEDS: u64 = 100;
+const ROUNDS: usize = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum End {
+    Undisturbed,
+    /// After so many requests.
+    Interrupted(u32),
+    Killed(u32),
+}
+
+struct World {
+    dir: tempfile::TempDir,
+    random: StdRng,
+    clusters: Vec<RefCell<Cluster>>,
+    /// The cluster of the next run.
+    at: usize,
+    /// By path below `in`. The directories `a` and `b` always keep a file.
+    inputs: BTreeMap<String, String>,
+    /// The content of `data:z`, if that is an input.
+    in_volume: Option<String>,
+    script: u32,
+    image: u32,
+    variable: u32,
+    values: &'static [&'static str],
+    program: &'static str,
+    reduce: &'static str,
+    /// For each cluster, how many tasks had succeeded when one last had a reason to run again.
+    excused: Vec<usize>,
+    log: Arc<Mutex<Vec<String>>>,
+}
+
+impl World {
+    fn new(kinds: &[Kind], seed: u64) -> Self {
+        let cluster =
+            |(kind, name): (&Kind, &str)| Cluster::new(*kind, name, StdRng::seed_from_u64(seed)).into();
+        let mut world = Self {
+            dir: tempfile::tempdir().unwrap(),
+            random: StdRng::seed_from_u64(seed),
+            clusters: kinds.iter().zip(["x", "y", "z"]).map(cluster).collect(),
+            at: 0,
+            inputs: BTreeMap::new(),
+            in_volume: None,
+            script: 0,
+            image: 0,
+            variable: 0,
+            values: &["1"],
+            program: ["one", "two"][seed as usize % 2],
+            reduce: "cat",
+            excused: vec![0; kinds.len()],
+            log: Arc::default(),
+        };
+        ["a/x", "b/x"].into_iter().for_each(|path| world.set_input(path, "same"));
+        world.write("secret", "secret");
+        if seed.is_multiple_of(5) {
+            world.set_in_volume();
+        }
+        world
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.dir.path().join(path)
+    }
+
+    fn write(&self, path: &str, content: &str) {
+        fs::create_dir_all(self.path(path).parent().unwrap()).unwrap();
+        fs::write(self.path(path), content).unwrap();
+    }
+
+    fn note(&self, line: String) {
+        self.log.lock().unwrap().push(line);
+    }
+
+    fn set_input(&mut self, path: &str, content: &str) {
+        self.write(&format!("in/{path}"), content);
+        self.inputs.insert(path.into(), content.into());
+    }
+
+    fn set_in_volume(&mut self) {
+        let content = self.random.random::<u64>().to_string();
+        for cluster in &self.clusters {
+            cluster.borrow_mut().files.insert("data/z".into(), Node::File(content.clone()));
+        }
+        self.in_volume = Some(content);
+    }
+
+    fn count(&self) -> usize {
+        self.clusters.iter().map(|cluster| cluster.borrow().succeeded.len()).sum()
+    }
+
+    /// Lets all submissions end, and allows each task to run once more.
+    fn excuse(&mut self) {
+        let cluster = &mut *self.clusters[self.at].borrow_mut();
+        while cluster.is_busy() {
+            cluster.step();
+        }
+        self.excused[self.at] = cluster.succeeded.len();
+    }
+
+    async fn edit(&mut self) {
+        let number = self.random.random_range(0..1000);
+        let inputs = Vec::from_iter(self.inputs.clone());
+        let (path, content) = inputs.choose(&mut self.random).unwrap();
+        let edit = self.random.random_range(0..18);
+        self.note(format!("edit {edit} with {number} and {path}"));
+        match edit {
+            // A large input is uploaded even for a batch.
+            0 => self.set_input(path, &(number % 2).to_string().repeat(if number < 500 { 1 } else { 5000 })),
+            1 => {
+                self.inputs.remove(path);
+                self.set_input(&format!("{}/name{number}", &path[..1]), content);
+            }
+            2 => {
+                self.set_input(path, &inputs[0].1);
+                self.set_input(&inputs[0].0, content);
+            }
+            3 => self.set_input("a/copy", content),
+            4 => self.script ^= 1,
+            5 => self.image ^= 1,
+            6 => self.variable ^= 1,
+            7 => self.values = if self.values.len() == 1 { &["2", "1"] } else { &["1"] },
+            8 => self.reduce = if self.reduce == "cat" { "sort" } else { "cat" },
+            9 => self.write(&format!("out/{}", self.expected()[0].0), "edited"),
+            10 => drop(fs::remove_dir_all(self.path("out"))),
+            11 => self.damage(number),
+            12 if self.in_volume.is_some() => self.set_in_volume(),
+            12 | 13 => {
+                self.variable += 2;
+                self.disturb("--detach").await;
+            }
+            14 => {
+                self.excuse();
+                self.disturb("--force").await;
+            }
+            15 => {
+                self.variable += 2;
+                self.clusters[self.at].borrow_mut().faults = 0.3;
+                self.run(if number < 500 { "--max-fails 1" } else { "" }, End::Undisturbed).await;
+                self.clusters[self.at].borrow_mut().faults = 0.0;
+            }
+            _ => {
+                self.variable += 2;
+                self.disturb("").await;
+            }
+        }
+    }
+
+    /// Changes or removes a file of a sealed result.
+    fn damage(&mut self, number: usize) {
+        self.excuse();
+        let cluster = &mut *self.clusters[self.at].borrow_mut();
+        let seals = cluster.below("v/tasks").filter(|(_, node)| matches!(node, Node::Link(_)));
+        let sealed = seals.flat_map(|(seal, _)| cluster.below(seal.rsplit_once('/').unwrap().0));
+        let files: Vec<_> = sealed.map(|(path, _)| path.clone()).collect();
+        let Some(path) = files.choose(&mut self.random) else { return };
+        match number < 500 {
+            true => drop(cluster.files.insert(path.clone(), Node::File("forged".into()))),
+            false => cluster.remove(path),
+        }
+    }
+
+    async fn disturb(&mut self, options: &str) {
+        let after = self.random.random_range(0..120);
+        let end = if self.random.random() { End::Interrupted(after) } else { End::Killed(after) };
+        self.run(options, end).await;
+    }
+
+    /// Returns whether it has succeeded, and then checks its output.
+    async fn run(&mut self, options: &str, end: End) -> bool {
+        self.write("script", &self.script.to_string());
+        let files = self.inputs.keys().map(|path| format!("@/in/{path} "));
+        let files: String = files.chain(self.in_volume.iter().map(|_| "data:z".into())).collect();
+        let batch = ["", "", "--batch 2", "--batch auto"].choose(&mut self.random).unwrap();
+        let Self { variable, reduce, program, .. } = self;
+        let values = self.values.join(",");
+        let line = format!(
+            "{files} {options} {batch} -e V={variable} --param p={values} --reduce {reduce}{{inputs}} -o @/out --volume v \
+             --include @/script --secret @/secret -- {program} {{input}} {{output}} {{p}}"
+        );
+        self.note(format!("run on {}, {end:?}: {line}", self.at));
+        let mut spec = spec(&line.replace('@', self.dir.path().to_str().unwrap()));
+        spec.host.cache = Some(self.path("cache"));
+        let log = self.log.clone();
+        let events = &Events(Arc::new(move |event| {
+            if let Event::Output(line) | Event::Note(line) | Event::Warning(line) = event {
+                log.lock().unwrap().push(format!("    {line}"));
+            }
+        }));
+        let cluster = &self.clusters[self.at];
+        let client = &Client {
+            cluster,
+            spec: &spec,
+            image: &self.image.to_string(),
+            capacity: *[2, 100].choose(&mut self.random).unwrap(),
+            countdown: Cell::new(if let End::Interrupted(at) | End::Killed(at) = end {
+                Some(at)
+            } else {
+                None
+            }),
+            alarm: Notify::new(),
+        };
+        cluster.borrow_mut().is_locked = false;
+        let secrets = cluster.borrow().secrets.clone();
+        let running = async {
+            let gathered = Gathered::read(&spec, Ok(client), events).await?;
+            let backend = Backend { store: client, runner: client, namespace: client };
+            let interrupt = async || match end {
+                End::Interrupted(_) => client.alarm.notified().await,
+                _ => std::future::pending().await,
+            };
+            gathered.run(backend, interrupt).await
+        };
+        let ended = tokio::select! {
+            biased;
+            () = client.alarm.notified(), if matches!(end, End::Killed(_)) => return false,
+            ended = running => ended,
+        };
+        assert!(!cluster.borrow().is_locked, "the lock is still held");
+        if let Err(error) = &ended {
+            assert!(error.is::<Killed>() || error.is::<AlreadyReported>(), "{error:#}");
+        } else if options != "--detach" {
+            assert!(cluster.borrow().secrets.is_subset(&secrets), "a Secret is left");
+            self.check_output();
+        }
+        ended.is_ok()
+    }
+
+    /// Each file below `out` and how it begins, in the order of the tasks.
+    fn expected(&self) -> Vec<(String, String)> {
+        let Self { image, variable, script, .. } = self;
+        let suffixes: &[_] = if self.program == "two" { &[".a", ".b"] } else { &[""] };
+        let mut expected = Vec::new();
+        for (path, content) in
+            self.inputs.clone().into_iter().chain(self.in_volume.clone().map(|it| ("z".into(), it)))
+        {
+            for value in self.values {
+                let output = format!("{image} {variable} {value} {script} {content},");
+                expected.extend(
+                    suffixes.iter().map(|suffix| (format!("{path}_p-{value}{suffix}"), output.clone())),
+                );
+            }
+        }
+        expected
+    }
+
+    fn read(&self, path: &str) -> String {
+        fs::read_to_string(self.path("out").join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+    }
+
+    fn check_output(&self) {
+        let mut all = format!("{}inputs", self.reduce);
+        for (path, expected) in self.expected() {
+            let found = self.read(&path);
+            assert!(found.starts_with(&expected), "{path} has {found:.60}, not {expected:.60}");
+            all += &found;
+        }
+        assert!(self.read("reduced") == all, "the reduced result is not that of the files beside it");
+    }
+
+    async fn play(&mut self) {
+        for _ in 0..ROUNDS {
+            for _ in 0..self.random.random_range(1..=3) {
+                self.edit().await;
+                self.at = self.random.random_range(0..self.clusters.len());
+            }
+            // A run reports it if a submission that it has followed ends badly.
+            let mut attempts = 0..3;
+            while !self.run("", End::Undisturbed).await {
+                assert!(attempts.next().is_some(), "repeating the command does not finish the run");
+            }
+            for (cluster, excused) in self.clusters.iter().zip(&self.excused) {
+                let keys = &cluster.borrow().succeeded[*excused..];
+                let is_distinct = keys.iter().collect::<HashSet<_>>().len() == keys.len();
+                assert!(is_distinct || self.in_volume.is_some(), "a finished task ran again");
+            }
+        }
+        self.finish().await;
+    }
+
+    /// `--force` replaces every result, and after that no cluster has anything to do.
+    async fn finish(&mut self) {
+        for at in (0..self.clusters.len()).chain([self.at]) {
+            self.at = at;
+            self.excuse();
+        }
+        let outputs =
+            |world: &Self| Vec::from_iter(world.expected().iter().map(|(path, _)| world.read(path)));
+        let before = outputs(self);
+        assert!(self.run("--force", End::Undisturbed).await);
+        let after = outputs(self);
+        assert!(before.iter().zip(&after).all(|(before, after)| before != after), "--force kept a result");
+        let count = self.count();
+        self.at = (self.at + 1) % self.clusters.len();
+        assert!(self.run("", End::Undisturbed).await);
+        assert_eq!((self.count(), outputs(self)), (count, after), "a finished run did more work");
+    }
+}
+
+/// Prints what has happened if a seed fails.
+impl Drop for World {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}", self.log.lock().unwrap().join("\n"));
+        }
+    }
+}
+
+async fn play(kinds: &[Kind]) {
+    for seed in 0..SEEDS {
+        let mut world = World::new(kinds, seed);
+        world.note(format!("seed {seed}"));
+        world.play().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_gaggle_every_history_ends_as_a_run_from_nothing() {
+    play(&[Kind::Workflow]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_kubernetes_every_history_ends_as_a_run_from_nothing() {
+    play(&[Kind::Job]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_moves_every_history_ends_as_a_run_from_nothing() {
+    play(&[Kind::Workflow, Kind::Job, Kind::Job]).await;
+}
