@@ -5,6 +5,7 @@ mod memory;
 mod model;
 mod pinned;
 mod planning;
+mod shells;
 
 use crate::MapArgs;
 use crate::event::Events;

@@ -1,0 +1,21 @@
+#!/bin/sh
+# Stands in for a container runtime, as process 1 of new namespaces.
+# Usage: pod.sh ROOT WORKDIR [rw|ro SOURCE TARGET]... -- COMMAND...
+set -eu
+root=$1 workdir=$2
+shift 2
+mkdir "$root/proc" "$root/dev"
+: > "$root/dev/null"
+mount --bind /dev/null "$root/dev/null"
+mount -t proc proc "$root/proc"
+for top in usr lib lib64; do
+    if [ -L /$top ]; then cp -P /$top "$root"; elif [ -d /$top ]; then mkdir "$root/$top"; mount --rbind /$top "$root/$top"; fi
+done
+while [ "$1" != -- ]; do
+    mkdir -p "$2" "$root$3"
+    mount --bind "$2" "$root$3"
+    [ "$1" = rw ] || mount -o remount,bind,ro "$root$3"
+    shift 3
+done
+shift
+exec unshare --map-user=1000 --map-group=1000 --root="$root" --wd="$workdir" /usr/bin/env PATH="$IMAGE_PATH" "$@"
