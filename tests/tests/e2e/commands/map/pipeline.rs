@@ -13,9 +13,11 @@ soon sh -c 'gaggle get pods -o yaml | grep "does not exist yet"'
 kill -KILL $run
 "#;
 
-/// The kept hash is then falsified: only a run that does not read the file can believe it.
+/// The kept hash is then falsified: only a run that does not read the file can believe it. No hash is kept of a
+/// file that has changed within three seconds.
 const CONTINUE: &str = r#"
 sums() { map -o out $options a b -- md5sum {input}; }
+is_settled() { [ $(($(date +%s) - $(stat -c %Z b))) -gt 3 ]; }; soon is_settled
 ok sums; says 'following it' '0 failed'; [ $(pods) = 2 ]
 [ "$(cut -c-32 out/a out/b)" = "$(md5sum a b | cut -c-32)" ]
 key() { map --dry-run -o out b -- md5sum {input} | grep inputs/; }
