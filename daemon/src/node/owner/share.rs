@@ -3,7 +3,6 @@
 use crate::datadir::write_atomically;
 use gaggle_sched::controller::node::Sharing;
 use k8s_openapi::jiff::Timestamp;
-use nix::libc;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::Path;
@@ -70,13 +69,8 @@ impl Share {
 
 /// Minutes since midnight in the system's time zone.
 pub fn local_minute() -> u32 {
-    // SAFETY: all zeroes are a valid `tm`, `time` takes a null pointer, and `localtime_r` writes only to `local`.
-    let local = unsafe {
-        let mut local: libc::tm = std::mem::zeroed();
-        libc::localtime_r(&libc::time(std::ptr::null_mut()), &mut local);
-        local
-    };
-    (local.tm_hour * 60 + local.tm_min).unsigned_abs()
+    let now = jiff::Zoned::now();
+    (i32::from(now.hour()) * 60 + i32::from(now.minute())).unsigned_abs()
 }
 
 /// `gaggle pause`. It is saved, so that it outlasts a restart.
