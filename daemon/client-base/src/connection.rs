@@ -3,8 +3,11 @@
 mod contexts;
 mod proxy;
 
+pub use super::request_error::RequestError;
+
 use super::Place;
 use super::failure::Usage;
+use super::request_error::ANSWER_TIMEOUT;
 use anyhow::Context;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
@@ -31,55 +34,10 @@ use tower::{BoxError, ServiceBuilder, ServiceExt};
 
 /// A local daemon accepts at once or not at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The daemon itself gives a write up after less than this when no quorum answers.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// A list of 100,000 pods is about this big; more is not an answer that fits a terminal.
 const MAX_ANSWER_BYTES: usize = 512 << 20;
 /// How writes of these commands are marked in an object's managed fields.
 pub const FIELD_MANAGER: &str = "gaggle";
-
-/// Why a request came to nothing.
-#[derive(Debug, thiserror::Error)]
-pub enum RequestError {
-    /// The API understood, and refused.
-    #[error("{}", refusal(.0))]
-    Refused(Box<Status>),
-    #[error("cannot reach a daemon at {address} (is it running? `gaggle up` starts it)")]
-    Unreachable { address: String, source: BoxError },
-    #[error("the request to {address} failed")]
-    Broken { address: String, source: BoxError },
-    #[error("{address} has not answered within {} s; `gaggle status` shows whether the cluster has quorum",
-            ANSWER_TIMEOUT.as_secs())]
-    Late { address: String },
-    #[error("{address} did not answer with JSON: is it a gaggle daemon?")]
-    NotJson { address: String, source: serde_json::Error },
-}
-
-impl RequestError {
-    /// The reason of the API's refusal, as in `NotFound`; empty for other errors.
-    pub fn reason(&self) -> &str {
-        match self {
-            Self::Refused(status) => &status.reason,
-            _ => "",
-        }
-    }
-
-    pub fn is_not_found(&self) -> bool {
-        matches!(self, Self::Refused(status) if status.code == 404)
-    }
-
-    /// The resource version is too old to continue from: list again.
-    pub fn is_expired(&self) -> bool {
-        matches!(self, Self::Refused(status) if status.code == 410)
-    }
-}
-
-fn refusal(status: &Status) -> String {
-    match status.reason.as_str() {
-        "" => format!("Error from server: {}", status.message),
-        reason => format!("Error from server ({reason}): {}", status.message),
-    }
-}
 
 /// An error of the `kube` crate, with a refusal worded as in the other commands.
 pub fn explain(error: kube::Error) -> anyhow::Error {

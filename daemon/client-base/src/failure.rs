@@ -1,6 +1,6 @@
 //! How a command ends that could not do what it was asked: one line on standard error, and an exit code.
 
-use super::connection::RequestError;
+use super::request_error::RequestError;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 

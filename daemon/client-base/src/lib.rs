@@ -12,6 +12,7 @@ mod place;
 pub mod platform;
 pub mod pod;
 pub mod query;
+mod request_error;
 pub mod text;
 pub mod usage;
 pub mod volume;

@@ -9,7 +9,6 @@ use gaggle_base::listing::Kept;
 use gaggle_sched::scheduler::quantity;
 use gaggle_sched::storage::{COPIES_ANNOTATION, DURABILITY_ANNOTATION, Durability, parse_copies};
 use serde_json::json;
-use std::io::Write;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -83,10 +82,10 @@ pub async fn await_binding(connection: &Connection, namespace: &str, name: &str)
     })?
 }
 
-/// Deletes the claim, and prints that.
-pub async fn delete(connection: &Connection, namespace: &str, name: &str) -> anyhow::Result<()> {
+/// Deletes the claim. Returns a line that says so.
+pub async fn delete(connection: &Connection, namespace: &str, name: &str) -> anyhow::Result<String> {
     connection.write(Method::DELETE, &format!("{}/{name}", collection(namespace)), JSON, &json!({})).await?;
-    Ok(writeln!(std::io::stdout(), "volume {name} deleted; pods that use it keep it until they are gone")?)
+    Ok(format!("volume {name} deleted; pods that use it keep it until they are gone"))
 }
 
 /// The deleted volumes of this name that can be brought back, oldest first. `*` stands for any name.

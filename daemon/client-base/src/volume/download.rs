@@ -3,10 +3,9 @@
 use super::PARALLEL;
 use super::content::has_content;
 use super::progress::Progress;
-use super::remote::{Remote, below, path_of, printable};
+use super::remote::{Remote, below, path_of, printable, receive};
 use crate::platform;
 use anyhow::Context;
-use axum::body::Body;
 use cap_std::fs::Dir;
 use futures::{StreamExt, stream};
 use gaggle_base::listing::{Entry, Kind};
@@ -15,10 +14,6 @@ use k8s_openapi::jiff::Timestamp;
 use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-/// Longer than the daemon waits for a node that holds the data.
-const SILENCE: Duration = Duration::from_secs(150);
 
 /// Copies each entry to its path below `root`.
 pub async fn download_into<S: Source>(
@@ -82,21 +77,6 @@ impl Source for Remote<'_> {
     async fn copy_to(&self, to: &mut impl Write) -> anyhow::Result<()> {
         receive(self, self.download(), to).await
     }
-}
-
-/// Writes the answer to a request for content.
-pub async fn receive(
-    source: &Remote<'_>,
-    request: impl Future<Output = anyhow::Result<Body>>,
-    to: &mut impl Write,
-) -> anyhow::Result<()> {
-    let broke =
-        || format!("the download broke off; see `gaggle status` and `gaggle describe pvc {}`", source.volume);
-    let mut chunks = tokio::time::timeout(SILENCE, request).await.with_context(broke)??.into_data_stream();
-    while let Some(chunk) = tokio::time::timeout(SILENCE, chunks.next()).await.with_context(broke)? {
-        to.write_all(&chunk.with_context(broke)?)?;
-    }
-    Ok(to.flush()?)
 }
 
 struct Download<'a, S> {

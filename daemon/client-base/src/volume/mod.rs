@@ -7,9 +7,9 @@ mod progress;
 mod remote;
 mod upload;
 
-pub use download::{Source, download_each_into, download_into, receive};
+pub use download::{Source, download_each_into, download_into};
 pub use progress::{Progress, counter};
-pub use remote::{Remote, below, own_name, path_of, printable};
+pub use remote::{Remote, below, own_name, path_of, printable, receive};
 pub use upload::{Local, Sources, Upload, is_unchanged, list_uploads, send_all, walk};
 
 /// Files that are transferred at once.

@@ -16,7 +16,12 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fmt;
+use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Longer than the daemon waits for a node that holds the data.
+const SILENCE: Duration = Duration::from_secs(150);
 
 /// A path in a shared volume or in one of its snapshots.
 #[derive(Clone)]
@@ -132,13 +137,13 @@ impl<'a> Remote<'a> {
     /// The whole file, in memory.
     pub async fn read(&self) -> anyhow::Result<Vec<u8>> {
         let mut content = Vec::new();
-        super::receive(self, self.download(), &mut content).await.map(|()| content)
+        receive(self, self.download(), &mut content).await.map(|()| content)
     }
 
     /// A part of the file, in memory.
     pub async fn read_part(&self, offset: u64, length: u64) -> anyhow::Result<Vec<u8>> {
         let mut content = Vec::new();
-        super::receive(self, self.download_part(offset, length), &mut content).await.map(|()| content)
+        receive(self, self.download_part(offset, length), &mut content).await.map(|()| content)
     }
 
     async fn send(&self, method: Method, query: Query, length: u64, body: Body) -> anyhow::Result<Body> {
@@ -192,4 +197,19 @@ impl fmt::Display for Remote<'_> {
         let snapshot = self.snapshot.as_ref().map(|name| format!("@{name}")).unwrap_or_default();
         write!(f, "{}{snapshot}:{}", self.volume, printable(&self.path))
     }
+}
+
+/// Writes the answer to a request for content.
+pub async fn receive(
+    source: &Remote<'_>,
+    request: impl Future<Output = anyhow::Result<Body>>,
+    to: &mut impl Write,
+) -> anyhow::Result<()> {
+    let broke =
+        || format!("the download broke off; see `gaggle status` and `gaggle describe pvc {}`", source.volume);
+    let mut chunks = tokio::time::timeout(SILENCE, request).await.with_context(broke)??.into_data_stream();
+    while let Some(chunk) = tokio::time::timeout(SILENCE, chunks.next()).await.with_context(broke)? {
+        to.write_all(&chunk.with_context(broke)?)?;
+    }
+    Ok(to.flush()?)
 }

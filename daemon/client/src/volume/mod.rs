@@ -132,7 +132,8 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
                     target.change(Method::DELETE, query).await?;
                     writeln!(std::io::stdout(), "{target} removed")?;
                 } else if recursive || (target.list(1).await?.len() == 1 && !has_snapshots(&target).await) {
-                    claims::delete(&connection, &namespace, &target.volume).await?;
+                    let deleted = claims::delete(&connection, &namespace, &target.volume).await?;
+                    writeln!(std::io::stdout(), "{deleted}")?;
                 } else {
                     let why = format!(
                         "volume {} is not empty; pass --recursive to delete it with its files and snapshots",
