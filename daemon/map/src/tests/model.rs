@@ -290,7 +290,7 @@ impl World {
             for (cluster, excused) in self.clusters.iter().zip(&self.excused) {
                 let keys = &cluster.borrow().succeeded[*excused..];
                 let is_distinct = keys.iter().collect::<HashSet<_>>().len() == keys.len();
-                assert!(is_distinct || self.in_volume.is_some(), "a finished task ran again");
+                assert!(is_distinct, "a finished task ran again");
             }
         }
         self.finish().await;
