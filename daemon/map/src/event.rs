@@ -18,15 +18,10 @@ pub(crate) enum Event {
     Ended,
 }
 
+/// A transfer comes with its counter of bytes, and following with the age that the submission has at that time.
 pub(crate) enum Activity {
-    Counting {
-        verb: &'static str,
-        noun: &'static str,
-        total: usize,
-    },
-    /// With its counter of bytes.
+    Counting { verb: &'static str, noun: &'static str, total: usize },
     Transfer(ProgressBar),
-    /// Following a submission, which had this age then.
     Following(Duration),
 }
 
@@ -58,6 +53,10 @@ pub(crate) struct Ongoing<'a>(&'a Events);
 impl Events {
     pub(crate) fn send(&self, event: Event) {
         self.0(event);
+    }
+
+    pub(crate) fn output(&self, line: impl Into<String>) {
+        self.send(Event::Output(line.into()));
     }
 
     pub(crate) fn note(&self, line: impl Into<String>) {

@@ -11,6 +11,7 @@
 //! | `runner` | Submits, follows and stops Workflows or Jobs |
 //! | `inputs` | Reads lists, tables and files, and hashes them |
 //! | `output` | The local directory of results, and its receipts |
+//! | `run` | The description, plan and volume of a run |
 //! | `store` | Files in shared volumes or claims |
 //! | `cluster` | Requests to the API, and the helper pod on Kubernetes |
 //! | `manifest` | Workflows, Jobs, pods and their scripts. Pure |
@@ -27,6 +28,7 @@ mod manifest;
 mod output;
 mod plan;
 mod report;
+mod run;
 mod runner;
 mod session;
 mod spec;

@@ -55,11 +55,11 @@ pub struct MapArgs {
     #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = values::variable)]
     env: Vec<(String, Vec<u8>)>,
     /// Mount a directory of the node, read-only by default, and use only nodes that have it (may be repeated)
-    #[arg(long, value_name = "HOSTPATH[:PATH][:rw]", value_parser = values::mount)]
-    mount: Vec<Mount>,
+    #[arg(long = "mount", value_name = "HOSTPATH[:PATH][:rw]", value_parser = values::mount)]
+    mounts: Vec<Mount>,
     /// Give the command a private copy of a local file, by default in /run/secrets (may be repeated)
-    #[arg(long, value_name = "FILE[:PATH]", value_parser = values::secret)]
-    secret: Vec<Secret>,
+    #[arg(long = "secret", value_name = "FILE[:PATH]", value_parser = values::secret)]
+    secrets: Vec<Secret>,
     /// CPUs to reserve for each container, such as 2 or 500m
     #[arg(long, alias = "cpus", value_name = "QUANTITY", default_value = "1", value_parser = values::cpu)]
     cpu: Amount,
@@ -138,52 +138,36 @@ impl MapArgs {
     /// Refuses options that contradict each other.
     pub(crate) fn into_spec(self) -> Result<Spec> {
         check_name(&self.volume)?;
-        let paths =
-            self.mount.iter().map(|mount| &mount.path).chain(self.secret.iter().map(|secret| &secret.path));
+        let Self { image, command, reduce, include, keep_entrypoint, mounts, secrets, .. } = self;
+        let Self { files, from_list, params, param, cpu, memory, gpus, access_mode, .. } = self;
+        let Self { force, timeout, retries, max_fails, parallel, batch, .. } = self;
+        let paths = mounts.iter().map(|mount| &mount.path).chain(secrets.iter().map(|secret| &secret.path));
         if let Some(path) = repeated(paths) {
-            bail!(Usage(format!(
-                "--mount or --secret names {path} twice; add :PATH to put one of them elsewhere"
-            )));
+            let advice = "add :PATH to put one of them elsewhere";
+            bail!(Usage(format!("--mount or --secret names {path} twice; {advice}")));
         }
         if let Some(label) = repeated(self.on.iter().map(|(label, _)| label)) {
             bail!(Usage(format!("--on names {label} twice, but a node has one value for each label")));
         }
-        let Self { image, command, reduce, include, keep_entrypoint, mount: mounts, secret: secrets, .. } =
-            self;
-        let Self {
-            cpu, memory, gpus, force, timeout, retries, max_fails, parallel, batch, access_mode, ..
-        } = self;
         let variables = self.env.into_iter().collect();
         let mode = if self.detach { Mode::Detach } else { Mode::Follow };
         let mode = if self.dry_run { Mode::DryRun } else { mode };
         let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
         let cache = cache.or_else(|| Some(env::home_dir()?.join(".cache"))).map(|dir| dir.join("gaggle"));
+        let login = platform::login_name();
+        let storage = self.storage_class.zip(self.storage_size);
         Ok(Spec {
-            sources: Sources {
-                files: self.files,
-                list: self.from_list,
-                table: self.params,
-                params: self.param,
-            },
+            sources: Sources { files, list: from_list, table: params, params: param },
             program: Program { image, command, reduce, include, keep_entrypoint, variables, mounts, secrets },
             resources: Resources { cpu, memory, gpus, labels: self.on.into_iter().collect() },
             policy: Policy { mode, force, timeout, retries, max_fails, parallel, batch },
             output: self.output,
             name: self.name,
             volume: self.volume,
-            new_claim: self.storage_class.zip(self.storage_size).map(|(class, size)| NewClaim {
-                class,
-                size,
-                access_mode,
-            }),
+            new_claim: storage.map(|(class, size)| NewClaim { class, size, access_mode }),
             context: self.context,
             namespace: self.namespace.namespace,
-            host: Host {
-                name: platform::hostname()?,
-                login: platform::login_name(),
-                cache,
-                docker: Some("docker".into()),
-            },
+            host: Host { name: platform::hostname()?, login, cache, docker: Some("docker".into()) },
         })
     }
 }

@@ -8,10 +8,8 @@ const MAX_PADDED_DIGITS: usize = 64;
 
 pub(crate) fn parse(text: &str) -> Result<Param> {
     let (name, values) = text.split_once('=').context("write NAME=1..100, NAME=a,b,c or NAME=@FILE")?;
-    ensure!(
-        is_identifier(&name.replace('-', "_")),
-        "a name has letters, digits, - and _, and does not begin with a digit"
-    );
+    let is_valid = is_identifier(&name.replace('-', "_"));
+    ensure!(is_valid, "a name has letters, digits, - and _, and does not begin with a digit");
     let values = match values.strip_prefix('@') {
         Some(file) => Values::InFile(file.into()),
         None => Values::Given(list(values)?),
@@ -46,16 +44,12 @@ fn range(text: &str) -> Result<Option<Vec<String>>> {
     };
     let steps = last.abs_diff(first) / step.unsigned_abs();
     ensure!(steps < MAX_TASKS as u64, "a run has at most {MAX_TASKS} tasks");
-    let is_padded =
-        |part: &&str| part.trim_start_matches('-').starts_with('0') && part.trim_start_matches('-').len() > 1;
+    let is_padded = |part: &&str| matches!(part.trim_start_matches('-').as_bytes(), [b'0', _, ..]);
     let width = if parts[..2].iter().any(is_padded) { parts[0].len().max(parts[1].len()) } else { 0 };
     ensure!(width <= MAX_PADDED_DIGITS, "the numbers of a range have at most {MAX_PADDED_DIGITS} digits");
     let step = i128::from(if last < first { -step } else { step });
-    Ok(Some(
-        (0..=i128::from(steps))
-            .map(|index| format!("{:0width$}", i128::from(first) + index * step))
-            .collect(),
-    ))
+    let numbers = (0..=i128::from(steps)).map(|index| i128::from(first) + index * step);
+    Ok(Some(numbers.map(|number| format!("{number:0width$}")).collect()))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::args::MapArgs;
 use crate::cluster::{Api, Helper};
-use crate::event::{Event, Events};
+use crate::event::Events;
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::{Kind, Pods, Results, Work};
 use crate::report::printer::Printer;
@@ -31,9 +31,8 @@ pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
     let spec = args.into_spec()?;
     let printer = Arc::new(Mutex::new(Printer::default()));
     let shared = printer.clone();
-    let events =
-        Events(Arc::new(move |event| shared.lock().unwrap_or_else(PoisonError::into_inner).print(event)));
-    Box::pin(dispatch(place, &spec, &events)).await?;
+    let print = move |event| shared.lock().unwrap_or_else(PoisonError::into_inner).print(event);
+    Box::pin(dispatch(place, &spec, &Events(Arc::new(print)))).await?;
     let failure = printer.lock().unwrap_or_else(PoisonError::into_inner).failure.take();
     Ok(failure.map_or(Ok(()), Err)?)
 }
@@ -95,14 +94,9 @@ async fn connect(place: &Place, spec: &Spec, events: &Events) -> Result<(Client,
         minor.is_none_or(|minor| minor >= MIN_MINOR_VERSION),
         "gaggle map needs Kubernetes 1.{MIN_MINOR_VERSION} or later, and this cluster has {version}"
     );
-    ensure!(
-        !spec.program.keep_entrypoint,
-        Usage(
-            "--keep-entrypoint needs a gaggle cluster, since Kubernetes does not report an image's entrypoint; \
-             begin the command with it, as in: -- /opt/entrypoint.sh COMMAND"
-                .into()
-        )
-    );
+    let refusal = "--keep-entrypoint needs a gaggle cluster, since Kubernetes does not report an image's \
+                   entrypoint; begin the command with it, as in: -- /opt/entrypoint.sh COMMAND";
+    ensure!(!spec.program.keep_entrypoint, Usage(refusal.into()));
     if spec.policy.mode == Mode::DryRun {
         events.warn("this is the Workflow for a gaggle cluster; on Kubernetes the tasks run in Jobs");
     }
@@ -134,6 +128,6 @@ async fn dry_run(api: Result<Api<'_>>, mut gathered: Gathered<'_>) -> Result<()>
     workflow.metadata.name = None;
     workflow.metadata.generate_name = Some(format!("{}-", workflow::prefix(spec)));
     let text = yaml::to_string(&workflow.to_json());
-    events.send(Event::Output(text.strip_suffix('\n').unwrap_or(&text).into()));
+    events.output(text.strip_suffix('\n').unwrap_or(&text));
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::plan::is_identifier;
 use crate::spec::{Amount, BatchSize, Mount, Secret};
-use anyhow::Result;
+use anyhow::{Context, Result, bail, ensure};
 use gaggle_client_base::duration;
 use gaggle_client_base::flags::{parse_cpu, parse_memory};
 use gaggle_sched::scheduler::quantity;
@@ -21,85 +21,78 @@ pub(crate) fn memory(text: &str) -> Result<Amount> {
     Ok(Amount { value: quantity::units(&text)?, text })
 }
 
-pub(crate) fn batch_size(text: &str) -> Result<BatchSize, String> {
+pub(crate) fn batch_size(text: &str) -> Result<BatchSize> {
     match text.parse() {
         Ok(tasks @ 1..=MAX_BATCH_TASKS) => Ok(BatchSize::Tasks(tasks)),
         _ if text == "auto" => Ok(BatchSize::Auto),
-        _ => {
-            Err(format!("write auto, or the number of tasks for each container, from 1 to {MAX_BATCH_TASKS}"))
-        }
+        _ => bail!("write auto, or the number of tasks for each container, from 1 to {MAX_BATCH_TASKS}"),
     }
 }
 
-pub(crate) fn variable(text: &str) -> Result<(String, Vec<u8>), String> {
+pub(crate) fn variable(text: &str) -> Result<(String, Vec<u8>)> {
     let name = text.split('=').next().unwrap_or_default();
-    if !is_identifier(name) {
-        return Err("a variable's name has letters, digits and _, and does not begin with a digit".into());
-    }
+    ensure!(
+        is_identifier(name),
+        "a variable's name has letters, digits and _, and does not begin with a digit"
+    );
+    let unset = || format!("{name} is not set here (sudo drops most variables); write {name}=VALUE");
     let value = match text.split_once('=') {
         Some((_, value)) => value.into(),
-        None => std::env::var_os(name)
-            .ok_or(format!("{name} is not set here (sudo drops most variables); write {name}=VALUE"))?
-            .into_encoded_bytes(),
+        None => std::env::var_os(name).with_context(unset)?.into_encoded_bytes(),
     };
     Ok((name.into(), value))
 }
 
-pub(crate) fn mount(text: &str) -> Result<Mount, String> {
+pub(crate) fn mount(text: &str) -> Result<Mount> {
     let mut parts: Vec<_> = text.split(':').collect();
     let mode = parts.pop_if(|last| matches!(*last, "rw" | "ro"));
     let ([host_path @ path] | [host_path, path]) = parts[..] else {
-        return Err("write HOSTPATH[:PATH][:rw], as in /cvmfs or /nfs/data:/data:rw".into());
+        bail!("write HOSTPATH[:PATH][:rw], as in /cvmfs or /nfs/data:/data:rw");
     };
     Ok(Mount { host_path: absolute(host_path)?, path: in_container(path)?, is_writable: mode == Some("rw") })
 }
 
-pub(crate) fn secret(text: &str) -> Result<Secret, String> {
+pub(crate) fn secret(text: &str) -> Result<Secret> {
     let (file, path) =
         text.rsplit_once(':').filter(|_| !Path::new(text).exists()).unwrap_or((text, "/run/secrets/"));
-    let name = Path::new(file).file_name().ok_or("write FILE or FILE:PATH")?.to_string_lossy();
+    let name = Path::new(file).file_name().context("write FILE or FILE:PATH")?.to_string_lossy();
     let path = if path.ends_with('/') { format!("{path}{name}") } else { path.into() };
     Ok(Secret { file: file.into(), path: in_container(&path)? })
 }
 
 /// The path without doubled and trailing slashes.
-fn absolute(text: &str) -> Result<String, String> {
+fn absolute(text: &str) -> Result<String> {
     let names: Vec<_> = text.split('/').filter(|name| !matches!(*name, "" | ".")).collect();
-    if !text.starts_with('/') || names.contains(&"..") || text.contains("{{") {
-        return Err(format!("\"{text}\" must be an absolute path without .. and {{{{"));
-    }
+    let is_valid = text.starts_with('/') && !names.contains(&"..") && !text.contains("{{");
+    ensure!(is_valid, "\"{text}\" must be an absolute path without .. and {{{{");
     Ok(format!("/{}", names.join("/")))
 }
 
-fn in_container(text: &str) -> Result<String, String> {
+fn in_container(text: &str) -> Result<String> {
     let path = absolute(text)?;
-    if path == "/" || Path::new(&path).starts_with("/gaggle") {
-        return Err(format!("{path} is taken in the container; name another path after a colon"));
-    }
+    let is_free = path != "/" && !Path::new(&path).starts_with("/gaggle");
+    ensure!(is_free, "{path} is taken in the container; name another path after a colon");
     Ok(path)
 }
 
-pub(crate) fn label(text: &str) -> Result<(String, String), &'static str> {
+pub(crate) fn label(text: &str) -> Result<(String, String)> {
     let is_valid = |part: &str| part.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
     let label =
         text.split_once('=').filter(|(name, value)| !name.is_empty() && is_valid(name) && is_valid(value));
-    let (name, value) = label.ok_or("write one label, as in site=lab or kubernetes.io/hostname=pc1")?;
+    let (name, value) = label.context("write one label, as in site=lab or kubernetes.io/hostname=pc1")?;
     Ok((name.into(), value.into()))
 }
 
 pub(crate) fn timeout(text: &str) -> Result<Duration> {
     let limit = duration::parse(text)?;
-    anyhow::ensure!(!limit.is_zero(), "leave out --timeout for no limit");
+    ensure!(!limit.is_zero(), "leave out --timeout for no limit");
     Ok(limit)
 }
 
-pub(crate) fn volume(text: &str) -> Result<String, &'static str> {
-    match text.contains(['/', ':']) {
-        true => Err(
-            "this option names a shared volume; for a directory of the nodes, use --mount HOSTPATH[:PATH]",
-        ),
-        false => Ok(text.into()),
-    }
+pub(crate) fn volume(text: &str) -> Result<String> {
+    let advice = "for a directory of the nodes, use --mount HOSTPATH[:PATH]";
+    ensure!(!text.contains(['/', ':']), "this option names a shared volume; {advice}");
+    Ok(text.into())
 }
 
 #[cfg(test)]

@@ -11,10 +11,10 @@ use gaggle_client_base::follow;
 use gaggle_client_base::json::items;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::workflow::{Client, POLL};
+use k8s_openapi::Resource;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, Pod, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
-use k8s_openapi::{ListableResource, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -43,11 +43,10 @@ impl Api<'_> {
     }
 
     /// An empty selector selects all.
-    pub(crate) async fn list<T: ListableResource + DeserializeOwned>(
-        &self,
-        labels: &str,
-        fields: &str,
-    ) -> Result<Vec<T>> {
+    pub(crate) async fn list<T>(&self, labels: &str, fields: &str) -> Result<Vec<T>>
+    where
+        T: Resource + DeserializeOwned,
+    {
         let query = Query::default().with("labelSelector", labels).with("fieldSelector", fields);
         let list = follow::list(&self.client.connection, &self.collection::<T>(), &query, JSON).await?;
         items(&list["items"]).iter().map(|item| Ok(T::deserialize(item)?)).collect()

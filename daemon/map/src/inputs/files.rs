@@ -45,19 +45,15 @@ pub(crate) async fn resolve(named: Vec<Named>, volumes: Volumes<'_>) -> Result<V
         }
     }
     shorten(inputs.iter_mut().map(|(_, input)| input).collect());
-    ensure!(
-        inputs.iter().all(|(_, input)| input.relative.is_relative()),
-        "the input files are on several drives; copy them to one"
-    );
+    let has_one_root = inputs.iter().all(|(_, input)| input.relative.is_relative());
+    ensure!(has_one_root, "the input files are on several drives; copy them to one");
     Ok(inputs)
 }
 
 /// The file of that name, or else those that match it as a shell's pattern, sorted.
 async fn in_volume(volumes: Volumes<'_>, volume: &str, pattern: &Path) -> Result<Vec<Input>> {
-    ensure!(
-        pattern.iter().all(|name| name != ".."),
-        "a path in a volume cannot contain \"..\": start from its root"
-    );
+    let stays_inside = pattern.iter().all(|name| name != "..");
+    ensure!(stays_inside, "a path in a volume cannot contain \"..\": start from its root");
     let store = volumes.map_err(|why| anyhow!("{why}"))?;
     let root = Location::root(volume);
     let mut directory = pattern.to_owned();
@@ -67,11 +63,9 @@ async fn in_volume(volumes: Volumes<'_>, volume: &str, pattern: &Path) -> Result
             pattern.iter().take_while(|name| !name.to_string_lossy().contains(['*', '?', '['])).collect();
         let rest = pattern.strip_prefix(&directory)?;
         let glob = glob::Pattern::new(&rest.to_string_lossy())?;
-        let options = glob::MatchOptions {
-            require_literal_separator: true,
-            require_literal_leading_dot: true,
-            case_sensitive: true,
-        };
+        let mut options = glob::MatchOptions::new();
+        options.require_literal_separator = true;
+        options.require_literal_leading_dot = true;
         let depth =
             if rest.iter().any(|name| name == "**") { u32::MAX } else { rest.iter().count().try_into()? };
         entries = store.list(&root.join(&directory), depth).await?;
@@ -133,20 +127,15 @@ pub(crate) fn locate(given: &Path) -> Result<Named> {
         )?;
         return Ok(Named::Input(Input::new(Source::Address(text.into()), path)));
     }
-    if let Some((volume, path)) =
-        text.split_once(':').filter(|(volume, _)| is_valid_handle(volume) && !given.exists())
-    {
-        let steps = Path::new(path)
-            .components()
-            .filter(|step| !matches!(step, Component::RootDir | Component::CurDir));
-        return Ok(Named::InVolume { volume: volume.into(), pattern: steps.collect() });
+    let in_volume = text.split_once(':').filter(|(volume, _)| is_valid_handle(volume) && !given.exists());
+    if let Some((volume, path)) = in_volume {
+        let is_step = |step: &Component<'_>| !matches!(step, Component::RootDir | Component::CurDir);
+        let pattern = Path::new(path).components().filter(is_step).collect();
+        return Ok(Named::InVolume { volume: volume.into(), pattern });
     }
     let shown = printable(given);
-    let hint = if text.parse::<f64>().is_ok() || text.contains([' ', '\t', ',']) {
-        " (for values, use --param or --params)"
-    } else {
-        ""
-    };
+    let is_value = text.parse::<f64>().is_ok() || text.contains([' ', '\t', ',']);
+    let hint = if is_value { " (for values, use --param or --params)" } else { "" };
     let unreadable = || format!("cannot read {shown}{hint}");
     let metadata = std::fs::metadata(given).with_context(unreadable)?;
     if metadata.is_dir() {
@@ -154,12 +143,9 @@ pub(crate) fn locate(given: &Path) -> Result<Named> {
     }
     ensure!(metadata.is_file(), "{shown} is not a regular file; save its content to one first");
     // A link keeps its own name.
-    let directory =
-        Path::new(".").join(given.parent().unwrap_or(given)).canonicalize().with_context(unreadable)?;
-    Ok(Named::Input(Input::new(
-        Source::File(given.into()),
-        directory.join(given.file_name().unwrap_or_default()),
-    )))
+    let directory = Path::new(".").join(given.parent().unwrap_or(given)).canonicalize();
+    let origin = directory.with_context(unreadable)?.join(given.file_name().unwrap_or_default());
+    Ok(Named::Input(Input::new(Source::File(given.into()), origin)))
 }
 
 fn path_of_address(address: &str) -> Option<PathBuf> {

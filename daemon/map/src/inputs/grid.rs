@@ -34,15 +34,12 @@ pub(crate) async fn gather(
     if let Some(list) = &sources.list {
         files.extend(files::read_list(list, |line| files::locate(line.as_ref()))?);
     }
-    let command = command(spec, &table, !files.is_empty(), events)?;
-    let mut axes =
-        vec![rows(&table, &command, sources.table.as_deref().unwrap_or("".as_ref()), volumes, events).await?];
+    let command = command(spec, &table, !files.is_empty(), events).map_err(Usage)?;
+    let path = sources.table.as_deref().unwrap_or("".as_ref());
+    let mut axes = vec![rows(&table, &command, path, volumes, events).await?];
     if !files.is_empty() {
-        let inputs = files::resolve(files, volumes).await?.into_iter();
-        axes.insert(
-            0,
-            inputs.map(|(_, input)| Item { input: Some(input.into()), ..Item::default() }).collect(),
-        );
+        let item = |(_, input): (_, Input)| Item { input: Some(input.into()), ..Item::default() };
+        axes.insert(0, files::resolve(files, volumes).await?.into_iter().map(item).collect());
     }
     for param in &sources.params {
         let name = Arc::<str>::from(param.name.as_str());
@@ -50,55 +47,48 @@ pub(crate) async fn gather(
             Values::Given(values) => values.clone().into_iter(),
             Values::InFile(file) => files::read_list(file, |line| Ok(line.to_owned()))?.into_iter(),
         };
-        axes.push(
-            values.map(|value| Item { values: vec![(name.clone(), value)], ..Item::default() }).collect(),
-        );
+        let item = |value| Item { values: vec![(name.clone(), value)], ..Item::default() };
+        axes.push(values.map(item).collect());
     }
     let items = product(axes, events)?;
     items.iter().try_for_each(|item| command.check(item)).map_err(Usage)?;
     Ok((command, items))
 }
 
-fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Result<Command, Usage> {
+fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Result<Command, String> {
+    let params = spec.sources.params.iter().map(|param| param.name.as_str());
     let has_column = table.columns.iter().any(|column| column == INPUT);
     if has_column && has_files {
-        return Err(Usage("the table has the column \"input\", so name no other input files".into()));
+        return Err("the table has the column \"input\", so name no other input files".into());
     }
-    let columns: Vec<_> =
-        table.columns.iter().filter(|column| *column != INPUT).map(String::as_str).collect();
-    let names: Vec<_> =
-        columns.iter().copied().chain(spec.sources.params.iter().map(|param| param.name.as_str())).collect();
+    let columns = table.columns.iter().filter(|column| *column != INPUT).map(String::as_str);
+    let names: Vec<_> = columns.clone().chain(params.clone()).collect();
     if let Some(name) = repeated([INPUT, "inputs", "output"].iter().chain(&names)) {
-        return Err(Usage(format!(
-            "{{{name}}} has a meaning already; give the parameter or column another name"
-        )));
+        return Err(format!("{{{name}}} has a meaning already; give the parameter or column another name"));
     }
-    let command = Command::parse(&spec.program, &names, has_column || has_files).map_err(Usage)?;
-    if let Some(unused) = spec.sources.params.iter().find(|param| !command.uses(&param.name)) {
-        return Err(Usage(format!(
-            "the command does not use {{{}}}, so its tasks would all do the same",
-            unused.name
-        )));
+    let command = Command::parse(&spec.program, &names, has_column || has_files)?;
+    if let Some(name) = params.clone().find(|name| !command.uses(name)) {
+        return Err(format!("the command does not use {{{name}}}, so its tasks would all do the same"));
     }
-    let unused: Vec<_> = columns.iter().copied().filter(|column| !command.uses(column)).collect();
+    let (used, unused): (Vec<_>, Vec<_>) = columns.partition(|column| command.uses(column));
     let listed = printable(unused.join(", ").as_ref());
-    match command.unknown_placeholder(&names).filter(|_| !names.is_empty()) {
-        Some(name) if !unused.is_empty() => Err(Usage(format!(
-            "{{{name}}} is none of the table's columns ({listed}); if it is no placeholder, write {{ {name} }}"
-        ))),
-        _ if !has_column && !columns.is_empty() && unused.len() == columns.len() => Err(Usage(format!(
-            "the command uses none of the table's columns ({listed}); its first line must name them, for use as {{NAME}}"
-        ))),
-        unknown => {
-            unknown.inspect(|name| {
-                events.warn(format!("{{{name}}} is no parameter, and is passed on as it is"))
-            });
-            if !unused.is_empty() {
-                events.note(format!("the command does not use these columns: {listed}"));
-            }
-            Ok(command)
+    let unknown = command.unknown_placeholder(&names).filter(|_| !names.is_empty());
+    match unknown {
+        Some(name) if unused.is_empty() => {
+            events.warn(format!("{{{name}}} is no parameter, and is passed on as it is"));
         }
+        Some(name) => {
+            let advice = format!("if it is no placeholder, write {{ {name} }}");
+            return Err(format!("{{{name}}} is none of the table's columns ({listed}); {advice}"));
+        }
+        None if unused.is_empty() => {}
+        None if !has_column && used.is_empty() => {
+            let advice = "its first line must name them, for use as {NAME}";
+            return Err(format!("the command uses none of the table's columns ({listed}); {advice}"));
+        }
+        None => events.note(format!("the command does not use these columns: {listed}")),
     }
+    Ok(command)
 }
 
 async fn rows(
@@ -118,9 +108,8 @@ async fn rows(
             events.warn(format!("{}: line {}: the cell of {name:?} is empty", source_name(path), row.line));
         }
         if table.rows.iter().all(|row| Path::new(&row.cells[*index]).is_file()) {
-            events.warn(format!(
-                "the files in the column {name:?} are not uploaded; for that, name it \"input\""
-            ));
+            let advice = "for that, name it \"input\"";
+            events.warn(format!("the files in the column {name:?} are not uploaded; {advice}"));
         }
     }
     let needed =
@@ -134,16 +123,11 @@ async fn rows(
         result: PathBuf::new(),
     };
     let Some(input) = input else { return Ok(table.rows.iter().map(|row| item(row, None)).collect()) };
-    let locate = |row: &Row| {
-        files::locate(row.cells[input].as_ref())
-            .with_context(|| format!("{}: line {}", source_name(path), row.line))
-    };
+    let line = |row: &Row| format!("{}: line {}", source_name(path), row.line);
+    let locate = |row: &Row| files::locate(row.cells[input].as_ref()).with_context(|| line(row));
     let named = table.rows.iter().map(locate).collect::<Result<Vec<Named>>>()?;
-    Ok(files::resolve(named, volumes)
-        .await?
-        .into_iter()
-        .map(|(row, input)| item(&table.rows[row], Some(input)))
-        .collect())
+    let inputs = files::resolve(named, volumes).await?;
+    Ok(inputs.into_iter().map(|(row, input)| item(&table.rows[row], Some(input))).collect())
 }
 
 /// All combinations, the last axis varying fastest.
@@ -160,12 +144,8 @@ fn product(mut axes: Vec<Vec<Item>>, events: &Events) -> Result<Vec<Item>> {
         });
     }
     let count = axes.iter().fold(1, |count: usize, axis| count.saturating_mul(axis.len()));
-    ensure!(
-        count <= MAX_TASKS,
-        Usage(format!(
-            "these are {count} tasks, and a run has at most {MAX_TASKS}; give each task more work"
-        ))
-    );
+    let excess = format!("these are {count} tasks, and a run has at most {MAX_TASKS}");
+    ensure!(count <= MAX_TASKS, Usage(excess + "; give each task more work"));
     let combine = |outer: &Item, inner: &Item| Item {
         input: outer.input.clone().or(inner.input.clone()),
         values: [outer.values.as_slice(), &inner.values].concat(),
@@ -180,10 +160,9 @@ fn product(mut axes: Vec<Vec<Item>>, events: &Events) -> Result<Vec<Item>> {
     for item in &mut items {
         item.result = result_name(item, uses[&result_name(item, false)] > 1);
         if let Some(other) = owners.insert(item.result.clone(), item.to_string()) {
-            let name = printable(&item.result);
-            bail!(Usage(format!(
-                "{other} and {item} would both give a result named {name}; run them separately"
-            )));
+            let clash =
+                format!("{other} and {item} would both give a result named {}", printable(&item.result));
+            bail!(Usage(clash + "; run them separately"));
         }
     }
     Ok(items)
@@ -199,11 +178,8 @@ fn result_name(item: &Item, is_ambiguous: bool) -> PathBuf {
     let shown =
         |text: &str| text.replace(|c| !is_kept(c), "_").chars().take(MAX_VALUE_CHARS).collect::<String>();
     let join = |show: &dyn Fn(&str) -> String| {
-        item.values
-            .iter()
-            .map(|(name, value)| format!("{}-{}", shown(name), show(value)))
-            .collect::<Vec<_>>()
-            .join("_")
+        let parts = item.values.iter().map(|(name, value)| format!("{}-{}", shown(name), show(value)));
+        parts.collect::<Vec<_>>().join("_")
     };
     let mut suffix = join(&shown);
     suffix.truncate(suffix.floor_char_boundary(MAX_SUFFIX_BYTES));

@@ -3,7 +3,7 @@
 use crate::event::Events;
 use crate::plan::repeated;
 use crate::spec::Spec;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use gaggle_client_base::platform::{self, FileId};
 use gaggle_client_base::volume::{Local, below, printable, walk};
 use std::collections::BTreeMap;
@@ -19,10 +19,8 @@ pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
     let tops =
         spec.program.include.iter().map(|path| (Path::new(path.file_name().unwrap_or_default()), &**path));
     let tops: Vec<_> = tops.collect();
-    ensure!(
-        repeated(tops.iter().map(|(name, _)| name)).is_none(),
-        "two --include paths have the same name; include their directory"
-    );
+    let are_distinct = repeated(tops.iter().map(|(name, _)| name)).is_none();
+    ensure!(are_distinct, "two --include paths have the same name; include their directory");
     let secrets: Vec<_> = spec.program.secrets.iter().filter_map(|secret| file_id(&secret.file)).collect();
     let output = file_id(&spec.output);
     let mounts = spec.program.mounts.iter().map(|mount| mount.path.as_str());
@@ -40,11 +38,8 @@ pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
             walk(path)?;
         }
         let id = file_id(path);
-        ensure!(
-            id.is_none_or(|id| !secrets.contains(&id)),
-            "{} is a --secret; do not --include it",
-            printable(path)
-        );
+        let is_secret = id.is_some_and(|id| secrets.contains(&id));
+        ensure!(!is_secret, "{} is a --secret; do not --include it", printable(path));
         if id == output {
             events.warn("--output is itself included, so each run's results make them outdated; choose a directory below it");
         }
@@ -75,8 +70,9 @@ impl Walker<'_> {
         let metadata = fs::metadata(source).with_context(unreadable)?;
         if metadata.is_dir() {
             let id = platform::file_id(source).with_context(unreadable)?;
+            let is_loop = self.ancestors.contains(&id);
             ensure!(
-                !self.ancestors.contains(&id),
+                !is_loop,
                 "{} leads back to a directory that contains it; remove the link",
                 printable(source)
             );
@@ -87,7 +83,7 @@ impl Walker<'_> {
             }
             self.ancestors.pop();
         }
-        self.add(Local { relative: relative.into(), source: source.into(), metadata })
+        self.add(relative, source, metadata)
     }
 
     fn visit(&mut self, relative: &Path, source: &Path) -> Result<()> {
@@ -106,11 +102,7 @@ impl Walker<'_> {
             }
             return self.follow(relative, source);
         }
-        self.add(Local {
-            relative: relative.into(),
-            source: source.into(),
-            metadata: fs::symlink_metadata(source)?,
-        })
+        self.add(relative, source, fs::symlink_metadata(source)?)
     }
 
     /// Whether a link leads to the same file in the working directory as it does here.
@@ -129,20 +121,15 @@ impl Walker<'_> {
         local.any(|path| file_id(&path) == file_id(source))
     }
 
-    fn add(&mut self, file: Local) -> Result<()> {
-        match self.found.get(&file.relative) {
-            Some(other)
-                if file_id(&other.source) != file_id(&file.source)
-                    && !(other.metadata.is_dir() && file.metadata.is_dir()) =>
-            {
-                bail!(
-                    "{} and {} would have the same name; include their directory",
-                    printable(&other.source),
-                    printable(&file.source)
-                )
-            }
-            _ => self.found.insert(file.relative.clone(), file),
-        };
+    fn add(&mut self, relative: &Path, source: &Path, metadata: fs::Metadata) -> Result<()> {
+        let is_directory = metadata.is_dir();
+        let file = Local { relative: relative.into(), source: source.into(), metadata };
+        if let Some(other) = self.found.insert(relative.into(), file) {
+            let are_one =
+                file_id(&other.source) == file_id(source) || other.metadata.is_dir() && is_directory;
+            let [first, second] = [&other.source, source].map(printable);
+            ensure!(are_one, "{first} and {second} would have the same name; include their directory");
+        }
         Ok(())
     }
 }

@@ -85,11 +85,9 @@ fn take_cell(raw: &mut &str, cell: &str) -> Option<String> {
 
 /// The rows that are not blank. Spaces around a cell count only inside quotes.
 fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = Result<Row>> {
-    let mut reader = csv::ReaderBuilder::new()
-        .has_headers(false)
-        .flexible(true)
-        .delimiter(delimiter)
-        .from_reader(text.as_bytes());
+    let mut builder = csv::ReaderBuilder::new();
+    let mut reader =
+        builder.has_headers(false).flexible(true).delimiter(delimiter).from_reader(text.as_bytes());
     let mut record = csv::StringRecord::new();
     let mut next = move || {
         let start = reader.position().clone();
@@ -100,15 +98,14 @@ fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = Result<Row>> {
             &text[usize::try_from(start.byte())?..usize::try_from(reader.position().byte())?];
         let mut raw = with_blank_lines.trim_start_matches('\n');
         let line = usize::try_from(start.line())? + with_blank_lines.len() - raw.len();
+        let is_comment = raw.starts_with('#');
         ensure!(
-            !raw.starts_with('#'),
+            !is_comment,
             "line {line}: a table has no comments; remove the line, or put the cell in quotes"
         );
         let cells: Option<_> = record.iter().map(|cell| take_cell(&mut raw, cell)).collect();
-        let cells = cells.with_context(|| {
-            format!("line {line}: a quote is not closed, or does not enclose the whole cell")
-        })?;
-        Ok(Some(Row { line, cells }))
+        let misquoted = || format!("line {line}: a quote is not closed, or does not enclose the whole cell");
+        Ok(Some(Row { line, cells: cells.with_context(misquoted)? }))
     };
     let rows = std::iter::from_fn(move || next().transpose());
     rows.filter(|row: &Result<Row>| !row.as_ref().is_ok_and(|row| row.cells.iter().all(String::is_empty)))

@@ -31,17 +31,11 @@ pub(crate) fn script(spec: &Spec, plan: &Plan, tasks: &[(&Task, Option<Vec<u8>>)
         None => (section("mirror", &[]), ":".into()),
     };
     let tasks = tasks.iter().flat_map(|(task, packed)| task_lines(spec, plan, task, packed.as_deref()));
-    section(
-        "batch",
-        &[
-            ("runner", include_bytes!("shell/runner.sh")),
-            ("seconds", seconds.as_bytes()),
-            ("small", SMALL_BYTES.to_string().as_bytes()),
-            ("each", each.as_bytes()),
-            ("once", &once),
-            ("tasks", &tasks.collect::<Vec<_>>()),
-        ],
-    )
+    let tasks: Vec<_> = tasks.collect();
+    let small = SMALL_BYTES.to_string();
+    let settings = [("seconds", seconds.as_bytes()), ("small", small.as_bytes()), ("each", each.as_bytes())];
+    let parts = [("runner", &include_bytes!("shell/runner.sh")[..]), ("once", &once), ("tasks", &tasks)];
+    section("batch", &[settings, parts].concat())
 }
 
 fn task_lines(spec: &Spec, plan: &Plan, task: &Task, packed: Option<&[u8]>) -> Vec<u8> {
@@ -57,16 +51,10 @@ fn task_lines(spec: &Spec, plan: &Plan, task: &Task, packed: Option<&[u8]>) -> V
     };
     // Only a stored result can be sealed, which is when an input in a volume is checked for changes.
     let how = if matches!(task.source(), Some(Source::Volume(_))) { "store" } else { "pack" };
-    section(
-        "batch-task",
-        &[
-            ("directories", &quoted(directories)),
-            ("input", &input),
-            ("paths", &quoted([task.item.title().as_bytes(), output, stdout])),
-            ("how", how.as_bytes()),
-            ("command", &quoted(command)),
-        ],
-    )
+    let paths = quoted([task.item.title().as_bytes(), output, stdout]);
+    let before = [("directories", &quoted(directories)[..]), ("input", &input)];
+    let run = [("paths", &paths[..]), ("how", how.as_bytes()), ("command", &quoted(command))];
+    section("batch-task", &[&before[..], &run].concat())
 }
 
 /// A script that writes packed results to files, for the reduce step.

@@ -124,11 +124,8 @@ pub(crate) fn job(spec: &Spec, plan: &Plan, profile: &Profile, work: &Work<'_>) 
     let mut metadata = pod::labelled(spec, Some(&work.name));
     let own = [(RECIPE.into(), plan.recipe.clone()), (WORK.into(), work.pods.name().into())];
     metadata.annotations.insert(pod::annotations(spec)).extend(own);
-    let disrupted = batch::PodFailurePolicyOnPodConditionsPattern {
-        type_: DISRUPTION_TARGET.into(),
-        status: "True".into(),
-    };
-    let on_pod_conditions = Some(vec![disrupted]);
+    let [type_, status] = [DISRUPTION_TARGET, "True"].map(String::from);
+    let on_pod_conditions = Some(vec![batch::PodFailurePolicyOnPodConditionsPattern { type_, status }]);
     let rule =
         batch::PodFailurePolicyRule { action: "Ignore".into(), on_pod_conditions, on_exit_codes: None };
     let job = JobSpec {
@@ -203,11 +200,9 @@ fn pod_template(spec: &Spec, profile: &Profile, parts: Parts) -> PodTemplateSpec
         claim.read_only = Some(true);
     }
     volumes.push(pod::claim(DATA, &spec.volume));
+    let seccomp = core::SeccompProfile { type_: "RuntimeDefault".into(), localhost_profile: None };
     let security = core::PodSecurityContext {
-        seccomp_profile: Some(core::SeccompProfile {
-            type_: "RuntimeDefault".into(),
-            localhost_profile: None,
-        }),
+        seccomp_profile: Some(seccomp),
         run_as_non_root: is_restricted.then_some(true),
         run_as_user: (profile.user == User::Substitute).then_some(SUBSTITUTE_ID),
         // A new disk belongs to root. In another claim this would change the group of other people's files.

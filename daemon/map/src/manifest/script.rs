@@ -32,9 +32,9 @@ static SECTIONS: LazyLock<HashMap<&str, Vec<&str>>> = LazyLock::new(|| {
     named.map(|(name, text)| (name, code(text).collect())).collect()
 });
 
-/// A section with its values filled in. A name without a value stands for nothing.
+/// A section with its values filled in. Panics if one is missing.
 pub(crate) fn section(name: &str, values: &[(&str, &[u8])]) -> Vec<u8> {
-    let value = |name: &str| values.iter().find(|(own, _)| *own == name).map_or(&[][..], |(_, value)| value);
+    let value = |name: &str| values.iter().find(|(own, _)| *own == name).expect("a value for each name").1;
     let mut script = Vec::new();
     for line in &SECTIONS[name] {
         let pieces: Vec<_> = line.split("__").collect();
@@ -89,9 +89,7 @@ pub(crate) fn arguments(
 
 pub(crate) fn task_arguments(spec: &Spec, plan: &Plan, task: &Task) -> Vec<String> {
     let output = output(&escape(&to_bytes(&task.name)));
-    let names: Vec<_> = plan.command.parameters().collect();
-    let value = |index: usize| escape(task.item.value(names[index]).as_bytes());
-    let words = plan.command.map_words(&input(plan, task).unwrap_or_default(), &output, value);
+    let words = plan.command.map_words(&input(plan, task).unwrap_or_default(), &output, &values(plan, task));
     arguments(spec, plan, Step::Map, &output, words)
 }
 
@@ -116,6 +114,11 @@ pub(crate) fn result_patterns(reduce: &Reduce) -> String {
         format!("{directory}/{}* ", "*/".repeat(*depth))
     });
     patterns.collect::<String>() + "\n"
+}
+
+/// A task's values of the parameters that the command uses, escaped.
+pub(crate) fn values(plan: &Plan, task: &Task) -> Vec<String> {
+    plan.command.parameters().map(|name| escape(task.item.value(name).as_bytes())).collect()
 }
 
 /// A task's `{input}`, escaped.

@@ -170,8 +170,7 @@ fn task_item(plan: &Plan, task: &Task) -> Strings {
     let title = task.item.title().replace("{{", "{ { ");
     let fields = [("key", task.key.clone()), ("name", escape(&to_bytes(&task.name))), ("title", title)];
     let fields = fields.into_iter().chain(script::input(plan, task).map(|input| ("input", input)));
-    let values = plan.command.parameters().map(|name| escape(task.item.value(name).as_bytes()));
-    let values = values.enumerate().map(|(index, value)| (format!("p{index}"), value));
+    let values = (0..).map(|index| format!("p{index}")).zip(script::values(plan, task));
     fields.map(|(name, value)| (name.into(), value)).chain(values).collect()
 }
 
@@ -195,7 +194,8 @@ fn map_template(spec: &Spec, plan: &Plan, work: &Work<'_>, fields: &Strings) -> 
         batch_pod(spec, plan)
     } else {
         let output = script::output(&tag("name"));
-        let words = plan.command.map_words(&tag("input"), &output, |index| tag(&format!("p{index}")));
+        let values = (0..plan.command.parameters().count()).map(|index| tag(&format!("p{index}")));
+        let words = plan.command.map_words(&tag("input"), &output, &values.collect::<Vec<_>>());
         task_pod(spec, plan, Step::Map, script::arguments(spec, plan, Step::Map, &output, words))
     };
     let title = (DISPLAY_NAME.to_owned(), tag(if fields.contains_key("title") { "title" } else { "name" }));
@@ -251,10 +251,6 @@ fn template(spec: &Spec, step: Step, pod: Parts, fields: &Strings) -> Template {
 
 fn call(template: &Template, values: Strings) -> Call {
     let parameters = values.into_iter().map(|(name, value)| Parameter { name, value: Some(value) }).collect();
-    Call {
-        name: template.name,
-        template: template.name,
-        arguments: Parameters { parameters },
-        with_items: None,
-    }
+    let name = template.name;
+    Call { name, template: name, arguments: Parameters { parameters }, with_items: None }
 }

@@ -2,8 +2,9 @@
 
 use crate::plan::layout::REDUCED;
 use crate::plan::{Delivery, Item, Source, Stored, files};
-use crate::store::{Location, Run, Store};
-use anyhow::{Context, Result, bail};
+use crate::run::Run;
+use crate::store::{Location, Store};
+use anyhow::{Context, Result, bail, ensure};
 use gaggle_base::listing::{Entry, Kind};
 use gaggle_base::platform::DistinctNames;
 use gaggle_client_base::failure::Usage;
@@ -15,6 +16,7 @@ use std::fmt;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+#[derive(Default)]
 pub(crate) struct Directory {
     root: PathBuf,
     inputs: HashSet<FileId>,
@@ -54,13 +56,7 @@ impl Directory {
             Source::File(path) => file_id(path).ok(),
             _ => None,
         });
-        let directory = Self {
-            root: root.into(),
-            inputs: files.collect(),
-            delivered: RefCell::default(),
-            owners: RefCell::default(),
-            names: RefCell::default(),
-        };
+        let directory = Self { root: root.into(), inputs: files.collect(), ..Self::default() };
         items.iter().try_for_each(|item| directory.protect_input(&item.result))?;
         Ok(directory)
     }
@@ -76,12 +72,9 @@ impl Directory {
 
     fn protect_input(&self, relative: &Path) -> Result<()> {
         let path = self.root.join(relative);
-        if self.is_input(&path) {
-            bail!(Usage(format!(
-                "a result would overwrite the input {}; choose another --output",
-                printable(&path)
-            )));
-        }
+        let message =
+            || format!("a result would overwrite the input {}; choose another --output", printable(&path));
+        ensure!(!self.is_input(&path), Usage(message()));
         Ok(())
     }
 
@@ -103,21 +96,17 @@ impl Directory {
             let name = task.map_or(Path::new(REDUCED), |task| &task.item.result);
             let output = run.volume.output(&stored.key);
             for (entry, path) in files(*task, stored) {
-                if let Some(other) =
-                    self.owners.borrow_mut().insert(path.clone(), name.into()).filter(|other| other != name)
-                {
+                let other = self.owners.borrow_mut().insert(path.clone(), name.into());
+                if let Some(other) = other.filter(|other| other != name) {
+                    let [other, name, path] = [&other, name, &path].map(printable);
                     bail!(
-                        "{} and {} both gave a result named {}; write to {{output}} or {{output}}.SUFFIX",
-                        printable(&other),
-                        printable(name),
-                        printable(&path)
+                        "{other} and {name} both gave a result named {path}; write to {{output}} or {{output}}.SUFFIX"
                     );
                 }
                 self.names.borrow_mut().add(&path)?;
                 self.protect_input(&path)?;
-                directories.extend(
-                    (entry.kind == Kind::Directory && path.parent() == name.parent()).then(|| path.clone()),
-                );
+                let is_top = entry.kind == Kind::Directory && path.parent() == name.parent();
+                directories.extend(is_top.then(|| path.clone()));
                 let content = match &stored.packed {
                     _ if stored.local.is_some() => continue,
                     Some(bytes) => Content::Packed(bytes),
@@ -127,17 +116,14 @@ impl Directory {
             }
         }
         download_into(&self.root, &copies, progress).await?;
-        self.delivered
-            .borrow_mut()
-            .extend(results.iter().map(|(_, stored)| (stored.key.clone(), stored.workflow.clone())));
+        let delivered = results.iter().map(|(_, stored)| (stored.key.clone(), stored.workflow.clone()));
+        self.delivered.borrow_mut().extend(delivered);
         for directory in directories {
             let mut found =
                 walk(&self.root.join(&directory))?.into_iter().map(|file| below(&directory, &file.relative));
             if let Some(extra) = found.find(|path| !self.owners.borrow().contains_key(path)) {
-                run.events.warn(format!(
-                    "{} is not from this run; remove it if it is outdated",
-                    printable(&self.root.join(extra))
-                ));
+                let extra = printable(&self.root.join(extra));
+                run.events.warn(format!("{extra} is not from this run; remove it if it is outdated"));
             }
         }
         Ok(())

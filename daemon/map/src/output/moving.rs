@@ -6,7 +6,7 @@ use super::receipts::{Group, Receipt, Receipts};
 use crate::event::{Activity, Event};
 use crate::plan::layout::SMALL_BYTES;
 use crate::plan::{Delivery, Identity, Results, Stored, Task, files};
-use crate::store::Run;
+use crate::run::Run;
 use anyhow::Result;
 use gaggle_base::listing::{Entry, Kind, escape};
 use gaggle_base::platform::to_bytes;
@@ -63,9 +63,8 @@ pub(crate) async fn adopt(run: &Run<'_>, results: &RefCell<Results<'_>>, receipt
         if results.borrow().portable_key(task).as_ref() != Some(&receipt.key) {
             continue;
         }
-        let Some(key) = task.map(|task| task.key.clone()).or_else(|| results.borrow().reduce_key()) else {
-            continue;
-        };
+        let key = task.map(|task| task.key.clone()).or_else(|| results.borrow().reduce_key());
+        let Some(key) = key else { continue };
         let stored = Stored::new(&key, &receipt.workflow, receipt.entries.clone());
         let paths: Vec<_> = files(task, &stored).map(|(_, path)| output.join(path)).collect();
         if let hash_map::Entry::Vacant(verdict) = verdicts.entry(*image) {
@@ -83,11 +82,8 @@ pub(crate) async fn adopt(run: &Run<'_>, results: &RefCell<Results<'_>>, receipt
         }
     }
     if adopted > 0 {
-        events.note(format!(
-            "{} has the results of {} from another cluster",
-            printable(output),
-            plan.count(adopted)
-        ));
+        let count = plan.count(adopted);
+        events.note(format!("{} has the results of {count} from another cluster", printable(output)));
     }
     if let Some(image) = refused.first() {
         let count = plan.count(refused.len());

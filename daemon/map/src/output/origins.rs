@@ -4,7 +4,7 @@
 
 use crate::plan::layout::ORIGINS;
 use crate::plan::{Results, Stored, Task, digest, files};
-use crate::store::Run;
+use crate::run::Run;
 use anyhow::Result;
 use gaggle_base::listing::{Kind, escape};
 use gaggle_base::platform::to_bytes;
@@ -86,12 +86,8 @@ impl Listings {
     /// Whether `path` exists, possibly with a suffix such as `.json`.
     fn has_result(&mut self, path: &Path) -> bool {
         let names = self.0.entry(path.parent().unwrap_or(path).into()).or_insert_with_key(|directory| {
-            fs::read_dir(directory)
-                .into_iter()
-                .flatten()
-                .flatten()
-                .map(|entry| entry.file_name().into_encoded_bytes())
-                .collect()
+            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+            entries.map(|entry| entry.file_name().into_encoded_bytes()).collect()
         });
         let name = path.file_name().unwrap_or_default().as_encoded_bytes();
         let mut suffixes = names.range(name.to_vec()..).map_while(|other| other.strip_prefix(name));

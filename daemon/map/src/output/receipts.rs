@@ -5,6 +5,7 @@
 
 use crate::plan::{Identity, digest};
 use anyhow::{Context, Result};
+use gaggle_base::files::{self, Flush};
 use gaggle_base::listing::Entry;
 use gaggle_client_base::platform;
 use gaggle_client_base::volume::printable;
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 
 /// Receipts in one line, which bounds the memory for writing them.
@@ -131,9 +132,8 @@ fn append(path: &Path, group: &Group) -> io::Result<()> {
 }
 
 fn replace(path: &Path, groups: &[Group]) -> io::Result<()> {
-    let mut file = BufWriter::new(tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?);
-    groups.iter().try_for_each(|group| file.write_all(&line(group)?))?;
-    file.into_inner()?.persist(path)?;
+    let lines = groups.iter().map(line).collect::<io::Result<Vec<_>>>()?;
+    files::replace(path, &lines.concat(), Flush::Nothing)?;
     give_to_invoker(path)
 }
 

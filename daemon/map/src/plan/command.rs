@@ -38,31 +38,22 @@ impl Command {
         let words = &program.command;
         let reduce = program.reduce.as_deref();
         let uses = |placeholder: &str| words.iter().any(|word| has(word, placeholder));
-        match (has_inputs, uses(INPUT)) {
-            (true, false) => {
-                return Err(
-                    "the command must name its file with {input}, as in: -- python skim.py {input} {output}"
-                        .into(),
-                );
-            }
-            (false, true) => return Err("the command has {input}, but no input file is named".into()),
-            _ => {}
-        }
-        if reduce.is_some_and(|line| !has(line, INPUTS)) {
-            return Err(
-                "--reduce must name the results with {inputs}, as in: 'hadd {output} {inputs}'".into()
-            );
+        if has_inputs && !uses(INPUT) {
+            let example = "-- python skim.py {input} {output}";
+            return Err(format!("the command must name its file with {INPUT}, as in: {example}"));
+        } else if !has_inputs && uses(INPUT) {
+            return Err("the command has {input}, but no input file is named".into());
+        } else if reduce.is_some_and(|line| !has(line, INPUTS)) {
+            let example = "'hadd {output} {inputs}'";
+            return Err(format!("--reduce must name the results with {INPUTS}, as in: {example}"));
         }
         let mut parameters: Vec<_> = parameters.iter().map(|name| format!("{{{name}}}")).collect();
         if let Some(name) = parameters.iter().find(|name| reduce.is_some_and(|line| has(line, name))) {
             return Err(format!("--reduce runs once for all values, so it cannot use {name}"));
         }
         parameters.retain(|placeholder| uses(placeholder));
-        let all: Vec<_> = [INPUT, OUTPUT]
-            .into_iter()
-            .chain(parameters.iter().map(String::as_str))
-            .map(|name| (name, ""))
-            .collect();
+        let all = [INPUT, OUTPUT].into_iter().chain(parameters.iter().map(String::as_str));
+        let all: Vec<_> = all.map(|name| (name, "")).collect();
         let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
         let code = words.iter().enumerate().filter(|(index, word)| {
             let before = &words[..*index];
@@ -87,12 +78,10 @@ impl Command {
     /// A `{name}` that looks like a placeholder and is none.
     pub(crate) fn unknown_placeholder(&self, known: &[&str]) -> Option<&str> {
         let opened =
-            self.words.iter().flat_map(|word| word.match_indices('{').map(move |(at, _)| word.split_at(at)));
-        let names = opened
-            .filter(|(before, _)| !before.ends_with('$'))
-            .filter_map(|(_, rest)| rest[1..].split_once('}'));
+            self.words.iter().flat_map(|word| word.match_indices('{').map(|(at, _)| word.split_at(at)));
+        let opened = opened.filter(|(before, _)| !before.ends_with('$'));
+        let mut names = opened.filter_map(|(_, rest)| Some(rest[1..].split_once('}')?.0));
         names
-            .map(|(name, _)| name)
             .find(|name| is_identifier(name) && !matches!(*name, "input" | "output") && !known.contains(name))
     }
 
@@ -105,15 +94,10 @@ impl Command {
         let input = item.input.as_ref().and_then(|input| match &input.source {
             Source::File(_) => None,
             Source::Address(address) => Some((INPUT, address.clone())),
-            Source::Volume(file) => {
-                Some((INPUT, String::from_utf8_lossy(&to_bytes(&file.path)).into_owned()))
-            }
+            Source::Volume(file) => Some((INPUT, String::from_utf8_lossy(&to_bytes(&file.path)).into())),
         });
-        let values = self
-            .parameters
-            .iter()
-            .zip(self.parameters())
-            .map(|(placeholder, name)| (placeholder.as_str(), item.value(name).into()));
+        let values = self.parameters.iter().zip(self.parameters());
+        let values = values.map(|(placeholder, name)| (placeholder.as_str(), item.value(name).into()));
         let is_safe = |text: &str| !text.is_empty() && is_plain(&text.replace(char::is_alphanumeric, ""));
         match input.into_iter().chain(values).find(|(name, text)| self.is_in_code(name) && !is_safe(text)) {
             Some((name, _)) => Err(format!(
@@ -147,16 +131,9 @@ impl Command {
         }
     }
 
-    /// The escaped command. `value` stands for a parameter, by its place in [`Self::parameters`]. All three are escaped already.
-    pub(crate) fn map_words(
-        &self,
-        input: &str,
-        output: &str,
-        value: impl Fn(usize) -> String,
-    ) -> Vec<String> {
-        let values: Vec<_> = (0..self.parameters.len()).map(value).collect();
-        let parameters =
-            self.parameters.iter().zip(&values).map(|(name, value)| (name.as_str(), value.as_str()));
+    /// The escaped command. `values` are in the order of [`Self::parameters`]. All three are escaped already.
+    pub(crate) fn map_words(&self, input: &str, output: &str, values: &[String]) -> Vec<String> {
+        let parameters = self.parameters.iter().zip(values).map(|(name, value)| (&**name, &**value));
         let all: Vec<_> = [(INPUT, input), (OUTPUT, output)].into_iter().chain(parameters).collect();
         self.words.iter().map(|word| fill(word, &all, |text| escape(text.as_bytes()))).collect()
     }
@@ -263,7 +240,7 @@ mod tests {
     #[test]
     fn only_placeholders_are_replaced() {
         let command = command(&["x", "{{{input}}}", "${output} $(HOME)", "{n}{m}${k}"]);
-        let words = command.map_words("{n}", "OUT", |_| "{input}".into());
+        let words = command.map_words("{n}", "OUT", &["{input}".into()]);
         let last = r"{input}\0173m\0175$$\0173k\0175";
         assert_eq!(words, ["x", r"\0173\0173{n}\0175\0175", r"$$\0173output\0175 $$(HOME)", last]);
         assert_eq!(command.unknown_placeholder(&["n"]), Some("m"));

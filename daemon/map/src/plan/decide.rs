@@ -108,11 +108,6 @@ pub(crate) fn awaited<'a>(results: &Results<'a>, submission: &Submission) -> Opt
         Some(members) => members.iter().map(tasks).collect(),
         None => vec![tasks(&submission.keys).into_iter().filter(|task| results.of(task).is_none()).collect()],
     };
-    Some(Work {
-        name: submission.name().into(),
-        pods: submission.pods,
-        groups,
-        reduce: None,
-        awaits_inputs: true,
-    })
+    let name = submission.name().into();
+    Some(Work { name, pods: submission.pods, groups, reduce: None, awaits_inputs: true })
 }

@@ -69,19 +69,16 @@ impl History {
             let batch = self.states.remove(&batch_key(index));
             for key in keys {
                 let state = match outcomes.and_then(|outcomes| outcomes.get(&key)) {
-                    Some(Ok(_)) => State { phase: Phase::Succeeded, ..State::default() },
-                    Some(Err(failure)) => State {
+                    Some(Ok(_)) => Some(State { phase: Phase::Succeeded, ..State::default() }),
+                    Some(Err(failure)) => Some(State {
                         phase: Phase::Failed,
                         pod: batch.as_ref().and_then(|batch| batch.pod.clone()),
                         message: failure.cause.message(),
                         log: Some(failure.log.clone()),
-                    },
-                    None => match &batch {
-                        Some(batch) => batch.clone(),
-                        None => continue,
-                    },
+                    }),
+                    None => batch.clone(),
                 };
-                self.states.insert(key, state);
+                self.states.extend(state.map(|state| (key, state)));
             }
         }
         let outcomes = outcomes.into_iter().flatten();

@@ -56,7 +56,7 @@ impl<'a> Results<'a> {
         let task = self.plan.task(&record.key)?;
         let outcome = match record.end {
             End::Packed { suffix, content } => {
-                let stored = Stored::from_journal(task, &workflow, mtime_ns, &suffix, content);
+                let stored = Stored::packed(task, &workflow, mtime_ns, &suffix, content);
                 self.stored.entry(record.key.clone()).or_insert(stored.into());
                 Ok(record.took)
             }

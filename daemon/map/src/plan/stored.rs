@@ -38,13 +38,8 @@ impl Stored {
         Self { key: key.into(), workflow: workflow.into(), entries, ..Self::default() }
     }
 
-    pub(crate) fn from_journal(
-        task: &Task,
-        workflow: &str,
-        mtime_ns: i64,
-        suffix: &str,
-        content: Vec<u8>,
-    ) -> Self {
+    /// The result of a task that a journal holds. `suffix` follows its `{output}`.
+    pub(crate) fn packed(task: &Task, workflow: &str, mtime_ns: i64, suffix: &str, content: Vec<u8>) -> Self {
         let size = content.len() as u64;
         let entry = Entry {
             path: escape(&to_bytes(&task.name)) + suffix,

@@ -44,9 +44,7 @@ impl Printer {
                 self.bars.push(self.screen.add(bar));
             }
             Event::Counted(count) => self.bars.last().into_iter().for_each(|bar| bar.inc(count as u64)),
-            Event::Tasks(progress) => {
-                self.following.iter_mut().for_each(|following| following.show(&progress))
-            }
+            Event::Tasks(progress) => self.following.iter_mut().for_each(|it| it.show(&progress)),
             Event::Ended => {
                 self.bars.pop().inspect(|bar| self.screen.remove(bar));
                 _ = self.screen.clear();
@@ -63,16 +61,7 @@ impl Printer {
                 format!("{verb} {{bar:32}} {{pos}}/{{len}} {noun} {{eta}}")
             }
             Activity::Following(head_start) => {
-                let printed = Instant::now();
-                let bar = bar.clone();
-                self.following = Some(Following {
-                    bar,
-                    head_start,
-                    estimate: None,
-                    tenths: 0,
-                    printed,
-                    reminder: FIRST_REMINDER,
-                });
+                self.following = Some(Following::new(bar.clone(), head_start));
                 "{bar:20} {elapsed_precise} {wide_msg}".into()
             }
         };
@@ -81,6 +70,10 @@ impl Printer {
 }
 
 impl Following {
+    fn new(bar: ProgressBar, head_start: Duration) -> Self {
+        Self { bar, head_start, estimate: None, tenths: 0, printed: Instant::now(), reminder: FIRST_REMINDER }
+    }
+
     fn show(&mut self, TaskProgress { counts, running, upload, slowest }: &TaskProgress) {
         let Counts { total, done, failed } = *counts;
         let ended = done + failed;
@@ -90,9 +83,8 @@ impl Following {
         }
         let mut line = format!("{done}/{total} done, {running} running");
         line.extend((failed > 0).then(|| format!(", {failed} failed")));
-        line.extend(
-            upload.map(|(sent, all)| format!(", {} of {} uploaded", HumanBytes(sent), HumanBytes(all))),
-        );
+        let upload = upload.map(|(sent, all)| (HumanBytes(sent), HumanBytes(all)));
+        line.extend(upload.map(|(sent, all)| format!(", {sent} of {all} uploaded")));
         let left = self.estimate.map(|(_, at, left)| left.saturating_sub(at.elapsed()));
         let left = left.filter(|left| left.as_secs() > 0);
         line.extend(left.map(|left| format!(", about {} left", HumanDuration(left))));

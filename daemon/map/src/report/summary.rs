@@ -1,6 +1,6 @@
 //! What a run says when it has submitted tasks, and at its end.
 
-use crate::event::{Event, Events};
+use crate::event::Events;
 use crate::plan::layout::is_batch_key;
 use crate::plan::{
     History, Kind, LOG_LINES, MAX_LOGS, Plan, Pods, Results, State, Step, Stored, Task, Work, files,
@@ -55,12 +55,10 @@ impl Summary<'_> {
             Some(_) if !not_run.is_empty() => format!("{} failed, {} not run", failed.len(), not_run.len()),
             _ => format!("{} failed", missing.len()),
         };
-        events.send(Event::Output(format!(
-            "{}: {new} done, {} up to date, {rest}; results are in {}",
-            plan.count(plan.tasks.len()),
-            done.len() - new,
-            spec.output.display()
-        )));
+        let total = plan.count(plan.tasks.len());
+        let old = done.len() - new;
+        let output = spec.output.display();
+        events.output(format!("{total}: {new} done, {old} up to date, {rest}; results are in {output}"));
         self.report_figures();
         self.warn_of_results();
         let mut failures: Vec<_> =
@@ -115,10 +113,8 @@ impl Summary<'_> {
             events.note(figures.join("; "));
         }
         for (why, names) in restarts {
-            let what = match names.iter().all(|name| is_batch_key(name)) {
-                true => "unfinished tasks".to_owned(),
-                false => results.plan.count(names.len()),
-            };
+            let are_batches = names.iter().all(|name| is_batch_key(name));
+            let what = if are_batches { "unfinished tasks".into() } else { results.plan.count(names.len()) };
             events.note(format!("{what} started again ({why}): {}", some(names.iter()).unwrap_or_default()));
         }
         if history.suggests_batches() {
@@ -134,12 +130,9 @@ impl Summary<'_> {
         let is_empty = |task, stored: &Stored| {
             files(task, stored).all(|(entry, _)| entry.kind == listing::Kind::Directory || entry.size == 0)
         };
-        let advice = |step| match results.plan.command.writes_output(step) {
-            true => "",
-            false => {
-                ". Standard output is the result; a program that writes a file must write it to {output}"
-            }
-        };
+        let advice =
+            ". Standard output is the result; a program that writes a file must write it to {output}";
+        let advice = |step| if results.plan.command.writes_output(step) { "" } else { advice };
         let empty = done.clone().filter(|(task, stored)| is_empty(Some(task), stored));
         if let Some(names) = some(empty.map(|(task, _)| &task.item)) {
             events.warn(format!("an empty result for {names}{}", advice(Step::Map)));

@@ -14,7 +14,6 @@ use gaggle_client_base::query::Query;
 use gaggle_client_base::workflow::POLL;
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize;
-
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};

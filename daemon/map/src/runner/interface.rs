@@ -6,7 +6,6 @@ use crate::plan::{History, Image, Plan, State, Submission, Task, Work};
 use anyhow::Result;
 use async_trait::async_trait;
 use k8s_openapi::ByteString;
-
 use std::collections::{BTreeMap, HashMap};
 
 #[async_trait(?Send)]

@@ -59,10 +59,8 @@ impl Namespace for ApiNamespace<'_> {
                 (Some("AlreadyExists"), _) => {}
                 (Some("Forbidden"), Err(error)) => {
                     self.may_hold.set(false);
-                    let why = error.root_cause();
-                    self.api.events.warn(format!(
-                        "do not start this command twice at once, since it has no lock: {why}"
-                    ));
+                    let warning = "do not start this command twice at once, since it has no lock";
+                    self.api.events.warn(format!("{warning}: {}", error.root_cause()));
                     return Ok(());
                 }
                 _ => return created,

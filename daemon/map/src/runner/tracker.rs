@@ -15,6 +15,7 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::mem::discriminant;
 use std::time::Instant;
 
 /// The annotation of a Job's pod with its index.
@@ -107,10 +108,6 @@ impl Followed<'_> {
 }
 
 impl Tracker {
-    pub(crate) fn new(retries: u32) -> Self {
-        Self { retries, ..Self::default() }
-    }
-
     /// Without states.
     pub(crate) fn history(&self, plan: &Plan) -> History {
         let mut history = History::default();
@@ -146,24 +143,19 @@ impl Tracker {
             && pod.metadata.deletion_timestamp.is_some()
             && status.phase.as_deref() != Some("Succeeded")
             && earlier.is_none_or(|earlier| earlier.stage != Stage::Failed);
-        let disruption = disruption
-            .map(|condition| condition.message.as_deref().unwrap_or_default())
-            .or(is_deleted.then_some("the pod was deleted"));
-        if let Some(disruption) =
-            disruption.filter(|_| !matches!(earlier.map(|earlier| &earlier.stage), Some(Stage::Succeeded(_))))
-            && !node.is_empty()
-        {
-            let why = format!("on {node}: {disruption}");
-            self.lost.insert(uid.clone(), (key.into(), why));
+        let disruption = disruption.map(|condition| condition.message.as_deref().unwrap_or_default());
+        let disruption = disruption.or(is_deleted.then_some("the pod was deleted"));
+        let has_succeeded = earlier.is_some_and(|earlier| matches!(earlier.stage, Stage::Succeeded(_)));
+        if let Some(why) = disruption.filter(|_| !has_succeeded && !node.is_empty()) {
+            self.lost.insert(uid.clone(), (key.into(), format!("on {node}: {why}")));
         }
+        let unscheduled = || condition("PodScheduled").and_then(|it| it.message.clone()).unwrap_or_default();
         let stage = match status.phase.as_deref() {
             _ if disruption.is_some() => None,
             Some("Succeeded") => Some(Stage::Succeeded(run_time(status).unwrap_or_default())),
             Some("Failed") => (attempt_of(pod) >= self.retries).then_some(Stage::Failed),
             _ if pod.metadata.deletion_timestamp.is_some() => None,
-            _ if node.is_empty() => Some(Stage::Queued(
-                condition("PodScheduled").and_then(|it| it.message.clone()).unwrap_or_default(),
-            )),
+            _ if node.is_empty() => Some(Stage::Queued(unscheduled())),
             _ => Some(started(status).map_or_else(|| Stage::Starting(waiting(status)), Stage::Running)),
         };
         let Some(stage) = stage else {
@@ -172,8 +164,7 @@ impl Tracker {
             }
             return;
         };
-        let same = earlier
-            .filter(|earlier| std::mem::discriminant(&earlier.stage) == std::mem::discriminant(&stage));
+        let same = earlier.filter(|earlier| discriminant(&earlier.stage) == discriminant(&stage));
         let since = same.map_or(now, |earlier| earlier.since);
         if same.is_none() && matches!(stage, Stage::Succeeded(_)) {
             self.succeeded.push(key.into());
@@ -245,7 +236,7 @@ mod tests {
 
     #[test]
     fn only_the_last_attempt_fails_a_task() {
-        let mut tracker = Tracker::new(1);
+        let mut tracker = Tracker { retries: 1, ..Tracker::default() };
         assert_eq!(see(&mut tracker, "a", 0, json!({"phase": "Failed"})), None);
         assert_eq!(see(&mut tracker, "b", 1, json!({"phase": "Failed"})), Some(Stage::Failed));
         assert_eq!(see(&mut tracker, "a", 0, json!({"phase": "Failed"})), Some(Stage::Failed));
@@ -253,7 +244,7 @@ mod tests {
 
     #[test]
     fn a_disrupted_pod_is_lost_whatever_its_exit_code() {
-        let mut tracker = Tracker::new(0);
+        let mut tracker = Tracker::default();
         let disrupted = json!({"phase": "Succeeded", "conditions": [{"type": DISRUPTION_TARGET, "status": "True", "message": "gone"}]});
         assert_eq!(see(&mut tracker, "a", 0, disrupted.clone()), None);
         for _ in 0..2 {

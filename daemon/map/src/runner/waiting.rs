@@ -2,13 +2,11 @@
 
 use super::tracker::{Attempt, Followed, Stage};
 use crate::cluster::{Api, NO_QUORUM};
-
 use anyhow::Result;
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_base::storage::INPUT_OFFLINE;
 use gaggle_sched::scheduler::NOT_THERE_YET;
 use k8s_openapi::api::core::v1::Event;
-
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
@@ -40,23 +38,12 @@ pub(crate) fn without_preemption(message: &str) -> &str {
 
 impl<'a> Waiting<'a> {
     pub(crate) fn new(api: Api<'a>, followed: Followed<'a>) -> Self {
-        Self {
-            api,
-            followed,
-            active: Instant::now(),
-            inquired: None,
-            told: HashSet::new(),
-            details: BTreeMap::new(),
-            shown_events: HashSet::new(),
-        }
+        let (told, details, shown_events) = Default::default();
+        Self { api, followed, active: Instant::now(), inquired: None, told, details, shown_events }
     }
 
-    /// Reports the reasons that are new.
-    pub(crate) async fn explain(
-        &mut self,
-
-        why_no_pod: impl AsyncFn() -> Result<Option<String>>,
-    ) -> Result<()> {
+    /// Reports the reasons that are new. `no_pod` says why the submission has none.
+    pub(crate) async fn explain(&mut self, no_pod: impl AsyncFn() -> Result<Option<String>>) -> Result<()> {
         let mut open = Vec::from_iter(self.followed.tracker.borrow().attempts.clone());
         open.retain(|(_, attempt)| !matches!(attempt.stage, Stage::Succeeded(_) | Stage::Failed));
         let placed = || open.iter().filter(|(_, attempt)| !attempt.node.is_empty());
@@ -97,7 +84,7 @@ impl<'a> Waiting<'a> {
         } else if self.inquired.is_none_or(|at| at.elapsed() > INQUIRE_EVERY) {
             self.inquired = Some(Instant::now());
             self.details = if has_no_pod {
-                let why = why_no_pod().await?;
+                let why = no_pod().await?;
                 why.map(|why| ("pod".into(), format!("waiting: {why}"))).into_iter().collect()
             } else {
                 self.starting(slow.into_values()).await?
@@ -158,10 +145,8 @@ fn queued(stage: &Stage, nodes: &[NodeCapacity]) -> Option<String> {
     let message = without_preemption(message);
     let ahead: usize = nodes.iter().filter(|node| node.selected && node.ready).map(|node| node.pods).sum();
     if ahead > 0 && (message.contains("Insufficient") || message.contains("Too many pods")) {
-        let plural = if ahead == 1 { "" } else { "s" };
-        return Some(format!(
-            "waiting for a free place, with {ahead} running task{plural} ahead ({message})"
-        ));
+        let tasks = if ahead == 1 { "task" } else { "tasks" };
+        return Some(format!("waiting for a free place, with {ahead} running {tasks} ahead ({message})"));
     }
     (!message.is_empty()).then(|| format!("waiting: {message}"))
 }

@@ -2,8 +2,8 @@
 
 use crate::plan::decide::{self, Verdict};
 use crate::plan::{Results, Seal, Source, Stored};
+use crate::run::Run;
 use crate::runner::interface::Runner;
-use crate::store::Run;
 use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_workflow::record::Phase;
@@ -32,9 +32,8 @@ impl<'a> Cache<'a> {
         let is_missing = |key: &str| self.results.borrow().get(key).is_none();
         self.admit(async || volume.list(|key| plan.task(key).is_some() && is_missing(key)).await).await?;
         self.read_journals(&mut Vec::new()).await?;
-        let Some(key) = self.results.borrow().reduce_key().filter(|key| is_missing(key)) else {
-            return Ok(());
-        };
+        let reduce = self.results.borrow().reduce_key();
+        let Some(key) = reduce.filter(|key| is_missing(key)) else { return Ok(()) };
         self.admit(async || Ok(Vec::from_iter(volume.get(&key).await?))).await
     }
 

@@ -6,12 +6,11 @@ use crate::output::directory::Directory;
 use crate::output::moving;
 use crate::output::receipts::Receipts;
 use crate::plan::Delivery;
+use crate::run::Run;
 use crate::runner::tracker::Followed;
-use crate::store::Run;
 use anyhow::Result;
 use gaggle_client_base::volume::Progress;
 use gaggle_client_base::workflow::POLL;
-
 use std::collections::HashMap;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -77,9 +76,8 @@ impl Deliverer<'_> {
         tracker.succeeded.extend(succeeded);
         if let Some(counts) = &mut tracker.batched {
             counts.done = own().filter(|outcome| outcome.is_ok()).count();
-            counts.failed = own()
-                .filter(|outcome| outcome.as_ref().is_err_and(|failure| failure.attempt >= tracker.retries))
-                .count();
+            let failures = own().filter_map(|outcome| outcome.as_ref().err());
+            counts.failed = failures.filter(|failure| failure.attempt >= tracker.retries).count();
         }
     }
 }

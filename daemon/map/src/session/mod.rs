@@ -4,3 +4,4 @@ pub(crate) mod cache;
 pub(crate) mod delivery;
 pub(crate) mod start;
 pub(crate) mod steps;
+pub(crate) mod upload;

@@ -2,6 +2,7 @@
 
 use super::cache::Cache;
 use super::delivery::Deliverer;
+use super::upload::Upload;
 use crate::cluster::{is_transient, reason, unique_name};
 use crate::event::{Activity, Counts, Event};
 use crate::manifest::{job, workflow};
@@ -9,10 +10,10 @@ use crate::output::{moving, origins};
 use crate::plan::layout::TASK_LIST;
 use crate::plan::{History, Kind, Lifecycle, Pods, Submission, Task, Work, decide};
 use crate::report::summary::{self, Summary};
+use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
 use crate::runner::tracker::{Followed, Tracker};
 use crate::spec::Mode;
-use crate::store::{Run, Upload};
 use anyhow::Result;
 use gaggle_client_base::workflow::POLL;
 use k8s_openapi::ByteString;
@@ -50,9 +51,7 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         if spec.policy.mode == Mode::Detach {
-            events.send(Event::Output(
-                "all is done; repeat the command without --detach to download the results".into(),
-            ));
+            events.output("all is done; repeat the command without --detach to download the results");
             return Ok(());
         }
         let downloaded = self.deliverer.download_rest().await;
@@ -105,9 +104,7 @@ impl<'a> Session<'a> {
                 if let Some(rest) = rest {
                     rest.finish().await?;
                 }
-                events.send(Event::Output(format!(
-                    "{name} is still at work on these files; nothing was submitted"
-                )));
+                events.output(format!("{name} is still at work on these files; nothing was submitted"));
                 return Ok(ControlFlow::Break(()));
             }
             let stop = &submission.stop_command;
@@ -168,7 +165,7 @@ impl<'a> Session<'a> {
                 events.note(format!(
                     "repeat the command without {flags} to follow it and download the results"
                 ));
-                events.send(Event::Output(work.name));
+                events.output(work.name);
                 return Ok(ControlFlow::Break(()));
             }
             let history = self.follow(&created, rest).await?;
@@ -228,7 +225,7 @@ impl<'a> Session<'a> {
             total: members.iter().flatten().filter(|key| plan.task(key).is_some()).count(),
             ..Counts::default()
         });
-        let tracker = &RefCell::new(Tracker { batched, ..Tracker::new(submission.retries) });
+        let tracker = &RefCell::new(Tracker { batched, retries: submission.retries, ..Tracker::default() });
         let followed = Followed { plan, submission, tracker };
         let uploading = async {
             if let Some(rest) = rest {
@@ -254,9 +251,8 @@ impl<'a> Session<'a> {
         };
         let downloading = async {
             if let Err(error) = self.deliverer.download_until(&end, followed).await {
-                events.warn(format!(
-                    "the remaining results are downloaded at the end, since this failed: {error:#}"
-                ));
+                let later = "the remaining results are downloaded at the end";
+                events.warn(format!("{later}, since this failed: {error:#}"));
             }
         };
         let mut history = tokio::join!(following, downloading).0?;

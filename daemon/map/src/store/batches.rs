@@ -5,6 +5,7 @@ use super::volume::Volume;
 use crate::plan::layout::{BATCHES, JOURNAL, KEYS};
 use crate::plan::{Found, Members, Record};
 use anyhow::{Context, Result};
+use gaggle_base::listing::Entry;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 
@@ -32,13 +33,14 @@ impl<'a> Batches<'a> {
         Ok(text.lines().map(|line| line.split(' ').map(str::to_owned).collect()).collect())
     }
 
+    async fn journals(&self) -> Result<impl Iterator<Item = Entry>> {
+        Ok(self.store.list(&self.root, 2).await?.into_iter().filter(|entry| entry.path.ends_with(JOURNAL)))
+    }
+
     /// Passes on the records that were added since the last call.
     pub(crate) async fn read_new(&self, mut take: impl FnMut(Found)) -> Result<()> {
-        for entry in self.store.list(&self.root, 2).await? {
-            let Some((workflow, _)) = entry.path.split_once('/').filter(|(_, name)| name.ends_with(JOURNAL))
-            else {
-                continue;
-            };
+        for entry in self.journals().await? {
+            let Some((workflow, _)) = entry.path.split_once('/') else { continue };
             let offset =
                 self.read.borrow().get(&entry.path).copied().filter(|read| *read <= entry.size).unwrap_or(0);
             if offset == entry.size {
@@ -56,9 +58,7 @@ impl<'a> Batches<'a> {
 
     /// Takes the records of these keys out of all journals.
     pub(crate) async fn discard(&self, keys: &BTreeSet<&str>) -> Result<()> {
-        for entry in
-            self.store.list(&self.root, 2).await?.iter().filter(|entry| entry.path.ends_with(JOURNAL))
-        {
+        for entry in self.journals().await? {
             let journal = self.root.join(&entry.path);
             let before = self.store.read(&journal, None).await?;
             let is_kept = |line: &&[u8]| {

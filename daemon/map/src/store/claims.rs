@@ -5,7 +5,7 @@ use crate::cluster::{Error, Helper, Request};
 use crate::event::{Activity, Event};
 use crate::manifest::script::VOLUMES_DIRECTORY;
 use crate::plan::digest;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::{Entry, Kind, escape};
@@ -55,8 +55,8 @@ impl Store for Claims<'_> {
                 listing = list().await;
             }
         }
-        parse_listing(&listing?, &self.path(at))
-            .with_context(|| format!("the image's `stat` gave an unexpected listing of {at}"))
+        let entries = parse_listing(&listing?, &self.path(at));
+        entries.with_context(|| format!("the image's `stat` gave an unexpected listing of {at}"))
     }
 
     async fn complete(&self, at: &Location, entries: &mut [Entry]) -> Result<()> {
@@ -174,9 +174,7 @@ impl Claims<'_> {
         let mode = if is_executable(metadata) { 0o777 } else { 0o666 };
         let mtime = seconds(metadata.modified()?);
         let mut present = self.list(at, 0).await?;
-        present.retain(|entry| {
-            entry.kind == Kind::File && entry.size == size && entry.mode & 0o100 == mode & 0o100
-        });
+        present.retain(|it| it.kind == Kind::File && it.size == size && it.mode & 0o100 == mode & 0o100);
         // The path has the hash of the content, so only an edit in the claim could make the two differ.
         if present.iter().any(|entry| entry.mtime_ns / NANOSECONDS == mtime) {
             progress.skipped(size);
@@ -212,9 +210,8 @@ impl Claims<'_> {
         for _ in 0..ATTEMPTS {
             let sent = self.0.with_shell(async |shell| {
                 let mut answer = Vec::new();
-                shell
-                    .call(&Request::new("list").arg(&partial).number(0), &mut io::empty(), &mut answer)
-                    .await?;
+                let list = Request::new("list").arg(&partial).number(0);
+                shell.call(&list, &mut io::empty(), &mut answer).await?;
                 let begun = parse_listing(&answer, partial.as_bytes()).and_then(|mut entries| entries.pop());
                 let offset = begun.map_or(0, |entry| entry.size.min(*size));
                 first_offset = first_offset.min(offset);
@@ -235,10 +232,8 @@ impl Claims<'_> {
                 Err(error) => return Err(error),
             }
         }
-        match failure {
-            Some(error) => Err(error),
-            None => bail!("its copy has another hash; if it changed while it was read, repeat the command"),
-        }
+        let differs = "its copy has another hash; if it changed while it was read, repeat the command";
+        Err(failure.unwrap_or_else(|| anyhow!(differs)))
     }
 }
 

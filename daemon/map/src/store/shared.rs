@@ -2,7 +2,6 @@
 
 use super::interface::{Deferred, Location, Store, Tree, Trees};
 use crate::cluster::{Api, reason};
-use crate::event::Event;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use axum::http::Method;
@@ -38,7 +37,7 @@ impl<'a> SharedVolumes<'a> {
         let created =
             claims::create(&client.connection, &client.namespace, name, SIZE, &Default::default()).await;
         if reason(&created) != Some("AlreadyExists") {
-            events.send(Event::Output(created?));
+            events.output(created?);
         }
         Ok(())
     }

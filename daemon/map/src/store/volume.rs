@@ -47,9 +47,8 @@ impl Volume<'_> {
     }
 
     pub(crate) async fn seal(&self, stored: &Stored) -> Result<()> {
-        self.store
-            .link(&self.task(&stored.key).join(format!("{DONE}{}", stored.workflow)), &stored.hash())
-            .await
+        let marker = self.task(&stored.key).join(format!("{DONE}{}", stored.workflow));
+        self.store.link(&marker, &stored.hash()).await
     }
 
     pub(crate) async fn discard(&self, key: &str) -> Result<()> {

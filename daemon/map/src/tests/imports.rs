@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Each may import only those after it.
-const LAYERS: [&str; 12] = [
-    "cli", "session", "report", "runner", "inputs", "output", "store", "cluster", "manifest", "plan",
+const LAYERS: [&str; 13] = [
+    "cli", "session", "report", "runner", "inputs", "output", "run", "store", "cluster", "manifest", "plan",
     "event", "spec",
 ];
 

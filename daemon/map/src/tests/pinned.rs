@@ -33,7 +33,7 @@ fn made(line: &str) -> BTreeMap<&'static str, Value> {
     };
     let mut results = Results::new(plan);
     plan.tasks.iter().for_each(|task| results.insert(Stored::new(&task.key, "w", Vec::new())));
-    let packed = Stored::from_journal(&plan.tasks[0], "w", 1, ".txt", b"a\n'%".into());
+    let packed = Stored::packed(&plan.tasks[0], "w", 1, ".txt", b"a\n'%".into());
     let mut reduce = results.reduce("").unwrap();
     let mut made = BTreeMap::new();
     let keys = plan.tasks.iter().map(|task| json!([task.key, task.old_key, plan.portable_key(task)]));

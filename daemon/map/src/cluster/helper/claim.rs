@@ -42,25 +42,19 @@ pub(crate) async fn open(api: Api<'_>) -> Result<Claim> {
             spec.storage_class_name.unwrap_or_default()
         ));
     }
-    let is_single_node = !has("ReadWriteMany");
-    if is_single_node {
-        tell_single_node(api, name);
-    }
     Ok(Claim {
         uid: claim.metadata.uid.unwrap_or_default(),
         is_bound: spec.volume_name.is_some(),
-        is_single_node,
+        is_single_node: note_single_node(api, name, &modes, "ReadWriteMany"),
         is_own: claim.metadata.labels.is_some_and(|labels| labels.contains_key(LABEL)),
     })
 }
 
 /// Checks a claim that holds inputs. Returns whether only one node can mount it at a time.
 pub(crate) async fn check_input(api: Api<'_>, name: &str) -> Result<bool> {
+    let namespace = &api.client.namespace;
     let claim: PersistentVolumeClaim = api.get(name).await?.with_context(|| {
-        format!(
-            "the namespace {} has no claim {name}, which an input names; see `kubectl get pvc`",
-            api.client.namespace
-        )
+        format!("the namespace {namespace} has no claim {name}, which an input names; see `kubectl get pvc`")
     })?;
     ensure!(claim.metadata.deletion_timestamp.is_none(), "the claim {name} is being deleted");
     let modes = claim.spec.and_then(|spec| spec.access_modes).unwrap_or_default();
@@ -68,17 +62,17 @@ pub(crate) async fn check_input(api: Api<'_>, name: &str) -> Result<bool> {
         modes.iter().all(|mode| mode != "ReadWriteOncePod"),
         "the claim {name} is ReadWriteOncePod, but several pods must read it; copy its files to another claim"
     );
-    let is_single_node = !modes.iter().any(|mode| mode.ends_with("Many"));
-    if is_single_node {
-        tell_single_node(api, name);
-    }
-    Ok(is_single_node)
+    Ok(note_single_node(api, name, &modes, "Many"))
 }
 
-fn tell_single_node(api: Api<'_>, name: &str) {
-    api.events.note(format!(
-        "only one node can mount the claim {name} (ReadWriteOnce), so all tasks run on that node"
-    ));
+/// Returns whether no access mode ends with `shared`, so that only one node can mount the claim.
+fn note_single_node(api: Api<'_>, name: &str, modes: &[String], shared: &str) -> bool {
+    let is_single_node = !modes.iter().any(|mode| mode.ends_with(shared));
+    if is_single_node {
+        let why = format!("only one node can mount the claim {name} (ReadWriteOnce)");
+        api.events.note(format!("{why}, so all tasks run on that node"));
+    }
+    is_single_node
 }
 
 async fn create(api: Api<'_>) -> Result<()> {

@@ -26,6 +26,8 @@ const EXPLAIN_EVERY: Duration = Duration::from_secs(5);
 const SCHEDULED_WITHIN: Duration = Duration::from_secs(60);
 /// Helpers in a row that may be lost before they run.
 const MAX_LAUNCHES: usize = 5;
+const NOT_PROVISIONED: &str =
+    ". If the class has no ReadWriteMany, delete the claim and pass --access-mode ReadWriteOnce";
 
 pub(crate) struct Launcher<'a> {
     api: Api<'a>,
@@ -35,12 +37,9 @@ pub(crate) struct Launcher<'a> {
     told: RefCell<HashSet<String>>,
 }
 
+/// With `MaybeRoot`, the image's user is root, or has a name that the kubelet cannot check.
 pub(crate) enum Launch {
-    Running {
-        pod: String,
-        image_id: String,
-    },
-    /// The image's user is root, or has a name that the kubelet cannot check.
+    Running { pod: String, image_id: String },
     MaybeRoot,
     Refused(String),
 }
@@ -83,13 +82,8 @@ impl<'a> Launcher<'a> {
             if node.is_some() || has_ended || self.has_company(claim).await? {
                 return Ok(node.map(str::to_owned));
             }
-            self.explain(
-                "a node that can mount the claim and has room for a task",
-                &job,
-                pod,
-                &mut explained,
-            )
-            .await?;
+            let awaited = "a node that can mount the claim and has room for a task";
+            self.explain(awaited, &job, pod, &mut explained).await?;
         }
     }
 
@@ -129,8 +123,8 @@ impl<'a> Launcher<'a> {
             if has_ended || is_pinned && is_pending && began.elapsed() > SCHEDULED_WITHIN {
                 return Ok(None);
             }
-            self.explain("the helper pod, which needs the image and the claim", job, pod, &mut explained)
-                .await?;
+            let awaited = "the helper pod, which needs the image and the claim";
+            self.explain(awaited, job, pod, &mut explained).await?;
         }
     }
 
@@ -156,16 +150,10 @@ impl<'a> Launcher<'a> {
         for name in [pod.as_deref().unwrap_or(job), &self.api.spec.volume] {
             let Some(event) = self.api.warning(name).await? else { continue };
             let reason = event.reason.unwrap_or_default();
-            let advice = match reason.as_str() {
-                "ProvisioningFailed" => {
-                    ". If the class has no ReadWriteMany, delete the claim and pass --access-mode ReadWriteOnce"
-                }
-                _ => "",
-            };
+            let advice = if reason == "ProvisioningFailed" { NOT_PROVISIONED } else { "" };
+            let message = event.message.unwrap_or_default();
             if is_new(&reason) {
-                self.api
-                    .events
-                    .note(format!("waiting for {name}: {}{advice}", event.message.unwrap_or_default()));
+                self.api.events.note(format!("waiting for {name}: {message}{advice}"));
             }
         }
         Ok(())

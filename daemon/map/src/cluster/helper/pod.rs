@@ -36,14 +36,8 @@ pub(crate) struct Helper<'a> {
 
 impl<'a> Helper<'a> {
     pub(crate) fn new(api: Api<'a>) -> Self {
-        Self {
-            api,
-            profile: RefCell::default(),
-            launcher: Launcher::new(api),
-            image: RefCell::default(),
-            pod: Mutex::default(),
-            idle: RefCell::default(),
-        }
+        let (profile, image, pod, idle) = Default::default();
+        Self { api, launcher: Launcher::new(api), profile, image, pod, idle }
     }
 
     pub(crate) fn volume(&self) -> &str {
@@ -139,14 +133,12 @@ impl<'a> Helper<'a> {
                 None => Shell::open(self.api, &pod).await,
             };
             let was_open = opened.is_ok();
-            let error = match opened {
-                Ok(mut shell) => match work(&mut shell).await {
-                    Ok(value) => {
-                        self.idle.borrow_mut().push(shell);
-                        return Ok(value);
-                    }
-                    Err(error) => error,
-                },
+            let attempt = async {
+                let mut shell = opened?;
+                work(&mut shell).await.inspect(|_| self.idle.borrow_mut().push(shell))
+            };
+            let error = match attempt.await {
+                Ok(value) => return Ok(value),
                 Err(error) => error,
             };
             failing = match was_open && began.elapsed() > LONG_ATTEMPT {
@@ -165,9 +157,7 @@ impl<'a> Helper<'a> {
     async fn replace_if_gone(&self) -> Result<()> {
         let mut name = self.pod.lock().await;
         // If the API does not answer, the next attempt reports that.
-        let Ok(pod) = self.api.get(&name).await else {
-            return Ok(());
-        };
+        let Ok(pod) = self.api.get(&name).await else { return Ok(()) };
         if pod.is_some_and(|pod| matches!(status::start(&pod), Start::Running(_))) {
             return Ok(());
         }
@@ -190,12 +180,11 @@ impl<'a> Helper<'a> {
     }
 
     async fn relaunch(&self, profile: &Profile) -> Result<String> {
+        let image = &self.api.spec.program.image;
         match self.launcher.launch(profile).await? {
             Launch::Running { pod, .. } => Ok(pod),
             Launch::Refused(why) => bail!("the cluster refuses the helper pod: {}", printable(&why)),
-            Launch::MaybeRoot => {
-                bail!("the cluster no longer lets {} run as its user", self.api.spec.program.image)
-            }
+            Launch::MaybeRoot => bail!("the cluster no longer lets {image} run as its user"),
         }
     }
 }

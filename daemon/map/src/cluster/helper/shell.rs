@@ -72,9 +72,7 @@ impl Shell {
         let marker = format!("{:032x}", rand::random::<u128>());
         let line = script::inline("serve", &[]);
         let mut query = Query::default().with("container", CONTAINER);
-        for stream in ["stdin", "stdout", "stderr"] {
-            query = query.with(stream, "true");
-        }
+        query = query.with("stdin", "true").with("stdout", "true").with("stderr", "true");
         for word in ["sh", "-c", &line, "sh", &marker] {
             query = query.with("command", word);
         }
@@ -100,10 +98,8 @@ impl Shell {
             let mut errors = Vec::new();
             loop {
                 let frame = timeout(SILENCE, self.stream.next()).await.map_err(lost)?;
-                let Message::Binary(frame) = frame.ok_or_else(|| lost("it was closed"))?.map_err(lost)?
-                else {
-                    continue;
-                };
+                let frame = frame.ok_or_else(|| lost("it was closed"))?.map_err(lost)?;
+                let Message::Binary(frame) = frame else { continue };
                 match frame.split_first() {
                     Some((&STDOUT, bytes)) => output.extend(bytes),
                     Some((&STDERR, bytes)) => errors.extend(bytes),

@@ -14,9 +14,8 @@ const OLD_VERSION: &str = "0.1.0";
 pub(crate) async fn look_up(Api { client, spec, .. }: Api<'_>) -> Result<Image> {
     let name = &spec.program.image;
     let path = format!("/gaggle/v1/namespaces/{}/image-builds", client.namespace);
-    let mut image: Image = serde_json::from_value(
-        client.connection.get(&Query::default().with("name", name).on(&path), JSON).await?,
-    )?;
+    let path = Query::default().with("name", name).on(&path);
+    let mut image: Image = serde_json::from_value(client.connection.get(&path, JSON).await?)?;
     if let Some(at) = name.find("sha256:") {
         image.id = name.into();
         image.identity = Identity::of_digest(&name[at..]);
@@ -71,10 +70,8 @@ fn tell_skipped_entrypoint(api: Api<'_>, image: &Image) {
     if let Some(words) = &image.entrypoint
         && !(program.keep_entrypoint || program.command.starts_with(words))
     {
-        let words = words.join(" ");
-        api.events.note(format!(
-            "the image's entrypoint ({words}) is skipped; --keep-entrypoint runs the command through it"
-        ));
+        let skipped = format!("the image's entrypoint ({}) is skipped", words.join(" "));
+        api.events.note(skipped + "; --keep-entrypoint runs the command through it");
     }
 }
 

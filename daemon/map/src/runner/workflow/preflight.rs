@@ -62,23 +62,18 @@ impl<'a> Preflight<'a> {
     async fn pull_once(&self) -> Result<()> {
         let name = self.start_trial().await?;
         let pods = self.api.collection::<Pod>();
-        let pulled =
-            started(&self.api.client.connection, &pods, &name, |why| self.api.events.note(why)).await;
-        let pulled = pulled.with_context(|| {
-            format!(
-                "cannot get the image {}: build it on a node, or use `gaggle image load`",
-                self.api.spec.program.image
-            )
-        });
+        let Api { client, spec, events, .. } = self.api;
+        let advice = "build it on a node, or use `gaggle image load`";
+        let pulled = started(&client.connection, &pods, &name, |why| events.note(why)).await;
+        let pulled = pulled.with_context(|| format!("cannot get the image {}: {advice}", spec.program.image));
         pulled.and(self.clean_up().await)
     }
 
     /// Deletes the trial pod, if there is one.
     pub(crate) async fn clean_up(&self) -> Result<()> {
         let Some(name) = self.trial.borrow().clone() else { return Ok(()) };
-        self.api
-            .delete::<Pod>(&name, DeleteOptions { grace_period_seconds: Some(0), ..Default::default() })
-            .await?;
+        let at_once = DeleteOptions { grace_period_seconds: Some(0), ..Default::default() };
+        self.api.delete::<Pod>(&name, at_once).await?;
         self.trial.take();
         Ok(())
     }
@@ -137,7 +132,7 @@ fn fits(needs: &Resources, nodes: &[NodeCapacity]) -> Result<()> {
         return Ok(());
     }
     let most = |of: fn(&NodeCapacity) -> i64| selected.iter().map(|node| of(node)).max().unwrap_or_default();
-    let among = if on.is_empty() { String::new() } else { format!(" with {on}") };
+    let none = format!("no node{}{on} is large enough for", if on.is_empty() { "" } else { " with " });
     let [cpu, memory, gpus] = [most(|it| it.cpu_millis), most(|it| it.memory_bytes), most(|it| it.gpus)];
     let (asked, most) = match &needs.memory {
         _ if needs.cpu.value > cpu.into() => {
@@ -147,11 +142,9 @@ fn fits(needs: &Resources, nodes: &[NodeCapacity]) -> Result<()> {
             (format!("--memory {}", asked.text), HumanBytes(memory.unsigned_abs()).to_string())
         }
         _ if i64::from(needs.gpus) > gpus => (format!("--gpus {}", needs.gpus), gpus.to_string()),
-        _ => bail!(
-            "no node{among} is large enough for --cpu, --memory and --gpus together; ask for less of one"
-        ),
+        _ => bail!("{none} --cpu, --memory and --gpus together; ask for less of one"),
     };
-    bail!("no node{among} is large enough for {asked}: the most that one offers is {most}")
+    bail!("{none} {asked}: the most that one offers is {most}")
 }
 
 #[cfg(test)]

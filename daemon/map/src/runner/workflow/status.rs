@@ -45,13 +45,11 @@ pub(crate) fn submission(workflow: &Value) -> Submission {
 /// Gives each of its pods a state, from the finished Workflow.
 pub(crate) fn add_end(history: &mut History, submission: &Submission, ended: &Value) {
     let mut states = states(ended);
-    history
-        .states
-        .extend(submission.pod_keys().map(|key| (key.clone(), states.remove(key).unwrap_or_default())));
+    let ends = submission.pod_keys().map(|key| (key.clone(), states.remove(key).unwrap_or_default()));
+    history.states.extend(ends);
     let status = &ended["status"];
-    if ended["spec"]["shutdown"].is_string()
-        || status["phase"] == "Error" && history.states.values().any(State::was_stopped)
-    {
+    let is_cut_off = status["phase"] == "Error" && history.states.values().any(State::was_stopped);
+    if is_cut_off || ended["spec"]["shutdown"].is_string() {
         history.stop = Some(format!("{} ended first ({})", submission.name(), text(&status["message"])));
     }
 }

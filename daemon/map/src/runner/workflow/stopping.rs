@@ -57,7 +57,6 @@ fn directories<'a>(pod: &'a PodSpec, claim: &str) -> impl Iterator<Item = &'a st
         volume.persistent_volume_claim.as_ref().is_some_and(|source| source.claim_name == claim)
     });
     let mounts = pod.containers.iter().flat_map(|container| container.volume_mounts.iter().flatten());
-    mounts
-        .filter(move |mount| volume.is_some_and(|volume| volume.name == mount.name))
-        .filter_map(|mount| mount.sub_path.as_deref())
+    let own = mounts.filter(move |mount| volume.is_some_and(|volume| volume.name == mount.name));
+    own.filter_map(|mount| mount.sub_path.as_deref())
 }

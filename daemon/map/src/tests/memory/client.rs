@@ -10,7 +10,7 @@ use crate::plan::{
 use crate::runner::interface::{Namespace, Runner};
 use crate::runner::tracker::{Followed, INDEX};
 use crate::spec::Spec;
-use crate::store::{Deferred, Location, Store, Tree, Trees};
+use crate::store::{Deferred, Location, Store, Trees};
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use futures::{StreamExt, stream};
@@ -174,11 +174,12 @@ impl Store for Client<'_> {
     }
 
     async fn upload(&self, trees: Trees, _: Rc<Progress>) -> Result<Deferred<'_>> {
-        let files = |trees: Vec<Tree>| -> Vec<(Location, PathBuf)> {
-            let files = trees.iter().flat_map(|(top, files)| files.iter().map(move |file| (top, file)));
-            let files = files.filter(|(_, file)| file.metadata.is_file());
-            files.map(|(top, file)| (top.join(&file.relative), file.source.clone())).collect()
-        };
+        let files =
+            |trees: Vec<(Location, Vec<gaggle_client_base::volume::Local>)>| -> Vec<(Location, PathBuf)> {
+                let files = trees.iter().flat_map(|(top, files)| files.iter().map(move |file| (top, file)));
+                let files = files.filter(|(_, file)| file.metadata.is_file());
+                files.map(|(top, file)| (top.join(&file.relative), file.source.clone())).collect()
+            };
         let (later, first): (Vec<_>, Vec<_>) = files(trees.inputs).into_iter().partition(|(at, _)| {
             let cluster = self.cluster.borrow();
             cluster.kind == Kind::Workflow && cluster.read(&name(at)).is_none()

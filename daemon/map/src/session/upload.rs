@@ -1,13 +1,11 @@
 //! The upload of what a submission needs and the volume lacks.
 
-use super::interface::{Deferred, Location, Trees};
-use super::run::Run;
-use super::volume::Volume;
 use crate::event::Activity;
 use crate::manifest::{batch, script};
 use crate::plan::layout::{INCLUDES, INPUTS, LIST, SCRIPT, UNPACK, batch_key};
 use crate::plan::{Plan, Pods, Task, Work, digest};
-
+use crate::run::Run;
+use crate::store::{Deferred, Location, Trees, Volume};
 use anyhow::{Context, Result, bail, ensure};
 use futures::TryStreamExt;
 use gaggle_client_base::volume::{Progress, printable, walk};
@@ -86,9 +84,8 @@ impl<'a> Upload<'a> {
     }
 
     pub(crate) async fn send(self) -> Result<()> {
-        let Self {
-            run: Run { spec, plan, events, volume, .. }, deferred: (sources, mut sent), progress, ..
-        } = self;
+        let Self { run, deferred: (sources, mut sent), progress, .. } = self;
+        let Run { spec, plan, events, volume, .. } = run;
         let mut unsent = BTreeSet::from_iter(0..sources.len());
         let mut needed = 0;
         // A batch's script follows all its inputs. Those of the next batches keep the link busy meanwhile.

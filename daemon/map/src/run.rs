@@ -1,10 +1,9 @@
-//! A planned run and its volume.
+//! What the steps of a run share once it is planned.
 
-use super::batches::Batches;
-use super::volume::Volume;
 use crate::event::Events;
 use crate::plan::Plan;
 use crate::spec::Spec;
+use crate::store::{Batches, Volume};
 
 pub(crate) struct Run<'a> {
     pub spec: &'a Spec,
