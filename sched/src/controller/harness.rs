@@ -55,6 +55,8 @@ pub struct World {
     nodes_dirty: bool,
     nodes_due: Option<Time>,
     round: Round,
+    /// The last plan of a scheduler that started anew, after the revision and time that it is for.
+    anew: Option<(Revision, Time, Plan)>,
 }
 
 impl World {
@@ -73,6 +75,7 @@ impl World {
             nodes_dirty: false,
             nodes_due: None,
             round: Round::default(),
+            anew: None,
         };
         for (index, controller) in world.controllers.iter().enumerate() {
             world.queue.extend(controller.all(&world.store).into_iter().map(|key| (index, key)));
@@ -252,10 +255,14 @@ impl World {
 
     pub fn schedule(&mut self) {
         let fencing = Fencing { group: "g".into(), epoch: 1, term: 2 };
-        let plan = schedule(&self.store, &BTreeMap::new(), &fencing, &self.now, &mut Round::default());
+        let run = |round: &mut Round| schedule(&self.store, &BTreeMap::new(), &fencing, &self.now, round);
+        let revision = self.store.revision();
+        self.anew.take_if(|(then, at, _)| *then != revision || *at != self.now);
+        let (.., anew) =
+            self.anew.get_or_insert_with(|| (revision, self.now.clone(), run(&mut Round::default())));
         self.round.finish();
-        let incremental = schedule(&self.store, &BTreeMap::new(), &fencing, &self.now, &mut self.round);
-        assert_eq!(plan, incremental, "following the changes gives the same plan as starting anew");
+        let plan = run(&mut self.round);
+        assert_eq!(*anew, plan, "following the changes gives the same plan as starting anew");
         self.apply(plan);
     }
 
@@ -271,7 +278,9 @@ impl World {
             node.is_some_and(|report| report.alive && report.ready)
         };
         let mut open = Vec::new();
-        for (key, pod) in self.pods().into_iter().filter(|(_, pod)| alive(pod)) {
+        let stored = self.store.list(&resource_of::<Pod>(), None);
+        let pods = stored.map(|(key, object)| (key, object.typed::<Pod>().unwrap()));
+        for (key, pod) in pods.filter(|(_, pod)| alive(pod)) {
             let act = act(&pod);
             let runs = pods::phase(&pod) == "Running";
             let is_idle = act == Act::Hang || (runs && act == Act::Serve);
@@ -309,7 +318,7 @@ impl World {
                 "state": {"terminated": ended}
             }]);
         }
-        let uid = pod.metadata.uid.unwrap();
+        let uid = pod.metadata.uid.clone().unwrap();
         self.txn(Write::Status { key, uid, status, seen: None }.into());
         true
     }

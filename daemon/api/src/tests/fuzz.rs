@@ -67,7 +67,8 @@ async fn is_understood(server: &Server, request: Request<Body>) -> u16 {
     code
 }
 
-#[tokio::test]
+/// In virtual time, since a request without quorum waits for it.
+#[tokio::test(start_paused = true)]
 async fn whatever_comes_is_answered_as_clients_understand_it() {
     let (first, cases) = (chosen("GAGGLE_FUZZ_SEED", 1), chosen("GAGGLE_FUZZ_CASES", CASES));
     let server = Server::start().await;
