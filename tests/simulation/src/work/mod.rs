@@ -22,6 +22,8 @@ mod propose;
 mod record;
 mod watch;
 
+pub use record::{Did, Op, Outcome, Record};
+
 pub(super) use check::RESTS;
 pub(super) use desk::Work;
 pub(super) use order::held_by;
@@ -33,7 +35,6 @@ use super::safety::world::World;
 use desk::Life;
 use gaggle_gossip::intent::replica;
 use gaggle_sched::state::Store;
-use record::Outcome;
 use std::rc::Rc;
 
 /// What clients do in a run, and which rule is bent.
