@@ -69,9 +69,8 @@ async fn in_volume(volumes: Volumes<'_>, volume: &str, pattern: &Path) -> Result
         let depth =
             if rest.iter().any(|name| name == "**") { u32::MAX } else { rest.iter().count().try_into()? };
         entries = store.list(&root.join(&directory), depth).await?;
-        entries.retain(|entry| {
-            !entry.path.is_empty() && glob.matches_with(&path_of(&entry.path).to_string_lossy(), options)
-        });
+        let matches = |path: &str| glob.matches_with(&path_of(path).to_string_lossy(), options);
+        entries.retain(|entry| !entry.path.is_empty() && matches(&entry.path));
         ensure!(
             !entries.is_empty(),
             "no file matches; a path begins at the root of the claim or volume. On gaggle, see `gaggle volume ls {}`",
@@ -169,9 +168,8 @@ fn shorten(mut inputs: Vec<&mut Input>) {
         let mut group: Vec<_> =
             inputs.iter_mut().filter(|input| discriminant(&input.source) == kind).collect();
         let Some(first) = group.first().map(|input| input.relative.clone()) else { continue };
-        let is_shared = |dir: &&Path| {
-            group.iter().all(|input| input.relative.parent().is_some_and(|own| own.starts_with(dir)))
-        };
+        let parents = group.iter().map(|input| input.relative.parent());
+        let is_shared = |dir: &&Path| parents.clone().all(|own| own.is_some_and(|own| own.starts_with(dir)));
         let shared = first.ancestors().find(is_shared).unwrap_or(Path::new(""));
         for input in &mut group {
             input.relative = input.relative.components().skip(shared.components().count()).collect();

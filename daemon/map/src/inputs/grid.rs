@@ -72,8 +72,7 @@ fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Resu
     }
     let (used, unused): (Vec<_>, Vec<_>) = columns.partition(|column| command.uses(column));
     let listed = printable(unused.join(", ").as_ref());
-    let unknown = command.unknown_placeholder(&names).filter(|_| !names.is_empty());
-    match unknown {
+    match command.unknown_placeholder(&names).filter(|_| !names.is_empty()) {
         Some(name) if unused.is_empty() => {
             events.warn(format!("{{{name}}} is no parameter, and is passed on as it is"));
         }
@@ -135,8 +134,7 @@ fn product(mut axes: Vec<Vec<Item>>, events: &Events) -> Result<Vec<Item>> {
     for axis in &mut axes {
         let mut seen = HashSet::new();
         axis.retain(|item| {
-            let is_new =
-                seen.insert((item.input.as_ref().map(|input| input.identity()), item.values.clone()));
+            let is_new = seen.insert((item.input.as_deref().map(Input::identity), item.values.clone()));
             if !is_new {
                 events.warn(format!("{item} is named more than once; it counts once"));
             }

@@ -30,11 +30,8 @@ impl Hasher {
         let mut versions = HashMap::<PathBuf, Version>::new();
         let mut content = |path: &Path| {
             if !versions.contains_key(path) {
-                let version = version(path, cache.as_deref());
-                versions.insert(
-                    path.into(),
-                    version.with_context(|| format!("cannot read {}", printable(path)))?,
-                );
+                let unreadable = || format!("cannot read {}", printable(path));
+                versions.insert(path.into(), version(path, cache.as_deref()).with_context(unreadable)?);
             }
             anyhow::Ok(versions[path].content.clone())
         };

@@ -70,9 +70,8 @@ impl Walker<'_> {
         let metadata = fs::metadata(source).with_context(unreadable)?;
         if metadata.is_dir() {
             let id = platform::file_id(source).with_context(unreadable)?;
-            let is_loop = self.ancestors.contains(&id);
             ensure!(
-                !is_loop,
+                !self.ancestors.contains(&id),
                 "{} leads back to a directory that contains it; remove the link",
                 printable(source)
             );
@@ -125,10 +124,10 @@ impl Walker<'_> {
         let is_directory = metadata.is_dir();
         let file = Local { relative: relative.into(), source: source.into(), metadata };
         if let Some(other) = self.found.insert(relative.into(), file) {
-            let are_one =
-                file_id(&other.source) == file_id(source) || other.metadata.is_dir() && is_directory;
-            let [first, second] = [&other.source, source].map(printable);
-            ensure!(are_one, "{first} and {second} would have the same name; include their directory");
+            let are_directories = is_directory && other.metadata.is_dir();
+            let both = format!("{} and {}", printable(&other.source), printable(source));
+            let are_one = are_directories || file_id(&other.source) == file_id(source);
+            ensure!(are_one, "{both} would have the same name; include their directory");
         }
         Ok(())
     }

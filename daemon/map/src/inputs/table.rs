@@ -98,9 +98,8 @@ fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = Result<Row>> {
             &text[usize::try_from(start.byte())?..usize::try_from(reader.position().byte())?];
         let mut raw = with_blank_lines.trim_start_matches('\n');
         let line = usize::try_from(start.line())? + with_blank_lines.len() - raw.len();
-        let is_comment = raw.starts_with('#');
         ensure!(
-            !is_comment,
+            !raw.starts_with('#'),
             "line {line}: a table has no comments; remove the line, or put the cell in quotes"
         );
         let cells: Option<_> = record.iter().map(|cell| take_cell(&mut raw, cell)).collect();

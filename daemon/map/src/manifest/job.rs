@@ -124,8 +124,9 @@ pub(crate) fn job(spec: &Spec, plan: &Plan, profile: &Profile, work: &Work<'_>) 
     let mut metadata = pod::labelled(spec, Some(&work.name));
     let own = [(RECIPE.into(), plan.recipe.clone()), (WORK.into(), work.pods.name().into())];
     metadata.annotations.insert(pod::annotations(spec)).extend(own);
-    let [type_, status] = [DISRUPTION_TARGET, "True"].map(String::from);
-    let on_pod_conditions = Some(vec![batch::PodFailurePolicyOnPodConditionsPattern { type_, status }]);
+    let type_ = DISRUPTION_TARGET.into();
+    let disrupted = batch::PodFailurePolicyOnPodConditionsPattern { type_, status: "True".into() };
+    let on_pod_conditions = Some(vec![disrupted]);
     let rule =
         batch::PodFailurePolicyRule { action: "Ignore".into(), on_pod_conditions, on_exit_codes: None };
     let job = JobSpec {

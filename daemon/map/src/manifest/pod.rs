@@ -168,8 +168,8 @@ pub(crate) fn set_limit(container: &mut Container, name: &str, amount: &str) {
 }
 
 pub(crate) fn toleration(key: &str, effect: &str, toleration_seconds: Option<i64>) -> core::Toleration {
-    let [key, effect, operator] = [key, effect, "Exists"].map(|text| Some(text.into()));
-    core::Toleration { key, effect, operator, toleration_seconds, value: None }
+    let exists = core::Toleration { operator: Some("Exists".into()), ..Default::default() };
+    core::Toleration { key: Some(key.into()), effect: Some(effect.into()), toleration_seconds, ..exists }
 }
 
 /// Metadata with the label [`LABEL`].

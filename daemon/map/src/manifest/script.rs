@@ -72,18 +72,12 @@ pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String 
     lines("task", &[("directory", &directory), ("timeout", &timeout.unwrap_or_default()), ("owner", owner)])
 }
 
-/// The arguments of [`task`]. `output` and `words` are escaped.
-pub(crate) fn arguments(
-    spec: &Spec,
-    plan: &Plan,
-    step: Step,
-    output: &str,
-    words: Vec<String>,
-) -> Vec<String> {
-    let stdout = if plan.command.writes_output(step) { "-" } else { output };
+/// The arguments of [`task`]. `path`, which is the `{output}`, and `words` are escaped.
+pub(crate) fn arguments(spec: &Spec, plan: &Plan, step: Step, path: &str, words: Vec<String>) -> Vec<String> {
+    let stdout = if plan.command.writes_output(step) { "-" } else { path };
     let variables = spec.program.variables.iter().map(|(name, value)| format!("{name}={}", escape(value)));
     let entrypoint = plan.entrypoint.iter().map(|word| escape(word.as_bytes()));
-    let before = [stdout.into(), output.into()].into_iter().chain(variables).chain(["--".into()]);
+    let before = [stdout.into(), path.into()].into_iter().chain(variables).chain(["--".into()]);
     before.chain(entrypoint).chain(words).collect()
 }
 

@@ -98,10 +98,9 @@ impl Directory {
             for (entry, path) in files(*task, stored) {
                 let other = self.owners.borrow_mut().insert(path.clone(), name.into());
                 if let Some(other) = other.filter(|other| other != name) {
-                    let [other, name, path] = [&other, name, &path].map(printable);
-                    bail!(
-                        "{other} and {name} both gave a result named {path}; write to {{output}} or {{output}}.SUFFIX"
-                    );
+                    let both = format!("{} and {} both", printable(&other), printable(name));
+                    let advice = "write to {output} or {output}.SUFFIX";
+                    bail!("{both} gave a result named {}; {advice}", printable(&path));
                 }
                 self.names.borrow_mut().add(&path)?;
                 self.protect_input(&path)?;

@@ -87,7 +87,7 @@ impl Receipts {
         loop {
             let group =
                 Group { producer: self.producer.clone(), receipts: new.by_ref().take(PER_LINE).collect() };
-            if group.receipts.is_empty() || append(path, &group).is_err() {
+            if group.receipts.is_empty() || append(path, group).is_err() {
                 return;
             }
         }
@@ -118,22 +118,23 @@ fn read(path: &Path) -> Vec<Group> {
 }
 
 /// The line break comes first, and so ends what a killed writer has left.
-fn line(group: &Group) -> io::Result<Vec<u8>> {
-    let mut line = vec![b'\n'];
-    serde_json::to_writer(&mut line, group)?;
-    Ok(line)
+fn lines(groups: &[Group]) -> io::Result<Vec<u8>> {
+    let mut lines = Vec::new();
+    for group in groups {
+        lines.push(b'\n');
+        serde_json::to_writer(&mut lines, group)?;
+    }
+    Ok(lines)
 }
 
-fn append(path: &Path, group: &Group) -> io::Result<()> {
-    let directory = path.parent().unwrap_or(path);
-    platform::create_dir_all(directory)?;
-    File::options().create(true).append(true).open(path)?.write_all(&line(group)?)?;
+fn append(path: &Path, group: Group) -> io::Result<()> {
+    platform::create_dir_all(path.parent().unwrap_or(path))?;
+    File::options().create(true).append(true).open(path)?.write_all(&lines(&[group])?)?;
     give_to_invoker(path)
 }
 
 fn replace(path: &Path, groups: &[Group]) -> io::Result<()> {
-    let lines = groups.iter().map(line).collect::<io::Result<Vec<_>>>()?;
-    files::replace(path, &lines.concat(), Flush::Nothing)?;
+    files::replace(path, &lines(groups)?, Flush::Nothing)?;
     give_to_invoker(path)
 }
 

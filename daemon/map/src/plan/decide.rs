@@ -79,12 +79,7 @@ pub(crate) struct Division<'a> {
 }
 
 /// The next submission. The reduce step is left for a later one unless this can run it after all tasks.
-pub(crate) fn work<'a>(
-    name: String,
-    missing: Missing<'a>,
-    division: Division<'a>,
-    policy: &Policy,
-) -> Work<'a> {
+pub(crate) fn work<'a>(name: String, left: Missing<'a>, division: Division<'a>, policy: &Policy) -> Work<'a> {
     let Division { kind, groups, can_await_inputs } = division;
     let pods = match policy.batch {
         _ if groups.is_empty() => Pods::Reduce,
@@ -92,8 +87,8 @@ pub(crate) fn work<'a>(
         None => Pods::Tasks,
     };
     // Where the results of batches are is known only afterwards.
-    let has_all = kind == Kind::Workflow && pods == Pods::Tasks && groups.len() == missing.tasks.len();
-    let reduce = missing.reduce.filter(|_| pods == Pods::Reduce || has_all);
+    let has_all = kind == Kind::Workflow && pods == Pods::Tasks && groups.len() == left.tasks.len();
+    let reduce = left.reduce.filter(|_| pods == Pods::Reduce || has_all);
     // A task whose input is in another volume would wait in vain if that file were removed.
     let reads_volume = groups.iter().flatten().any(|task| matches!(task.source(), Some(Source::Volume(_))));
     let awaits_inputs = can_await_inputs && policy.mode != Mode::Detach && !reads_volume;

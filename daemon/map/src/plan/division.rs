@@ -33,9 +33,8 @@ impl BatchSize {
             let mut counts = BTreeMap::<_, usize>::new();
             batch.iter().for_each(|task| *counts.entry(&holders[*task]).or_default() += 1);
             // A batch that loses its node goes on beside most of its inputs, so it reads the others first.
-            batch.sort_by_cached_key(|task| {
-                (is_unreachable(task), holders[*task].is_empty(), counts[&holders[*task]])
-            });
+            let rank = |task: &usize| (holders[*task].is_empty(), counts[&holders[*task]]);
+            batch.sort_by_cached_key(|task| (is_unreachable(task), rank(task)));
         }
         order.chunks(size).map(<[_]>::to_vec).collect()
     }

@@ -72,14 +72,11 @@ impl Record {
             "empty" => Some(Cause::NoOutput),
             code => code.parse().ok().map(Cause::Exit),
         };
+        let is_name = !suffix.contains(['/', '\0']);
         let end = match (what, end) {
-            ("packed", "ok") if !suffix.contains(['/', '\0']) => {
-                End::Packed { suffix: suffix.into(), content: bytes }
-            }
+            ("packed", "ok") if is_name => End::Packed { suffix: suffix.into(), content: bytes },
             ("stored", "ok") => End::Stored,
-            (_, attempt) => {
-                End::Failed(Failure { cause: cause?, attempt: attempt.parse().ok()?, log: bytes })
-            }
+            _ => End::Failed(Failure { cause: cause?, attempt: end.parse().ok()?, log: bytes }),
         };
         Some(Self { key: key.into(), took: Duration::from_millis(hundredths.parse().ok()?) * 10, end })
     }

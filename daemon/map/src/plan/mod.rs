@@ -7,7 +7,7 @@ mod division;
 mod history;
 mod image;
 mod item;
-mod journal;
+pub(crate) mod journal;
 pub(crate) mod layout;
 mod results;
 mod stored;
@@ -19,8 +19,6 @@ pub(crate) use digest::{cache_name, digest, of_entry};
 pub(crate) use history::{History, LOG_LINES, MAX_LOGS, State};
 pub(crate) use image::{Identity, Image};
 pub(crate) use item::{Input, Item, Source, VolumeFile};
-#[cfg(test)]
-pub(crate) use journal::End;
 pub(crate) use journal::{Found, Record};
 pub(crate) use results::{Delivery, Results};
 pub(crate) use stored::{Reduce, Seal, Stored, files};

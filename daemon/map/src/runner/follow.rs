@@ -63,9 +63,8 @@ impl Follower<'_> {
             never = self.watch_pods() => match never {},
             ended = polling => ended,
         };
-        ended.with_context(|| {
-            format!("lost track of {}; repeat the command to continue", self.followed.submission.name())
-        })
+        let name = self.followed.submission.name();
+        ended.with_context(|| format!("lost track of {name}; repeat the command to continue"))
     }
 
     async fn watch_pods(&self) -> Infallible {

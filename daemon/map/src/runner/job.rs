@@ -62,10 +62,10 @@ impl<'a> Jobs<'a> {
         let uid = job.metadata.uid.unwrap_or_default();
         let spec = job.spec.unwrap_or_default();
         let volumes = spec.template.spec.and_then(|pod| pod.volumes).unwrap_or_default();
-        let [api_version, kind] = [Job::API_VERSION, Job::KIND].map(String::from);
+        let api_version = Job::API_VERSION.into();
         Submission {
             stop_command: format!("kubectl delete job -n {} {name}", self.api.client.namespace),
-            object: OwnerReference { api_version, kind, name, uid, ..OwnerReference::default() },
+            object: OwnerReference { api_version, kind: Job::KIND.into(), name, uid, ..Default::default() },
             created: job.metadata.creation_timestamp.map(|time| time.0),
             stage,
             pods: [Pods::Batches, Pods::Reduce].into_iter().find(is_work).unwrap_or_default(),
@@ -96,12 +96,10 @@ impl Runner for Jobs<'_> {
             events.note("if the image has an entrypoint, it is skipped; begin the command with it to use it");
             return self.helper.make_room().await;
         };
-        let advice = if why.contains("hostPath") {
-            ". Leave out --mount, or --include the files"
-        } else if why.contains("memory") && spec.resources.memory.is_none() {
-            ". Pass --memory"
-        } else {
-            ""
+        let advice = match &spec.resources.memory {
+            _ if why.contains("hostPath") => ". Leave out --mount, or --include the files",
+            None if why.contains("memory") => ". Pass --memory",
+            _ => "",
         };
         bail!("the cluster refuses the tasks' pods: {}{advice}", printable(&why))
     }

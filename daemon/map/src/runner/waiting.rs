@@ -38,8 +38,15 @@ pub(crate) fn without_preemption(message: &str) -> &str {
 
 impl<'a> Waiting<'a> {
     pub(crate) fn new(api: Api<'a>, followed: Followed<'a>) -> Self {
-        let (told, details, shown_events) = Default::default();
-        Self { api, followed, active: Instant::now(), inquired: None, told, details, shown_events }
+        Self {
+            api,
+            followed,
+            active: Instant::now(),
+            inquired: None,
+            told: HashSet::new(),
+            details: BTreeMap::new(),
+            shown_events: HashSet::new(),
+        }
     }
 
     /// Reports the reasons that are new. `no_pod` says why the submission has none.
@@ -74,10 +81,9 @@ impl<'a> Waiting<'a> {
             let first = all.filter(|why| !(is_uploading && why.ends_with(NOT_THERE_YET))).min();
             reasons.extend(first.map(|why| (why.clone(), why)));
         }
-        let slow = open.iter().filter(|(_, attempt)| {
-            matches!(attempt.stage, Stage::Starting(_)) && attempt.since.elapsed() > STALL
-        });
-        let slow: BTreeMap<_, _> = slow.map(|(_, attempt)| (&attempt.node, attempt)).collect();
+        let starting = open.iter().map(|(_, it)| it).filter(|it| matches!(it.stage, Stage::Starting(_)));
+        let slow = starting.filter(|attempt| attempt.since.elapsed() > STALL);
+        let slow: BTreeMap<_, _> = slow.map(|attempt| (&attempt.node, attempt)).collect();
         let has_no_pod = is_stalled && open.is_empty();
         if slow.is_empty() && !has_no_pod {
             self.details.clear();

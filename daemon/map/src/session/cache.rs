@@ -99,9 +99,8 @@ impl<'a> Cache<'a> {
             }
             Verdict::Discard => volume.discard(&stored.key).await?,
             Verdict::Damaged if self.damaged.borrow_mut().insert(stored.key.clone()) => {
-                let name = plan.describe(&stored.key);
-                events
-                    .warn(format!("the stored result of {name} was changed in the volume, and is not used"));
+                let result = format!("the stored result of {}", plan.describe(&stored.key));
+                events.warn(result + " was changed in the volume, and is not used");
             }
             Verdict::Damaged | Verdict::Wait => {}
         }

@@ -61,11 +61,10 @@ impl<'a> Batches<'a> {
         for entry in self.journals().await? {
             let journal = self.root.join(&entry.path);
             let before = self.store.read(&journal, None).await?;
-            let is_kept = |line: &&[u8]| {
-                Record::parse(line.trim_ascii_end()).is_none_or(|record| !keys.contains(record.key.as_str()))
-            };
-            let after =
-                before.split_inclusive(|byte| *byte == b'\n').filter(is_kept).collect::<Vec<_>>().concat();
+            let is_dropped = |record: Record| keys.contains(record.key.as_str());
+            let is_kept = |line: &&[u8]| !Record::parse(line.trim_ascii_end()).is_some_and(is_dropped);
+            let lines: Vec<_> = before.split_inclusive(|byte| *byte == b'\n').filter(is_kept).collect();
+            let after = lines.concat();
             if after.len() < before.len() {
                 self.read.borrow_mut().remove(&entry.path);
                 self.store.write(&journal, after).await?;

@@ -294,15 +294,16 @@ fn parse_listing(mut listing: &[u8], top: &[u8]) -> Option<Vec<Entry>> {
             str::from_utf8(&fields[2..]).ok()?.split(' ').collect::<Vec<_>>().try_into().ok()?;
         let mode = u16::from_str_radix(mode, 16).ok()?;
         let path = path.strip_prefix(top)?;
+        let kind = match mode >> 12 {
+            0o04 => Kind::Directory,
+            0o10 => Kind::File,
+            0o12 => Kind::Symlink,
+            _ => Kind::Fifo,
+        };
         entries.push(Entry {
             path: escape(path.strip_prefix(b"/").unwrap_or(path)),
-            kind: match mode >> 12 {
-                0o04 => Kind::Directory,
-                0o10 => Kind::File,
-                0o12 => Kind::Symlink,
-                _ => Kind::Fifo,
-            },
-            size: if mode >> 12 == 0o04 { 0 } else { size.parse().ok()? },
+            kind,
+            size: if kind == Kind::Directory { 0 } else { size.parse().ok()? },
             mode: mode & 0o777,
             mtime_ns: mtime.parse::<i64>().ok()?.saturating_mul(NANOSECONDS),
             target: None,

@@ -55,10 +55,7 @@ impl<'a> Launcher<'a> {
             return Ok(Launch::Refused(why));
         }
         for _ in 0..MAX_LAUNCHES {
-            let node = match profile.single_node_claim.as_deref().filter(|_| profile.needs_room) {
-                Some(claim) => self.scout(profile, claim).await?,
-                None => None,
-            };
+            let node = self.scout(profile).await?;
             let job =
                 self.replace("map-helper", job::helper_pod(self.api.spec, profile, node.as_deref())).await?;
             if let Some(launch) = self.await_start(&job, node.is_some()).await? {
@@ -68,8 +65,10 @@ impl<'a> Launcher<'a> {
         bail!("{MAX_LAUNCHES} helper pods were lost before they ran; see `kubectl get events`")
     }
 
-    /// `None` if other pods have chosen the node already, or the cluster refuses tasks of this size.
-    async fn scout(&self, profile: &Profile, claim: &str) -> Result<Option<String>> {
+    /// `None` if no node must be chosen, other pods have chosen it already, or the cluster refuses tasks of this size.
+    async fn scout(&self, profile: &Profile) -> Result<Option<String>> {
+        let claim = profile.single_node_claim.as_deref().filter(|_| profile.needs_room);
+        let Some(claim) = claim else { return Ok(None) };
         let template = job::scout_pod(self.api.spec, profile);
         if self.has_company(claim).await? || self.api.refusal(template.clone()).await?.is_some() {
             return Ok(None);

@@ -36,8 +36,14 @@ pub(crate) struct Helper<'a> {
 
 impl<'a> Helper<'a> {
     pub(crate) fn new(api: Api<'a>) -> Self {
-        let (profile, image, pod, idle) = Default::default();
-        Self { api, launcher: Launcher::new(api), profile, image, pod, idle }
+        Self {
+            api,
+            profile: RefCell::default(),
+            launcher: Launcher::new(api),
+            image: RefCell::default(),
+            pod: Mutex::default(),
+            idle: RefCell::default(),
+        }
     }
 
     pub(crate) fn volume(&self) -> &str {
@@ -141,10 +147,8 @@ impl<'a> Helper<'a> {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
-            failing = match was_open && began.elapsed() > LONG_ATTEMPT {
-                true => Duration::ZERO,
-                false => failing + began.elapsed() + RETRY_AFTER,
-            };
+            let has_worked = was_open && began.elapsed() > LONG_ATTEMPT;
+            failing = if has_worked { Duration::ZERO } else { failing + began.elapsed() + RETRY_AFTER };
             if !matches!(error, Error::Lost(_)) || failing > PATIENCE {
                 return Err(error.into());
             }

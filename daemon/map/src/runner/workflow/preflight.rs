@@ -133,7 +133,9 @@ fn fits(needs: &Resources, nodes: &[NodeCapacity]) -> Result<()> {
     }
     let most = |of: fn(&NodeCapacity) -> i64| selected.iter().map(|node| of(node)).max().unwrap_or_default();
     let none = format!("no node{}{on} is large enough for", if on.is_empty() { "" } else { " with " });
-    let [cpu, memory, gpus] = [most(|it| it.cpu_millis), most(|it| it.memory_bytes), most(|it| it.gpus)];
+    let cpu = most(|node| node.cpu_millis);
+    let memory = most(|node| node.memory_bytes);
+    let gpus = most(|node| node.gpus);
     let (asked, most) = match &needs.memory {
         _ if needs.cpu.value > cpu.into() => {
             (format!("--cpu {}", needs.cpu.text), (cpu as f64 / 1e3).to_string())

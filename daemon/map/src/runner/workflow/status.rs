@@ -19,12 +19,12 @@ pub(crate) fn submission(workflow: &Value) -> Submission {
     let reduce = steps.filter(|step| step["withItems"].is_null()).find_map(|step| key_in(&step["arguments"]));
     let template = &spec["templates"][1];
     let recipe = metadata["annotations"][RECIPE].as_str().map(str::to_owned);
-    let [api_version, kind, name, uid] =
-        [&workflow["apiVersion"], &workflow["kind"], &metadata["name"], &metadata["uid"]]
-            .map(|it| text(it).into());
+    let name = text(&metadata["name"]).to_owned();
+    let uid = text(&metadata["uid"]).into();
+    let api_version = text(&workflow["apiVersion"]).into();
     Submission {
         stop_command: format!("gaggle workflow terminate {name}"),
-        object: OwnerReference { api_version, kind, name, uid, ..OwnerReference::default() },
+        object: OwnerReference { api_version, kind: "Workflow".into(), name, uid, ..Default::default() },
         created: text(&metadata["creationTimestamp"]).parse().ok(),
         stage: match spec["shutdown"] {
             _ if is_finished(workflow) => Lifecycle::Finished,

@@ -12,7 +12,7 @@ use gaggle_client_base::json::text;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::workflow::{POLL, WORKFLOWS, is_finished};
 use gaggle_workflow::names::WORKFLOW;
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, Pod, PodSpec};
 use std::collections::BTreeSet;
 
 /// Waits until no such pod can write to a result of this plan. `reduce` is the key of its reduce step.
@@ -53,9 +53,8 @@ async fn list(api: Api<'_>) -> Result<Vec<PodSpec>> {
 
 /// The directories of a claim that a pod mounts.
 fn directories<'a>(pod: &'a PodSpec, claim: &str) -> impl Iterator<Item = &'a str> {
-    let volume = pod.volumes.iter().flatten().find(|volume| {
-        volume.persistent_volume_claim.as_ref().is_some_and(|source| source.claim_name == claim)
-    });
+    let is_claim = |source: &PersistentVolumeClaimVolumeSource| source.claim_name == claim;
+    let volume = pod.volumes.iter().flatten().find(|it| it.persistent_volume_claim.iter().any(is_claim));
     let mounts = pod.containers.iter().flat_map(|container| container.volume_mounts.iter().flatten());
     let own = mounts.filter(move |mount| volume.is_some_and(|volume| volume.name == mount.name));
     own.filter_map(|mount| mount.sub_path.as_deref())

@@ -15,8 +15,8 @@ use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use futures::{StreamExt, stream};
 use gaggle_base::listing::{self, Entry};
-use gaggle_client_base::volume::Progress;
 use gaggle_client_base::volume::content::set_sha256;
+use gaggle_client_base::volume::{Local, Progress};
 use gaggle_workflow::record::Phase;
 use k8s_openapi::ByteString;
 use rand::Rng;
@@ -174,12 +174,11 @@ impl Store for Client<'_> {
     }
 
     async fn upload(&self, trees: Trees, _: Rc<Progress>) -> Result<Deferred<'_>> {
-        let files =
-            |trees: Vec<(Location, Vec<gaggle_client_base::volume::Local>)>| -> Vec<(Location, PathBuf)> {
-                let files = trees.iter().flat_map(|(top, files)| files.iter().map(move |file| (top, file)));
-                let files = files.filter(|(_, file)| file.metadata.is_file());
-                files.map(|(top, file)| (top.join(&file.relative), file.source.clone())).collect()
-            };
+        let files = |trees: Vec<(Location, Vec<Local>)>| -> Vec<(Location, PathBuf)> {
+            let files = trees.iter().flat_map(|(top, files)| files.iter().map(move |file| (top, file)));
+            let files = files.filter(|(_, file)| file.metadata.is_file());
+            files.map(|(top, file)| (top.join(&file.relative), file.source.clone())).collect()
+        };
         let (later, first): (Vec<_>, Vec<_>) = files(trees.inputs).into_iter().partition(|(at, _)| {
             let cluster = self.cluster.borrow();
             cluster.kind == Kind::Workflow && cluster.read(&name(at)).is_none()
