@@ -7,7 +7,7 @@ use gaggle_sched::storage::{FEATURES_LABEL, NodeId};
 use serde_json::{Value, json};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -21,12 +21,18 @@ pub struct Network {
     leader: &'static str,
     has_leader: AtomicBool,
     view: View,
+    unapplied: Mutex<Option<Txn>>,
 }
 
 impl Network {
     pub fn start(dir: &TempDir, leader: &'static str) -> Arc<Self> {
-        let network =
-            Arc::new(Self { nodes: OnceLock::new(), leader, has_leader: true.into(), view: View::default() });
+        let network = Arc::new(Self {
+            nodes: OnceLock::new(),
+            leader,
+            has_leader: true.into(),
+            view: View::default(),
+            unapplied: Mutex::default(),
+        });
         network.put("nodes", "", "writer", json!({"metadata": {"labels": {FEATURES_LABEL: "2"}}}));
         let start = |name: &str| {
             let config = Config {
@@ -51,6 +57,11 @@ impl Network {
 
     pub fn set_has_leader(&self, has_leader: bool) {
         self.has_leader.store(has_leader, Ordering::Relaxed);
+    }
+
+    /// The replica applies this transaction only before the next one, as that of a new leader may.
+    pub fn commit_without_applying(&self, txn: Txn) {
+        *self.unapplied.lock().unwrap() = Some(txn);
     }
 
     pub fn put(&self, resource: &'static str, namespace: &str, name: &str, value: Value) {
@@ -95,6 +106,9 @@ impl Cluster for Network {
 #[async_trait::async_trait]
 impl Propose for Network {
     async fn propose(&self, txn: Txn) -> Result<Result<state::Applied, Refused>, Unavailable> {
+        if let Some(earlier) = self.unapplied.lock().unwrap().take() {
+            self.view.write(|store| store.apply(&earlier)).unwrap();
+        }
         Ok(self.view.write(|store| store.apply(&txn)))
     }
 }

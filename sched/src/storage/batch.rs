@@ -156,7 +156,8 @@ impl Draft {
     }
 
     /// Every transaction compares and sets this record, which serializes those of successive leaders.
-    fn advance_clock(&mut self) {
+    /// Without other edits, the transaction checks that the draft began from the newest records.
+    pub fn advance_clock(&mut self) {
         let version = self.version;
         self.put(clock_key(version.writer), &version);
         self.version.number += 1;

@@ -131,7 +131,7 @@ impl Shell {
                 there,
                 roster,
                 gathered: self.gathered,
-                current: known.leader.is_some()
+                current: is_replicated(&known)
                     && !self.promises.carry_over().is_blocking()
                     && self.view.read(|store| store.lineage() == Some(of)),
                 why,
@@ -229,6 +229,11 @@ impl Shell {
     }
 }
 
+/// A new leader lacks its predecessor's last commits until it has committed an entry of its own term.
+fn is_replicated(status: &raft::Status) -> bool {
+    status.leader.is_some() && (status.role != Role::Leader || status.caught_up)
+}
+
 /// Whether `facts` should replace those that were gossiped `age` ago.
 ///
 /// Each commit changes the revision of every node, and each change wakes all the others. Only a recovery needs the exact
@@ -241,6 +246,21 @@ fn is_due(facts: &GroupFacts, last: &GroupFacts, age: Duration) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_leader_is_not_current_until_it_has_applied_the_earlier_terms() {
+        let status = |leader: Option<&str>, role: &str, caught_up: bool| -> raft::Status {
+            let status = serde_json::json!({
+                "group": "0123456789abcdef", "epoch": 1, "term": 5, "revision": 9, "voters": ["a", "b", "c"], "quorum": true,
+                "applied": 9, "leader": leader, "role": role, "caught_up": caught_up,
+            });
+            serde_json::from_value(status).unwrap()
+        };
+        assert!(!is_replicated(&status(Some("a"), "Leader", false)));
+        assert!(is_replicated(&status(Some("a"), "Leader", true)));
+        assert!(is_replicated(&status(Some("a"), "Voter", false)));
+        assert!(!is_replicated(&status(None, "Voter", false)));
+    }
 
     #[test]
     fn only_new_revisions_with_quorum_wait_to_be_gossiped() {

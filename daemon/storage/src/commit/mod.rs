@@ -304,6 +304,10 @@ pub async fn run(storage: Arc<Storage>, mut queue: mpsc::Receiver<Queued>) {
                 Submission::Batch(batch) => draft.apply_batch(&batch, &mut reservations),
                 Submission::Request(request) => draft.apply_request(&request, &mut reservations),
             };
+            // A failure is final, so Raft must confirm that this replica lacks no commit.
+            if matches!(outcome.rejection, Some(Rejection::Failed(_))) {
+                draft.advance_clock();
+            }
             answers.push((outcome, answer));
             next = if draft.is_full() { None } else { queue.try_recv().ok() };
         }

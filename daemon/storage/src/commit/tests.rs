@@ -1,10 +1,13 @@
-//! A commit must not name a holder that may have collected its copy.
+//! A commit must not name a holder that may have collected its copy, or fail because a replica lags.
 
 use super::*;
 use crate::blobs::{Payload, Room};
 use crate::packs::hash_of;
 use crate::test_cluster::{GRACE, Network};
-use gaggle_sched::storage::{Attributes, Extent};
+use gaggle_sched::claims::SHARED_DRIVER;
+use gaggle_sched::state::{Key, Resource};
+use gaggle_sched::storage::{Attributes, Extent, Inode, Kind, Name, ROOT};
+use serde_json::json;
 use tempfile::TempDir;
 
 /// Starts the nodes. The first of them stores a piece on the other two.
@@ -47,4 +50,37 @@ async fn a_stalled_commit_of_new_pieces_is_given_up_within_a_quarter_of_the_grac
     let began = tokio::time::Instant::now();
     assert!(attempt(&nodes[0], hash).await.is_none());
     assert!(began.elapsed() < GRACE / 3, "{:?}", began.elapsed());
+}
+
+#[tokio::test]
+async fn an_operation_does_not_fail_on_a_replica_that_lacks_the_last_commit() {
+    let dir = TempDir::new().unwrap();
+    let network = Network::start(&dir, "writer");
+    let writer = &network.nodes()[0];
+    let spec = json!({"csi": {"driver": SHARED_DRIVER, "volumeHandle": "v"}, "capacity": {"storage": "1Mi"}});
+    network.put("persistentvolumes", "", "v", json!({"spec": spec}));
+    network.put("pods", "default", "pod", json!({"metadata": {"uid": "u"}}));
+    let session = |number: u64| {
+        let pod = Key::new(Resource::fixed("pods"), "default", "pod");
+        Some(Session { pod, pod_uid: "u".into(), mount: 1, number, after: number - 1 })
+    };
+    let create_on_previous_leader = |session, name: &str, ino| {
+        let inode = Inode::new(ino, Kind::Directory, 0o755, 0);
+        let op = FileOp::Create { parent: ROOT, name: Name::from(name), inode };
+        let mut draft = writer.config.view.read(Draft::new);
+        draft
+            .apply(&Request::Files { volume: "v".into(), session, op, placed: Vec::new(), now_ns: 0 })
+            .unwrap();
+        network.commit_without_applying(draft.finish().unwrap());
+    };
+    let remove = |name: &str| FileOp::Remove { parent: ROOT, name: Name::from(name), directory: true };
+
+    create_on_previous_leader(session(1), "own", 10);
+    assert_eq!(writer.commit("v", session(2), remove("own"), &[]).await, Ok(()));
+    create_on_previous_leader(None, "other", 11);
+    assert_eq!(writer.commit("v", session(3), remove("other"), &[]).await, Ok(()));
+
+    assert_eq!(writer.commit("v", session(4), remove("other"), &[]).await, Err(Error::NotFound));
+    let after_lost_commit = writer.commit("v", session(9), remove("other"), &[]).await;
+    assert!(matches!(after_lost_commit, Err(Error::Disrupted(_))), "{after_lost_commit:?}");
 }

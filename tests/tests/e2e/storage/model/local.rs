@@ -160,9 +160,9 @@ impl Twins {
             }
         }
         let op = draw(random);
-        let [expected, found] =
-            self.sides.each_mut().map(|side| side.apply(&op, data).map_err(|error| error.kind()));
-        let shown = [&expected, &found].map(|outcome| outcome.as_ref().map(Vec::len));
+        let outcomes = self.sides.each_mut().map(|side| side.apply(&op, data));
+        let shown = outcomes.each_ref().map(|outcome| outcome.as_ref().map(Vec::len));
+        let [expected, found] = outcomes.each_ref().map(|outcome| outcome.as_ref().map_err(io::Error::kind));
         ensure!(expected == found, "{op:?}: local and volume gave {shown:?}");
         Ok(found.is_ok())
     }
