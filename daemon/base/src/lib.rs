@@ -17,6 +17,7 @@ pub mod network;
 pub mod paths;
 pub mod platform;
 pub mod pods;
+pub mod served;
 pub mod shell;
 pub mod storage;
 pub mod totals;

@@ -4,7 +4,7 @@ use crate::pods::{ByteStream, PodRef};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-/// The reason of the Event of a pod that waits, in a read, for nodes that are off.
+/// The reason of the Event of a pod that waits, in a read, for nodes that are off or for the source of a served volume.
 pub const INPUT_OFFLINE: &str = "InputOffline";
 
 /// Why a pod's writes are not all committed.

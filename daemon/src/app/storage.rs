@@ -13,7 +13,7 @@ use gaggle_sched::claims::SHARED_VOLUMES_LABEL;
 use gaggle_sched::controller::Note;
 use gaggle_sched::controller::node::{PEER, has_guest_label, is_guest};
 use gaggle_sched::state::View;
-use gaggle_sched::storage::{FEATURES_LABEL, NodeId};
+use gaggle_sched::storage::{FEATURES, FEATURES_LABEL, NodeId};
 use gaggle_storage::mount::PodMounts;
 use gaggle_storage::{Cluster, Config, DEFAULT_GRACE, MIN_SAFE_GRACE, Peer, PodLogs, Storage};
 use std::collections::HashMap;
@@ -129,7 +129,10 @@ pub fn labels(report: impl Fn(String)) -> [(String, String); 2] {
     if let Err(remedy) = &supported {
         report(format!("pods with shared volumes cannot run on this node: {remedy}"));
     }
-    [(SHARED_VOLUMES_LABEL.into(), supported.is_ok().to_string()), (FEATURES_LABEL.into(), "2".into())]
+    [
+        (SHARED_VOLUMES_LABEL.into(), supported.is_ok().to_string()),
+        (FEATURES_LABEL.into(), FEATURES.to_string()),
+    ]
 }
 
 /// Answers other nodes until the transport shuts down.

@@ -1,4 +1,4 @@
-//! Shared data: the blob store, shared volumes with their FUSE mounts, and the logs of finished pods.
+//! Shared data: the blob store, shared and served volumes with their FUSE mounts, and the logs of finished pods.
 //!
 //! The metadata and its rules are in `gaggle_sched::storage`. This crate moves the bytes, in this order: pieces are
 //! fsynced on two nodes, then the operation that refers to them is committed, then the writer is answered.
@@ -21,8 +21,10 @@ mod partial;
 mod peers;
 mod placement;
 mod quota;
+mod ranges;
 mod retry;
 mod routes;
+mod served;
 mod snapshots;
 mod status;
 mod storage;

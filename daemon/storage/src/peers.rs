@@ -7,8 +7,10 @@ use crate::commit::{Applied, Committed, Submission};
 use crate::disk::{CHUNK_BYTES, Received, unless_silent};
 use crate::outline;
 use crate::placement::Status;
+use crate::served::Served;
 use crate::storage::{blocking, locked};
 use gaggle_base::pods::Connection;
+use gaggle_base::served;
 use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_sched::state::Revision;
 use gaggle_sched::storage::{Batch, Error, Hash, NodeId, Request};
@@ -59,6 +61,11 @@ enum Call {
     Outline(Hash),
     /// Answered with these bytes of the piece.
     GetRange(Hash, Range<u32>),
+    // Release 0.3.0 lacks the following.
+    /// Answered with whether the source of the served volume is connected to the node.
+    IsAttached(String),
+    /// Answered with the source's answer, or with none if it is not connected to the node.
+    AskSource(Served, served::Request),
 }
 
 #[derive(Default)]
@@ -236,6 +243,19 @@ impl Storage {
         }
     }
 
+    pub(crate) async fn is_attached_on(&self, node: NodeId, handle: &str) -> Result<bool, Error> {
+        self.call(node, Call::IsAttached(handle.into())).await
+    }
+
+    pub(crate) async fn ask_source_on(
+        &self,
+        node: NodeId,
+        volume: Served,
+        request: served::Request,
+    ) -> Result<Option<served::Answer>, Error> {
+        self.call(node, Call::AskSource(volume, request)).await
+    }
+
     pub(crate) async fn revision_of(&self, node: NodeId) -> Result<Revision, Error> {
         self.call(node, Call::Revision).await
     }
@@ -275,6 +295,12 @@ impl Storage {
                 Call::Renew(hashes) => write_frame(&mut link, &self.touch_copies(hashes).await).await?,
                 Call::Status => write_frame(&mut link, &self.status().await).await?,
                 Call::Outline(hash) => write_frame(&mut link, &self.local_outline(hash).await).await?,
+                Call::IsAttached(handle) => {
+                    write_frame(&mut link, &self.sources.is_attached(&handle)).await?
+                }
+                Call::AskSource(volume, request) => {
+                    write_frame(&mut link, &self.ask_attached(&volume, &request).await).await?;
+                }
                 Call::GetRange(hash, range) => {
                     write_frame(&mut link, &self.local_range(hash, range).await).await?
                 }

@@ -4,6 +4,7 @@ use crate::blobs::Transfers;
 use crate::commit::{self, Queued};
 use crate::disk::Disk;
 use crate::peers::Pool;
+use crate::served::Sources;
 use crate::status::Statuses;
 use crate::unapplied::Unapplied;
 use crate::{Cluster, LastCopies, upkeep};
@@ -44,6 +45,7 @@ pub struct Storage {
     pub(crate) pool: Pool,
     pub(crate) transfers: Transfers,
     pub(crate) statuses: Statuses,
+    pub(crate) sources: Sources,
     pub(crate) unapplied: Unapplied,
     pub(crate) quotas: crate::quota::Usages,
     /// Held while deleted volumes are purged to free the disk.
@@ -63,6 +65,7 @@ impl Storage {
             config,
             disk,
             quotas: Default::default(),
+            sources: Sources::default(),
             pool: Pool::default(),
             transfers: Transfers::default(),
             making_room: tokio::sync::Mutex::default(),

@@ -27,6 +27,8 @@ pub const SHARED_DRIVER: &str = "shared.gaggle.dev";
 pub const LOCAL_CLASS: &str = "local";
 /// Provisioner and CSI driver name of local volumes.
 pub const LOCAL_DRIVER: &str = "local.gaggle.dev";
+/// Class, provisioner and CSI driver name of served volumes. The class needs no StorageClass object.
+pub const SERVED_DRIVER: &str = "served.gaggle.dev";
 /// Node label, `true` on nodes that can mount shared volumes.
 pub const SHARED_VOLUMES_LABEL: &str = "gaggle.dev/shared-volumes";
 /// Annotation of a hostPath volume: the node that pods using its path go to. Empty turns the preference off.
@@ -140,7 +142,12 @@ pub(crate) fn class_name(claim: &PersistentVolumeClaim) -> Option<&str> {
 }
 
 pub(crate) fn class_of(store: &Store, claim: &PersistentVolumeClaim) -> Option<Arc<StorageClass>> {
-    store.get_as("", class_name(claim)?)
+    let name = class_name(claim)?;
+    store.get_as("", name).or_else(|| {
+        let metadata = ObjectMeta { name: Some(name.into()), ..ObjectMeta::default() };
+        (name == SERVED_DRIVER)
+            .then(|| StorageClass { metadata, provisioner: name.into(), ..Default::default() }.into())
+    })
 }
 
 pub(crate) fn phase(volume: &PersistentVolume) -> &str {

@@ -2,7 +2,7 @@
 //! when a pod first writes.
 
 use super::binding::{Claim, link, request};
-use super::{LOCAL_DRIVER, PROVISIONED_BY, SHARED_DRIVER, VOLUMES, class_of, handle};
+use super::{LOCAL_DRIVER, PROVISIONED_BY, SERVED_DRIVER, SHARED_DRIVER, VOLUMES, class_of, handle};
 use crate::controller::names::Origin;
 use crate::state::{Expect, Key, Store, Write};
 use crate::storage::Records;
@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
 pub(crate) fn is_built_in(provisioner: &str) -> bool {
-    [SHARED_DRIVER, LOCAL_DRIVER].contains(&provisioner)
+    [SHARED_DRIVER, LOCAL_DRIVER, SERVED_DRIVER].contains(&provisioner)
 }
 
 /// Why the built-in provisioner of `class` cannot serve the claim.
@@ -86,6 +86,9 @@ fn create(
     if let Some(node) = node.filter(|_| class.provisioner == LOCAL_DRIVER) {
         let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
         volume["spec"]["nodeAffinity"] = json!({"required": {"nodeSelectorTerms": [term]}});
+    }
+    if class.provisioner == SERVED_DRIVER {
+        volume["spec"]["csi"]["readOnly"] = json!(true);
     }
     let bound = claim.edit(|claim| link(claim, &mut volume));
     let key = Key::new(VOLUMES, "", name);

@@ -2,6 +2,7 @@
 
 use super::cluster::Machine;
 use crate::claims;
+use crate::state::Key;
 use crate::storage::{
     ARTIFACTS, Error, Hash, Inode, Name, NodeId, ROOT, Records, TASK_ANNOTATION, Tree, artifact_file,
     pieces_of,
@@ -41,7 +42,7 @@ pub(super) struct Sample {
 #[derive(Default)]
 pub(super) struct Inputs {
     pub samples: Vec<Sample>,
-    /// Lines of [`READS`] that lie in no shared volume.
+    /// Lines of [`READS`] that lie in no shared or served volume.
     pub unshared: Vec<String>,
 }
 
@@ -111,10 +112,13 @@ impl<'a> Reader<'a> {
         containers.flat_map(|container| container.volume_mounts.iter().flatten())
     }
 
+    fn claim(&self, mount: &VolumeMount) -> Option<Key> {
+        claims::claim_key(self.pod, claims::pod_volumes(self.pod).find(|volume| volume.name == mount.name)?)
+    }
+
     /// The handle of the shared volume behind a mount.
     fn handle(&self, mount: &VolumeMount) -> Option<String> {
-        let volume = claims::pod_volumes(self.pod).find(|volume| volume.name == mount.name)?;
-        Some(self.records.volume_of_claim(&claims::claim_key(self.pod, volume)?)?.handle)
+        Some(self.records.volume_of_claim(&self.claim(mount)?)?.handle)
     }
 
     fn add_listed(&mut self, lines: &str, awaits: bool) -> Result<(), Blocked> {
@@ -129,7 +133,10 @@ impl<'a> Reader<'a> {
             let Some((handle, (mount, rest))) =
                 innermost.and_then(|(mount, _)| self.handle(mount)).zip(innermost)
             else {
-                self.inputs.unshared.push(line.to_owned());
+                let claim = innermost.and_then(|(mount, _)| self.claim(mount));
+                if claim.is_none_or(|claim| self.records.served_handle(&claim).is_none()) {
+                    self.inputs.unshared.push(line.to_owned());
+                }
                 continue;
             };
             let tree = self.records.tree(&handle);

@@ -14,6 +14,7 @@ mod options;
 mod record;
 mod request;
 mod reservations;
+mod served;
 mod snapshots;
 mod survey;
 mod tree;
@@ -31,6 +32,8 @@ pub use record::{
 };
 pub use request::{Attributes, Error, FileOp, Request, Session};
 pub use reservations::Reservations;
+pub use served::FEATURES;
+pub(crate) use served::knows_served_volumes;
 pub use snapshots::VolumeSnapshot;
 pub use survey::{Demand, Garbage, Survey, log_name, rank};
 pub use tree::{Records, Snapshot, Tree, Volume, Walk, is_valid_handle};

@@ -1,7 +1,7 @@
 //! Volumes that outlive a pod: claims, ephemeral claims and NFS exports.
 
 use super::SpecError;
-use gaggle_sched::claims::{self, LOCAL_DRIVER, SHARED_DRIVER};
+use gaggle_sched::claims::{self, LOCAL_DRIVER, SERVED_DRIVER, SHARED_DRIVER};
 use gaggle_sched::scheduler::volume_allows_node;
 use gaggle_sched::state::Store;
 use k8s_openapi::api::core::v1::{NFSVolumeSource, PersistentVolume, Pod, Volume};
@@ -26,7 +26,7 @@ pub enum Backing {
     Directory(PathBuf),
     /// A volume of the class `local`, by handle.
     Local(String),
-    /// A volume of the class `shared`, by handle.
+    /// A volume of the class `shared`, or a served one, by handle.
     Shared(String),
     Nfs {
         source: NFSVolumeSource,
@@ -77,7 +77,9 @@ fn backing(volume: &PersistentVolume) -> Result<(Backing, Option<bool>), &'stati
         Backing::HostPath { path: source.path.clone().into(), kind: source.type_.clone().unwrap_or_default() }
     } else if let Some(source) = &spec.local {
         Backing::Directory(source.path.clone().into())
-    } else if let Some(handle) = claims::handle(volume, SHARED_DRIVER) {
+    } else if let Some(handle) =
+        claims::handle(volume, SHARED_DRIVER).or(claims::handle(volume, SERVED_DRIVER))
+    {
         Backing::Shared(handle.to_owned())
     } else {
         Backing::Local(claims::handle(volume, LOCAL_DRIVER).ok_or(UNSUPPORTED)?.to_owned())

@@ -4,6 +4,8 @@
 //! hash check, and `incoming/` incomplete pieces. A copy's modification time says when it was last stored, renewed or
 //! scrubbed.
 
+mod segments;
+
 use crate::packs::{Pack, Packs};
 use crate::partial::Partials;
 use crate::storage::{blocking, locked};
@@ -43,6 +45,8 @@ pub struct Disk {
     packed: Mutex<Packed>,
     verified: Mutex<HashMap<Hash, (Stamp, Instant)>>,
     cache: Mutex<Cache>,
+    /// Those entries of the cache that are parts of served files.
+    segments: Mutex<HashMap<Hash, segments::Present>>,
     pub partials: Partials,
     /// Since when each local copy has been unwanted. Held while a copy is deleted.
     unwanted: Mutex<HashMap<Hash, Instant>>,
@@ -107,6 +111,7 @@ impl Disk {
             packed: Mutex::default(),
             verified,
             cache,
+            segments: Mutex::default(),
             partials: Partials::default(),
             unwanted,
         })
@@ -371,6 +376,7 @@ impl Disk {
             // It may have been set aside as corrupt.
             let _ = fs::remove_file(self.path("cache", hash));
             cache.pieces.remove(&hash);
+            locked(&self.segments).remove(&hash);
             cache.bytes -= size;
         }
         Ok(())

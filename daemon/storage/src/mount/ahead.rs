@@ -3,8 +3,8 @@
 //! The distance grows with the run of adjacent bytes that has been read. A reader that skips therefore fetches only what
 //! it reads, and one that stops leaves less unread than it has read.
 
-use super::layout::Ranges;
 use crate::files::PIPELINE;
+use crate::ranges::Ranges;
 use gaggle_sched::storage::PIECE_BYTES;
 use std::ops::Range;
 

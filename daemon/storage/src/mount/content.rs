@@ -2,11 +2,12 @@
 
 use super::ahead::ReadAhead;
 use super::client::Client;
-use super::layout::{self, Ranges};
+use super::layout;
 use super::protocol::{Location, Notice, Query};
 use crate::files::PIPELINE;
 use crate::packs::{SMALL_BYTES, hash_of};
 use crate::partial::Located;
+use crate::ranges::Ranges;
 use gaggle_sched::storage::{Error, Extent, Hash, INLINE_BYTES, Ino, PIECE_BYTES};
 use rustix::io::{ReadWriteFlags, preadv2};
 use serde_bytes::ByteBuf;

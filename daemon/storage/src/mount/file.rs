@@ -2,9 +2,9 @@
 
 use super::client::Client;
 use super::content::Content;
-use super::layout::Ranges;
 use super::protocol::{Described, Notice, Source};
 use crate::packs::SMALL_BYTES;
+use crate::ranges::Ranges;
 use crate::storage::now_ns;
 use gaggle_sched::storage::{
     Attributes, Error, FileOp, Hash, INLINE_BYTES, Ino, Inode, Kind, MAX_FILE_BYTES, Operation, PIECE_BYTES,

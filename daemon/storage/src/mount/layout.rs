@@ -3,8 +3,8 @@
 //! An extent is stored whole. So one that is partly overwritten is split around the change, and the next change there
 //! costs little. Extents are joined again when there are many, since every commit carries their list.
 
+use crate::ranges::Ranges;
 use gaggle_sched::storage::{Extent, MAX_EXTENTS, PIECE_BYTES, joinable_tail};
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// No extent of this size is split.
@@ -14,44 +14,6 @@ const MAX_PARTS: u64 = 512;
 /// Extents that a file may have beyond those that its size explains.
 const SPARE_EXTENTS: u64 = 128;
 const JOINED_AT_ONCE: usize = 32;
-
-/// A set of byte offsets.
-#[derive(Clone, Debug, Default)]
-pub struct Ranges(BTreeMap<u64, u64>);
-
-impl Ranges {
-    pub fn insert(&mut self, Range { mut start, mut end }: Range<u64>) {
-        while let Some((&other_start, &other_end)) =
-            self.0.range(..=end).next_back().filter(|(_, end)| **end >= start)
-        {
-            self.0.remove(&other_start);
-            start = start.min(other_start);
-            end = end.max(other_end);
-        }
-        self.0.extend((start < end).then_some((start, end)));
-    }
-
-    pub fn count(&self) -> usize {
-        self.0.len()
-    }
-
-    pub fn truncate(&mut self, size: u64) {
-        self.0.split_off(&size);
-        if let Some(mut last) = self.0.last_entry() {
-            *last.get_mut() = size.min(*last.get());
-        }
-    }
-
-    /// The parts that lie within `range`, the last one first.
-    pub fn within(&self, range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
-        let parts = self.0.range(..range.end).rev().take_while(move |(_, end)| **end > range.start);
-        parts.map(move |(start, end)| range.start.max(*start)..range.end.min(*end))
-    }
-
-    pub fn bytes_within(&self, range: Range<u64>) -> u64 {
-        self.within(range).map(|part| part.end - part.start).sum()
-    }
-}
 
 fn split_floor(file_size: u64) -> u64 {
     MIN_SPLIT_BYTES.max(file_size / MAX_PARTS)
@@ -99,7 +61,6 @@ pub fn join(sizes: &[u32], written: &Ranges, before: u64) -> Option<Range<usize>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
 
     const PIECE: u64 = PIECE_BYTES as u64;
 
@@ -161,28 +122,5 @@ mod tests {
         let mut written = Ranges::default();
         written.insert(100..PIECE / 2);
         assert_eq!(cuts(0..PIECE, &written, PIECE), [0; 0]);
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
-        #[test]
-        fn ranges_are_a_set_of_bytes(steps in prop::collection::vec((0..40usize, 0..8usize, 0..8), 0..30)) {
-            let mut ranges = Ranges::default();
-            let mut bytes = [false; 48];
-            for (start, length, kind) in steps {
-                if kind == 0 {
-                    ranges.truncate(start as u64);
-                    bytes[start..].fill(false);
-                } else {
-                    ranges.insert(start as u64..(start + length) as u64);
-                    bytes[start..start + length].fill(true);
-                }
-                for offset in 0..44 {
-                    let expected = bytes[offset..offset + 4].iter().filter(|set| **set).count();
-                    prop_assert_eq!(ranges.bytes_within(offset as u64..offset as u64 + 4), expected as u64);
-                }
-            }
-        }
     }
 }

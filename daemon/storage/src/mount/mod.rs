@@ -3,7 +3,7 @@
 //! They live in a process of their own, `gaggle mounts` (`process`), so that they outlast a restart of the daemon. It
 //! holds open files and their uncommitted data. From the kernel down: `fuse`, `volume` and `locks`, `outbox`, `open`,
 //! `file`, `content`, `client`. The daemon (`pods`, `service`) holds the metadata and the pieces. The two talk over Unix
-//! sockets (`protocol`, `socket`).
+//! sockets (`protocol`, `socket`). The same process mounts served volumes (`served`).
 
 mod ahead;
 mod caller;
@@ -22,6 +22,7 @@ mod outbox;
 mod pods;
 mod process;
 mod protocol;
+mod served;
 mod service;
 mod socket;
 mod system;

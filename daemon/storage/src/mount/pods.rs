@@ -1,6 +1,6 @@
 //! The daemon's control of the mount process: it starts it on demand, and unmounts the volumes of finished pods.
 
-use super::protocol::{Command, DAEMON_SOCKET, MOUNTS, MOUNTS_SOCKET, pod_dir};
+use super::protocol::{Command, DAEMON_SOCKET, MOUNTS, MOUNTS_SOCKET, pod_dir, pod_key};
 use super::socket::Socket;
 use super::{service, system};
 use crate::Storage;
@@ -30,6 +30,9 @@ const START_WITHIN: Duration = Duration::from_secs(20);
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 const LOG_FILE: &str = "mounts.log";
+const NO_ANSWER: &str = "the mount process does not answer";
+const OLDER_PROCESS: &str = "One from before an upgrade cannot mount served volumes; it is replaced once no pod on the node \
+                             uses a shared volume";
 
 pub struct PodMounts {
     storage: Arc<Storage>,
@@ -114,10 +117,7 @@ impl PodMounts {
                 Ok(answer) => return answer,
                 Err(error) if failing_since.get_or_insert_with(Instant::now).elapsed() > START_WITHIN => {
                     let log = self.storage.config.dir.join(LOG_FILE);
-                    return Err(Error::Disrupted(format!(
-                        "the mount process does not answer ({error}); see {}",
-                        log.display()
-                    )));
+                    return Err(Error::Disrupted(format!("{NO_ANSWER} ({error}); see {}", log.display())));
                 }
                 Err(_) if self.child_runs() => {}
                 Err(_) => self.spawn()?,
@@ -145,6 +145,11 @@ impl PodMounts {
     }
 }
 
+/// Whether the pod's end is a result.
+fn is_task(pod: &serde_json::Value) -> bool {
+    pod["spec"]["restartPolicy"] == "Never" || pod["metadata"]["ownerReferences"][0]["kind"] == "Job"
+}
+
 #[async_trait::async_trait]
 impl PodStorage for PodMounts {
     async fn mount(&self, pod: &PodRef, handle: &str) -> Result<PathBuf, String> {
@@ -154,16 +159,28 @@ impl PodStorage for PodMounts {
             ));
         }
         system::check_support()?;
-        // Well before the new pieces of an open file could be taken for garbage.
-        let commit_every = COMMIT_EVERY.min(self.storage.config.grace / 3);
-        let command = Command::Mount { pod: pod.clone(), volume: handle.to_owned(), commit_every };
-        self.ask::<()>(&command).await.map_err(|error| error.to_string())?;
+        let volume = handle.to_owned();
+        if self.storage.read(|records| records.served_claim(handle).is_some()) {
+            let object = self.storage.read(|records| records.0.get(&pod_key(pod)).cloned());
+            let is_task = object.is_none_or(|pod| is_task(pod.value()));
+            let mounted = self.ask::<()>(&Command::MountServed { pod: pod.clone(), volume, is_task }).await;
+            mounted.map_err(|error| match error {
+                Error::Disrupted(why) if why.starts_with(NO_ANSWER) => format!("{why}. {OLDER_PROCESS}"),
+                error => error.to_string(),
+            })?;
+        } else {
+            // Well before the new pieces of an open file could be taken for garbage.
+            let commit_every = COMMIT_EVERY.min(self.storage.config.grace / 3);
+            let command = Command::Mount { pod: pod.clone(), volume, commit_every };
+            self.ask::<()>(&command).await.map_err(|error| error.to_string())?;
+        }
         Ok(pod_dir(&self.storage.config.dir, &pod.uid).join(handle))
     }
 
     async fn drain(&self, pod: &PodRef) -> Result<(), DrainError> {
         self.ask(&Command::Drain { uid: pod.uid.clone() }).await.map_err(|error| match error {
             Error::Disrupted(why) => DrainError::Disrupted(why),
+            Error::Invalid(why) => DrainError::Failed(why),
             error => DrainError::Failed(format!("a file could not be saved to a shared volume: {error}")),
         })
     }

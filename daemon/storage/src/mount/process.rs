@@ -5,10 +5,11 @@ use super::client::Client;
 use super::protocol::{Command, DAEMON_SOCKET, MOUNTS, MOUNTS_SOCKET, SCRATCH, pod_dir};
 use super::socket::{Socket, Stream};
 use super::volume::Volume;
-use super::{fuse, system};
+use super::{fuse, served, system};
 use crate::disk::empty_directory;
 use crate::peers::FRAME_BYTES;
 use crate::storage::{blocking, locked};
+use futures::FutureExt;
 use gaggle_base::pods::PodRef;
 use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_sched::storage::{Error, Operation};
@@ -30,11 +31,32 @@ const EXIT_AFTER_SIGTERM: Duration = Duration::from_secs(75);
 const INTERRUPTED: &str = "the node's mount process ended while the pod was using a shared volume";
 
 enum Mount {
-    Live(Arc<Volume>, Abandoned, fuse::Session),
+    Live(Live, fuse::Session),
     /// Left by a process that died. The pod's containers still have the dead mount.
     Dead,
     /// Left from before a reboot. The pod may start again, but what it had not committed is lost.
     Gone,
+}
+
+#[derive(Clone)]
+enum Live {
+    Shared(Arc<Volume>, Abandoned),
+    Served(Arc<served::Volume>),
+}
+
+impl Live {
+    fn client(&self) -> &Arc<Client> {
+        match self {
+            Self::Shared(volume, _) => &volume.client,
+            Self::Served(volume) => &volume.client,
+        }
+    }
+}
+
+/// What to mount.
+enum Class {
+    Shared { commit_every: Duration },
+    Served { is_task: bool },
 }
 
 struct Process {
@@ -103,7 +125,11 @@ impl Process {
             *locked(&self.last_command) = Instant::now();
             match command {
                 Command::Mount { pod, volume, commit_every } => {
-                    write_frame(&mut stream, &self.mount(pod, volume, commit_every).await).await
+                    write_frame(&mut stream, &self.mount(pod, volume, Class::Shared { commit_every }).await)
+                        .await
+                }
+                Command::MountServed { pod, volume, is_task } => {
+                    write_frame(&mut stream, &self.mount(pod, volume, Class::Served { is_task }).await).await
                 }
                 Command::Drain { uid } => write_frame(&mut stream, &self.drain(&uid).await).await,
                 Command::Unmount { uid } => write_frame(&mut stream, &self.unmount(&uid).await).await,
@@ -112,52 +138,75 @@ impl Process {
         }
     }
 
-    async fn mount(&self, pod: PodRef, handle: String, commit_every: Duration) -> Result<(), Error> {
+    async fn mount(self: &Arc<Self>, pod: PodRef, handle: String, class: Class) -> Result<(), Error> {
         let (mut mounts, key) = (self.mounts.lock().await, (pod.uid.clone(), handle.clone()));
         let point = pod_dir(&self.dir, &pod.uid).join(&handle);
         match mounts.get(&key) {
             // Otherwise the container would write to the bare directory.
-            Some(Mount::Live(volume, ..))
-                if !fs::read_to_string("/proc/self/mounts")?.contains(&volume.client.source()) =>
+            Some(Mount::Live(live, _))
+                if !fs::read_to_string("/proc/self/mounts")?.contains(&live.client().source()) =>
             {
-                return Err(volume
-                    .client
+                return Err(live
+                    .client()
                     .fail(Error::Disrupted("the pod's shared volume was unmounted".into())));
             }
             Some(Mount::Live(..)) => return Ok(()),
             Some(Mount::Dead) => return Err(Error::Disrupted(INTERRUPTED.into())),
             Some(Mount::Gone) | None => {}
         }
-        let volume = Volume::start(
-            Client::new(self.daemon.clone(), self.dir.join(SCRATCH), pod, handle),
-            commit_every,
-        );
-        if mounts.contains_key(&key) {
-            let volume = volume.clone();
-            // If this fails, the pod has ended, and its locks with it.
-            tokio::spawn(async move { volume.outbox.run(Operation::ReleaseEarlierLocks).await });
-        }
-        let of_pod = mounts.iter().find_map(|((uid, _), mount)| match mount {
-            Mount::Live(_, abandoned, _) if *uid == key.0 => Some(abandoned.clone()),
-            _ => None,
-        });
-        let abandoned = of_pod.unwrap_or_default();
-        let served = (volume.clone(), abandoned.clone());
+        let client = Client::new(self.daemon.clone(), self.dir.join(SCRATCH), pod, handle);
+        let live = match class {
+            Class::Shared { commit_every } => {
+                let volume = Volume::start(client, commit_every);
+                if mounts.contains_key(&key) {
+                    let volume = volume.clone();
+                    // If this fails, the pod has ended, and its locks with it.
+                    tokio::spawn(async move { volume.outbox.run(Operation::ReleaseEarlierLocks).await });
+                }
+                let of_pod = mounts.iter().find_map(|((uid, _), mount)| match mount {
+                    Mount::Live(Live::Shared(_, abandoned), _) if *uid == key.0 => Some(abandoned.clone()),
+                    _ => None,
+                });
+                Live::Shared(volume, of_pod.unwrap_or_default())
+            }
+            Class::Served { is_task } => {
+                let process = self.clone();
+                let uid = key.0.clone();
+                let block = move |error| process.clone().block(uid.clone(), error).boxed();
+                Live::Served(served::Volume::new(client, is_task.then(|| Box::new(block) as served::Block)))
+            }
+        };
+        let mounted = live.clone();
         let session = blocking(move || {
             fs::create_dir_all(&point)?;
             // After a power cut, the directory is what shows that the pod may have lost writes.
             point.ancestors().skip(1).take(3).try_for_each(|dir| File::open(dir)?.sync_all())?;
-            fuse::mount(served.0, served.1, &point)
+            match mounted {
+                Live::Shared(volume, abandoned) => fuse::mount(volume, abandoned, &point),
+                Live::Served(volume) => served::mount(volume, &point),
+            }
         });
-        mounts.insert(key, Mount::Live(volume, abandoned, session.await?));
+        mounts.insert(key, Mount::Live(live, session.await?));
         Ok(())
+    }
+
+    /// Keeps the pod's shared volumes from committing anything more.
+    async fn block(self: Arc<Self>, uid: String, error: Error) {
+        for (_, mount) in self.mounts.lock().await.iter().filter(|(key, _)| key.0 == uid) {
+            if let Mount::Live(Live::Shared(volume, _), _) = mount {
+                volume.client.block(error.clone());
+            }
+        }
     }
 
     async fn drain(&self, uid: &str) -> Result<(), Error> {
         let mut volumes = Vec::new();
         for (_, mount) in self.mounts.lock().await.iter().filter(|(key, _)| key.0 == uid) {
-            let Mount::Live(volume, ..) = mount else { return Err(Error::Disrupted(INTERRUPTED.into())) };
-            volumes.push(volume.clone());
+            match mount {
+                Mount::Live(Live::Shared(volume, _), _) => volumes.push(volume.clone()),
+                Mount::Live(Live::Served(volume), _) => volume.client.check_intact()?,
+                Mount::Dead | Mount::Gone => return Err(Error::Disrupted(INTERRUPTED.into())),
+            }
         }
         for volume in volumes {
             volume.drain().await?;
@@ -175,8 +224,8 @@ impl Process {
         });
         removed.await?;
         for (_, mount) in mounts.extract_if(|key, _| key.0 == uid) {
-            if let Mount::Live(volume, _, session) = mount {
-                volume.client.fail(Error::Disrupted("the pod has ended".into()));
+            if let Mount::Live(live, session) = mount {
+                live.client().fail(Error::Disrupted("the pod has ended".into()));
                 // The session ends when the last container lets go of the detached mount.
                 tokio::task::spawn_blocking(move || session.thread.join());
             }
@@ -186,7 +235,7 @@ impl Process {
 
     async fn broken(&self) -> HashMap<String, String> {
         let why = |mount: &Mount| match mount {
-            Mount::Live(volume, ..) => volume.client.check_usable().err().map(|error| error.to_string()),
+            Mount::Live(live, _) => live.client().check_usable().err().map(|error| error.to_string()),
             Mount::Dead => Some(INTERRUPTED.to_owned()),
             Mount::Gone => None,
         };

@@ -49,6 +49,13 @@ pub enum Command {
     },
     /// Answered with the uids of the pods whose mounts are broken, and why.
     Broken,
+    /// Release 0.3.0 lacks this.
+    MountServed {
+        pod: PodRef,
+        volume: String,
+        /// A read that fails then fails the pod, and nothing more is committed to its shared volumes.
+        is_task: bool,
+    },
 }
 
 /// From a mount to the daemon. Every call may be repeated, and is answered with a `Result<_, Error>`.
@@ -100,6 +107,8 @@ pub enum Notice {
     Blocked(String),
     /// A read of this file waits for one of these nodes.
     Waiting(Ino, Vec<String>),
+    /// A request to a served volume waits, for this reason.
+    Unavailable(String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -142,6 +151,8 @@ pub enum Query {
     /// Answered once no lock prevents this one, or after a while.
     AwaitUnlock(Ino, Lock),
     Notify(Notice),
+    /// One attempt of a request to a served volume. Answered with the source's `Answer`.
+    Served(gaggle_base::served::Request),
 
     // Only a mount process of release 0.2.0 sends the following.
     /// Answered with the inode, its content replaced by zeros of the same size.

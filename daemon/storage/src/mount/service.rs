@@ -6,6 +6,7 @@ use crate::Storage;
 use crate::blobs::{PATIENCE, Payload, Room, seed_of, small_pieces};
 use crate::disk::{Disk, hash_file};
 use crate::peers::FRAME_BYTES;
+use crate::served::Served;
 use crate::storage::{blocking, new_ino};
 use gaggle_base::storage::INPUT_OFFLINE;
 use gaggle_base::wire::{read_frame, write_frame};
@@ -93,6 +94,10 @@ impl Mount<'_> {
                 self.notify(notice);
                 self.answer(to, Ok(())).await
             }
+            Query::Served(request) => {
+                let volume = Served { namespace: self.pod.namespace.clone(), handle: self.volume.clone() };
+                self.answer(to, Ok(storage.ask_source(&volume, request).await)).await
+            }
             Query::Lookup(parent, name) => {
                 let found = self.describe(Source::Replica, |tree| tree.lookup(parent, &name)).await;
                 self.answer(to, found.map(without_content)).await
@@ -125,7 +130,7 @@ impl Mount<'_> {
                 self.storage.unapplied.may_create(&self.pod, name)
                     || self.read(|tree| tree.lookup(*parent, name).is_ok())
             }
-            Query::StoreSmall(..) | Query::Batch { .. } => false,
+            Query::StoreSmall(..) | Query::Batch { .. } | Query::Served(_) => false,
             _ => true,
         }
     }
@@ -301,6 +306,7 @@ impl Mount<'_> {
                     "a file could not be saved ({why}); until the pod is replaced, it can only read and remove files"
                 ),
             ),
+            Notice::Unavailable(why) => (INPUT_OFFLINE, why),
             Notice::Waiting(ino, nodes) => {
                 let name = self.name_of(ino).unwrap_or_else(|| "a file".into());
                 (INPUT_OFFLINE, format!("{name} is on nodes that are off: switch on {}", nodes.join(" or ")))

@@ -1,10 +1,12 @@
 //! HTTP access to volumes. Files are a subresource of their claim, so the API's RBAC applies to them.
 
 mod read;
+mod served;
 mod write;
 
 use crate::Storage;
 use crate::listing::{parse_path, unescape};
+use crate::served::Served;
 use axum::body::{Body, BodyDataStream};
 use axum::extract::{Path, Query, State};
 use axum::http::{Method, StatusCode};
@@ -31,6 +33,7 @@ pub fn routes(storage: Arc<Storage>) -> Router {
     };
     Router::new()
         .route(path, get(files).put(files).delete(files))
+        .route("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}/source", get(served::source))
         .route("/gaggle/v1/storage", get(health))
         .with_state(storage)
 }
@@ -68,6 +71,8 @@ struct Parameters {
     snapshots: bool,
     /// GET: list the deleted volumes of this name, or all for `*`.
     deleted: bool,
+    /// GET: the volume may be a served one. Backups and checks leave this out, and so skip those.
+    served: bool,
 }
 
 fn refusal(subject: &str, error: &Error) -> Response {
@@ -115,6 +120,10 @@ async fn answer(
     }
     if parameters.deleted && method == Method::GET {
         return Ok(read::deleted_volumes(storage, claim));
+    }
+    if let Some(handle) = storage.read(|records| records.served_handle(claim).map(str::to_owned)) {
+        let volume = Served { namespace: claim.namespace.clone(), handle };
+        return served::Reader { storage: storage.clone(), volume }.files(method, parameters).await;
     }
     let volume = volume_of(storage, claim)?;
     let handle = &volume.handle.clone();

@@ -285,6 +285,15 @@ static ROLES: &[Role] = &[
         }]),
     },
     Role {
+        name: "gaggle:volume-source",
+        part_of: &["edit"],
+        allows: Content::Rules(&[Objects {
+            group: "",
+            resources: &["persistentvolumeclaims/source"],
+            verbs: &["get"],
+        }]),
+    },
+    Role {
         name: "gaggle:workflows-view",
         part_of: &["view"],
         allows: Content::Rules(&[Objects {

@@ -2,7 +2,7 @@
 
 use super::NAME;
 use crate::claims::binding::{self, Claim, Volume};
-use crate::claims::{self, CLAIMS, PROVISIONED_BY, SHARED_DRIVER, VOLUME_PROTECTION, VOLUMES};
+use crate::claims::{self, CLAIMS, PROVISIONED_BY, SERVED_DRIVER, SHARED_DRIVER, VOLUME_PROTECTION, VOLUMES};
 use crate::controller::loaded::set;
 use crate::controller::{Controller, Note, Plan, deletion};
 use crate::state::{Change, Key, Store, Write};
@@ -97,7 +97,8 @@ fn reclaim_failure(volume: &Volume) -> Option<(&'static str, &'static str)> {
 
 fn removal(store: &Store, volume: &Volume, now: &Time) -> Option<Write> {
     let is_due = claims::phase(volume) == "Released" && policy(volume) == Some("Delete");
-    if is_due && claims::handle(volume, SHARED_DRIVER).is_some() {
+    if is_due && [SHARED_DRIVER, SERVED_DRIVER].iter().any(|driver| claims::handle(volume, driver).is_some())
+    {
         return claims::delete_volume(&volume.key, &volume.object, now);
     }
     // The node of a local volume deletes the object after the directory.

@@ -5,12 +5,13 @@
 
 use super::{Rejection, affinity};
 use crate::claims::binding::{self, Claim, Volume};
-use crate::claims::{self, SHARED_DRIVER, SHARED_VOLUMES_LABEL, provision};
+use crate::claims::{self, SERVED_DRIVER, SHARED_DRIVER, SHARED_VOLUMES_LABEL, provision};
 use crate::confinement::{self, has_confined_label};
 use crate::controller::{node, pods};
 use crate::scheduler::cluster::{Cluster, Machine};
 use crate::scheduler::demand::Demand;
 use crate::state::{Key, Store, Write};
+use crate::storage::{FEATURES_LABEL, knows_served_volumes};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -146,6 +147,12 @@ pub(in crate::scheduler) fn can_mount(volume: &PersistentVolume, machine: &Machi
     }
     if required.is_none() && volume.spec.as_ref().is_some_and(|spec| spec.host_path.is_some()) {
         can_hold_data(machine)?;
+    }
+    if claims::handle(volume, SERVED_DRIVER).is_some() {
+        if !knows_served_volumes(machine.labels.get(FEATURES_LABEL).map(String::as_str)) {
+            return Err(Rejection::fixed("node(s) ran a release without served volumes"));
+        }
+        return can_mount_shared(machine);
     }
     claims::handle(volume, SHARED_DRIVER).map_or(Ok(()), |_| can_mount_shared(machine))
 }

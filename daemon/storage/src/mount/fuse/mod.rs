@@ -11,7 +11,9 @@ use super::protocol::Described;
 use super::volume::{Access, Handle, Listing, Volume};
 use crate::storage::locked;
 use convert::{entry, errno, lock_mode, name_of};
-use fuser::asynchronous::{AsyncAdapter, EntryResponse, OpenResponse, RequestContext, Result};
+use fuser::asynchronous::{
+    AsyncAdapter, AsyncFilesystem, EntryResponse, OpenResponse, RequestContext, Result,
+};
 use fuser::{
     BackgroundSession, Errno, FileHandle, FopenFlags, INodeNo, LockOwner, LockType, MountOption, OpenAccMode,
     OpenFlags, SessionACL,
@@ -49,6 +51,29 @@ pub struct Session {
 }
 
 impl Session {
+    /// Mounts a file system, which must keep the token that `files` gets. Blocks. To be called within a tokio runtime.
+    pub fn start<F: AsyncFilesystem>(
+        source: String,
+        option: Option<MountOption>,
+        point: &Path,
+        files: impl FnOnce(Arc<()>) -> F,
+    ) -> io::Result<Self> {
+        let mut config = fuser::Config::default();
+        config.acl = SessionACL::All;
+        config.mount_options = vec![
+            MountOption::FSName(source),
+            MountOption::DefaultPermissions,
+            MountOption::NoSuid,
+            MountOption::NoDev,
+            MountOption::NoAtime,
+        ];
+        config.mount_options.extend(option);
+        let token = Arc::new(());
+        let served = Arc::downgrade(&token);
+        let files = AsyncAdapter::with_runtime(files(token), tokio::runtime::Handle::current());
+        Ok(Self { thread: fuser::spawn_mount(files, point, &config)?, served })
+    }
+
     /// Whether the volume is unmounted everywhere, also in containers.
     pub fn has_ended(&self) -> bool {
         self.served.strong_count() == 0
@@ -57,33 +82,17 @@ impl Session {
 
 /// Blocks. To be called within a tokio runtime.
 pub fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Result<Session> {
-    let mut config = fuser::Config::default();
-    config.acl = SessionACL::All;
-    let source = MountOption::FSName(volume.client.source());
-    config.mount_options = vec![
-        source,
-        MountOption::DefaultPermissions,
-        MountOption::NoSuid,
-        MountOption::NoDev,
-        MountOption::NoAtime,
-    ];
     let locks = Arc::new(Locks::new(volume.clone()));
-    let served = Arc::new(());
-    let files = FileSystem {
+    let session = Session::start(volume.client.source(), None, point, |served| FileSystem {
         volume,
         locks: locks.clone(),
         abandoned,
         cached: Mutex::default(),
         listings: Mutex::default(),
-        _served: served.clone(),
-    };
-    let session = fuser::spawn_mount(
-        AsyncAdapter::with_runtime(files, tokio::runtime::Handle::current()),
-        point,
-        &config,
-    )?;
-    locks.kernel.get_or_init(|| session.notifier());
-    Ok(Session { thread: session, served: Arc::downgrade(&served) })
+        _served: served,
+    })?;
+    locks.kernel.get_or_init(|| session.thread.notifier());
+    Ok(session)
 }
 
 impl FileSystem {

@@ -1,0 +1,226 @@
+//! The answer to each FUSE request for a served volume.
+
+use super::Volume;
+use super::file::OpenFile;
+use crate::mount::caller::while_wanted;
+use crate::mount::fuse::Session;
+use crate::served;
+use crate::storage::locked;
+use fuser::asynchronous::{
+    AsyncFilesystem, AttrResponse, DirEntList, DirEntListBuilder, EntryResponse, OpenResponse, ReadResponse,
+    RequestContext, Result,
+};
+use fuser::{
+    Errno, FileAttr, FileHandle, FileType, FopenFlags, Forget, Generation, INodeNo, LockOwner, MountOption,
+    OpenFlags,
+};
+use gaggle_base::served::{Attributes, Failure, child};
+use gaggle_sched::storage::{Ino, ROOT};
+use k8s_openapi::jiff::Timestamp;
+use serde_bytes::ByteBuf;
+use std::collections::HashMap;
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, UNIX_EPOCH};
+
+/// How long the kernel may cache a directory's name. That of a file is looked up each time, to find its newest version.
+const DIRECTORY_TTL: Duration = Duration::from_secs(1);
+/// The attributes of an inode never change.
+const ATTRIBUTES_TTL: Duration = Duration::from_secs(3600);
+const PREFERRED_IO_BYTES: u32 = 128 << 10;
+
+type Listing = Arc<Vec<(ByteBuf, Ino, FileType)>>;
+
+struct Node {
+    path: ByteBuf,
+    attributes: Attributes,
+    lookups: u64,
+}
+
+struct FileSystem {
+    volume: Arc<Volume>,
+    /// The inodes that the kernel knows.
+    nodes: Mutex<HashMap<Ino, Node>>,
+    files: Mutex<HashMap<u64, Arc<OpenFile<Volume>>>>,
+    listings: Mutex<HashMap<u64, Listing>>,
+    /// See [`Session::has_ended`].
+    _served: Arc<()>,
+}
+
+/// Blocks. To be called within a tokio runtime.
+pub fn mount(volume: Arc<Volume>, point: &Path) -> io::Result<Session> {
+    let source = volume.client.source();
+    let root = Node { path: ByteBuf::new(), attributes: Attributes::directory(), lookups: u64::MAX };
+    Session::start(source, Some(MountOption::RO), point, |served| FileSystem {
+        volume,
+        nodes: HashMap::from([(ROOT, root)]).into(),
+        files: Mutex::default(),
+        listings: Mutex::default(),
+        _served: served,
+    })
+}
+
+fn ino_of(path: &[u8], attributes: &Attributes) -> Ino {
+    let hash = blake3::Hasher::new().update(&attributes.version.0).update(path).finalize();
+    hash.as_bytes()[..8].iter().fold(0, |ino, byte| ino << 8 | u64::from(*byte)) >> 1 | 2
+}
+
+fn kind(attributes: &Attributes) -> FileType {
+    if attributes.is_directory { FileType::Directory } else { FileType::RegularFile }
+}
+
+fn describe(ino: Ino, attributes: &Attributes) -> FileAttr {
+    let time = Timestamp::from_nanosecond(attributes.mtime_ns.into()).map_or(UNIX_EPOCH, Into::into);
+    FileAttr {
+        ino: INodeNo(ino),
+        size: attributes.size,
+        blocks: attributes.size.div_ceil(512),
+        atime: time,
+        mtime: time,
+        ctime: time,
+        crtime: time,
+        kind: kind(attributes),
+        perm: attributes.mode(),
+        nlink: 1,
+        uid: 0,
+        gid: 0,
+        rdev: 0,
+        flags: 0,
+        blksize: PREFERRED_IO_BYTES,
+    }
+}
+
+impl FileSystem {
+    fn node(&self, ino: INodeNo) -> Result<(ByteBuf, Attributes)> {
+        locked(&self.nodes).get(&ino.0).map(|node| (node.path.clone(), node.attributes)).ok_or(Errno::ESTALE)
+    }
+
+    /// Runs a request about a path for as long as the calling process lives.
+    async fn run<T>(
+        &self,
+        context: &RequestContext,
+        path: &[u8],
+        work: impl Future<Output = std::result::Result<T, Failure>>,
+    ) -> Result<T> {
+        match while_wanted(context.pid(), work).await.ok_or(Errno::EINTR)? {
+            Ok(done) => Ok(done),
+            Err(Failure::NotFound) => Err(Errno::ENOENT),
+            Err(Failure::Denied) => Err(Errno::EACCES),
+            Err(failure) => {
+                self.volume.fail(path, &failure).await;
+                Err(if failure == Failure::Changed { Errno::ESTALE } else { Errno::EIO })
+            }
+        }
+    }
+}
+
+impl AsyncFilesystem for FileSystem {
+    async fn lookup(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
+        let path = child(&self.node(parent)?.0, name.as_bytes());
+        let attributes = self.run(context, &path, served::stat(&*self.volume, &path)).await?;
+        let ino = ino_of(&path, &attributes);
+        locked(&self.nodes).entry(ino).or_insert(Node { path, attributes, lookups: 0 }).lookups += 1;
+        let ttl = if attributes.is_directory { DIRECTORY_TTL } else { Duration::ZERO };
+        Ok(EntryResponse::new(ttl, ttl, describe(ino, &attributes), Generation(0)))
+    }
+
+    async fn forget(&self, forgets: &[Forget]) {
+        let mut nodes = locked(&self.nodes);
+        for forget in forgets {
+            let Some(node) = nodes.get_mut(&forget.ino().0) else { continue };
+            node.lookups = node.lookups.saturating_sub(forget.nlookup());
+            if node.lookups == 0 {
+                nodes.remove(&forget.ino().0);
+            }
+        }
+    }
+
+    async fn getattr(&self, _: &RequestContext, ino: INodeNo, _: Option<FileHandle>) -> Result<AttrResponse> {
+        Ok(AttrResponse::new(ATTRIBUTES_TTL, describe(ino.0, &self.node(ino)?.1)))
+    }
+
+    async fn open(&self, _: &RequestContext, ino: INodeNo, _: OpenFlags, _: bool) -> Result<OpenResponse> {
+        let (path, attributes) = self.node(ino)?;
+        let handle = rand::random();
+        locked(&self.files).insert(handle, OpenFile::new(self.volume.clone(), path, attributes).into());
+        Ok(OpenResponse::new(FileHandle(handle), FopenFlags::FOPEN_KEEP_CACHE))
+    }
+
+    async fn read(
+        &self,
+        context: &RequestContext,
+        _: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        size: u32,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+    ) -> Result<ReadResponse> {
+        let file = locked(&self.files).get(&handle.0).cloned().ok_or(Errno::EBADF)?;
+        let read = async {
+            file.read(offset, size).await.map_err(|failure| match failure {
+                Failure::NotFound | Failure::Denied => Failure::Changed,
+                other => other,
+            })
+        };
+        self.run(context, &file.path, read).await.map(ReadResponse::new)
+    }
+
+    async fn flush(&self, _: &RequestContext, _: INodeNo, _: FileHandle, _: LockOwner) -> Result<()> {
+        // The kernel then stops asking.
+        Err(Errno::ENOSYS)
+    }
+
+    async fn release(
+        &self,
+        _: INodeNo,
+        handle: FileHandle,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        _: bool,
+    ) -> Result<()> {
+        locked(&self.files).remove(&handle.0);
+        Ok(())
+    }
+
+    async fn opendir(&self, context: &RequestContext, ino: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
+        let (path, attributes) = self.node(ino)?;
+        let entries = self.run(context, &path, served::list(&*self.volume, &path)).await?;
+        let parent = &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)];
+        let above = if parent.is_empty() { ROOT } else { ino_of(parent, &attributes) };
+        let dots =
+            [(".", ino.0), ("..", above)].map(|(name, ino)| (ByteBuf::from(name), ino, FileType::Directory));
+        let entries = entries.into_iter().map(|(name, attributes)| {
+            let ino = ino_of(&child(&path, &name), &attributes);
+            (name, ino, kind(&attributes))
+        });
+        let handle = rand::random();
+        locked(&self.listings).insert(handle, Arc::new(dots.into_iter().chain(entries).collect()));
+        Ok(OpenResponse::new(FileHandle(handle), FopenFlags::empty()))
+    }
+
+    async fn readdir(
+        &self,
+        _: &RequestContext,
+        _: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        mut reply: DirEntListBuilder,
+    ) -> Result<DirEntList> {
+        let listing = locked(&self.listings).get(&handle.0).cloned().ok_or(Errno::EBADF)?;
+        for (index, (name, ino, kind)) in listing.iter().enumerate().skip(offset as usize) {
+            if reply.add(index as u64 + 1, OsStr::from_bytes(name), INodeNo(*ino), *kind).is_err() {
+                break;
+            }
+        }
+        Ok(reply.build())
+    }
+
+    async fn releasedir(&self, _: INodeNo, handle: FileHandle, _: OpenFlags) -> Result<()> {
+        locked(&self.listings).remove(&handle.0);
+        Ok(())
+    }
+}

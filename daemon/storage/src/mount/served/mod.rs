@@ -1,0 +1,87 @@
+//! The read-only mount of a served volume.
+//!
+//! Each version of a file is an inode of its own, so neither an open file nor the kernel's cache mixes two. Paths are
+//! known only here: the daemon and the source may restart at any time.
+
+mod file;
+mod fuse;
+
+pub use fuse::mount;
+
+use super::client::Client;
+use super::protocol::{Notice, Query};
+use crate::served::Ask;
+use crate::storage::locked;
+use futures::future::BoxFuture;
+use gaggle_base::served::{Answer, Failure, Request};
+use gaggle_sched::storage::Error;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+const FIRST_RETRY_AFTER: Duration = Duration::from_millis(50);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Longer than a source waits for a file that has just been written.
+const REPORT_AFTER: Duration = Duration::from_secs(5);
+const REPORT_EVERY: Duration = Duration::from_secs(60);
+
+/// Keeps the pod's shared volumes from committing anything more.
+pub type Block = Box<dyn Fn(Error) -> BoxFuture<'static, ()> + Send + Sync>;
+
+pub struct Volume {
+    pub client: Arc<Client>,
+    /// Set for a task. A server or a notebook goes on after a read error.
+    block: Option<Block>,
+    reported: Mutex<Option<Instant>>,
+}
+
+impl Volume {
+    pub fn new(client: Client, block: Option<Block>) -> Arc<Self> {
+        Arc::new(Self { client: client.into(), block, reported: Mutex::default() })
+    }
+
+    /// To be called before a program gets an error for a read. It may take that for the end of the file and succeed,
+    /// so a task must fail, and must leave no result behind.
+    async fn fail(&self, path: &[u8], failure: &Failure) {
+        let Some(block) = &self.block else { return };
+        let why = format!("cannot read {}: {failure}", name_of(path));
+        self.client.fail(Error::Invalid(why.clone()));
+        block(Error::Io(why)).await;
+    }
+
+    fn report(&self, request: &Request, why: &str) {
+        let mut reported = locked(&self.reported);
+        if reported.is_none_or(|at| at.elapsed() >= REPORT_EVERY) {
+            *reported = Some(Instant::now());
+            // A directory on the way to a file may have a name that means nothing to the user.
+            let name = name_of(if let Request::Read { path, .. } = request { path } else { &[] });
+            self.client.notify(Notice::Unavailable(format!("cannot read {name} yet: {why}")));
+        }
+    }
+}
+
+fn name_of(path: &[u8]) -> String {
+    match path.rsplit(|byte| *byte == b'/').next().filter(|name| !name.is_empty()) {
+        Some(name) => format!("{:?}", String::from_utf8_lossy(name)),
+        None => "a served volume".into(),
+    }
+}
+
+impl Ask for Volume {
+    /// Waits while the source is unavailable, until the pod has ended.
+    async fn ask(&self, request: Request) -> Answer {
+        let began = Instant::now();
+        let mut pause = FIRST_RETRY_AFTER;
+        loop {
+            let why = match self.client.ask(Query::Served(request.clone())).await {
+                Ok(Err(Failure::Unavailable(why))) => why,
+                Ok(answer) => return answer,
+                Err(error) => return Err(Failure::Unavailable(error.to_string())),
+            };
+            if began.elapsed() >= REPORT_AFTER {
+                self.report(&request, &why);
+            }
+            tokio::time::sleep(pause).await;
+            pause = RETRY_AFTER.min(2 * pause);
+        }
+    }
+}
