@@ -146,6 +146,17 @@ pub fn create_file(dir: &Dir, path: &Path, mode: u32) -> io::Result<cap_std::fs:
     dir.open_with(path, OpenOptions::new().write(true).create_new(true).mode(mode & 0o777 | 0o600))
 }
 
+/// Opens a file for reading, and does not wait if a FIFO has taken its place.
+pub(crate) fn open_without_waiting(path: &Path) -> io::Result<File> {
+    std::os::unix::fs::OpenOptionsExt::custom_flags(File::options().read(true), nix::libc::O_NONBLOCK)
+        .open(path)
+}
+
+/// As [`open_without_waiting`], below a directory.
+pub(crate) fn open_in(dir: &Dir, path: &Path) -> io::Result<File> {
+    Ok(dir.open_with(path, OpenOptions::new().read(true).custom_flags(nix::libc::O_NONBLOCK))?.into_std())
+}
+
 /// Creates a symbolic link below a directory.
 pub fn symlink_in(dir: &Dir, target: &Path, link: &Path) -> io::Result<()> {
     dir.symlink_contents(target, link)

@@ -116,6 +116,14 @@ pub fn create_file(dir: &Dir, path: &Path, _mode: u32) -> io::Result<cap_std::fs
     dir.open_with(path, OpenOptions::new().write(true).create_new(true))
 }
 
+pub(crate) fn open_without_waiting(path: &Path) -> io::Result<std::fs::File> {
+    std::fs::File::open(path)
+}
+
+pub(crate) fn open_in(dir: &Dir, path: &Path) -> io::Result<std::fs::File> {
+    Ok(dir.open(path)?.into_std())
+}
+
 pub fn symlink(_target: impl AsRef<Path>, _link: &Path) -> io::Result<()> {
     Err(io::Error::new(ErrorKind::Unsupported, NO_SYMLINKS))
 }

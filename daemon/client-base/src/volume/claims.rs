@@ -98,3 +98,8 @@ pub async fn deleted(connection: &Connection, namespace: &str, name: &str) -> an
 pub fn is_not_shared(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(RequestError::Refused(status)) if status.message.contains("not bound to a volume of the class"))
 }
+
+/// Whether it was refused because the claim is a served one, whose files are read only on request.
+pub(super) fn is_served(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(RequestError::Refused(status)) if status.message.contains("it is a served directory"))
+}

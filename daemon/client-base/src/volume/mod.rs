@@ -1,10 +1,11 @@
-//! Shared volumes: their claims, and files into and out of them.
+//! Shared volumes: their claims, and files into and out of them. Also the source of a served volume.
 
 pub mod claims;
 pub mod content;
 mod download;
 mod progress;
 mod remote;
+pub mod serve;
 mod upload;
 
 pub use download::{Source, download_each_into, download_into};

@@ -120,13 +120,22 @@ impl<'a> Remote<'a> {
 
     /// The file's content.
     pub async fn download(&self) -> anyhow::Result<Body> {
-        self.send(Method::GET, self.query(), 0, Body::empty()).await
+        self.get(self.query()).await
     }
 
     /// A part of the file's content.
     pub async fn download_part(&self, offset: u64, length: u64) -> anyhow::Result<Body> {
         let query = self.query().with("offset", offset.to_string()).with("length", length.to_string());
-        self.send(Method::GET, query, 0, Body::empty()).await
+        self.get(query).await
+    }
+
+    async fn get(&self, query: Query) -> anyhow::Result<Body> {
+        match self.send(Method::GET, query.clone(), 0, Body::empty()).await {
+            Err(error) if claims::is_served(&error) => {
+                self.send(Method::GET, query.with("served", "true"), 0, Body::empty()).await
+            }
+            body => body,
+        }
     }
 
     /// Replaces the file with this content.
@@ -159,7 +168,16 @@ impl<'a> Remote<'a> {
 
     /// As [`Remote::list`], with lines of the type [`Entry`] or `Listed`.
     pub async fn list_as<T: DeserializeOwned>(&self, depth: u32) -> anyhow::Result<Vec<T>> {
-        let url = self.url(&self.query().with("depth", depth.to_string()));
+        match self.list_with(self.query(), depth).await {
+            Err(error) if claims::is_served(&error) => {
+                self.list_with(self.query().with("served", "true"), depth).await
+            }
+            listed => listed,
+        }
+    }
+
+    async fn list_with<T: DeserializeOwned>(&self, query: Query, depth: u32) -> anyhow::Result<Vec<T>> {
+        let url = self.url(&query.with("depth", depth.to_string()));
         let lines = lines(self.connection.stream(Method::GET, &url, "application/jsonl").await?);
         lines.map(|line| Ok(serde_json::from_str::<T>(&line?)?)).try_collect().await
     }
@@ -175,10 +193,11 @@ impl<'a> Remote<'a> {
         Ok(listed.and_then(|listed| listed.details).unwrap_or_default().holders)
     }
 
-    /// Everything at and below this path, with owners and missing copies.
+    /// Everything at and below this path, with owners and missing copies. A served volume has neither, and is refused.
     pub async fn list_in_detail(&self) -> anyhow::Result<Vec<(Entry, Details)>> {
         let detailed = |listed: Listed| Some((listed.entry, listed.details?));
-        let all: Option<Vec<_>> = self.list_as(u32::MAX).await?.into_iter().map(detailed).collect();
+        let all: Option<Vec<_>> =
+            self.list_with(self.query(), u32::MAX).await?.into_iter().map(detailed).collect();
         all.with_context(|| {
             format!("the node at {} runs a release before 0.3.0; upgrade it", self.connection.address())
         })

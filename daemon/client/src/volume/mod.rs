@@ -4,6 +4,7 @@ mod check;
 mod copy;
 mod health;
 mod ls;
+mod serving;
 mod undo;
 
 pub use gaggle_client_base::volume::*;
@@ -15,6 +16,7 @@ use super::connection::Connection;
 use super::failure::Usage;
 use super::target::NamespaceArgs;
 use axum::http::Method;
+use gaggle_client_base::volume::serve::ServedClaim;
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::PathBuf;
@@ -39,6 +41,7 @@ Examples:
   gaggle volume ls data:input
   gaggle volume get data:results .      creates ./results
   gaggle volume get data:results/ .     a trailing slash means the directory's contents, as in rsync
+  gaggle volume serve /data/2012 raw    a read-only volume whose files stay where they are
   gaggle volume snapshot data monday
   gaggle volume rm -r data:input
   gaggle volume restore data@monday:input
@@ -73,6 +76,13 @@ enum Verb {
         /// A local path, or - for standard output
         #[arg(default_value = ".")]
         target: PathBuf,
+    },
+    /// Let pods read a local directory where it is, for as long as this command runs
+    Serve {
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+        /// The name of the read-only volume; it is created if it is missing
+        name: String,
     },
     /// Name the files that cannot be read or lack copies; exits with 1 if there are any
     Check(check::CheckArgs),
@@ -118,6 +128,7 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
         },
         Verb::Put { sources, target } => copy::put(&sources, &remote(&target)?).await,
         Verb::Get { source, target } => copy::get(&remote(&source)?, &target).await,
+        Verb::Serve { directory, name } => serving::run(&connection, &namespace, &directory, &name).await,
         Verb::Check(args) => check::run(&connection, &namespace, args).await,
         Verb::Snapshot { volume, name } => undo::snapshot(&remote(&volume)?, name).await,
         Verb::Snapshots { volume, output } => {
@@ -127,11 +138,13 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
         Verb::Rm { targets, recursive } => {
             for text in &targets {
                 let target = remote(text)?;
+                let claim =
+                    ServedClaim { connection: &connection, namespace: &namespace, name: &target.volume };
                 if text.as_encoded_bytes().contains(&b':') || target.snapshot.is_some() {
                     let query = target.query().with("recursive", recursive.to_string());
                     target.change(Method::DELETE, query).await?;
                     writeln!(std::io::stdout(), "{target} removed")?;
-                } else if recursive || (target.list(1).await?.len() == 1 && !has_snapshots(&target).await) {
+                } else if recursive || claim.is_served().await || is_empty(&target).await? {
                     let deleted = claims::delete(&connection, &namespace, &target.volume).await?;
                     writeln!(std::io::stdout(), "{deleted}")?;
                 } else {
@@ -145,6 +158,10 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
             Ok(())
         }
     }
+}
+
+async fn is_empty(volume: &Remote<'_>) -> anyhow::Result<bool> {
+    Ok(volume.list(1).await?.len() == 1 && !has_snapshots(volume).await)
 }
 
 /// Release 0.2.0 refuses the question, and has none.
