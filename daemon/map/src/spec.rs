@@ -30,6 +30,8 @@ pub(crate) struct Sources {
     pub list: Option<PathBuf>,
     pub table: Option<PathBuf>,
     pub params: Vec<Param>,
+    /// Tasks read local files from this process, and not from an uploaded copy.
+    pub in_place: bool,
 }
 
 /// What runs, and what it sees in its container.

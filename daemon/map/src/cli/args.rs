@@ -42,6 +42,9 @@ pub struct MapArgs {
     /// Run for each row of a CSV or TSV file, with its columns as {NAME}. The column "input" holds input files
     #[arg(long, value_name = "TABLE|-")]
     params: Option<PathBuf>,
+    /// Let tasks read local files where they are: nothing is hashed or uploaded, and only what they read is sent
+    #[arg(long, conflicts_with = "dry_run")]
+    in_place: bool,
     /// A shell line that combines all results {inputs} into {output}, which becomes DIR/reduced
     #[arg(long, value_name = "LINE")]
     reduce: Option<String>,
@@ -149,6 +152,12 @@ impl MapArgs {
         if let Some(label) = repeated(self.on.iter().map(|(label, _)| label)) {
             bail!(Usage(format!("--on names {label} twice, but a node has one value for each label")));
         }
+        if self.in_place && self.detach {
+            let advice = "to detach, run `gaggle volume serve DIR NAME` and name the inputs as 'NAME:*.root'";
+            bail!(Usage(format!(
+                "with --in-place this command serves the files, so it must keep running; {advice}"
+            )));
+        }
         let variables = self.env.into_iter().collect();
         let mode = if self.detach { Mode::Detach } else { Mode::Follow };
         let mode = if self.dry_run { Mode::DryRun } else { mode };
@@ -157,7 +166,13 @@ impl MapArgs {
         let login = platform::login_name();
         let storage = self.storage_class.zip(self.storage_size);
         Ok(Spec {
-            sources: Sources { files, list: from_list, table: params, params: param },
+            sources: Sources {
+                files,
+                list: from_list,
+                table: params,
+                params: param,
+                in_place: self.in_place,
+            },
             program: Program { image, command, reduce, include, keep_entrypoint, variables, mounts, secrets },
             resources: Resources { cpu, memory, gpus, labels: self.on.into_iter().collect() },
             policy: Policy { mode, force, timeout, retries, max_fails, parallel, batch },

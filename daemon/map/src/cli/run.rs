@@ -18,6 +18,7 @@ use anyhow::{Result, ensure};
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::failure::Usage;
 use gaggle_client_base::json::text;
+use gaggle_client_base::volume::serve::ServedClaim;
 use gaggle_client_base::workflow::Client;
 use gaggle_client_base::{Place, platform};
 use gaggle_model::format::yaml;
@@ -87,6 +88,12 @@ async fn connect(place: &Place, spec: &Spec, events: &Events) -> Result<(Client,
             events
                 .warn("--storage-class, --storage-size and --access-mode have no effect on a gaggle cluster");
         }
+        if spec.sources.in_place {
+            // This fails if the nodes or the user cannot serve files.
+            ServedClaim { connection: &client.connection, namespace: &client.namespace, name: &spec.volume }
+                .has_source()
+                .await?;
+        }
         return Ok((client, Kind::Workflow));
     }
     let minor = version.strip_prefix("v1.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
@@ -97,6 +104,9 @@ async fn connect(place: &Place, spec: &Spec, events: &Events) -> Result<(Client,
     let refusal = "--keep-entrypoint needs a gaggle cluster, since Kubernetes does not report an image's \
                    entrypoint; begin the command with it, as in: -- /opt/entrypoint.sh COMMAND";
     ensure!(!spec.program.keep_entrypoint, Usage(refusal.into()));
+    let refusal = "--in-place needs a gaggle cluster; on Kubernetes, bind a claim to the storage that has the files, \
+                   and name them as 'CLAIM:PATH/*.root'";
+    ensure!(!spec.sources.in_place, Usage(refusal.into()));
     if spec.policy.mode == Mode::DryRun {
         events.warn("this is the Workflow for a gaggle cluster; on Kubernetes the tasks run in Jobs");
     }

@@ -10,6 +10,7 @@ use gaggle_client_base::connection::{JSON, RequestError};
 use gaggle_client_base::follow;
 use gaggle_client_base::json::items;
 use gaggle_client_base::query::Query;
+use gaggle_client_base::volume::serve::ServedClaim;
 use gaggle_client_base::workflow::{Client, POLL};
 use k8s_openapi::Resource;
 use k8s_openapi::api::batch::v1::Job;
@@ -40,6 +41,10 @@ impl Api<'_> {
     pub(crate) fn collection<T: Resource>(&self) -> String {
         let root = if T::GROUP.is_empty() { "api" } else { "apis" };
         format!("/{root}/{}/namespaces/{}/{}", T::API_VERSION, self.client.namespace, T::URL_PATH_SEGMENT)
+    }
+
+    pub(crate) fn served<'a>(&'a self, name: &'a str) -> ServedClaim<'a> {
+        ServedClaim { connection: &self.client.connection, namespace: &self.client.namespace, name }
     }
 
     /// An empty selector selects all.

@@ -15,7 +15,7 @@ use gaggle_sched::scheduler::unescape;
 pub(crate) fn stored_input(plan: &Plan, task: &Task) -> Option<String> {
     let seen = script::input(plan, task)?;
     match task.source()? {
-        Source::File(_) if plan.packed_input(task).is_none() => {
+        Source::File(_) if plan.upload_of(task).is_some() && plan.packed_input(task).is_none() => {
             Some(seen.replacen(&format!("/gaggle/{INPUTS}"), STORED_DIRECTORY, 1))
         }
         Source::Volume(_) => Some(seen),
@@ -44,13 +44,14 @@ fn task_lines(spec: &Spec, plan: &Plan, task: &Task, packed: Option<&[u8]>) -> V
     let [stdout, output, command @ ..] = &arguments[..] else { unreachable!("they begin with two paths") };
     let path = unescape(&script::input(plan, task).unwrap_or_default());
     let directories = [task.key.as_bytes(), parent(output)].into_iter().chain(packed.map(|_| parent(&path)));
-    let input = match (packed, task.source()) {
+    let input = match (packed, plan.upload_of(task)) {
         (Some(content), _) => write_file(&path, content),
-        (None, Some(Source::File(_))) => section("link-input", &[("hash", task.content.as_bytes())]),
+        (None, Some(_)) => section("link-input", &[("hash", task.content.as_bytes())]),
         (None, _) => Vec::new(),
     };
-    // Only a stored result can be sealed, which is when an input in a volume is checked for changes.
-    let how = if matches!(task.source(), Some(Source::Volume(_))) { "store" } else { "pack" };
+    // Only a stored result can be sealed, which is when an input that is not uploaded is checked for changes.
+    let may_change = matches!(task.source(), Some(Source::Volume(_))) || plan.in_place(task).is_some();
+    let how = if may_change { "store" } else { "pack" };
     let paths = quoted([task.item.title().as_bytes(), output, stdout]);
     let before = [("directories", &quoted(directories)[..]), ("input", &input)];
     let run = [("paths", &paths[..]), ("how", how.as_bytes()), ("command", &quoted(command))];

@@ -1,6 +1,8 @@
 //! What the pods of Workflows and Jobs have in common: mounts, resources and annotations.
 
-use super::script::{self, BATCH_DIRECTORY, STORED_DIRECTORY, TASK_DIRECTORY, VOLUMES_DIRECTORY};
+use super::script::{
+    self, BATCH_DIRECTORY, IN_PLACE_DIRECTORY, STORED_DIRECTORY, TASK_DIRECTORY, VOLUMES_DIRECTORY,
+};
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, TASKS};
 use crate::plan::{Plan, Source, Step, quote};
 use crate::spec::Spec;
@@ -21,6 +23,8 @@ pub(crate) const RECIPE: &str = "gaggle.dev/map-recipe";
 pub(crate) const DATA: &str = "data";
 /// The pod's volume of the Secret.
 pub(crate) const SECRETS: &str = "secrets";
+/// The pod's volume of the inputs that are read in place.
+pub(crate) const IN_PLACE: &str = "in-place";
 pub(crate) const GPU: &str = "nvidia.com/gpu";
 /// Finished Workflows and Jobs are kept for their logs. Results outlive them.
 pub(crate) const KEPT_SECONDS: i32 = 7 * 86_400;
@@ -105,6 +109,10 @@ impl Parts {
             _ => None,
         });
         self.add_input_volumes(spec, volumes.collect());
+        if step == Step::Map && !plan.files.in_place.is_empty() {
+            self.mount(IN_PLACE, IN_PLACE_DIRECTORY).read_only = Some(true);
+            self.volumes.push(claim(IN_PLACE, owner));
+        }
         if !spec.program.secrets.is_empty() {
             let mounts = vec![mount(SECRETS, "/gaggle/secrets"), mount("private", "/gaggle/private")];
             self.init = Some(Container {

@@ -15,6 +15,8 @@ use std::sync::LazyLock;
 pub(crate) const TASK_DIRECTORY: &str = "/gaggle/task";
 /// Where the volumes that hold inputs are, by name.
 pub(crate) const VOLUMES_DIRECTORY: &str = "/gaggle/volumes";
+/// Where the inputs are that are read in place.
+pub(crate) const IN_PLACE_DIRECTORY: &str = "/gaggle/in-place";
 /// Where a batch has its script and journal, and a Job its task list.
 pub(crate) const BATCH_DIRECTORY: &str = "/gaggle/batch";
 /// Where a batch has the uploaded inputs.
@@ -118,7 +120,10 @@ pub(crate) fn values(plan: &Plan, task: &Task) -> Vec<String> {
 /// A task's `{input}`, escaped.
 pub(crate) fn input(plan: &Plan, task: &Task) -> Option<String> {
     Some(match task.source()? {
-        Source::File(_) => format!("/gaggle/{}", escape(&to_bytes(&plan.upload_of(task)?.1))),
+        Source::File(_) => match plan.in_place(task) {
+            Some(file) => format!("{IN_PLACE_DIRECTORY}/{}", escape(&to_bytes(&file.path))),
+            None => format!("/gaggle/{}", escape(&to_bytes(&plan.upload_of(task)?.1))),
+        },
         Source::Address(address) => escape(address.as_bytes()),
         Source::Volume(file) => {
             format!("{VOLUMES_DIRECTORY}/{}/{}", file.volume, escape(&to_bytes(&file.path)))

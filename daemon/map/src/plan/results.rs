@@ -18,7 +18,7 @@ pub(crate) struct Results<'a> {
     adopted: HashMap<String, Rc<Stored>>,
     /// Of the tasks of batches, by submission and key.
     pub outcomes: HashMap<String, HashMap<String, Outcome>>,
-    /// Keys of tasks whose input in a volume changed before their result was accepted.
+    /// Keys of tasks whose input in a volume, or in place, changed before their result was accepted.
     pub outdated: HashSet<String>,
 }
 

@@ -61,6 +61,8 @@ pub(crate) struct Submission {
     pub retries: u32,
     /// Whether a Secret of its name belongs to it.
     pub has_secret: bool,
+    /// Whether its pods mount a served claim of its name.
+    pub reads_in_place: bool,
     pub awaits_inputs: bool,
     /// The command with which a user ends it.
     pub stop_command: String,

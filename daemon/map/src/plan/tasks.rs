@@ -3,11 +3,13 @@
 use super::command::Command;
 use super::digest::digest;
 use super::image::Image;
-use super::item::{Item, Source};
+use super::item::{Input, Item, Source};
 use super::layout::{INPUTS, SMALL_BYTES, is_batch_key};
 use crate::spec::Program;
 use gaggle_base::platform::to_bytes;
+use gaggle_base::served::Attributes;
 use gaggle_client_base::volume::Local;
+use gaggle_client_base::volume::serve::NamedFile;
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -30,8 +32,10 @@ pub(crate) struct Plan {
 /// The local files of a run, as they were hashed.
 #[derive(Default)]
 pub(crate) struct Files {
-    /// Of every input and every included file.
+    /// Of every uploaded input and every included file.
     pub versions: HashMap<PathBuf, Version>,
+    /// Of every input that is read in place.
+    pub in_place: HashMap<PathBuf, Attributes>,
     /// The hash of the working directory, and its files.
     pub includes: Option<(String, Vec<Local>)>,
 }
@@ -49,7 +53,7 @@ pub(crate) struct Task {
     pub key: String,
     /// The key in release 0.2.0, which left out directories. A result under it counts if no other task has it too.
     pub old_key: Option<String>,
-    /// The hash of the file's content, or of the address.
+    /// The hash of the file's content, of its version in place, or of the address.
     pub content: String,
     /// The result's path as the container sees it.
     pub name: PathBuf,
@@ -78,7 +82,10 @@ impl Plan {
         for item in items {
             let source = item.input.as_ref().map(|input| &input.source);
             let content = match source {
-                Some(Source::File(path)) => files.versions[path].content.clone(),
+                Some(Source::File(path)) => match files.in_place.get(path) {
+                    Some(file) => digest([b"in place", &file.version.0[..]]),
+                    None => files.versions[path].content.clone(),
+                },
                 Some(Source::Address(address)) => digest(["address", address]),
                 Some(Source::Volume(file)) => {
                     digest([file.volume.as_bytes(), &to_bytes(&file.path), file.content.as_bytes()])
@@ -128,12 +135,25 @@ impl Plan {
     pub(crate) fn upload_of<'a>(&self, task: &'a Task) -> Option<(&'a Path, PathBuf)> {
         let input = task.item.input.as_ref()?;
         let Source::File(path) = &input.source else { return None };
-        Some((path, Path::new(INPUTS).join(&task.content).join(self.command.path_inside(&input.relative))))
+        let is_uploaded = !self.files.in_place.contains_key(path);
+        is_uploaded.then(|| (&**path, Path::new(INPUTS).join(self.place_of(task, input))))
+    }
+
+    /// A task's local input, if it is read in place.
+    pub(crate) fn in_place(&self, task: &Task) -> Option<NamedFile> {
+        let input = task.item.input.as_ref()?;
+        let Source::File(path) = &input.source else { return None };
+        let attributes = *self.files.in_place.get(path)?;
+        Some(NamedFile { path: self.place_of(task, input), source: input.origin.clone(), attributes })
+    }
+
+    fn place_of(&self, task: &Task, input: &Input) -> PathBuf {
+        Path::new(&task.content).join(self.command.path_inside(&input.relative))
     }
 
     /// The local input of a task, if it travels in the script of a batch. That would drop an executable bit.
     pub(crate) fn packed_input<'a>(&'a self, task: &'a Task) -> Option<(&'a Path, &'a Version)> {
-        let Source::File(path) = task.source()? else { return None };
+        let (path, _) = self.upload_of(task)?;
         let version = &self.files.versions[path];
         (version.size <= SMALL_BYTES && !version.is_executable).then_some((path, version))
     }

@@ -5,8 +5,10 @@ use crate::plan::decide::Division;
 use crate::plan::{History, Image, Plan, State, Submission, Task, Work};
 use anyhow::Result;
 use async_trait::async_trait;
+use gaggle_client_base::volume::serve::NamedFile;
 use k8s_openapi::ByteString;
 use std::collections::{BTreeMap, HashMap};
+use std::convert::Infallible;
 
 #[async_trait(?Send)]
 pub(crate) trait Runner {
@@ -51,4 +53,12 @@ pub(crate) trait Namespace {
     async fn create_secret(&self, owner: &Submission, files: &BTreeMap<String, ByteString>) -> Result<()>;
 
     async fn delete_secret(&self, name: &str) -> Result<()>;
+
+    /// Serves the files to a submission's pods, in a claim of its name that is deleted with it at the latest.
+    async fn serve(&self, owner: &Submission, files: Vec<NamedFile>) -> Result<Infallible>;
+
+    /// Whether some command serves the claim.
+    async fn has_source(&self, name: &str) -> Result<bool>;
+
+    async fn delete_served(&self, name: &str) -> Result<()>;
 }

@@ -5,12 +5,14 @@ use crate::cluster::{Api, reason, unique_name};
 use crate::plan::Submission;
 use anyhow::{Context, Result};
 use async_trait::async_trait;
+use gaggle_client_base::volume::serve::{Link, NamedFile, NamedFiles};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, Preconditions};
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 const NAME: &str = "gaggle-map-submit";
@@ -104,5 +106,25 @@ impl Namespace for ApiNamespace<'_> {
 
     async fn delete_secret(&self, name: &str) -> Result<()> {
         self.api.delete::<Secret>(name, DeleteOptions::default()).await
+    }
+
+    async fn serve(&self, owner: &Submission, files: Vec<NamedFile>) -> Result<Infallible> {
+        let Api { spec, events, .. } = self.api;
+        let claim = self.api.served(owner.name());
+        claim.create(&format!("gaggle map on {}", spec.host.name.display()), Some(&owner.object)).await?;
+        let report = |link| match link {
+            Link::Opened => {}
+            Link::Lost(why) => events.note(format!("waiting: the inputs cannot be served: {why}")),
+            Link::Restored => events.note("serving the inputs again"),
+        };
+        claim.serve(&spec.host.name, NamedFiles::new(files), report).await
+    }
+
+    async fn has_source(&self, name: &str) -> Result<bool> {
+        self.api.served(name).has_source().await
+    }
+
+    async fn delete_served(&self, name: &str) -> Result<()> {
+        self.api.delete::<PersistentVolumeClaim>(name, DeleteOptions::default()).await
     }
 }

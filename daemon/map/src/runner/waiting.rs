@@ -2,6 +2,7 @@
 
 use super::tracker::{Attempt, Followed, Stage};
 use crate::cluster::{Api, NO_QUORUM};
+use crate::plan::{Kind, Source};
 use anyhow::Result;
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_base::storage::INPUT_OFFLINE;
@@ -23,6 +24,8 @@ pub(crate) struct Waiting<'a> {
     /// When a task last had a node.
     active: Instant,
     inquired: Option<Instant>,
+    /// Set if a read can wait while all nodes are ready, as one of a served volume does.
+    asked_for_reads: Option<Instant>,
     /// The topics of the last look, which are not repeated while they last.
     told: HashSet<String>,
     /// The reasons of the last inquiry, by topic.
@@ -38,7 +41,11 @@ pub(crate) fn without_preemption(message: &str) -> &str {
 
 impl<'a> Waiting<'a> {
     pub(crate) fn new(api: Api<'a>, followed: Followed<'a>) -> Self {
+        let in_volume =
+            followed.plan.tasks.iter().any(|task| matches!(task.source(), Some(Source::Volume(_))));
+        let may_be_served = api.kind == Kind::Workflow && (in_volume || followed.submission.reads_in_place);
         Self {
+            asked_for_reads: may_be_served.then(Instant::now),
             api,
             followed,
             active: Instant::now(),
@@ -69,7 +76,9 @@ impl<'a> Waiting<'a> {
                 reasons.insert(format!("node {node}"), why);
             }
         }
-        if nodes.iter().any(|node| !node.ready) {
+        let is_due = self.asked_for_reads.is_some_and(|at| at.elapsed() > INQUIRE_EVERY);
+        if nodes.iter().any(|node| !node.ready) || is_due {
+            self.asked_for_reads = self.asked_for_reads.map(|_| Instant::now());
             self.explain_reads(&open).await?;
         }
         let is_stalled = self.active.elapsed() > STALL;

@@ -1,5 +1,6 @@
 //! Keeps the [`Results`] of a run in step with its volume.
 
+use super::in_place;
 use crate::plan::decide::{self, Verdict};
 use crate::plan::{Results, Seal, Source, Stored};
 use crate::run::Run;
@@ -86,6 +87,12 @@ impl<'a> Cache<'a> {
     async fn apply(&self, verdict: Verdict, stored: Stored) -> Result<()> {
         let Run { plan, volume, events, .. } = self.run;
         match verdict {
+            // A mount gives the bytes of one version or none, so the result stays: the file may only be out of reach.
+            Verdict::Seal
+                if plan.task(&stored.key).is_some_and(|task| in_place::is_outdated(self.run, task)) =>
+            {
+                self.results.borrow_mut().outdated.insert(stored.key);
+            }
             Verdict::Accept => self.results.borrow_mut().insert(stored),
             Verdict::Seal => {
                 if let Some(Source::Volume(file)) = plan.task(&stored.key).and_then(|task| task.source())

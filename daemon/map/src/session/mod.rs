@@ -2,6 +2,7 @@
 
 pub(crate) mod cache;
 pub(crate) mod delivery;
+pub(crate) mod in_place;
 pub(crate) mod start;
 pub(crate) mod steps;
 pub(crate) mod upload;

@@ -52,7 +52,9 @@ impl<'a> Gathered<'a> {
     pub(crate) async fn plan(&mut self, image: Image) -> Result<Plan> {
         let items = std::mem::take(&mut self.items);
         let included = std::mem::take(&mut self.included);
-        let hasher = Hasher { cache: self.spec.host.cache.clone(), events: self.events.clone() };
+        let Spec { host, sources, .. } = self.spec;
+        let in_place = sources.in_place.then(|| host.name.clone());
+        let hasher = Hasher { cache: host.cache.clone(), events: self.events.clone(), in_place };
         let (sender, hashed) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || drop(sender.send(hasher.hash(items, included))));
         Ok(Plan::new(&self.spec.program, self.command.clone(), image, hashed.await??))

@@ -2,6 +2,7 @@
 
 use super::cache::Cache;
 use super::delivery::Deliverer;
+use super::in_place::{self, Supplier};
 use super::upload::Upload;
 use crate::cluster::{is_transient, reason, unique_name};
 use crate::event::{Activity, Counts, Event};
@@ -18,7 +19,7 @@ use anyhow::Result;
 use gaggle_client_base::workflow::POLL;
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashSet};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -55,9 +56,30 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         let downloaded = self.deliverer.download_rest().await;
+        self.note_outdated();
         let summary =
             Summary { spec, events, results: &self.cache.results.borrow(), history: &self.history.borrow() };
         downloaded.and(summary.report())
+    }
+
+    /// So that a task whose read failed is reported with the cause.
+    fn note_outdated(&self) {
+        let results = &mut *self.cache.results.borrow_mut();
+        let missing = self.run.plan.tasks.iter().filter(|task| results.of(task).is_none());
+        let outdated = missing.filter(|task| in_place::is_outdated(self.run, task));
+        let keys: Vec<_> = outdated.map(|task| task.key.clone()).collect();
+        results.outdated.extend(keys);
+    }
+
+    /// Deletes what only the pods of a submission need.
+    async fn clean_up(&self, submission: &Submission) -> Result<()> {
+        if submission.has_secret {
+            self.namespace.delete_secret(submission.name()).await?;
+        }
+        if submission.reads_in_place {
+            self.namespace.delete_served(submission.name()).await?;
+        }
+        Ok(())
     }
 
     /// Stops what this process has started.
@@ -69,6 +91,9 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         stopped.map(|()| self.run.events.note(format!("stopped {name}")))?;
+        if !self.run.plan.files.in_place.is_empty() {
+            self.namespace.delete_served(&name).await?;
+        }
         if self.secrets.is_empty() { Ok(()) } else { self.namespace.delete_secret(&name).await }
     }
 
@@ -90,8 +115,8 @@ impl<'a> Session<'a> {
             self.known.borrow_mut().insert(name.into());
             if submission.stage == Lifecycle::Finished {
                 // One that was detached has nobody else to do this.
-                if submission.has_secret && volume.store.is_writable().await? {
-                    self.namespace.delete_secret(name).await?;
+                if (submission.has_secret || submission.reads_in_place) && volume.store.is_writable().await? {
+                    self.clean_up(&submission).await?;
                 }
                 continue;
             }
@@ -109,11 +134,7 @@ impl<'a> Session<'a> {
             }
             let stop = &submission.stop_command;
             events.note(format!("{name} is at work on these files; following it. To end it: {stop}"));
-            let history = self.follow(&submission, rest).await?;
-            // What a submission leaves undone that is being stopped already is for this run to do.
-            if submission.stage == Lifecycle::Running {
-                self.history.borrow_mut().merge(history);
-            }
+            self.follow(&submission, rest).await?;
         }
         // A submission may have ended between the first look at the volume and the list.
         self.cache.refresh().await.map(ControlFlow::Continue)
@@ -168,9 +189,8 @@ impl<'a> Session<'a> {
                 events.output(work.name);
                 return Ok(ControlFlow::Break(()));
             }
-            let history = self.follow(&created, rest).await?;
+            self.follow(&created, rest).await?;
             self.own.take();
-            self.history.borrow_mut().merge(history);
         }
     }
 
@@ -214,9 +234,10 @@ impl<'a> Session<'a> {
         Ok(Some(created))
     }
 
-    /// Uploads the `rest` of the inputs and downloads results while the submission runs.
-    async fn follow(&self, submission: &Submission, rest: Option<Upload<'_>>) -> Result<History> {
-        let Run { plan, events, .. } = self.run;
+    /// Uploads the `rest` of the inputs, serves those in place, and downloads results while the submission runs.
+    async fn follow(&self, submission: &Submission, rest: Option<Upload<'_>>) -> Result<()> {
+        let Self { run, runner, namespace, .. } = *self;
+        let Run { plan, events, .. } = run;
         let name = submission.name();
         let age =
             submission.created.and_then(|created| Timestamp::now().duration_since(created).try_into().ok());
@@ -235,13 +256,15 @@ impl<'a> Session<'a> {
             }
             std::future::pending::<Result<Infallible>>().await
         };
+        let has_stopped = &Cell::new(false);
+        let supplying = Supplier { run, runner, namespace, submission, has_stopped }.supply();
         let end = CancellationToken::new();
         let following = async {
             let _end = end.drop_guard_ref();
             tokio::select! {
                 biased;
-                Err(error) = uploading => {
-                    // Its remaining tasks would wait for ever. The upload's error is the one to act on.
+                Err(error) = futures::future::try_join(uploading, supplying) => {
+                    // Its remaining tasks would wait for ever. This error is the one to act on.
                     _ = self.stop().await.inspect_err(|error| events.warn(format!("cannot stop {name}: {error:#}")));
                     Err(error)
                 }
@@ -257,12 +280,14 @@ impl<'a> Session<'a> {
         };
         let mut history = tokio::join!(following, downloading).0?;
         events.send(Event::Tasks(followed.progress(Timestamp::now())));
-        if submission.has_secret {
-            self.namespace.delete_secret(name).await?;
-        }
+        self.clean_up(submission).await?;
         self.cache.refresh().await?;
         history.open_batches(&self.cache.results.borrow(), submission);
-        Ok(history)
+        // What a submission leaves undone that was being stopped already, or had lost its inputs, is for this run to do.
+        if submission.stage == Lifecycle::Running && !has_stopped.get() {
+            self.history.borrow_mut().merge(history);
+        }
+        Ok(())
     }
 
     /// Reports progress, and stops the submission when `--max-fails` is reached.

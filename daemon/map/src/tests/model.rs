@@ -26,6 +26,8 @@ enum End {
     /// After so many requests.
     Interrupted(u32),
     Killed(u32),
+    /// Not the end, but an edit of the first input that keeps its size and modification time.
+    Forged(u32),
 }
 
 struct World {
@@ -38,6 +40,8 @@ struct World {
     inputs: BTreeMap<String, String>,
     /// The content of `data:z`, if that is an input.
     in_volume: Option<String>,
+    /// Set if runs may read in place: whether the next one does.
+    in_place: Option<bool>,
     script: u32,
     image: u32,
     variable: u32,
@@ -60,6 +64,7 @@ impl World {
             at: 0,
             inputs: BTreeMap::new(),
             in_volume: None,
+            in_place: None,
             script: 0,
             image: 0,
             variable: 0,
@@ -86,12 +91,24 @@ impl World {
         fs::write(self.path(path), content).unwrap();
     }
 
+    /// Changes an input. It gets another inode, since the kernel's clock may not have moved since its last change.
+    fn replace(&self, path: &str, content: &str) {
+        let path = format!("in/{path}");
+        let old = self.path(&path).metadata().and_then(|file| file.modified());
+        let aside = tempfile::tempdir_in(self.dir.path()).unwrap().keep();
+        _ = fs::rename(self.path(&path), aside.join("old"));
+        self.write(&path, content);
+        if let (Ok(modified), Some(true)) = (old, self.in_place) {
+            fs::File::open(self.path(&path)).unwrap().set_modified(modified).unwrap();
+        }
+    }
+
     fn note(&self, line: String) {
         self.log.lock().unwrap().push(line);
     }
 
     fn set_input(&mut self, path: &str, content: &str) {
-        self.write(&format!("in/{path}"), content);
+        self.replace(path, content);
         self.inputs.insert(path.into(), content.into());
     }
 
@@ -120,7 +137,7 @@ impl World {
         let number = self.random.random_range(0..1000);
         let inputs = Vec::from_iter(self.inputs.clone());
         let (path, content) = inputs.choose(&mut self.random).unwrap();
-        let edit = self.random.random_range(0..18);
+        let edit = self.random.random_range(0..if self.in_place.is_some() { 23 } else { 18 });
         self.note(format!("edit {edit} with {number} and {path}"));
         match edit {
             // A large input is uploaded even for a batch.
@@ -143,7 +160,7 @@ impl World {
             10 => drop(fs::remove_dir_all(self.path("out"))),
             11 => self.damage(number),
             12 if self.in_volume.is_some() => self.set_in_volume(),
-            12 | 13 => {
+            12 | 13 if self.in_place != Some(true) => {
                 self.variable += 2;
                 self.disturb("--detach").await;
             }
@@ -156,6 +173,11 @@ impl World {
                 self.clusters[self.at].borrow_mut().faults = 0.3;
                 self.run(if number < 500 { "--max-fails 1" } else { "" }, End::Undisturbed).await;
                 self.clusters[self.at].borrow_mut().faults = 0.0;
+            }
+            18 => self.in_place = self.in_place.map(|in_place| !in_place),
+            19..=22 if self.in_place == Some(true) => {
+                self.variable += 2;
+                self.run("", End::Forged(number as u32 / 8)).await;
             }
             _ => {
                 self.variable += 2;
@@ -190,10 +212,11 @@ impl World {
         let files = self.inputs.keys().map(|path| format!("@/in/{path} "));
         let files: String = files.chain(self.in_volume.iter().map(|_| "data:z".into())).collect();
         let batch = ["", "", "--batch 2", "--batch auto"].choose(&mut self.random).unwrap();
+        let in_place = if self.in_place == Some(true) { "--in-place" } else { "" };
         let Self { variable, reduce, program, .. } = self;
         let values = self.values.join(",");
         let line = format!(
-            "{files} {options} {batch} -e V={variable} --param p={values} --reduce {reduce}{{inputs}} -o @/out --volume v \
+            "{files} {options} {in_place} {batch} -e V={variable} --param p={values} --reduce {reduce}{{inputs}} -o @/out --volume v \
              --include @/script --secret @/secret -- {program} {{input}} {{output}} {{p}}"
         );
         self.note(format!("run on {}, {end:?}: {line}", self.at));
@@ -211,7 +234,7 @@ impl World {
             spec: &spec,
             image: &self.image.to_string(),
             capacity: *[2, 100].choose(&mut self.random).unwrap(),
-            countdown: Cell::new(if let End::Interrupted(at) | End::Killed(at) = end {
+            countdown: Cell::new(if let End::Interrupted(at) | End::Killed(at) | End::Forged(at) = end {
                 Some(at)
             } else {
                 None
@@ -229,17 +252,32 @@ impl World {
             };
             gathered.run(backend, interrupt).await
         };
+        let (first, content) = self.inputs.first_key_value().unwrap();
+        let forged = content.replace(|_| true, if content.starts_with('f') { "g" } else { "f" });
+        let is_forged = Cell::new(false);
+        let forging = async {
+            client.alarm.notified().await;
+            self.replace(first, &forged);
+            is_forged.set(true);
+            std::future::pending().await
+        };
         let ended = tokio::select! {
             biased;
+            never = forging, if matches!(end, End::Forged(_)) => never,
             () = client.alarm.notified(), if matches!(end, End::Killed(_)) => return false,
             ended = running => ended,
         };
         assert!(!cluster.borrow().is_locked, "the lock is still held");
         if let Err(error) = &ended {
             assert!(error.is::<Killed>() || error.is::<AlreadyReported>(), "{error:#}");
-        } else if options != "--detach" {
+        } else if options != "--detach" && !is_forged.get() {
             assert!(cluster.borrow().secrets.is_subset(&secrets), "a Secret is left");
+            let has_source = |files: &std::rc::Weak<_>| files.strong_count() > 0;
+            assert!(!cluster.borrow().served.values().any(has_source), "files are still served");
             self.check_output();
+        }
+        if is_forged.get() {
+            self.inputs.insert(first.clone(), forged);
         }
         ended.is_ok()
     }
@@ -335,6 +373,16 @@ async fn play(kinds: &[Kind]) {
 #[tokio::test(start_paused = true)]
 async fn on_gaggle_every_history_ends_as_a_run_from_nothing() {
     play(&[Kind::Workflow]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_place_every_history_ends_as_a_run_from_nothing() {
+    for seed in 0..SEEDS {
+        let mut world = World::new(&[Kind::Workflow], seed);
+        world.in_place = Some(true);
+        world.note(format!("seed {seed}"));
+        world.play().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

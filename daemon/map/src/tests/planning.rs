@@ -29,6 +29,7 @@ fn a_key_covers_what_a_result_depends_on_and_nothing_else() {
         "--mount /a",
         "--mount /b:/a",
         "--include @/b",
+        "--in-place",
         "@/b/x",
     ];
     assert_eq!(repeated(&changes.map(key)), None);

@@ -200,6 +200,28 @@ fn full_a_cluster_of_the_latest_release_is_upgraded_node_by_node() -> Result<()>
 }
 
 #[test]
+fn full_files_are_served_once_every_node_is_upgraded() -> Result<()> {
+    let released = released_binary(latest::RELEASE, "GAGGLE_LATEST_BINARY")?;
+    on_bench(2, |bench| {
+        let [new, old] = [1, 2].map(|index| bench.desktop(index));
+        new.start_daemon(&Up::default())?;
+        old.start_daemon_from(&released, &Up::default())?;
+        bench.assembled(&[1, 2])?;
+        let line = "map --in-place --image busybox --on kubernetes.io/hostname=d2 -o ~/out /etc/passwd -- cat {input}";
+        for (node, why) in [(new, "upgrade or evict d2"), (old, "needs gaggle 0.4.0 or later")] {
+            let refused = node.gaggle(line)?;
+            ensure!(refused.stderr.contains(why), "{refused}");
+        }
+        old.stop_daemon()?;
+        old.start_daemon(&Up::default())?;
+        bench.assembled(&[1, 2])?;
+        new.gaggle(line)?.ok()?;
+        new.exec("cmp /etc/passwd ~/out/passwd")?.ok().map(drop)
+    });
+    Ok(())
+}
+
+#[test]
 fn full_volume_features_wait_until_every_node_is_upgraded() -> Result<()> {
     let released = released_binary(RELEASE, BINARY_VARIABLE)?;
     on_bench(2, |bench| {

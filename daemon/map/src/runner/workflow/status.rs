@@ -1,6 +1,6 @@
 //! What a Workflow of `gaggle map` says about itself and its tasks. A user may have edited it. Pure.
 
-use crate::manifest::pod::{RECIPE, SECRETS};
+use crate::manifest::pod::{IN_PLACE, RECIPE, SECRETS};
 use crate::plan::{History, Lifecycle, Pods, State, Submission};
 use gaggle_client_base::json::{items, text};
 use gaggle_client_base::workflow::is_finished;
@@ -38,6 +38,7 @@ pub(crate) fn submission(workflow: &Value) -> Submission {
         members: None,
         retries: text(&template["retryStrategy"]["limit"]).parse().unwrap_or(0),
         has_secret: items(&template["volumes"]).iter().any(|volume| volume["name"] == SECRETS),
+        reads_in_place: items(&template["volumes"]).iter().any(|volume| volume["name"] == IN_PLACE),
         awaits_inputs: template["metadata"]["annotations"][AWAIT_READS] == "true",
     }
 }

@@ -16,6 +16,7 @@ use async_trait::async_trait;
 use futures::{StreamExt, stream};
 use gaggle_base::listing::{self, Entry};
 use gaggle_client_base::volume::content::set_sha256;
+use gaggle_client_base::volume::serve::NamedFile;
 use gaggle_client_base::volume::{Local, Progress};
 use gaggle_workflow::record::Phase;
 use k8s_openapi::ByteString;
@@ -24,6 +25,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, HashMap};
+use std::convert::Infallible;
 use std::io::Write;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -78,7 +80,10 @@ impl Client<'_> {
         Command {
             key: task.key.clone(),
             name: task.name.display().to_string(),
-            input: input.replace("/gaggle/volumes/", "").replace("/gaggle/", "v/"),
+            input: input
+                .replace("/gaggle/volumes/", "")
+                .replace("/gaggle/in-place/", "in-place/")
+                .replace("/gaggle/", "v/"),
             script: format!("v/includes/{}/script", plan.files.includes.as_ref().unwrap().0),
             settings: format!("{} {variable} {}", self.image, task.item.value("p")),
             suffixes: if plan.command.words[0] == "two" { &[".a", ".b"] } else { &[""] },
@@ -269,6 +274,7 @@ impl Runner for Client<'_> {
             keys: pods.iter().take(work.groups.len()).map(|pod| pod.key.clone()).collect(),
             reduce: work.reduce.as_ref().map(|reduce| reduce.key.clone()),
             has_secret: !self.spec.program.secrets.is_empty(),
+            reads_in_place: !work.groups.is_empty() && !plan.files.in_place.is_empty(),
             awaits_inputs: work.awaits_inputs,
             ..Submission::default()
         };
@@ -352,6 +358,22 @@ impl Namespace for Client<'_> {
 
     async fn delete_secret(&self, name: &str) -> Result<()> {
         self.request(|mut cluster| cluster.secrets.remove(name)).await;
+        Ok(())
+    }
+
+    async fn serve(&self, owner: &Submission, files: Vec<NamedFile>) -> Result<Infallible> {
+        let files = Rc::new(files);
+        self.request(|mut cluster| cluster.served.insert(owner.name().into(), Rc::downgrade(&files))).await;
+        std::future::pending().await
+    }
+
+    async fn has_source(&self, name: &str) -> Result<bool> {
+        self.request(|cluster| Ok(cluster.served.get(name).is_some_and(|files| files.strong_count() > 0)))
+            .await
+    }
+
+    async fn delete_served(&self, name: &str) -> Result<()> {
+        self.request(|mut cluster| cluster.served.remove(name)).await;
         Ok(())
     }
 }

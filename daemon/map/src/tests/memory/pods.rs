@@ -2,11 +2,13 @@
 
 use crate::plan::{Kind, Lifecycle, Pods, Submission};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use gaggle_client_base::volume::serve::{NamedFile, attributes_of};
 use gaggle_workflow::record::Phase;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Weak;
 
 /// Steps without progress after which a user stops a submission whose inputs will never come.
 const ABANDONED_AFTER: u32 = 400;
@@ -16,6 +18,14 @@ const ABANDONED_AFTER: u32 = 400;
 pub(crate) enum Node {
     File(String),
     Link(String),
+}
+
+/// What a pod gets of a served file.
+#[derive(PartialEq)]
+enum InPlace {
+    Away,
+    Changed,
+    Read(String),
 }
 
 /// A task, or the reduce step.
@@ -57,6 +67,8 @@ pub(crate) struct Cluster {
     pub files: BTreeMap<String, Node>,
     pub submitted: Vec<Submitted>,
     pub secrets: BTreeSet<String>,
+    /// The served claims, each with its files while a command serves it.
+    pub served: BTreeMap<String, Weak<Vec<NamedFile>>>,
     pub is_locked: bool,
     pub random: StdRng,
     /// How likely a task is to fail or to lose its pod.
@@ -73,6 +85,7 @@ impl Cluster {
             files: BTreeMap::new(),
             submitted: Vec::new(),
             secrets: BTreeSet::new(),
+            served: BTreeMap::new(),
             is_locked: false,
             random,
             faults: 0.0,
@@ -130,15 +143,18 @@ impl Cluster {
         let batch = (submission.pods == Pods::Batches).then(|| format!("{directory}/{}", pod.key));
         let script = batch.as_ref().map(|batch| self.read(&format!("{batch}.sh")));
         let command = &pod.commands[0];
+        let in_place = self.read_in_place(submission.name(), &command.input);
         let output = match script {
             Some(None) => None,
             // The command that finished an upload leaves out the tasks that are not its own.
             Some(Some(script)) if !script.contains(&command.key) => Some(None),
-            script => self.output(command, script.flatten()).map(Some),
+            _ if in_place == Some(InPlace::Away) => None,
+            _ if in_place == Some(InPlace::Changed) => return pod.phase = Some(Phase::Failed),
+            script => self.output(command, script.flatten(), in_place).map(Some),
         };
         let Some(output) = output else {
             assert!(
-                submission.awaits_inputs,
+                submission.awaits_inputs || submission.reads_in_place,
                 "{} started before {} was there",
                 submission.name(),
                 command.input
@@ -182,8 +198,24 @@ impl Cluster {
         }
     }
 
+    /// `None` for an input that is not read in place.
+    fn read_in_place(&self, claim: &str, input: &str) -> Option<InPlace> {
+        let path = input.strip_prefix("in-place/")?;
+        let Some(files) = self.served.get(claim).and_then(Weak::upgrade) else { return Some(InPlace::Away) };
+        let file = files
+            .iter()
+            .find(|file| file.path == std::path::Path::new(path))
+            .expect("a source has all files");
+        Some(match attributes_of("pc".as_ref(), &file.source) {
+            Ok(now) if now == file.attributes => {
+                InPlace::Read(std::fs::read_to_string(&file.source).unwrap())
+            }
+            _ => InPlace::Changed,
+        })
+    }
+
     /// What the command writes. `None` if a file that it reads is missing.
-    fn output(&self, command: &Command, batch: Option<&str>) -> Option<String> {
+    fn output(&self, command: &Command, batch: Option<&str>, in_place: Option<InPlace>) -> Option<String> {
         if command.is_reduce {
             let unpack = self.read(&command.input.replace("results.txt", "unpack.sh"));
             let parts = self.read(&command.input)?.split_whitespace().map(|pattern| {
@@ -197,7 +229,10 @@ impl Cluster {
             return parts.collect::<Option<String>>().map(|parts| format!("{}{parts}", command.settings));
         }
         let packed = batch.and_then(|script| printed(script, &command.input.replacen("v/", "/gaggle/", 1)));
-        let input = packed.or(self.read(&command.input))?;
+        let input = match &in_place {
+            Some(InPlace::Read(content)) => content,
+            _ => packed.or(self.read(&command.input))?,
+        };
         let serial = format!("{}{}", self.name, self.succeeded.len());
         Some(format!("{} {} {input},{serial}.", command.settings, self.read(&command.script)?))
     }

@@ -3,6 +3,7 @@
 pub mod batch;
 pub mod cases;
 mod faults;
+mod in_place;
 mod kubernetes;
 pub mod model;
 mod pipeline;
