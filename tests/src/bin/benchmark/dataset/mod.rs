@@ -1,5 +1,7 @@
 //! `dataset`: how long `gaggle map` takes over a dataset, beside TaskVine and `docker run` on the same nodes.
 
+mod in_place;
+
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
@@ -30,6 +32,9 @@ pub struct Arguments {
     /// The environment that `scripts/setup --peers` prints.
     #[arg(long)]
     peers: PathBuf,
+    /// The directory that `examples/skim/prepare` has filled.
+    #[arg(long)]
+    skim: Option<PathBuf>,
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
     /// Repeats each measured run, and cuts a node's power when a third of it is done. The baselines keep all nodes.
@@ -67,6 +72,14 @@ enum Part {
     Many,
     /// uproot reads 3 of 100 branches on a node without a copy.
     Branches,
+    /// The scale model: uproot reads 5 of 100 branches in place, on one node and on four.
+    Scale,
+    /// 4 GiB in place on one node, beside `xargs`.
+    Whole,
+    /// The files of `large` in place, with `--batch auto`.
+    Linked,
+    /// 800 sparse files of 5 GB in place, beside 800 tiny ones.
+    Sparse,
 }
 
 type Measure = fn(&Bench, &Arguments) -> Result<Vec<Figures>>;
@@ -80,6 +93,10 @@ pub fn main(arguments: Arguments) -> Result<()> {
             Part::Batched => (4, batched),
             Part::Many => (3, many),
             Part::Branches => (3, branches),
+            Part::Scale => (4, in_place::scale),
+            Part::Whole => (1, in_place::whole),
+            Part::Linked => (4, in_place::linked),
+            Part::Sparse => (3, in_place::sparse),
         };
         let mut results = Vec::new();
         for round in 1..=*rounds {
