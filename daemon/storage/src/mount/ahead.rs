@@ -15,22 +15,36 @@ const MAX_DISTANCE_BYTES: u64 = PIPELINE as u64 * PIECE;
 /// With more runs than this, all are forgotten.
 const MAX_RUNS: usize = 4096;
 
+/// What has been read of a file. A set, since the kernel's requests arrive out of order.
+#[derive(Default)]
+pub struct Runs(Ranges);
+
+impl Runs {
+    /// Notes a read, and returns the length of the run that it ends.
+    pub fn after(&mut self, read: Range<u64>) -> u64 {
+        if self.0.count() > MAX_RUNS {
+            *self = Self::default();
+        }
+        let end = read.end;
+        self.0.insert(read);
+        self.0.within(0..end).next().map_or(0, |run| run.end - run.start)
+    }
+}
+
 #[derive(Default)]
 pub struct ReadAhead {
-    /// A set, since the kernel's requests arrive out of order.
-    read: Ranges,
+    runs: Runs,
     requested: Ranges,
 }
 
 impl ReadAhead {
     /// Notes a read, and returns what to fetch in the background. That may be empty, or go beyond the file's end.
     pub fn after(&mut self, read: Range<u64>) -> Range<u64> {
-        if self.read.count() > MAX_RUNS {
-            *self = Self::default();
+        if self.requested.count() > MAX_RUNS {
+            self.requested = Ranges::default();
         }
         let end = read.end;
-        self.read.insert(read);
-        let run = self.read.within(0..end).next().map_or(0, |run| run.end - run.start);
+        let run = self.runs.after(read);
         let distance = MAX_DISTANCE_BYTES.min(run / 2);
         let requested = self.requested.within(end..end + 2 * MAX_DISTANCE_BYTES).last();
         let start = requested.filter(|part| part.start == end).map_or(end, |part| part.end);

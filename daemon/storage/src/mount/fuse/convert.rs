@@ -2,9 +2,11 @@
 
 use crate::mount::file::Stat;
 use crate::storage::{new_ino, now_ns};
-use fuser::asynchronous::{AttrResponse, EntryResponse, LockResponse, SetAttr};
+use fuser::asynchronous::{
+    AttrResponse, DirEntList, DirEntListBuilder, EntryResponse, LockResponse, SetAttr,
+};
 use fuser::{Errno, FileAttr, FileType, Generation, INodeNo, LockType, Mode, Owner, TimeOrNow};
-use gaggle_sched::storage::{Attributes, Error, Inode, Kind, Lock, LockMode, Name};
+use gaggle_sched::storage::{Attributes, Error, Ino, Inode, Kind, Lock, LockMode, Name};
 use k8s_openapi::jiff::Timestamp;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -38,6 +40,16 @@ pub fn file_type(kind: Kind) -> FileType {
         Kind::Fifo => FileType::NamedPipe,
         Kind::Socket => FileType::Socket,
     }
+}
+
+/// As many of a directory's entries from `offset` on as fit the reply.
+pub fn page(listing: &[(Name, Ino, Kind)], offset: u64, mut reply: DirEntListBuilder) -> DirEntList {
+    for (index, (name, ino, kind)) in listing.iter().enumerate().skip(offset as usize) {
+        if reply.add(index as u64 + 1, OsStr::from_bytes(name), INodeNo(*ino), file_type(*kind)).is_err() {
+            break;
+        }
+    }
+    reply.build()
 }
 
 fn describe(Stat { inode, size, links }: Stat) -> (Duration, FileAttr) {

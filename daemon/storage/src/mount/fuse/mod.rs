@@ -1,6 +1,6 @@
 //! A FUSE session: how its requests run, and what it remembers of the kernel's caches.
 
-mod convert;
+pub(super) mod convert;
 mod requests;
 
 use super::caller::{Abandoned, unless_dying};

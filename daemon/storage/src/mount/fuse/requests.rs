@@ -1,7 +1,7 @@
 //! The answer to each FUSE request.
 
 use super::FileSystem;
-use super::convert::{attr, attributes_of, errno, file_type, lock_response, name_of, new_inode};
+use super::convert::{attr, attributes_of, errno, file_type, lock_response, name_of, new_inode, page};
 use crate::mount::caller::{Fate, fate, while_wanted};
 use crate::mount::file::{OpenFile, Position};
 use crate::mount::outbox::Urgency;
@@ -392,21 +392,16 @@ impl AsyncFilesystem for FileSystem {
         ino: INodeNo,
         handle: FileHandle,
         offset: u64,
-        mut reply: DirEntListBuilder,
+        reply: DirEntListBuilder,
     ) -> Result<DirEntList> {
         let known = locked(&self.listings).remove(&handle.0).filter(|_| offset > 0);
         let listing = match known {
             Some(listing) => listing,
             None => self.run(context, ino, |volume| async move { volume.list(ino.0).await }).await?,
         };
-        for (index, (name, ino, kind)) in listing.iter().enumerate().skip(offset as usize) {
-            if reply.add(index as u64 + 1, OsStr::from_bytes(name), INodeNo(*ino), file_type(*kind)).is_err()
-            {
-                break;
-            }
-        }
+        let page = page(&listing, offset, reply);
         locked(&self.listings).insert(handle.0, listing);
-        Ok(reply.build())
+        Ok(page)
     }
 
     async fn releasedir(&self, _: INodeNo, handle: FileHandle, _: OpenFlags) -> Result<()> {

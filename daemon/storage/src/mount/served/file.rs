@@ -1,7 +1,7 @@
 //! An open file of a served volume. A reader that skips gets only what it asks for; a sequential one gets whole chunks,
 //! ahead of time.
 
-use crate::ranges::Ranges;
+use crate::mount::ahead::Runs;
 use crate::served::{self, Ask};
 use crate::storage::locked;
 use futures::FutureExt;
@@ -17,8 +17,6 @@ const MIN_RUN_BYTES: u64 = 2 * CHUNK_BYTES;
 const MAX_DISTANCE_BYTES: u64 = 4 * CHUNK_BYTES;
 /// Room for a few readers in different places of the file.
 const MAX_CHUNKS: usize = 16;
-/// With more runs than this, all are forgotten.
-const MAX_RUNS: usize = 4096;
 
 /// Dropping the last clone cancels the fetch.
 type Chunk = Shared<RemoteHandle<Result<Arc<Vec<u8>>, Failure>>>;
@@ -32,8 +30,7 @@ pub struct OpenFile<S> {
 
 #[derive(Default)]
 struct Window {
-    /// A set, since the kernel's requests arrive out of order.
-    read: Ranges,
+    runs: Runs,
     /// By index, oldest first.
     chunks: VecDeque<(u64, Chunk)>,
 }
@@ -67,12 +64,8 @@ impl<S: Ask + Send + 'static> OpenFile<S> {
     /// Notes a read within one chunk, and fetches ahead by half of the run that it ends. Returns the chunk if it has it.
     fn chunk_for(&self, read: Range<u64>) -> Option<Chunk> {
         let window = &mut *locked(&self.window);
-        if window.read.count() > MAX_RUNS {
-            window.read = Ranges::default();
-        }
-        window.read.insert(read.clone());
+        let run = window.runs.after(read.clone());
         let index = read.start / CHUNK_BYTES;
-        let run = window.read.within(0..read.end).next().map_or(0, |run| run.end - run.start);
         // The previous chunk stays, for requests that are late.
         window.chunks.retain(|(other, _)| other + 2 != index);
         let distance = if run < MIN_RUN_BYTES { 0 } else { MAX_DISTANCE_BYTES.min(run / 2) };

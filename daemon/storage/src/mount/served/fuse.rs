@@ -4,6 +4,7 @@ use super::Volume;
 use super::file::OpenFile;
 use crate::mount::caller::while_wanted;
 use crate::mount::fuse::Session;
+use crate::mount::fuse::convert::{file_type, page};
 use crate::served;
 use crate::storage::locked;
 use fuser::asynchronous::{
@@ -11,11 +12,10 @@ use fuser::asynchronous::{
     RequestContext, Result,
 };
 use fuser::{
-    Errno, FileAttr, FileHandle, FileType, FopenFlags, Forget, Generation, INodeNo, LockOwner, MountOption,
-    OpenFlags,
+    Errno, FileAttr, FileHandle, FopenFlags, Forget, Generation, INodeNo, LockOwner, MountOption, OpenFlags,
 };
 use gaggle_base::served::{Attributes, Failure, child};
-use gaggle_sched::storage::{Ino, ROOT};
+use gaggle_sched::storage::{Ino, Kind, ROOT};
 use k8s_openapi::jiff::Timestamp;
 use serde_bytes::ByteBuf;
 use std::collections::HashMap;
@@ -32,7 +32,7 @@ const DIRECTORY_TTL: Duration = Duration::from_secs(1);
 const ATTRIBUTES_TTL: Duration = Duration::from_secs(3600);
 const PREFERRED_IO_BYTES: u32 = 128 << 10;
 
-type Listing = Arc<Vec<(ByteBuf, Ino, FileType)>>;
+type Listing = Arc<Vec<(ByteBuf, Ino, Kind)>>;
 
 struct Node {
     path: ByteBuf,
@@ -68,8 +68,8 @@ fn ino_of(path: &[u8], attributes: &Attributes) -> Ino {
     hash.as_bytes()[..8].iter().fold(0, |ino, byte| ino << 8 | u64::from(*byte)) >> 1 | 2
 }
 
-fn kind(attributes: &Attributes) -> FileType {
-    if attributes.is_directory { FileType::Directory } else { FileType::RegularFile }
+fn kind(attributes: &Attributes) -> Kind {
+    if attributes.is_directory { Kind::Directory } else { Kind::File }
 }
 
 fn describe(ino: Ino, attributes: &Attributes) -> FileAttr {
@@ -82,7 +82,7 @@ fn describe(ino: Ino, attributes: &Attributes) -> FileAttr {
         mtime: time,
         ctime: time,
         crtime: time,
-        kind: kind(attributes),
+        kind: file_type(kind(attributes)),
         perm: attributes.mode(),
         nlink: 1,
         uid: 0,
@@ -192,7 +192,7 @@ impl AsyncFilesystem for FileSystem {
         let parent = &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)];
         let above = if parent.is_empty() { ROOT } else { ino_of(parent, &attributes) };
         let dots =
-            [(".", ino.0), ("..", above)].map(|(name, ino)| (ByteBuf::from(name), ino, FileType::Directory));
+            [(".", ino.0), ("..", above)].map(|(name, ino)| (ByteBuf::from(name), ino, Kind::Directory));
         let entries = entries.into_iter().map(|(name, attributes)| {
             let ino = ino_of(&child(&path, &name), &attributes);
             (name, ino, kind(&attributes))
@@ -208,15 +208,9 @@ impl AsyncFilesystem for FileSystem {
         _: INodeNo,
         handle: FileHandle,
         offset: u64,
-        mut reply: DirEntListBuilder,
+        reply: DirEntListBuilder,
     ) -> Result<DirEntList> {
-        let listing = locked(&self.listings).get(&handle.0).cloned().ok_or(Errno::EBADF)?;
-        for (index, (name, ino, kind)) in listing.iter().enumerate().skip(offset as usize) {
-            if reply.add(index as u64 + 1, OsStr::from_bytes(name), INodeNo(*ino), *kind).is_err() {
-                break;
-            }
-        }
-        Ok(reply.build())
+        Ok(page(locked(&self.listings).get(&handle.0).ok_or(Errno::EBADF)?, offset, reply))
     }
 
     async fn releasedir(&self, _: INodeNo, handle: FileHandle, _: OpenFlags) -> Result<()> {
