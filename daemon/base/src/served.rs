@@ -12,6 +12,8 @@ use std::io;
 pub const PROTOCOL: &str = "v1.source.gaggle.dev";
 /// The annotation of a served claim that names the source for people, as `HOST:DIRECTORY`.
 pub const SOURCE: &str = "gaggle.dev/source";
+/// The `reason` of the Status for a request to a claim's `files` that a served volume does not take.
+pub const IS_SERVED: &str = "ServedVolume";
 /// The most bytes of one read. It does not cross a multiple of this offset.
 pub const CHUNK_BYTES: u64 = 1 << 20;
 /// The most entries in one answer.

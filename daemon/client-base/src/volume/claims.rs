@@ -6,6 +6,7 @@ use crate::follow::follow_one;
 use anyhow::Context;
 use axum::http::Method;
 use gaggle_base::listing::Kept;
+use gaggle_base::served::IS_SERVED;
 use gaggle_sched::scheduler::quantity;
 use gaggle_sched::storage::{COPIES_ANNOTATION, DURABILITY_ANNOTATION, Durability, parse_copies};
 use serde_json::json;
@@ -101,5 +102,5 @@ pub fn is_not_shared(error: &anyhow::Error) -> bool {
 
 /// Whether it was refused because the claim is a served one, whose files are read only on request.
 pub(super) fn is_served(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(RequestError::Refused(status)) if status.message.contains("it is a served directory"))
+    matches!(error.downcast_ref(), Some(RequestError::Refused(status)) if status.reason == IS_SERVED)
 }

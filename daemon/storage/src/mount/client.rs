@@ -67,9 +67,14 @@ impl Client {
 
     /// After a loss that the writer takes for a success. Any later change could be a marker that says so to others.
     pub fn block(self: &Arc<Self>, error: Error) {
-        if locked(&self.untold).replace(self.fail(error.clone())).is_none() {
+        if self.refuse_changes(error.clone()) {
             self.notify(Notice::Blocked(error.to_string()));
         }
+    }
+
+    /// As [`Client::block`], without an Event. Returns whether changes were accepted until now.
+    pub fn refuse_changes(&self, error: Error) -> bool {
+        locked(&self.untold).replace(self.fail(error)).is_none()
     }
 
     pub fn check_unblocked(&self) -> Result<(), Error> {

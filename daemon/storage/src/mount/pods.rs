@@ -30,9 +30,12 @@ const START_WITHIN: Duration = Duration::from_secs(20);
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 const LOG_FILE: &str = "mounts.log";
-const NO_ANSWER: &str = "the mount process does not answer";
+
 const OLDER_PROCESS: &str = "One from before an upgrade cannot mount served volumes; it is replaced once no pod on the node \
                              uses a shared volume";
+
+/// The mount process is gone, or does not know the command.
+struct Unanswered(String);
 
 pub struct PodMounts {
     storage: Arc<Storage>,
@@ -111,16 +114,27 @@ impl PodMounts {
     }
 
     async fn ask<T: DeserializeOwned>(&self, command: &Command) -> Result<T, Error> {
+        self.call(command).await.map_err(|Unanswered(why)| Error::Disrupted(why))?
+    }
+
+    async fn call<T: DeserializeOwned>(&self, command: &Command) -> Result<Result<T, Error>, Unanswered> {
         let (mut failing_since, mut pause) = (None, RETRY_AFTER);
         loop {
             match self.socket.call(command).await {
-                Ok(answer) => return answer,
+                Ok(answer) => return Ok(answer),
                 Err(error) if failing_since.get_or_insert_with(Instant::now).elapsed() > START_WITHIN => {
                     let log = self.storage.config.dir.join(LOG_FILE);
-                    return Err(Error::Disrupted(format!("{NO_ANSWER} ({error}); see {}", log.display())));
+                    return Err(Unanswered(format!(
+                        "the mount process does not answer ({error}); see {}",
+                        log.display()
+                    )));
                 }
                 Err(_) if self.child_runs() => {}
-                Err(_) => self.spawn()?,
+                Err(_) => {
+                    if let Err(error) = self.spawn() {
+                        return Ok(Err(error.into()));
+                    }
+                }
             }
             tokio::time::sleep(pause).await;
             pause = pause * 3 / 2;
@@ -163,11 +177,9 @@ impl PodStorage for PodMounts {
         if self.storage.read(|records| records.served_claim(handle).is_some()) {
             let object = self.storage.read(|records| records.0.get(&pod_key(pod)).cloned());
             let is_task = object.is_none_or(|pod| is_task(pod.value()));
-            let mounted = self.ask::<()>(&Command::MountServed { pod: pod.clone(), volume, is_task }).await;
-            mounted.map_err(|error| match error {
-                Error::Disrupted(why) if why.starts_with(NO_ANSWER) => format!("{why}. {OLDER_PROCESS}"),
-                error => error.to_string(),
-            })?;
+            let answer = self.call::<()>(&Command::MountServed { pod: pod.clone(), volume, is_task }).await;
+            let mounted = answer.map_err(|Unanswered(why)| format!("{why}. {OLDER_PROCESS}"))?;
+            mounted.map_err(|error| error.to_string())?;
         } else {
             // Well before the new pieces of an open file could be taken for garbage.
             let commit_every = COMMIT_EVERY.min(self.storage.config.grace / 3);

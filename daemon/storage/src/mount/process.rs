@@ -194,7 +194,7 @@ impl Process {
     async fn block(self: Arc<Self>, uid: String, error: Error) {
         for (_, mount) in self.mounts.lock().await.iter().filter(|(key, _)| key.0 == uid) {
             if let Mount::Live(Live::Shared(volume, _), _) = mount {
-                volume.client.block(error.clone());
+                volume.client.refuse_changes(error.clone());
             }
         }
     }

@@ -40,7 +40,8 @@ pub enum Command {
         /// How often files that stay open are committed.
         commit_every: Duration,
     },
-    /// Commits all that the pod has written, and fails if any commit of its mounts has failed.
+    /// Commits all that the pod has written, and fails if any commit of its mounts has failed. A failed read of a
+    /// served volume is `Error::Invalid`, whose text is the whole message.
     Drain {
         uid: String,
     },
@@ -109,6 +110,8 @@ pub enum Notice {
     Waiting(Ino, Vec<String>),
     /// A request to a served volume waits, for this reason.
     Unavailable(String),
+    /// A read of a served volume has failed, and so will the task.
+    ReadFailed(String),
 }
 
 #[derive(Serialize, Deserialize)]

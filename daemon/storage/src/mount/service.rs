@@ -306,6 +306,9 @@ impl Mount<'_> {
                     "a file could not be saved ({why}); until the pod is replaced, it can only read and remove files"
                 ),
             ),
+            Notice::ReadFailed(why) => {
+                ("VolumeError", format!("{why}; the task will fail, and saves no more files"))
+            }
             Notice::Unavailable(why) => (INPUT_OFFLINE, why),
             Notice::Waiting(ino, nodes) => {
                 let name = self.name_of(ino).unwrap_or_else(|| "a file".into());

@@ -82,9 +82,13 @@ fn refusal(subject: &str, error: &Error) -> Response {
         Error::Io(_) | Error::Disrupted(_) => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
         _ => (StatusCode::BAD_REQUEST, "BadRequest"),
     };
+    status(code, reason, &format!("{subject}: {error}"))
+}
+
+fn status(code: StatusCode, reason: &str, message: &str) -> Response {
     let status = json!({
         "kind": "Status", "apiVersion": "v1", "status": "Failure",
-        "code": code.as_u16(), "reason": reason, "message": format!("{subject}: {error}"),
+        "code": code.as_u16(), "reason": reason, "message": message,
     });
     (code, Json(status)).into_response()
 }

@@ -1,6 +1,6 @@
 //! The routes of served volumes: the connections of their source, and their files.
 
-use super::{Parameters, refusal};
+use super::{Parameters, refusal, status};
 use crate::Storage;
 use crate::listing::{Details, Entry, Kind, Listed, escape, parse_path};
 use crate::peers::FRAME_BYTES;
@@ -10,10 +10,10 @@ use axum::body::Body;
 use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{Path, Query, State};
-use axum::http::{Method, header};
+use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, TryStreamExt, stream};
-use gaggle_base::served::{Answer, Attributes, Failure, PROTOCOL, Request, SourceStatus, child};
+use gaggle_base::served::{Answer, Attributes, Failure, IS_SERVED, PROTOCOL, Request, SourceStatus, child};
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{Error, MAX_FILES};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -123,7 +123,7 @@ impl Reader {
             // Clients look for the words before the comma.
             let why = "the claim is not bound to a volume of the class \"shared\": it is a served directory, which is \
                        read-only and has no snapshots";
-            return Err(Error::Invalid(why.into()));
+            return Ok(status(StatusCode::BAD_REQUEST, IS_SERVED, why));
         }
         let path = parse_path(&parameters.path)?.iter().fold(ByteBuf::new(), |path, name| child(&path, name));
         let top = served::stat(&self, &path).await.map_err(error_of)?;

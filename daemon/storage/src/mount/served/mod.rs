@@ -44,6 +44,9 @@ impl Volume {
     async fn fail(&self, path: &[u8], failure: &Failure) {
         let Some(block) = &self.block else { return };
         let why = format!("cannot read {}: {failure}", name_of(path));
+        if self.client.check_intact().is_ok() {
+            self.client.notify(Notice::ReadFailed(why.clone()));
+        }
         self.client.fail(Error::Invalid(why.clone()));
         block(Error::Io(why)).await;
     }
