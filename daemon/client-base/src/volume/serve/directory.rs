@@ -1,7 +1,7 @@
 //! The regular files and directories below one directory. No link leads out of it.
 
 use super::reading::{Files, failure_of, nanoseconds, stamp};
-use crate::platform;
+use crate::platform::{self, FileId};
 use crate::volume::printable;
 use cap_std::fs::Dir;
 use gaggle_base::platform::{to_bytes, to_path};
@@ -20,6 +20,8 @@ const MAX_WARNINGS: usize = 100;
 /// A served directory.
 pub struct Directory {
     root: PathBuf,
+    /// That of the root when serving began.
+    id: FileId,
     host: OsString,
     warn: Box<dyn Fn(String) + Send + Sync>,
     warned: Mutex<HashSet<PathBuf>>,
@@ -44,7 +46,13 @@ impl Directory {
                 "this system keeps no change times; use `volume put`",
             ));
         }
-        Ok(Self { root, host: host.into(), warn: Box::new(warn), warned: Mutex::default() })
+        Ok(Self {
+            id: platform::file_id(&root)?,
+            root,
+            host: host.into(),
+            warn: Box::new(warn),
+            warned: Mutex::default(),
+        })
     }
 
     /// Its canonical path.
@@ -52,10 +60,17 @@ impl Directory {
         &self.root
     }
 
-    /// Opened for each request, so that its file system can be mounted again meanwhile. Its absence is no answer.
+    /// Opened for each request, so that its file system can be mounted again meanwhile. Its absence is no answer, and
+    /// neither is the empty mount point.
     fn dir(&self) -> io::Result<Dir> {
-        Dir::open_ambient_dir(&self.root, cap_std::ambient_authority())
-            .map_err(|error| io::Error::other(format!("{}: {error}", printable(&self.root))))
+        let open = || {
+            let dir = Dir::open_ambient_dir(&self.root, cap_std::ambient_authority())?;
+            if platform::file_id(&self.root)? != self.id && dir.entries()?.next().is_none() {
+                return Err(io::Error::other("it is another, empty directory now; mount its disk again"));
+            }
+            Ok(dir)
+        };
+        open().map_err(|error| io::Error::other(format!("{}: {error}", printable(&self.root))))
     }
 
     fn attributes(&self, dir: &Dir, path: &Path) -> io::Result<Attributes> {

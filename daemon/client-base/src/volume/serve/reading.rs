@@ -275,6 +275,22 @@ mod tests {
     }
 
     #[test]
+    fn the_files_of_an_unmounted_disk_are_awaited_and_not_absent() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |path: &str| dir.path().join(path);
+        fs::create_dir(at("data")).unwrap();
+        fs::write(at("data/f"), "").unwrap();
+        let server = server_of(&at("data"));
+        fs::rename(at("data"), at("disk")).unwrap();
+        fs::create_dir(at("data")).unwrap();
+        assert!(matches!(server.stat("f"), Err(Failure::Unavailable(_))));
+        fs::rename(at("disk"), at("data")).unwrap();
+        assert!(server.stat("f").is_ok());
+        fs::remove_file(at("data/f")).unwrap();
+        assert_eq!(server.stat("f"), Err(Failure::NotFound));
+    }
+
+    #[test]
     fn named_files_show_no_others() {
         let dir = tempfile::tempdir().unwrap();
         ["a", "b"].iter().for_each(|name| fs::write(dir.path().join(name), name).unwrap());
