@@ -10,6 +10,7 @@ use crate::storage::{
 use k8s_openapi::api::core::v1::{Pod, VolumeMount};
 use serde::Deserialize;
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 /// An annotation of a pod: the files that it will read, one a line, as its containers see them. `$$` stands for `$`, and
 /// `\0NNN` for the byte with that octal value. URLs are skipped.
@@ -26,6 +27,9 @@ const MAX_ENTRIES: usize = 32;
 /// Pieces that stand for a file. All its pieces normally have the same holders.
 const MAX_SAMPLES: usize = 8;
 
+/// What a pod is taken to read of a served file. Only the source knows its size.
+const SERVED_BYTES: u64 = 4 << 20;
+
 /// Why a pod cannot start on any node.
 pub(super) enum Blocked {
     Absent(String),
@@ -37,6 +41,17 @@ pub(super) struct Sample {
     pub hash: Hash,
     pub bytes: u64,
     pub holders: Vec<NodeId>,
+}
+
+impl Sample {
+    /// No node holds a served file, but one that has run its task has the parts that were read in its cache. Each run of
+    /// `gaggle map` has a claim of its own, so the file is known by its path in the container.
+    fn served(namespace: &str, path: &str) -> Self {
+        let mut hash = Hash([0; 32]);
+        let short = BuildHasherDefault::<DefaultHasher>::new().hash_one((namespace, path));
+        hash.0[..8].copy_from_slice(&short.to_le_bytes());
+        Self { hash, bytes: SERVED_BYTES, holders: Vec::new() }
+    }
 }
 
 #[derive(Default)]
@@ -134,8 +149,9 @@ impl<'a> Reader<'a> {
                 innermost.and_then(|(mount, _)| self.handle(mount)).zip(innermost)
             else {
                 let claim = innermost.and_then(|(mount, _)| self.claim(mount));
-                if claim.is_none_or(|claim| self.records.served_handle(&claim).is_none()) {
-                    self.inputs.unshared.push(line.to_owned());
+                match claim.filter(|claim| self.records.served_handle(claim).is_some()) {
+                    Some(claim) => self.inputs.samples.push(Sample::served(&claim.namespace, line)),
+                    None => self.inputs.unshared.push(line.to_owned()),
                 }
                 continue;
             };

@@ -1,4 +1,4 @@
-use crate::claims::{SHARED_DRIVER, SHARED_VOLUMES_LABEL};
+use crate::claims::{SERVED_DRIVER, SHARED_DRIVER, SHARED_VOLUMES_LABEL};
 use crate::controller::Plan;
 use crate::controller::harness::World;
 use crate::controller::node::PEER;
@@ -6,7 +6,8 @@ use crate::scheduler::tests::{fencing, node, place_of, pod};
 use crate::scheduler::{AWAIT_READS, READS, Round, schedule};
 use crate::state::Key;
 use crate::storage::{
-    ARTIFACTS, Draft, Extent, FileOp, Hash, Inode, Kind, Name, NodeId, PIECE_BYTES, Request, TASK_ANNOTATION,
+    ARTIFACTS, Draft, Extent, FEATURES, FEATURES_LABEL, FileOp, Hash, Inode, Kind, Name, NodeId, PIECE_BYTES,
+    Request, TASK_ANNOTATION,
 };
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use serde_json::{Value, json};
@@ -20,17 +21,22 @@ struct Lab {
 
 impl Lab {
     fn new() -> Self {
+        Self::with_driver(SHARED_DRIVER)
+    }
+
+    fn with_driver(driver: &str) -> Self {
         let mut world = World::new(1);
         for name in ["a", "b", "c"] {
             node(&mut world, name, "1", |node| {
                 node["metadata"]["annotations"] = json!({PEER: name});
                 node["metadata"]["labels"][SHARED_VOLUMES_LABEL] = json!("true");
+                node["metadata"]["labels"][FEATURES_LABEL] = json!(FEATURES.to_string());
             });
         }
         let claim =
             world.create::<PersistentVolumeClaim>("default", "data", json!({"spec": {"volumeName": "pv"}}));
         let spec = json!({
-            "csi": {"driver": SHARED_DRIVER, "volumeHandle": "pv"},
+            "csi": {"driver": driver, "volumeHandle": "pv"},
             "capacity": {"storage": "1Ti"},
             "claimRef": {"namespace": "default", "name": "data", "uid": world.value(&claim)["metadata"]["uid"]},
         });
@@ -249,5 +255,23 @@ fn a_wait_that_cannot_be_honoured_is_reported() {
         let task = lab.task("task", |pod| pod["metadata"]["annotations"] = annotations);
         lab.run_after(0);
         assert!(lab.places(&[&task]) == "-" && lab.message(&task).contains("cannot be awaited"));
+    }
+}
+
+#[test]
+fn a_served_file_is_read_again_on_the_node_that_has_read_it() {
+    let mut lab = Lab::with_driver(SERVED_DRIVER);
+    let reader = |lab: &mut Lab, name: &str, file: &str| {
+        lab.task(name, |pod| pod["metadata"]["annotations"] = json!({READS: format!("/data/{file}")}))
+    };
+    let first = ["x", "y", "z"].map(|file| reader(&mut lab, &format!("first-{file}"), file));
+    lab.run_after(0);
+    let places = lab.places(&first.each_ref());
+    first.iter().for_each(|pod| lab.finish(pod));
+    for (file, place) in ["x", "y", "z"].into_iter().zip(places.chars()) {
+        let again = reader(&mut lab, &format!("again-{file}"), file);
+        lab.run_after(1);
+        assert!(place != '-' && lab.places(&[&again]) == place.to_string(), "{file} was on {places}");
+        lab.finish(&again);
     }
 }
