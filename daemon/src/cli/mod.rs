@@ -9,6 +9,7 @@ mod hand_over;
 mod help;
 mod invite;
 mod log;
+mod memory;
 mod reset;
 mod saved_options;
 mod service;
@@ -82,6 +83,7 @@ enum NodeCommand {
 
 /// The whole process, from arguments to exit code.
 pub fn main() -> ExitCode {
+    memory::give_back_at_once();
     match program::parse(help::by_task(Cli::command())).and_then(|(place, command)| run(place, command)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => report(&error),
@@ -125,6 +127,7 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
         Command::Mounts { dir } => {
             log_to(std::io::stderr, "warn,fuser=error");
             service::leave_unit("mounts");
+            memory::keep_buffers();
             Ok(gaggle_storage::mount::run(&dir)?)
         }
         Command::Node(NodeCommand::Down(args)) => {
@@ -133,7 +136,10 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
         Command::Node(NodeCommand::Reset(args)) => run_client(reset::run(&place, args)),
         Command::Node(NodeCommand::Doctor(args)) => run_client(doctor::run(&place, args)),
         Command::Node(NodeCommand::Invite(args)) => run_client(invite::run(&place, args)),
-        Command::Client(command) => run_client(gaggle_client::run(&place, command)),
+        Command::Client(command) => {
+            memory::keep_buffers();
+            run_client(gaggle_client::run(&place, command))
+        }
     }
 }
 
