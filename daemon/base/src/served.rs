@@ -46,6 +46,28 @@ impl Attributes {
     }
 }
 
+/// Where a mount on the source's own machine takes an open file: an abstract Unix datagram socket.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Mailbox {
+    /// Part of the socket's name, which all users of the machine can see.
+    pub id: [u8; 16],
+    /// The datagram's content, which proves that the source has sent it.
+    pub secret: [u8; 16],
+}
+
+impl Mailbox {
+    /// The socket's name.
+    pub fn name(&self) -> String {
+        format!("gaggle-served-{:032x}", u128::from_be_bytes(self.id))
+    }
+}
+
+impl std::fmt::Debug for Mailbox {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.name())
+    }
+}
+
 /// Paths are relative to the volume's root, which has the empty path.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -56,6 +78,8 @@ pub enum Request {
     List { path: ByteBuf, after: ByteBuf },
     /// Answered with [`Reply::Bytes`] of exactly this length.
     Read { path: ByteBuf, version: Version, offset: u64, length: u32 },
+    /// Asks for a read-only descriptor of the file. Answered with [`Reply::Sent`].
+    Send { path: ByteBuf, version: Version, to: Mailbox },
 }
 
 /// What a request asked for.
@@ -65,6 +89,8 @@ pub enum Reply {
     Attributes(Attributes),
     Entries(Vec<(ByteBuf, Attributes)>),
     Bytes(ByteBuf),
+    /// Whether the descriptor is in the mailbox.
+    Sent(bool),
 }
 
 /// Why a request has no reply.

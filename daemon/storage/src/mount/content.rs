@@ -439,7 +439,7 @@ impl Content {
 }
 
 /// Fills the buffer as far as the file goes, and returns how far that is.
-fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+pub fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     // Leaving the runtime's thread costs more than a read from the page cache.
     let mut filled =
         preadv2(file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT).unwrap_or(0);

@@ -204,7 +204,7 @@ impl Process {
         for (_, mount) in self.mounts.lock().await.iter().filter(|(key, _)| key.0 == uid) {
             match mount {
                 Mount::Live(Live::Shared(volume, _), _) => volumes.push(volume.clone()),
-                Mount::Live(Live::Served(volume), _) => volume.client.check_intact()?,
+                Mount::Live(Live::Served(volume), _) => volume.check_intact()?,
                 Mount::Dead | Mount::Gone => return Err(Error::Disrupted(INTERRUPTED.into())),
             }
         }

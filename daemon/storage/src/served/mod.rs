@@ -76,6 +76,10 @@ fn segment(namespace: &str, version: Version, offset: u64) -> Hash {
 impl Storage {
     /// Makes one attempt.
     pub(crate) async fn ask_source(&self, volume: &Served, request: Request) -> Answer {
+        let is_local = || self.sources.attached(&volume.handle).is_some_and(|source| source.is_local);
+        if matches!(request, Request::Send { .. }) && !is_local() {
+            return Ok(Reply::Sent(false));
+        }
         match self.ask_attached(volume, &request).await {
             Some(answer) => answer,
             None => self.through_cache(volume, &request, self.ask_elsewhere(volume, &request)).await,

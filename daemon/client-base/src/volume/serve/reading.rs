@@ -2,7 +2,7 @@
 
 use crate::platform;
 use gaggle_base::platform::{to_bytes, to_path};
-use gaggle_base::served::{Answer, Attributes, CHUNK_BYTES, Failure, Reply, Request, Version};
+use gaggle_base::served::{Answer, Attributes, CHUNK_BYTES, Failure, Mailbox, Reply, Request, Version};
 use gaggle_sched::storage::Name;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::HashMap;
@@ -78,6 +78,25 @@ pub(super) fn failure_of(error: io::Error) -> Failure {
     }
 }
 
+#[cfg(target_os = "linux")]
+fn send_descriptor(file: &File, to: &Mailbox) -> io::Result<()> {
+    use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix, sendmsg_addr};
+    let descriptors = [std::os::fd::AsFd::as_fd(file)];
+    let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(&descriptors));
+    let address = SocketAddrUnix::new_abstract_name(to.name().as_bytes())?;
+    let socket = std::os::unix::net::UnixDatagram::unbound()?;
+    sendmsg_addr(socket, &address, &[io::IoSlice::new(&to.secret)], &mut control, SendFlags::DONTWAIT)?;
+    Ok(())
+}
+
+/// Nodes run only on Linux.
+#[cfg(not(target_os = "linux"))]
+fn send_descriptor(_: &File, _: &Mailbox) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}
+
 /// Answers requests for some files.
 pub(super) struct Server<F> {
     files: F,
@@ -105,6 +124,9 @@ impl<F: Files> Server<F> {
             Request::Read { path, version, offset, length } if u64::from(length) <= CHUNK_BYTES => {
                 self.read(&relative(&path)?, version, offset, length).map(|bytes| Reply::Bytes(bytes.into()))
             }
+            Request::Send { path, version, to } => {
+                Ok(Reply::Sent(send_descriptor(&self.open_settled(&relative(&path)?, version)?, &to).is_ok()))
+            }
             _ => {
                 Err(Failure::Unavailable("its source does not know this request; upgrade the client".into()))
             }
@@ -112,14 +134,20 @@ impl<F: Files> Server<F> {
     }
 
     fn read(&self, path: &Path, version: Version, offset: u64, length: u32) -> Result<Vec<u8>, Failure> {
-        let (mut file, stamp) = self.open_version(path, version)?;
-        if !self.is_settled(&stamp) {
-            return Err(Failure::Unavailable("it has just been written".into()));
-        }
+        let mut file = self.open_settled(path, version)?;
         let mut bytes = vec![0; length as usize];
         let read = file.seek(SeekFrom::Start(offset)).and_then(|_| file.read_exact(&mut bytes));
         self.open_version(path, version)?;
         read.map(|()| bytes).map_err(failure_of)
+    }
+
+    fn open_settled(&self, path: &Path, version: Version) -> Result<File, Failure> {
+        let (file, stamp) = self.open_version(path, version)?;
+        if self.is_settled(&stamp) {
+            Ok(file)
+        } else {
+            Err(Failure::Unavailable("it has just been written".into()))
+        }
     }
 
     fn open_version(&self, path: &Path, version: Version) -> Result<(File, Stamp), Failure> {

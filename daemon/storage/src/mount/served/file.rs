@@ -1,6 +1,7 @@
 //! An open file of a served volume. A reader that skips gets only what it asks for; a sequential one gets whole chunks,
 //! ahead of time.
 
+use super::local::LocalFile;
 use crate::mount::ahead::Runs;
 use crate::served::{self, Ask};
 use crate::storage::locked;
@@ -25,6 +26,7 @@ pub struct OpenFile<S> {
     source: Arc<S>,
     pub path: ByteBuf,
     attributes: Attributes,
+    local: Option<LocalFile>,
     window: Mutex<Window>,
 }
 
@@ -36,12 +38,15 @@ struct Window {
 }
 
 impl<S: Ask + Send + 'static> OpenFile<S> {
-    pub fn new(source: Arc<S>, path: ByteBuf, attributes: Attributes) -> Self {
-        Self { source, path, attributes, window: Mutex::default() }
+    pub fn new(source: Arc<S>, path: ByteBuf, attributes: Attributes, local: Option<LocalFile>) -> Self {
+        Self { source, path, attributes, local, window: Mutex::default() }
     }
 
     /// Fewer bytes come only at the end of the file.
     pub async fn read(&self, mut offset: u64, size: u32) -> Result<Vec<u8>, Failure> {
+        if let Some(bytes) = self.local.as_ref().and_then(|local| local.read(offset, size)) {
+            return Ok(bytes);
+        }
         let end = offset.saturating_add(size.into()).min(self.attributes.size);
         let mut bytes = Vec::new();
         while offset < end {
@@ -123,7 +128,7 @@ mod tests {
         let content = pattern.repeat(size as usize / 251 + 1)[..size as usize].to_vec();
         let source = Arc::new(Source { content, reads: Mutex::default() });
         let file =
-            OpenFile::new(source.clone(), ByteBuf::new(), Attributes { size, ..Attributes::default() });
+            OpenFile::new(source.clone(), ByteBuf::new(), Attributes { size, ..Attributes::default() }, None);
         for (offset, length) in reads {
             let expected = &source.content[offset.min(size) as usize..(offset + length).min(size) as usize];
             assert!(file.read(offset, length as u32).await.unwrap() == expected, "{length} at {offset}");

@@ -1,7 +1,8 @@
 //! The answer to each FUSE request for a served volume.
 
-use super::Volume;
 use super::file::OpenFile;
+use super::local::LocalFile;
+use super::{Passed, Volume};
 use crate::mount::caller::while_wanted;
 use crate::mount::fuse::Session;
 use crate::mount::fuse::convert::{file_type, page};
@@ -12,9 +13,10 @@ use fuser::asynchronous::{
     RequestContext, Result,
 };
 use fuser::{
-    Errno, FileAttr, FileHandle, FopenFlags, Forget, Generation, INodeNo, LockOwner, MountOption, OpenFlags,
+    Errno, FileAttr, FileHandle, FopenFlags, Forget, Generation, INodeNo, InitFlags, KernelConfig, LockOwner,
+    MountOption, OpenAccMode, OpenFlags,
 };
-use gaggle_base::served::{Attributes, Failure, child};
+use gaggle_base::served::{Attributes, CHUNK_BYTES, Failure, child};
 use gaggle_sched::storage::{Ino, Kind, ROOT};
 use k8s_openapi::jiff::Timestamp;
 use serde_bytes::ByteBuf;
@@ -31,6 +33,8 @@ const DIRECTORY_TTL: Duration = Duration::from_secs(1);
 /// The attributes of an inode never change.
 const ATTRIBUTES_TTL: Duration = Duration::from_secs(3600);
 const PREFERRED_IO_BYTES: u32 = 128 << 10;
+/// Files in passthrough mode stay open until the pod ends.
+const MAX_PASSED_FILES: usize = 1024;
 
 type Listing = Arc<Vec<(ByteBuf, Ino, Kind)>>;
 
@@ -38,6 +42,13 @@ struct Node {
     path: ByteBuf,
     attributes: Attributes,
     lookups: u64,
+    /// It was opened without passthrough. The kernel allows an inode only one mode at a time.
+    is_cached: bool,
+}
+
+enum Mode {
+    Passthrough(OpenResponse),
+    Cached(Option<LocalFile>),
 }
 
 struct FileSystem {
@@ -53,7 +64,12 @@ struct FileSystem {
 /// Blocks. To be called within a tokio runtime.
 pub fn mount(volume: Arc<Volume>, point: &Path) -> io::Result<Session> {
     let source = volume.client.source();
-    let root = Node { path: ByteBuf::new(), attributes: Attributes::directory(), lookups: u64::MAX };
+    let root = Node {
+        path: ByteBuf::new(),
+        attributes: Attributes::directory(),
+        lookups: u64::MAX,
+        is_cached: false,
+    };
     Session::start(source, Some(MountOption::RO), point, |served| FileSystem {
         volume,
         nodes: HashMap::from([(ROOT, root)]).into(),
@@ -98,6 +114,39 @@ impl FileSystem {
         locked(&self.nodes).get(&ino.0).map(|node| (node.path.clone(), node.attributes)).ok_or(Errno::ESTALE)
     }
 
+    /// Opens an inode in passthrough mode if it is in that mode or can be. Otherwise gives the descriptor back.
+    fn pass_through(
+        &self,
+        context: &RequestContext,
+        ino: Ino,
+        handle: FileHandle,
+        mut local: Option<LocalFile>,
+    ) -> Mode {
+        let mut nodes = locked(&self.nodes);
+        let Some(node) = nodes.get_mut(&ino) else { return Mode::Cached(local) };
+        let mut passed = locked(&self.volume.passed);
+        // A server would never learn of a change.
+        let is_task = self.volume.block.is_some();
+        if is_task
+            && !node.is_cached
+            && !passed.contains_key(&ino)
+            && passed.len() < MAX_PASSED_FILES
+            && let Some(backing) = local.as_ref().and_then(|local| context.open_backing(&local.file).ok())
+            && let Some(local) = local.take()
+        {
+            passed.insert(ino, Passed { path: node.path.clone(), local, backing });
+        }
+        match passed.get(&ino) {
+            Some(file) => {
+                Mode::Passthrough(OpenResponse::passthrough(handle, FopenFlags::empty(), &file.backing))
+            }
+            None => {
+                node.is_cached = true;
+                Mode::Cached(local)
+            }
+        }
+    }
+
     /// Runs a request about a path for as long as the calling process lives.
     async fn run<T>(
         &self,
@@ -118,11 +167,22 @@ impl FileSystem {
 }
 
 impl AsyncFilesystem for FileSystem {
+    async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
+        // Linux has it from 6.9 on. Without it, no backing file can be opened.
+        if config.add_capabilities(InitFlags::FUSE_PASSTHROUGH).is_ok() {
+            config.set_max_stack_depth(1).map_err(|_| io::Error::other("FUSE refuses a stack depth of 1"))?;
+        }
+        Ok(())
+    }
+
     async fn lookup(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
         let path = child(&self.node(parent)?.0, name.as_bytes());
         let attributes = self.run(context, &path, served::stat(&*self.volume, &path)).await?;
         let ino = ino_of(&path, &attributes);
-        locked(&self.nodes).entry(ino).or_insert(Node { path, attributes, lookups: 0 }).lookups += 1;
+        locked(&self.nodes)
+            .entry(ino)
+            .or_insert(Node { path, attributes, lookups: 0, is_cached: false })
+            .lookups += 1;
         let ttl = if attributes.is_directory { DIRECTORY_TTL } else { Duration::ZERO };
         Ok(EntryResponse::new(ttl, ttl, describe(ino, &attributes), Generation(0)))
     }
@@ -142,11 +202,33 @@ impl AsyncFilesystem for FileSystem {
         Ok(AttrResponse::new(ATTRIBUTES_TTL, describe(ino.0, &self.node(ino)?.1)))
     }
 
-    async fn open(&self, _: &RequestContext, ino: INodeNo, _: OpenFlags, _: bool) -> Result<OpenResponse> {
+    async fn open(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        flags: OpenFlags,
+        _: bool,
+    ) -> Result<OpenResponse> {
+        if flags.acc_mode() != OpenAccMode::O_RDONLY {
+            return Err(Errno::EROFS);
+        }
         let (path, attributes) = self.node(ino)?;
-        let handle = rand::random();
-        locked(&self.files).insert(handle, OpenFile::new(self.volume.clone(), path, attributes).into());
-        Ok(OpenResponse::new(FileHandle(handle), FopenFlags::FOPEN_KEEP_CACHE))
+        let mut local = None;
+        // A smaller file takes fewer requests without a descriptor.
+        if attributes.size > CHUNK_BYTES && !locked(&self.volume.passed).contains_key(&ino.0) {
+            let request = LocalFile::request(&*self.volume, &path, &attributes);
+            local = while_wanted(context.pid(), request).await.ok_or(Errno::EINTR)?;
+        }
+        let handle = FileHandle(rand::random());
+        let (opened, local) = match self.pass_through(context, ino.0, handle, local) {
+            Mode::Passthrough(opened) => (opened, None),
+            Mode::Cached(local) => {
+                (OpenResponse::new(handle, FopenFlags::FOPEN_KEEP_CACHE | FopenFlags::FOPEN_NOFLUSH), local)
+            }
+        };
+        locked(&self.files)
+            .insert(handle.0, OpenFile::new(self.volume.clone(), path, attributes, local).into());
+        Ok(opened)
     }
 
     async fn read(
@@ -169,9 +251,14 @@ impl AsyncFilesystem for FileSystem {
         self.run(context, &file.path, read).await.map(ReadResponse::new)
     }
 
-    async fn flush(&self, _: &RequestContext, _: INodeNo, _: FileHandle, _: LockOwner) -> Result<()> {
-        // The kernel then stops asking.
-        Err(Errno::ENOSYS)
+    async fn flush(&self, _: &RequestContext, ino: INodeNo, _: FileHandle, _: LockOwner) -> Result<()> {
+        let changed = locked(&self.volume.passed)
+            .get(&ino.0)
+            .filter(|file| file.local.has_changed())
+            .map(|file| file.path.clone());
+        let Some(path) = changed else { return Ok(()) };
+        self.volume.fail(&path, &Failure::Changed).await;
+        Err(Errno::ESTALE)
     }
 
     async fn release(

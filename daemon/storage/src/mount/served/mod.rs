@@ -2,9 +2,13 @@
 //!
 //! Each version of a file is an inode of its own, so neither an open file nor the kernel's cache mixes two. Paths are
 //! known only here: the daemon and the source may restart at any time.
+//!
+//! On the source's machine the kernel reads a task's large files itself, with FUSE passthrough. Such a file is checked for
+//! changes whenever it is closed, and at the task's end, since a memory mapping outlasts the close.
 
 mod file;
 mod fuse;
+mod local;
 
 pub use fuse::mount;
 
@@ -12,9 +16,13 @@ use super::client::Client;
 use super::protocol::{Notice, Query};
 use crate::served::Ask;
 use crate::storage::locked;
+use fuser::BackingId;
 use futures::future::BoxFuture;
 use gaggle_base::served::{Answer, Failure, Request};
-use gaggle_sched::storage::Error;
+use gaggle_sched::storage::{Error, Ino};
+use local::LocalFile;
+use serde_bytes::ByteBuf;
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -27,23 +35,39 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 /// Keeps the pod's shared volumes from committing anything more.
 pub type Block = Box<dyn Fn(Error) -> BoxFuture<'static, ()> + Send + Sync>;
 
+/// A file in passthrough mode.
+struct Passed {
+    path: ByteBuf,
+    local: LocalFile,
+    backing: BackingId,
+}
+
 pub struct Volume {
     pub client: Arc<Client>,
     /// Set for a task. A server or a notebook goes on after a read error.
     block: Option<Block>,
     reported: Mutex<Option<Instant>>,
+    passed: Mutex<HashMap<Ino, Passed>>,
 }
 
 impl Volume {
     pub fn new(client: Client, block: Option<Block>) -> Arc<Self> {
-        Arc::new(Self { client: client.into(), block, reported: Mutex::default() })
+        Arc::new(Self { client: client.into(), block, reported: Mutex::default(), passed: Mutex::default() })
+    }
+
+    /// At the pod's end: fails if one of its reads has, or if a file has changed that the kernel has read for it.
+    pub fn check_intact(&self) -> Result<(), Error> {
+        if let Some(file) = locked(&self.passed).values().find(|file| file.local.has_changed()) {
+            self.client.fail(Error::Invalid(unreadable(&file.path, &Failure::Changed)));
+        }
+        self.client.check_intact()
     }
 
     /// To be called before a program gets an error for a read. It may take that for the end of the file and succeed,
     /// so a task must fail, and must leave no result behind.
     async fn fail(&self, path: &[u8], failure: &Failure) {
         let Some(block) = &self.block else { return };
-        let why = format!("cannot read {}: {failure}", name_of(path));
+        let why = unreadable(path, failure);
         if self.client.check_intact().is_ok() {
             self.client.notify(Notice::ReadFailed(why.clone()));
         }
@@ -56,10 +80,17 @@ impl Volume {
         if reported.is_none_or(|at| at.elapsed() >= REPORT_EVERY) {
             *reported = Some(Instant::now());
             // A directory on the way to a file may have a name that means nothing to the user.
-            let name = name_of(if let Request::Read { path, .. } = request { path } else { &[] });
+            let name = name_of(match request {
+                Request::Read { path, .. } | Request::Send { path, .. } => path,
+                _ => &[],
+            });
             self.client.notify(Notice::Unavailable(format!("cannot read {name} yet: {why}")));
         }
     }
+}
+
+fn unreadable(path: &[u8], failure: &Failure) -> String {
+    format!("cannot read {}: {failure}", name_of(path))
 }
 
 fn name_of(path: &[u8]) -> String {

@@ -106,6 +106,30 @@ serve; soon lists jobs 'reader.*Complete'; gaggle logs job/reader > read; is "$(
 ok gaggle volume rm raw; code=0; wait $source || code=$?; [ $code = 1 ]; grep 'the volume raw was deleted' log
 "#;
 
+/// On d1 the mount has the files' descriptors.  After a change, a task fails and a server goes on.
+const BESIDE: &str = r#"
+head -c 30MiB /dev/urandom > f; mkdir data; head -c 2MiB /dev/urandom > data/g
+beside=(--in-place --on kubernetes.io/hostname=d1)
+looped() { awk '$1 == "lo:" { print $10 }' /proc/net/dev; }
+before=$(looped); ok map "${beside[@]}" -o out f -- sh -c 'md5sum < {input}'; is "$(md5sum < f)" out/f; [ $(($(looped) - before)) -lt 15000000 ]
+line="{ head -c 1 > /dev/null; echo began >&2; $(gated six); cat; } < {input} | md5sum"
+start "${beside[@]}" -o changed f -- sh -c "$line"; soon logged began; forge f x 20000000; open six
+ends 1; says 'FAILED f: its input changed during the run'; [ ! -e changed/f ]
+
+gaggle volume serve data near > log 2>&1 & source=$!; soon grep serving log
+pod() { echo "{restartPolicy: $1, nodeName: d1, terminationGracePeriodSeconds: 0, volumes: [{name: v, persistentVolumeClaim: {claimName: near}}],
+  containers: [{name: main, image: busybox, volumeMounts: [{name: v, mountPath: /v}], command: [sh, -c,
+  '{ head -c 1 > /dev/null; echo began; until [ -e /v/go ]; do sleep 0.2; done; cat > /dev/null; } < /v/g; md5sum /v/g; $2']}]}"; }
+gaggle apply -f - <<< "{apiVersion: v1, kind: Pod, metadata: {name: task}, spec: $(pod Never true)}"
+gaggle apply -f - <<< "{apiVersion: v1, kind: Pod, metadata: {name: server}, spec: $(pod Always 'exec sleep 600')}"
+has() { gaggle logs $1 | grep -- "$2"; }
+soon has task began; soon has server began; forge data/g x 1500000; touch data/go
+soon has server "$(md5sum < data/g | cut -c 1-32)"; has server 'Stale'; lists pods 'server.*Running *0 '
+failed() { gaggle get pod task -o yaml > task; grep 'phase: Failed' task; }
+soon failed; grep 'changed while it was read' task
+gaggle delete pod task server; kill $source
+"#;
+
 fn script(bench: &Bench, name: &str, text: &str) -> Result<()> {
     let text = format!("guest={}{FUNCTIONS}{text}", bench.desktop(2).address());
     run(bench.desktop(1), &[(name, &text)])
@@ -144,6 +168,7 @@ fn tasks_read_files_where_they_are_and_wait_for_their_source() {
             script(bench, "changed", CHANGED),
             restarted(),
             script(bench, "served", SERVED),
+            script(bench, "beside", BESIDE),
         ])
     });
 }
