@@ -2,6 +2,9 @@
 //!
 //! A result is its input's hash and a random word. Each run is repeated once more after it has succeeded, so a task
 //! that ran again shows as a result that has changed.
+//!
+//! Every other run reads its files in place. After its first command, one of them is rewritten with the same size and
+//! modification time. Such a run stays on one node, since its keys name the host.
 
 use super::{Ending, Findings, Scene, Workload, repeated, sha256};
 use crate::bench::Running;
@@ -9,6 +12,7 @@ use crate::history::fixture::{self, IMAGE};
 use anyhow::{Context, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -29,7 +33,7 @@ impl Workload for Map {
         let dir = fixture::evidence(scene.cluster.bench, "map")?;
         let mut seed = scene.seed("map");
         let mut violations = Vec::new();
-        let mut rounds = 0;
+        let mut rounds = 0_u32;
         let mut failures = 0;
         while rounds == 0 || !ending.faults.wait(PAUSE) {
             rounds += 1;
@@ -40,14 +44,22 @@ impl Workload for Map {
                 fs::write(dir.join(&name), &content)?;
                 hashes.insert(name, sha256(&content));
             }
+            let home = (rounds.is_multiple_of(2)).then(|| *seed.pick(&scene.cluster.nodes()));
+            let mut is_forgery_due = home.is_some();
             let mut results = Results::new();
             let mut successes = 0;
             let mut last_failure = String::new();
             while successes < 2 {
                 ending.check_time(&format!("run {rounds}")).with_context(|| last_failure.clone())?;
-                let node = *seed.pick(&scene.cluster.nodes());
-                let attempt = attempt(scene, node, &dir, &hashes, ending);
+                let node = home.unwrap_or_else(|| *seed.pick(&scene.cluster.nodes()));
+                let attempt = attempt(scene, node, home.is_some(), &dir, &hashes, ending);
                 let downloaded = collect(&dir.join("out"), &hashes, &mut results)?;
+                if std::mem::take(&mut is_forgery_due) {
+                    violations.extend(judge(&hashes, &results));
+                    let name = format!("round-{rounds}-{}", INPUT_BYTES[INPUT_BYTES.len() - 1]);
+                    hashes.insert(name.clone(), forge(&dir.join(&name))?);
+                    results.remove(&name);
+                }
                 if let Err(error) = attempt {
                     last_failure = format!("{error:#}");
                     failures += 1;
@@ -74,11 +86,13 @@ impl Workload for Map {
 fn attempt(
     scene: &Scene,
     node: usize,
+    is_in_place: bool,
     dir: &Path,
     inputs: &BTreeMap<String, String>,
     ending: &Ending,
 ) -> Result<()> {
     let mut command = scene.cluster.gaggle(node, &["map"])?;
+    command.args(is_in_place.then_some("--in-place"));
     // A task may fail on a full disk.
     command.args(["--image", IMAGE, "--cpu", "100m", "--retries", "10", "--output"]).arg(dir.join("out"));
     command.args(inputs.keys().map(|name| dir.join(name))).args(["--", "sh", "-c", TASK, "sh", "{input}"]);
@@ -89,6 +103,16 @@ fn attempt(
         std::thread::sleep(POLL);
     }
     running.wait(Duration::ZERO)?.context("no outcome")?.ok().map(drop)
+}
+
+/// Changes a file's content and nothing else that a program can set. Returns the new hash.
+fn forge(path: &Path) -> Result<String> {
+    let before = fs::metadata(path)?;
+    let content = repeated("forged", before.len().try_into()?);
+    let mut file = fs::File::options().write(true).open(path)?;
+    file.write_all(&content)?;
+    file.set_modified(before.modified()?)?;
+    Ok(sha256(&content))
 }
 
 /// Takes the results out of the directory, so that the next command downloads them again. Returns their number.
