@@ -5,8 +5,10 @@ use super::{
     peak_kib, run, sent_mib, taskvine,
 };
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Up};
+use gaggle_tests::bench::{Bench, Up, poll};
 use gaggle_tests::figures::Figures;
+use gaggle_tests::kube::SOON;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// With links of 50 Mbit/s, this is the ratio of nine cores to a gigabit.
@@ -14,6 +16,7 @@ const CPU_PERCENT: u32 = 45;
 const SCALE_MEGABITS: u32 = 50;
 const SCALE_FILES: u64 = 16;
 const SCALE_MIB: u64 = 64;
+const XROOTD_PORT: u16 = 1094;
 const SPARSE_FILES: u64 = 800;
 
 /// The seconds that a script takes on the first node.
@@ -38,6 +41,7 @@ pub(super) fn scale(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>
          -ec 'for file in in/*; do python3 skim.py $file; done' > alone",
     )?;
     eprintln!("  one node: {alone:.1} s");
+    let remote = arguments.xrootd.as_deref().map(|prefix| over_xrootd(bench, prefix)).transpose()?;
     let cpu = format!("{}m", 10 * CPU_PERCENT);
     bench.each(|node| node.start_daemon(&Up::default().arg("--cpu").arg(&cpu)))?;
     bench.assembled(&[1, 2, 3, 4])?;
@@ -54,7 +58,7 @@ pub(super) fn scale(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>
     };
     let first = measure()?;
     let second = measure()?;
-    Ok(vec![vec![
+    let mut figures = vec![
         ("the skim on one node, seconds", alone),
         ("on four, first run, seconds", first.0),
         ("  speed-up", alone / first.0),
@@ -62,7 +66,50 @@ pub(super) fn scale(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>
         ("after an edit of the script, seconds", second.0),
         ("  speed-up", alone / second.0),
         ("  bytes sent, in % of the dataset", second.1),
-    ]])
+    ];
+    if let Some((seconds, sent)) = remote {
+        figures.extend([
+            ("over XRootD, speed-up", alone / seconds),
+            ("  bytes sent, in % of the dataset", sent),
+        ]);
+    }
+    Ok(vec![figures])
+}
+
+/// What a physicist would set up instead: a server on the first node, and a loop over a quarter of the files on each.
+/// Returns the seconds, and the bytes sent in % of the dataset.
+fn over_xrootd(bench: &Bench, prefix: &Path) -> Result<(f64, f64)> {
+    let source = bench.desktop(1);
+    let prefix = prefix.display();
+    // It refuses to run as root, and nobody else may enter the node's home.
+    let serve = format!(
+        "exec unshare --mount sh -ec 'mount -t tmpfs xrootd /tmp; mkdir /tmp/in; mount --bind ~/in /tmp/in; cd /tmp; exec \"$@\"' \
+         sh '{prefix}/bin/xrootd' -R nobody -p {XROOTD_PORT} /tmp/in"
+    );
+    let _server = source.start(&serve)?;
+    poll(SOON, "XRootD", || {
+        source.exec(&format!("ss -Hltn sport = {XROOTD_PORT} | grep ."))?.ok().map(Some)
+    })?;
+    let before = sent_mib(bench.desktops())?;
+    let began = Instant::now();
+    bench.each(|node| {
+        std::fs::write(node.dir().join("home/skim.py"), include_str!("skim.py"))?;
+        let share = SCALE_FILES as usize / bench.desktops().len();
+        let numbers = (node.index() - 1) * share..node.index() * share;
+        let names = Vec::from_iter(numbers.map(|number| format!("{number:02}"))).join(" ");
+        let url = format!("root://{}:{XROOTD_PORT}//tmp/in", source.address());
+        let line = format!(
+            "docker run --rm --network host -v $HOME:/data -v '{prefix}/client:/client' -e PYTHONPATH=/client -w /data \
+             --entrypoint sh gaggle-skim:1 -ec 'for name in {names}; do python3 skim.py {url}/$name.root; done' > remote"
+        );
+        run(bench, node, &line).map(drop)
+    })?;
+    let seconds = began.elapsed().as_secs_f64();
+    let sent = sent_mib(bench.desktops())? - before;
+    let results =
+        bench.desktops().iter().map(|node| run(bench, node, "cat remote")).collect::<Result<String>>()?;
+    ensure!(results == run(bench, source, "cat alone")?, "the results over XRootD differ");
+    Ok((seconds, 100.0 * sent / (SCALE_FILES * SCALE_MIB) as f64))
 }
 
 pub(super) fn whole(bench: &Bench, _: &Arguments) -> Result<Vec<Figures>> {

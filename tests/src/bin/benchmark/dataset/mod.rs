@@ -35,6 +35,9 @@ pub struct Arguments {
     /// The directory that `examples/skim/prepare` has filled.
     #[arg(long)]
     skim: Option<PathBuf>,
+    /// The directory that `scripts/setup --xrootd` prints. With it, `scale` also runs the skim over XRootD.
+    #[arg(long)]
+    xrootd: Option<PathBuf>,
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
     /// Repeats each measured run, and cuts a node's power when a third of it is done. The baselines keep all nodes.
