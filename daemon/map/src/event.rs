@@ -10,6 +10,8 @@ pub(crate) enum Event {
     Output(String),
     Note(String),
     Warning(String),
+    /// Advice, which is printed only once.
+    Hint(&'static str),
     /// Activities may be nested.
     Began(Activity),
     /// The innermost activity has counted so many more items.
@@ -34,6 +36,7 @@ pub(crate) struct Counts {
     pub failed: usize,
 }
 
+#[derive(Default)]
 pub(crate) struct TaskProgress {
     pub counts: Counts,
     pub running: usize,

@@ -30,8 +30,15 @@ pub(crate) struct Sources {
     pub list: Option<PathBuf>,
     pub table: Option<PathBuf>,
     pub params: Vec<Param>,
+    /// The table's columns that name further inputs.
+    pub input_columns: Vec<String>,
+    /// The suffixes of files that go with an input.
+    pub companions: Vec<String>,
+
     /// Tasks read local files from this process, and not from an uploaded copy.
     pub in_place: bool,
+    /// Tasks read no file in a volume but those that the run names.
+    pub ignores_other_files: bool,
 }
 
 /// What runs, and what it sees in its container.
@@ -40,6 +47,7 @@ pub(crate) struct Program {
     pub command: Vec<String>,
     pub reduce: Option<String>,
     pub include: Vec<PathBuf>,
+    pub references: Vec<PathBuf>,
     pub keep_entrypoint: bool,
     pub variables: BTreeMap<String, Vec<u8>>,
     pub mounts: Vec<Mount>,

@@ -24,7 +24,7 @@ use std::time::Duration;
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct MapArgs {
-    /// The input files: local paths, or VOLUME:PATH for files in a shared volume or a Kubernetes claim
+    /// The input files or directories: local paths, or VOLUME:PATH in a shared volume or a Kubernetes claim
     #[arg(value_name = "FILE", required_unless_present_any = ["from_list", "param", "params"])]
     files: Vec<PathBuf>,
     /// The image; it must contain sh, rm and mkdir, and for --batch also base64, cp, cut, head, ln, sleep and tail
@@ -42,6 +42,12 @@ pub struct MapArgs {
     /// Run for each row of a CSV or TSV file, with its columns as {NAME}. The column "input" holds input files
     #[arg(long, value_name = "TABLE|-")]
     params: Option<PathBuf>,
+    /// Another column of that table that holds input files, such as the second reads of a pair (may be repeated)
+    #[arg(long, value_name = "NAME", requires = "params")]
+    input_column: Vec<String>,
+    /// Put the file with this suffix beside each input: with .bai, a.bam.bai or a.bai (may be repeated)
+    #[arg(long, value_name = "SUFFIX", value_parser = values::suffix)]
+    companion: Vec<String>,
     /// Let tasks read local files where they are: nothing is hashed or uploaded, and only what they read is sent
     #[arg(long, conflicts_with = "dry_run")]
     in_place: bool,
@@ -51,6 +57,12 @@ pub struct MapArgs {
     /// A local script or directory to put into the command's working directory (may be repeated)
     #[arg(long, value_name = "PATH")]
     include: Vec<PathBuf>,
+    /// A large file or directory, local or VOLUME:PATH, to link read-only into the working directory (may be repeated)
+    #[arg(long, value_name = "PATH")]
+    reference: Vec<PathBuf>,
+    /// Do not warn when files change in an input's volume that this command does not name
+    #[arg(long)]
+    ignore_other_files: bool,
     /// Run the command through the image's entrypoint, as `docker run` does
     #[arg(long)]
     keep_entrypoint: bool,
@@ -171,9 +183,22 @@ impl MapArgs {
                 list: from_list,
                 table: params,
                 params: param,
+                input_columns: self.input_column,
+                companions: self.companion,
                 in_place: self.in_place,
+                ignores_other_files: self.ignore_other_files,
             },
-            program: Program { image, command, reduce, include, keep_entrypoint, variables, mounts, secrets },
+            program: Program {
+                image,
+                command,
+                reduce,
+                include,
+                references: self.reference,
+                keep_entrypoint,
+                variables,
+                mounts,
+                secrets,
+            },
             resources: Resources { cpu, memory, gpus, labels: self.on.into_iter().collect() },
             policy: Policy { mode, force, timeout, retries, max_fails, parallel, batch },
             output: self.output,

@@ -11,7 +11,8 @@ use crate::runner::job::Jobs;
 use crate::runner::namespace::ApiNamespace;
 use crate::runner::workflow::image;
 use crate::runner::workflow::runner::Workflows;
-use crate::session::start::{Backend, Gathered};
+use crate::session::setting::Backend;
+use crate::session::start::Gathered;
 use crate::spec::{Mode, Spec};
 use crate::store::{Claims, SharedVolumes, Store};
 use anyhow::{Result, ensure};
@@ -26,6 +27,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The first minor version in which Jobs have `backoffLimitPerIndex` by default.
 const MIN_MINOR_VERSION: u32 = 29;
+/// Less is hashed in a few seconds, even from a slow disk.
+const HEAD_START_BYTES: u64 = 256 << 20;
 
 /// Runs `gaggle map` on the cluster at `place`, and prints its progress and its summary.
 pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
@@ -68,7 +71,9 @@ async fn dispatch(place: &Place, spec: &Spec, events: &Events) -> Result<()> {
 
 async fn run_on(api: Api<'_>, store: &dyn Store, runner: &dyn Runner) -> Result<()> {
     let gathered = Gathered::read(api.spec, Ok(store), api.events).await?;
-    let backend = Backend { store, runner, namespace: &ApiNamespace::new(api) };
+    let namespace = &ApiNamespace::new(api);
+    let head_start_bytes = (api.kind == Kind::Workflow).then_some(HEAD_START_BYTES);
+    let backend = Backend { store, runner, namespace, head_start_bytes };
     // Not earlier, since a read from standard input would not notice it.
     let mut signal = platform::ctrl_c()?;
     gathered.run(backend, async || _ = signal.recv().await).await

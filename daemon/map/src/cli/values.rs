@@ -83,6 +83,11 @@ pub(crate) fn label(text: &str) -> Result<(String, String)> {
     Ok((name.into(), value.into()))
 }
 
+pub(crate) fn suffix(text: &str) -> Result<String> {
+    ensure!(!text.is_empty() && !text.contains(['/', '*']), "write only the end of the name, as in .bai");
+    Ok(text.into())
+}
+
 pub(crate) fn timeout(text: &str) -> Result<Duration> {
     let limit = duration::parse(text)?;
     ensure!(!limit.is_zero(), "leave out --timeout for no limit");

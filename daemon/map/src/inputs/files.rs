@@ -1,9 +1,12 @@
 //! The inputs of a run, from the command line and from a list, and the names of their results.
 
+use super::includes;
+use crate::event::Events;
 use crate::plan::{Input, Source, VolumeFile};
-use crate::store::{Location, Store};
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use gaggle_base::listing::Kind;
+use crate::spec::Spec;
+use crate::store::{Location, Store, contents};
+use anyhow::{Context, Result, anyhow, ensure};
+use gaggle_base::listing::{Entry, Kind};
 use gaggle_base::platform::to_path;
 use gaggle_client_base::file::{read_file, source_name};
 use gaggle_client_base::volume::{below, path_of, printable};
@@ -23,31 +26,57 @@ pub(crate) enum Named {
     InVolume { volume: String, pattern: PathBuf },
 }
 
-/// The inputs with their relative paths, each after the index of what names it.
-pub(crate) async fn resolve(named: Vec<Named>, volumes: Volumes<'_>) -> Result<Vec<(usize, Input)>> {
-    let names = named.iter().filter_map(|named| match named {
-        Named::InVolume { volume, .. } => Some(volume.as_str()),
-        Named::Input(_) => None,
-    });
-    let names: BTreeSet<_> = names.collect();
-    if let Some(store) = volumes.ok().filter(|_| !names.is_empty()) {
-        store.mount(names).await?;
-    }
-    let mut inputs = Vec::new();
-    for (index, named) in named.into_iter().enumerate() {
-        match named {
-            Named::Input(input) => inputs.push((index, input)),
-            Named::InVolume { volume, pattern } => {
-                let found = in_volume(volumes, &volume, &pattern).await;
-                let found = found.with_context(|| format!("cannot read {volume}:{}", printable(&pattern)))?;
-                inputs.extend(found.into_iter().map(|input| (index, input)));
-            }
+/// Finds what the user has named.
+#[derive(Clone, Copy)]
+pub(crate) struct Finder<'a> {
+    pub spec: &'a Spec,
+    pub volumes: Volumes<'a>,
+    pub events: &'a Events,
+}
+
+impl Finder<'_> {
+    /// Must come once, with all that will be resolved.
+    pub(crate) async fn mount(self, named: impl Iterator<Item = &Named>) -> Result<()> {
+        let names = named.filter_map(|named| match named {
+            Named::InVolume { volume, .. } => Some(volume.as_str()),
+            Named::Input(_) => None,
+        });
+        let names: BTreeSet<_> = names.collect();
+        match self.volumes {
+            Ok(store) if !names.is_empty() => store.mount(names).await,
+            _ => Ok(()),
         }
     }
-    shorten(inputs.iter_mut().map(|(_, input)| input).collect());
-    let has_one_root = inputs.iter().all(|(_, input)| input.relative.is_relative());
-    ensure!(has_one_root, "the input files are on several drives; copy them to one");
-    Ok(inputs)
+
+    /// The inputs with their relative paths, each after the index of what names it.
+    pub(crate) async fn resolve(self, named: Vec<Named>) -> Result<Vec<(usize, Input)>> {
+        let mut inputs = Vec::new();
+        for (index, named) in named.into_iter().enumerate() {
+            match named {
+                Named::Input(input) => inputs.push((index, self.with_tree(input)?)),
+                Named::InVolume { volume, pattern } => {
+                    let found = in_volume(self.volumes, &volume, &pattern).await;
+                    let found =
+                        found.with_context(|| format!("cannot read {volume}:{}", printable(&pattern)))?;
+                    inputs.extend(found.into_iter().map(|input| (index, input)));
+                }
+            }
+        }
+        shorten(inputs.iter_mut().map(|(_, input)| input).collect());
+        let has_one_root = inputs.iter().all(|(_, input)| input.relative.is_relative());
+        ensure!(has_one_root, "the input files are on several drives; copy them to one");
+        Ok(inputs)
+    }
+
+    /// Lists a local directory.
+    pub(crate) fn with_tree(self, mut input: Input) -> Result<Input> {
+        if let Source::File(path) = &input.source
+            && path.is_dir()
+        {
+            input.tree = Some(includes::tree(self.spec, path, self.events)?);
+        }
+        Ok(input)
+    }
 }
 
 /// The file of that name, or else those that match it as a shell's pattern, sorted.
@@ -78,17 +107,21 @@ async fn in_volume(volumes: Volumes<'_>, volume: &str, pattern: &Path) -> Result
         );
         entries.sort_by(|a, b| a.path.cmp(&b.path));
     }
-    let versions = store.versions(&root.join(&directory), &entries).await?;
+    of_entries(store, &root.join(&directory), &entries).await
+}
+
+/// The inputs for entries that were listed at this path.
+pub(crate) async fn of_entries(store: &dyn Store, at: &Location, entries: &[Entry]) -> Result<Vec<Input>> {
+    let Location { volume, path: directory } = at;
+    let versions = contents(store, at, entries).await?;
     let inputs = entries.iter().zip(versions).map(|(entry, content)| {
-        let path = below(&directory, &path_of(&entry.path));
+        let path = below(directory, &path_of(&entry.path));
         let shown = format!("{volume}:{}", printable(&path));
         ensure!(
-            entry.kind != Kind::Directory,
-            "{shown} is a directory; name its files, as in '{volume}:{}'",
-            printable(&path.join("*.root"))
+            matches!(entry.kind, Kind::File | Kind::Directory),
+            "{shown} is not a regular file or directory"
         );
-        ensure!(entry.kind == Kind::File, "{shown} is not a regular file");
-        let origin = Path::new(volume).join(&path);
+        let origin = below(volume.as_ref(), &path);
         Ok(Input::new(Source::Volume(VolumeFile { volume: volume.into(), path, content }), origin))
     });
     inputs.collect()
@@ -137,13 +170,20 @@ pub(crate) fn locate(given: &Path) -> Result<Named> {
     let hint = if is_value { " (for values, use --param or --params)" } else { "" };
     let unreadable = || format!("cannot read {shown}{hint}");
     let metadata = std::fs::metadata(given).with_context(unreadable)?;
-    if metadata.is_dir() {
-        bail!("{shown} is a directory; name its files, as in {}", printable(&given.join("*")));
-    }
-    ensure!(metadata.is_file(), "{shown} is not a regular file; save its content to one first");
-    // A link keeps its own name.
-    let directory = Path::new(".").join(given.parent().unwrap_or(given)).canonicalize();
-    let origin = directory.with_context(unreadable)?.join(given.file_name().unwrap_or_default());
+    ensure!(
+        metadata.is_file() || metadata.is_dir(),
+        "{shown} is not a regular file; save its content to one first"
+    );
+    let origin = match given.file_name() {
+        // A link keeps its own name.
+        Some(name) => Path::new(".")
+            .join(given.parent().unwrap_or(given))
+            .canonicalize()
+            .map(|directory| directory.join(name)),
+        None => given.canonicalize(),
+    };
+    let origin = origin.with_context(unreadable)?;
+    ensure!(origin.file_name().is_some(), "{shown} is the root directory; name one below it");
     Ok(Named::Input(Input::new(Source::File(given.into()), origin)))
 }
 

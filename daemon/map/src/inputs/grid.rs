@@ -1,9 +1,11 @@
 //! Inputs times table rows times parameter values: what each task is about, and the name of its result.
 
-use super::files::{self, Named, Volumes};
+use super::companions;
+use super::files::{self, Finder};
+use super::rows::{self, INPUT};
 use super::table::{self, Row, Table};
 use crate::event::Events;
-use crate::plan::{Command, Input, Item, digest, repeated};
+use crate::plan::{Command, Input, Item, Source, digest, repeated};
 use crate::spec::{MAX_TASKS, Spec, Values};
 use anyhow::{Context, Result, bail, ensure};
 use gaggle_client_base::failure::Usage;
@@ -14,18 +16,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The column of a table that holds inputs.
-const INPUT: &str = "input";
 /// Characters of one value, and bytes of all, in a result's name.
 const MAX_VALUE_CHARS: usize = 40;
 const MAX_SUFFIX_BYTES: usize = 120;
 
-/// Reads the lists and the table.
-pub(crate) async fn gather(
-    spec: &Spec,
-    volumes: Volumes<'_>,
-    events: &Events,
-) -> Result<(Command, Vec<Item>)> {
+/// Reads the lists and the table. Also returns the references.
+pub(crate) async fn gather(finder: Finder<'_>) -> Result<(Command, Vec<Item>, Vec<Arc<Input>>)> {
+    let Finder { spec, events, .. } = finder;
     let sources = &spec.sources;
     let read = |path: &PathBuf| table::parse(&read_file(path)?).with_context(|| source_name(path));
     let table = sources.table.as_ref().map(read).transpose()?;
@@ -35,11 +32,17 @@ pub(crate) async fn gather(
         files.extend(files::read_list(list, |line| files::locate(line.as_ref()))?);
     }
     let command = command(spec, &table, !files.is_empty(), events).map_err(Usage)?;
-    let path = sources.table.as_deref().unwrap_or("".as_ref());
-    let mut axes = vec![rows(&table, &command, path, volumes, events).await?];
+    let columns = rows::locate(spec, &table)?;
+    let references =
+        spec.program.references.iter().map(|path| files::locate(path)).collect::<Result<Vec<_>>>()?;
+    let has_inputs = !files.is_empty() || !columns.is_empty();
+    ensure!(has_inputs || sources.companions.is_empty(), Usage("--companion needs input files".into()));
+    finder.mount(files.iter().chain(&references).chain(columns.iter().flat_map(|(_, named)| named))).await?;
+    let references = finder.resolve(references).await?.into_iter().map(|(_, input)| input.into()).collect();
+    let mut axes = vec![rows::items(finder, &table, &command, columns).await?];
     if !files.is_empty() {
         let item = |(_, input): (_, Input)| Item { input: Some(input.into()), ..Item::default() };
-        axes.insert(0, files::resolve(files, volumes).await?.into_iter().map(item).collect());
+        axes.insert(0, finder.resolve(files).await?.into_iter().map(item).collect());
     }
     for param in &sources.params {
         let name = Arc::<str>::from(param.name.as_str());
@@ -50,9 +53,10 @@ pub(crate) async fn gather(
         let item = |value| Item { values: vec![(name.clone(), value)], ..Item::default() };
         axes.push(values.map(item).collect());
     }
-    let items = product(axes, events)?;
+    let mut items = product(axes, events)?;
+    companions::add(finder, &mut items).await?;
     items.iter().try_for_each(|item| command.check(item)).map_err(Usage)?;
-    Ok((command, items))
+    Ok((command, items, references))
 }
 
 fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Result<Command, String> {
@@ -66,11 +70,17 @@ fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Resu
     if let Some(name) = repeated([INPUT, "inputs", "output"].iter().chain(&names)) {
         return Err(format!("{{{name}}} has a meaning already; give the parameter or column another name"));
     }
-    let command = Command::parse(&spec.program, &names, has_column || has_files)?;
+    let input_columns = &spec.sources.input_columns;
+    if let Some(name) = input_columns.iter().find(|name| !table.columns.contains(name)) {
+        let all = printable(table.columns.join(", ").as_ref());
+        return Err(format!("--input-column {name:?} is none of the table's columns ({all})"));
+    }
+    let command = Command::parse(spec, &names, has_column || has_files)?;
     if let Some(name) = params.clone().find(|name| !command.uses(name)) {
         return Err(format!("the command does not use {{{name}}}, so its tasks would all do the same"));
     }
-    let (used, unused): (Vec<_>, Vec<_>) = columns.partition(|column| command.uses(column));
+    let (used, unused): (Vec<_>, Vec<_>) =
+        columns.partition(|column| command.uses(column) || input_columns.iter().any(|name| name == column));
     let listed = printable(unused.join(", ").as_ref());
     match command.unknown_placeholder(&names).filter(|_| !names.is_empty()) {
         Some(name) if unused.is_empty() => {
@@ -90,45 +100,6 @@ fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Resu
     Ok(command)
 }
 
-async fn rows(
-    table: &Table,
-    command: &Command,
-    path: &Path,
-    volumes: Volumes<'_>,
-    events: &Events,
-) -> Result<Vec<Item>> {
-    let input = table.columns.iter().position(|column| column == INPUT);
-    let others = || table.columns.iter().enumerate().filter(|(index, _)| Some(*index) != input);
-    let used: Vec<_> = others().filter(|(_, name)| command.uses(name)).map(|(index, _)| index).collect();
-    for index in &used {
-        let name = &table.columns[*index];
-        // Such as a row of units or totals.
-        if let Some(row) = table.rows.iter().find(|row| row.cells[*index].is_empty()) {
-            events.warn(format!("{}: line {}: the cell of {name:?} is empty", source_name(path), row.line));
-        }
-        if table.rows.iter().all(|row| Path::new(&row.cells[*index]).is_file()) {
-            let advice = "for that, name it \"input\"";
-            events.warn(format!("the files in the column {name:?} are not uploaded; {advice}"));
-        }
-    }
-    let needed =
-        |row: &Row| used.iter().chain(&input).map(|index| row.cells[*index].clone()).collect::<Vec<_>>();
-    let is_distinct = table.rows.iter().map(needed).collect::<HashSet<_>>().len() == table.rows.len();
-    let naming = others().filter(|(index, _)| !is_distinct || used.contains(index));
-    let naming: Vec<(usize, Arc<str>)> = naming.map(|(index, name)| (index, name.as_str().into())).collect();
-    let item = |row: &Row, input: Option<Input>| Item {
-        input: input.map(Arc::new),
-        values: naming.iter().map(|(index, name)| (name.clone(), row.cells[*index].clone())).collect(),
-        result: PathBuf::new(),
-    };
-    let Some(input) = input else { return Ok(table.rows.iter().map(|row| item(row, None)).collect()) };
-    let line = |row: &Row| format!("{}: line {}", source_name(path), row.line);
-    let locate = |row: &Row| files::locate(row.cells[input].as_ref()).with_context(|| line(row));
-    let named = table.rows.iter().map(locate).collect::<Result<Vec<Named>>>()?;
-    let inputs = files::resolve(named, volumes).await?;
-    Ok(inputs.into_iter().map(|(row, input)| item(&table.rows[row], Some(input))).collect())
-}
-
 /// All combinations, the last axis varying fastest.
 fn product(mut axes: Vec<Vec<Item>>, events: &Events) -> Result<Vec<Item>> {
     for axis in &mut axes {
@@ -146,6 +117,7 @@ fn product(mut axes: Vec<Vec<Item>>, events: &Events) -> Result<Vec<Item>> {
     ensure!(count <= MAX_TASKS, Usage(excess + "; give each task more work"));
     let combine = |outer: &Item, inner: &Item| Item {
         input: outer.input.clone().or(inner.input.clone()),
+        further: [outer.further.as_slice(), &inner.further].concat(),
         values: [outer.values.as_slice(), &inner.values].concat(),
         result: PathBuf::new(),
     };
@@ -163,7 +135,25 @@ fn product(mut axes: Vec<Vec<Item>>, events: &Events) -> Result<Vec<Item>> {
             bail!(Usage(clash + "; run them separately"));
         }
     }
+    refuse_nested(&items)?;
     Ok(items)
+}
+
+/// Such inputs come of a pattern like `data/**`, and the result of one would lie in that of the other.
+fn refuse_nested(items: &[Item]) -> Result<()> {
+    let inputs = items
+        .iter()
+        .filter_map(|item| item.input.as_deref())
+        .filter(|input| !matches!(input.source, Source::Address(_)));
+    let by_origin: HashMap<_, _> = inputs.clone().map(|input| (input.origin.as_path(), input)).collect();
+    for input in inputs {
+        if let Some(outer) = input.origin.ancestors().skip(1).find_map(|path| by_origin.get(path)) {
+            bail!(Usage(format!(
+                "{input} lies in {outer}, which is an input too; name the directory or its files"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// `a.root` and `seed=1` give `a_seed-1.root`. A hash stands for what a file name cannot show.
@@ -212,7 +202,9 @@ mod tests {
             results(vec![axis("mass", &["1.5", "-2"]), axis("seed", &["01", "2", "01"])]),
             ["mass-1.5_seed-01", "mass-1.5_seed-2", "mass--2_seed-01", "mass--2_seed-2"]
         );
-        let Named::Input(mut input) = files::locate("root://h/a.root".as_ref()).unwrap() else { panic!() };
+        let files::Named::Input(mut input) = files::locate("root://h/a.root".as_ref()).unwrap() else {
+            panic!()
+        };
         input.relative = "mc/a.root".into();
         let files = vec![Item { input: Some(input.into()), ..Item::default() }];
         assert_eq!(results(vec![files, axis("first", &["0"])]), ["mc/a_first-0.root"]);

@@ -1,18 +1,22 @@
 //! The versions of local files: the hashes of those that are uploaded, and the stamps of those that are read in place.
 
 use crate::event::{Activity, Event, Events};
-use crate::plan::{Files, Input, Item, Source, Version, cache_name, digest};
+use crate::plan::{Files, Input, Item, Version, cache_name, digest};
+use crate::spec::Spec;
 use anyhow::{Context, Result};
+use futures::channel::mpsc;
+use futures::stream::LocalBoxStream;
+use futures::{StreamExt, TryStreamExt};
 use gaggle_base::platform::to_bytes;
+use gaggle_base::served::Attributes;
 use gaggle_client_base::platform;
 use gaggle_client_base::volume::serve::attributes_of;
 use gaggle_client_base::volume::{Local, printable};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ffi::OsString;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
@@ -22,86 +26,185 @@ const MIN_NOTED_BYTES: u64 = 1 << 20;
 /// FAT keeps times in steps of two seconds.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
-pub(crate) struct Hasher {
-    pub cache: Option<PathBuf>,
-    pub events: Events,
-    /// This computer's name, if inputs are read in place.
-    pub in_place: Option<OsString>,
+/// What was read of each file, in no particular order.
+pub(crate) type Readings<T> = LocalBoxStream<'static, Result<(PathBuf, T)>>;
+/// Hashes files, with the user's cache directory.
+pub(crate) type Hasher = fn(Vec<PathBuf>, Option<PathBuf>) -> Readings<Version>;
+
+/// The local files that a run names, each once: the path as it was given, and the absolute one.
+fn local_files<'a>(items: &'a [Item], references: &'a [Arc<Input>]) -> Vec<(&'a Path, PathBuf)> {
+    let inputs = references.iter().map(|input| &**input).chain(items.iter().flat_map(Item::inputs));
+    let mut sources = HashSet::new();
+    let mut seen = HashSet::new();
+    let inputs = inputs.filter(|input| sources.insert(&input.source));
+    inputs.flat_map(Input::local_files).filter(|(path, _)| seen.insert(*path)).collect()
 }
 
-impl Hasher {
-    /// Reads each file only once, and a large one only if it has changed since a run noted its hash in the cache.
-    pub(crate) fn hash(self, items: Vec<Item>, included: Vec<Local>) -> Result<(Vec<Item>, Files)> {
-        let Self { cache, events, in_place: host } = self;
-        let inputs = items.iter().filter_map(|item| match item.input.as_deref()? {
-            Input { source: Source::File(path), origin, .. } => Some((&**path, &**origin)),
-            _ => None,
-        });
-        let mut inputs: BTreeMap<_, _> = inputs.collect();
-        let mut in_place = HashMap::new();
-        if let Some(host) = host {
-            if inputs.is_empty() {
-                events.warn("--in-place has no effect, since no input is a local file");
+/// The bytes of some files.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Sizes {
+    pub all: u64,
+    /// Of those whose hash is not in the cache.
+    pub unknown: u64,
+}
+
+/// Of the inputs and references that are uploaded. Reads no content.
+pub(crate) fn sizes(spec: &Spec, items: &[Item], references: &[Arc<Input>]) -> Sizes {
+    let cache = spec.host.cache.as_deref();
+    let paths = if spec.sources.in_place { Vec::new() } else { local_files(items, references) };
+    let mut sizes = Sizes::default();
+    // A file that cannot be read is reported when it is hashed.
+    for (path, file) in paths.iter().filter_map(|(path, _)| Some((path, fs::metadata(path).ok()?))) {
+        let is_known = cache.and_then(|cache| Note::of(cache, path, &file)?.recall()).is_some();
+        sizes.all = sizes.all.saturating_add(file.len());
+        sizes.unknown = sizes.unknown.saturating_add(if is_known { 0 } else { file.len() });
+    }
+    sizes
+}
+
+/// The files of a run, while they are hashed. What all tasks need comes first, and then the inputs in their order.
+pub(crate) struct Hashing {
+    files: Files,
+    included: Vec<Local>,
+    rest: Readings<Version>,
+    /// The number of files that have yet to be hashed.
+    pub left: usize,
+    /// Of those that have been.
+    pub bytes: u64,
+}
+
+impl Hashing {
+    /// Returns once the files that are read in place have their stamps.
+    pub(crate) async fn start(
+        spec: &Spec,
+        items: &[Item],
+        (included, references): (Vec<Local>, Vec<Arc<Input>>),
+        hasher: Hasher,
+        events: &Events,
+    ) -> Result<Self> {
+        let mut files = Files::default();
+        files.references = references;
+        let mut inputs = local_files(items, &files.references);
+        let mut in_place = None;
+        if spec.sources.in_place {
+            let mut all =
+                items.iter().flat_map(Item::inputs).chain(files.references.iter().map(|input| &**input));
+            match all.any(Input::is_local) {
+                true => in_place = Some(stamps(spec, std::mem::take(&mut inputs), events).await?),
+                false => events.warn("--in-place has no effect, since no input is a local file"),
             }
-            in_place = read_each(inputs.keys().copied().collect(), &events, |path| {
-                attributes_of(&host, inputs[path])
-            })?;
-            inputs.clear();
         }
-        let files = included.iter().filter(|file| file.metadata.is_file()).map(|file| &*file.source);
-        let files = files.chain(inputs.into_keys()).collect();
-        let versions = read_each(files, &events, |path| version(path, cache.as_deref()))?;
-        let mut parts = Vec::new();
-        for Local { relative, source, metadata } in &included {
-            let content = if metadata.is_symlink() {
-                digest([b"link", &*to_bytes(&fs::read_link(source)?)])
-            } else if metadata.is_file() {
-                format!(
-                    "{} {}",
-                    versions[source].content,
-                    if platform::is_executable(metadata) { 0o100 } else { 0 }
-                )
-            } else {
-                continue;
-            };
-            parts.extend([to_bytes(relative).into_owned(), content.into()]);
+        let own = included.iter().filter(|file| file.metadata.is_file()).map(|file| &*file.source);
+        let mut seen = HashSet::new();
+        let paths = own.chain(inputs.iter().map(|(path, _)| *path)).filter(|path| seen.insert(*path));
+        let paths: Vec<_> = paths.map(Path::to_owned).collect();
+        files.in_place = in_place;
+        Ok(Self {
+            files,
+            included,
+            left: paths.len(),
+            bytes: 0,
+            rest: hasher(paths, spec.host.cache.clone()),
+        })
+    }
+
+    /// Waits for the next file. May be cancelled.
+    pub(crate) async fn step(&mut self) -> Result<()> {
+        let (path, version) = self.rest.next().await.context("hashing ended early")??;
+        self.left -= 1;
+        self.bytes += version.size;
+        self.files.versions.insert(path, version);
+        Ok(())
+    }
+
+    /// How many of the first of these items have all their files hashed.
+    pub(crate) fn ready(&self, items: &[Item]) -> usize {
+        let has = |input: &Input| {
+            input.local_files().iter().all(|(path, _)| self.files.versions.contains_key(*path))
+        };
+        let mut included = self.included.iter().filter(|file| file.metadata.is_file());
+        let has_common = included.all(|file| self.files.versions.contains_key(&file.source))
+            && self.files.references.iter().all(|input| has(input));
+        items.iter().take_while(|item| has_common && item.inputs().all(has)).count()
+    }
+
+    /// The files so far, once some item is [ready](Self::ready).
+    pub(crate) fn files(&self) -> Result<Files> {
+        with_includes(self.files.clone(), self.included.clone())
+    }
+
+    pub(crate) async fn finish(mut self, events: &Events) -> Result<Files> {
+        let _shown = events.begin(Activity::Counting { verb: "reading", noun: "files", total: self.left });
+        while self.left > 0 {
+            self.step().await?;
+            events.send(Event::Counted(1));
         }
-        let includes = (!included.is_empty()).then(|| (digest(parts), included));
-        Ok((items, Files { versions, in_place, includes }))
+        with_includes(self.files, self.included)
     }
 }
 
-/// Reads the files on all cores, and stops at the first error.
-fn read_each<T: Send>(
-    paths: BTreeSet<&Path>,
-    events: &Events,
-    read: impl Fn(&Path) -> io::Result<T> + Sync,
-) -> Result<HashMap<PathBuf, T>> {
-    let _shown = events.begin(Activity::Counting { verb: "reading", noun: "files", total: paths.len() });
-    let paths = Vec::from_iter(paths);
-    let next = AtomicUsize::new(0);
-    let work = || {
-        let mut found = Vec::new();
-        while let Some(path) = paths.get(next.fetch_add(1, Relaxed)) {
-            let value = read(path).inspect_err(|_| next.store(paths.len(), Relaxed));
-            found.push((
-                path.to_path_buf(),
-                value.with_context(|| format!("cannot read {}", printable(path)))?,
-            ));
-            events.send(Event::Counted(1));
-        }
-        anyhow::Ok(found)
-    };
-    let threads = thread::available_parallelism().map_or(1, usize::from).min(paths.len());
-    thread::scope(|scope| {
-        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        let found =
-            workers.into_iter().map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)));
-        Ok(found.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
-    })
+fn with_includes(mut files: Files, included: Vec<Local>) -> Result<Files> {
+    let mut parts = Vec::new();
+    for Local { relative, source, metadata } in &included {
+        let content = if metadata.is_symlink() {
+            digest([b"link", &*to_bytes(&fs::read_link(source)?)])
+        } else if metadata.is_file() {
+            format!(
+                "{} {}",
+                files.versions[source].content,
+                if platform::is_executable(metadata) { 0o100 } else { 0 }
+            )
+        } else {
+            continue;
+        };
+        parts.extend([to_bytes(relative).into_owned(), content.into()]);
+    }
+    files.includes = (!included.is_empty()).then(|| (digest(parts), included));
+    Ok(files)
 }
 
-fn version(path: &Path, cache: Option<&Path>) -> io::Result<Version> {
+async fn stamps(
+    spec: &Spec,
+    files: Vec<(&Path, PathBuf)>,
+    events: &Events,
+) -> Result<HashMap<PathBuf, Attributes>> {
+    let _shown = events.begin(Activity::Counting { verb: "reading", noun: "files", total: files.len() });
+    let absolute: HashMap<_, _> =
+        files.into_iter().map(|(path, absolute)| (path.to_owned(), absolute)).collect();
+    let host = spec.host.name.clone();
+    let paths = absolute.keys().cloned().collect();
+    let readings = read_each(paths, move |path| attributes_of(&host, &absolute[path]));
+    readings.inspect(|_| events.send(Event::Counted(1))).try_collect().await
+}
+
+/// A [`Hasher`] that reads a large file only if it has changed since a run noted its hash in the cache.
+pub(crate) fn on_all_cores(paths: Vec<PathBuf>, cache: Option<PathBuf>) -> Readings<Version> {
+    read_each(paths, move |path| version(path, cache.as_deref()))
+}
+
+/// Takes the files in their order, on threads that the process does not wait for after Ctrl-C. They end with the stream.
+fn read_each<T: Send + 'static>(
+    paths: Vec<PathBuf>,
+    read: impl Fn(&Path) -> io::Result<T> + Send + Sync + 'static,
+) -> Readings<T> {
+    let threads = thread::available_parallelism().map_or(1, usize::from).min(paths.len());
+    let shared = Arc::new((paths, AtomicUsize::new(0), read));
+    let (sender, readings) = mpsc::unbounded();
+    for (shared, sender) in std::iter::repeat_n((shared, sender), threads) {
+        thread::spawn(move || {
+            let (paths, next, read) = &*shared;
+            while let Some(path) = paths.get(next.fetch_add(1, Relaxed)) {
+                let value = read(path).with_context(|| format!("cannot read {}", printable(path)));
+                if sender.unbounded_send(value.map(|value| (path.clone(), value))).is_err() {
+                    return;
+                }
+            }
+        });
+    }
+    readings.boxed_local()
+}
+
+pub(crate) fn version(path: &Path, cache: Option<&Path>) -> io::Result<Version> {
     let file = fs::metadata(path)?;
     let note = cache.and_then(|cache| Note::of(cache, path, &file));
     let content = match note.as_ref().and_then(Note::recall) {

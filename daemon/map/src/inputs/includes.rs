@@ -1,13 +1,15 @@
-//! `--include`: the files of the working directory.
+//! Walking local directories: those of `--include`, which make the working directory, and those that are inputs.
 
 use crate::event::Events;
 use crate::plan::repeated;
 use crate::spec::Spec;
 use anyhow::{Context, Result, ensure};
+use gaggle_client_base::failure::Usage;
 use gaggle_client_base::platform::{self, FileId};
 use gaggle_client_base::volume::{Local, below, printable, walk};
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
 /// A link into one of these, such as a virtual environment's `python`, means the container's own file.
@@ -29,6 +31,7 @@ pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
         tops: &tops,
         excluded: secrets.iter().copied().chain(output).collect(),
         in_container: mounts.chain(SYSTEM).collect(),
+        keeps_links: true,
         ancestors: Vec::new(),
         found: BTreeMap::new(),
     };
@@ -48,6 +51,26 @@ pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
     Ok(walker.found.into_values().collect())
 }
 
+/// A directory that is an input, without the output directory and the secrets. Links are followed, since only files and
+/// directories can be read in place.
+pub(crate) fn tree(spec: &Spec, path: &Path, events: &Events) -> Result<Vec<Local>> {
+    let own = spec.program.secrets.iter().map(|secret| &secret.file).chain([&spec.output]);
+    let excluded: Vec<_> = own.filter_map(|path| file_id(path)).collect();
+    let is_output = file_id(path).is_some_and(|id| excluded.contains(&id));
+    ensure!(!is_output, Usage(format!("{} is an input, so it cannot be --output", printable(path))));
+    let mut walker = Walker {
+        events,
+        tops: &[],
+        excluded,
+        in_container: Vec::new(),
+        keeps_links: false,
+        ancestors: Vec::new(),
+        found: BTreeMap::new(),
+    };
+    walker.follow("".as_ref(), path)?;
+    Ok(walker.found.into_values().collect())
+}
+
 fn file_id(path: &Path) -> Option<FileId> {
     platform::file_id(path).ok()
 }
@@ -59,6 +82,7 @@ struct Walker<'a> {
     excluded: Vec<FileId>,
     /// Directories that the container has of its own.
     in_container: Vec<&'a str>,
+    keeps_links: bool,
     ancestors: Vec<FileId>,
     found: BTreeMap<PathBuf, Local>,
 }
@@ -88,6 +112,19 @@ impl Walker<'_> {
     fn visit(&mut self, relative: &Path, source: &Path) -> Result<()> {
         if file_id(source).is_some_and(|id| self.excluded.contains(&id)) {
             return Ok(());
+        }
+        if !self.keeps_links {
+            return match fs::metadata(source) {
+                Ok(file) if file.is_file() || file.is_dir() => self.follow(relative, source),
+                Err(error) if error.kind() != ErrorKind::NotFound => self.follow(relative, source),
+                _ => {
+                    self.events.warn(format!(
+                        "{} is left out: it is no file or directory, and no link to one",
+                        printable(source)
+                    ));
+                    Ok(())
+                }
+            };
         }
         let Ok(target) = fs::read_link(source) else { return self.follow(relative, source) };
         let link = format!("{} -> {}", printable(source), printable(&target));

@@ -1,8 +1,11 @@
 //! Reading what the user has named.
 
+pub(crate) mod companions;
 pub(crate) mod files;
 pub(crate) mod grid;
 pub(crate) mod hashing;
 pub(crate) mod includes;
+pub(crate) mod references;
+pub(crate) mod rows;
 pub(crate) mod secrets;
 pub(crate) mod table;

@@ -10,17 +10,21 @@ use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_client_base::duration::whole_seconds;
 use gaggle_sched::scheduler::unescape;
+use std::collections::BTreeSet;
 
-/// Where the pod has a task's input in a shared volume, escaped.
-pub(crate) fn stored_input(plan: &Plan, task: &Task) -> Option<String> {
-    let seen = script::input(plan, task)?;
-    match task.source()? {
-        Source::File(_) if plan.upload_of(task).is_some() && plan.packed_input(task).is_none() => {
-            Some(seen.replacen(&format!("/gaggle/{INPUTS}"), STORED_DIRECTORY, 1))
+/// Where the pod has a task's inputs in a shared or served volume, escaped.
+pub(crate) fn stored_inputs(plan: &Plan, task: &Task) -> impl Iterator<Item = String> {
+    task.item.inputs().filter_map(|input| {
+        let seen = script::path_of(plan, task, input);
+        match input.source {
+            Source::File(_) if plan.packed_input(task).is_some() => None,
+            Source::File(_) if !plan.reads_in_place() => {
+                Some(seen.replacen(&format!("/gaggle/{INPUTS}"), STORED_DIRECTORY, 1))
+            }
+            Source::File(_) | Source::Volume(_) => Some(seen),
+            Source::Address(_) => None,
         }
-        Source::Volume(_) => Some(seen),
-        _ => None,
-    }
+    })
 }
 
 /// The script for these tasks, each with the content of its [packed input](Plan::packed_input).
@@ -44,14 +48,13 @@ fn task_lines(spec: &Spec, plan: &Plan, task: &Task, packed: Option<&[u8]>) -> V
     let [stdout, output, command @ ..] = &arguments[..] else { unreachable!("they begin with two paths") };
     let path = unescape(&script::input(plan, task).unwrap_or_default());
     let directories = [task.key.as_bytes(), parent(output)].into_iter().chain(packed.map(|_| parent(&path)));
-    let input = match (packed, plan.upload_of(task)) {
-        (Some(content), _) => write_file(&path, content),
-        (None, Some(_)) => section("link-input", &[("hash", task.content.as_bytes())]),
-        (None, _) => Vec::new(),
+    let hashes: BTreeSet<_> = plan.uploads(task).map(|placed| placed.hash).collect();
+    let input = match packed {
+        Some(content) => write_file(&path, content),
+        None => hashes.iter().flat_map(|hash| section("link-input", &[("hash", hash.as_bytes())])).collect(),
     };
     // Only a stored result can be sealed, which is when an input that is not uploaded is checked for changes.
-    let may_change = matches!(task.source(), Some(Source::Volume(_))) || plan.in_place(task).is_some();
-    let how = if may_change { "store" } else { "pack" };
+    let how = if plan.may_change(task) { "store" } else { "pack" };
     let paths = quoted([task.item.title().as_bytes(), output, stdout]);
     let before = [("directories", &quoted(directories)[..]), ("input", &input)];
     let run = [("paths", &paths[..]), ("how", how.as_bytes()), ("command", &quoted(command))];

@@ -3,8 +3,8 @@
 use super::script::{
     self, BATCH_DIRECTORY, IN_PLACE_DIRECTORY, STORED_DIRECTORY, TASK_DIRECTORY, VOLUMES_DIRECTORY,
 };
-use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, TASKS};
-use crate::plan::{Plan, Source, Step, quote};
+use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
+use crate::plan::{Plan, Step, quote};
 use crate::spec::Spec;
 use gaggle_sched::images::{PINS, Pins};
 use gaggle_sched::required_paths::REQUIRE;
@@ -104,12 +104,15 @@ impl Parts {
     /// Adds what all pods of a run have.
     pub(crate) fn complete(&mut self, spec: &Spec, plan: &Plan, step: Step, owner: &str) {
         self.add_empty("work", "/gaggle/work");
-        let volumes = plan.tasks.iter().filter_map(|task| match task.source()? {
-            Source::Volume(file) if step == Step::Map => Some(&file.volume),
-            _ => None,
-        });
-        self.add_input_volumes(spec, volumes.collect());
-        if step == Step::Map && !plan.files.in_place.is_empty() {
+        // The reduce step has the references, but no inputs.
+        let tasks = plan.tasks.iter().filter(|_| step == Step::Map).map(Some);
+        let files = tasks.chain([None]).flat_map(|task| plan.in_volumes(task));
+        self.add_input_volumes(spec, files.map(|file| &file.volume).collect());
+        if plan.uploaded_references().next().is_some() {
+            self.mount_data(&format!("/gaggle/{REFERENCES}"), REFERENCES).read_only = Some(true);
+        }
+        let has_local_reference = plan.files.references.iter().any(|input| input.is_local());
+        if plan.reads_in_place() && (step == Step::Map || has_local_reference) {
             self.mount(IN_PLACE, IN_PLACE_DIRECTORY).read_only = Some(true);
             self.volumes.push(claim(IN_PLACE, owner));
         }

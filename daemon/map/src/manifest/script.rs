@@ -3,12 +3,13 @@
 //! The text is in `shell/`. A line `#= NAME` begins a section, whose comments and empty lines are dropped. `__NAME__` stands
 //! for a value; alone on a line, for whole lines.
 
-use crate::plan::layout::{INPUTS, LIST, OUTPUT, REDUCED, TASKS, UNPACK};
-use crate::plan::{Plan, Reduce, Source, Step, Task, escape, quote};
+use crate::plan::layout::{INPUTS, LIST, OUTPUT, REDUCED, REFERENCES, TASKS, UNPACK};
+use crate::plan::{Input, Placed, Plan, Reduce, Source, Step, Task, escape, quote};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_client_base::duration::whole_seconds;
 use std::collections::HashMap;
+use std::path::Path;
 use std::sync::LazyLock;
 
 /// Where a task has its own directory of the volume.
@@ -114,21 +115,46 @@ pub(crate) fn result_patterns(reduce: &Reduce) -> String {
 
 /// A task's values of the parameters that the command uses, escaped.
 pub(crate) fn values(plan: &Plan, task: &Task) -> Vec<String> {
-    plan.command.parameters().map(|name| escape(task.item.value(name).as_bytes())).collect()
+    let value = |name| match task.item.in_column(name) {
+        Some(input) => path_of(plan, task, input),
+        None => escape(task.item.value(name).as_bytes()),
+    };
+    plan.command.parameters().map(value).collect()
 }
 
 /// A task's `{input}`, escaped.
 pub(crate) fn input(plan: &Plan, task: &Task) -> Option<String> {
-    Some(match task.source()? {
-        Source::File(_) => match plan.in_place(task) {
-            Some(file) => format!("{IN_PLACE_DIRECTORY}/{}", escape(&to_bytes(&file.path))),
-            None => format!("/gaggle/{}", escape(&to_bytes(&plan.upload_of(task)?.1))),
-        },
-        Source::Address(address) => escape(address.as_bytes()),
-        Source::Volume(file) => {
-            format!("{VOLUMES_DIRECTORY}/{}/{}", file.volume, escape(&to_bytes(&file.path)))
-        }
-    })
+    Some(path_of(plan, task, task.item.input.as_ref()?))
+}
+
+/// Where a task has one of its inputs, escaped.
+pub(crate) fn path_of(plan: &Plan, task: &Task, input: &Input) -> String {
+    escape(&locate(plan, input, INPUTS, plan.place(task, input)))
+}
+
+/// The name of each link to a reference in the working directory, and its target.
+pub(crate) fn reference_links(plan: &Plan) -> impl Iterator<Item = (&Path, Vec<u8>)> {
+    let references = plan.files.references.iter();
+    references.map(|input| (input.name(), locate(plan, input, REFERENCES, plan.place_reference(input))))
+}
+
+/// `uploads` is the directory of the volume that has the input if it is uploaded.
+fn locate(plan: &Plan, input: &Input, uploads: &str, placed: Option<Placed<'_>>) -> Vec<u8> {
+    let path = placed.map(|placed| placed.path).unwrap_or_default();
+    let (directory, path) = match &input.source {
+        Source::Address(address) => return address.clone().into(),
+        Source::Volume(file) => (format!("{VOLUMES_DIRECTORY}/{}", file.volume), &file.path),
+        Source::File(_) if plan.reads_in_place() => (IN_PLACE_DIRECTORY.into(), &path),
+        Source::File(_) => (format!("/gaggle/{uploads}"), &path),
+    };
+    [directory.as_bytes(), &to_bytes(path)].join(&b'/')
+}
+
+/// What the scheduler must know that a task reads, escaped.
+pub(crate) fn reads(plan: &Plan, task: &Task) -> Vec<String> {
+    let markers = plan.uploads(task).filter_map(|placed| placed.marker());
+    let markers = markers.map(|path| format!("/gaggle/{INPUTS}/{}", escape(&to_bytes(&path))));
+    task.item.inputs().map(|input| path_of(plan, task, input)).chain(markers).collect()
 }
 
 /// The `{output}` of a task whose result has this name.

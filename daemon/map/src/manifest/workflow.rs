@@ -1,6 +1,6 @@
 //! The Argo Workflow of a submission.
 
-use super::batch::stored_input;
+use super::batch::stored_inputs;
 use super::pod::{self, DATA, KEPT_SECONDS, Parts, RECIPE};
 use super::script::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, TASK_DIRECTORY};
 use crate::plan::layout::{INPUTS, SCRIPT, TASKS, batch_key};
@@ -160,8 +160,10 @@ fn items(plan: &Plan, pods: Pods, groups: &[Vec<&Task>]) -> Vec<Strings> {
         return groups.iter().enumerate().map(|(index, tasks)| batch_item(plan, index, tasks)).collect();
     }
     let mut items: Vec<_> = groups.iter().flatten().map(|task| task_item(plan, task)).collect();
-    if items.iter().all(|item| item["title"] == item["name"]) {
-        items.iter_mut().for_each(|item| drop(item.remove("title")));
+    for (field, default) in [("title", "name"), ("reads", "input")] {
+        if items.iter().all(|item| item.get(field) == item.get(default)) {
+            items.iter_mut().for_each(|item| drop(item.remove(field)));
+        }
     }
     items
 }
@@ -170,13 +172,15 @@ fn task_item(plan: &Plan, task: &Task) -> Strings {
     let title = task.item.title().replace("{{", "{ { ");
     let fields = [("key", task.key.clone()), ("name", escape(&to_bytes(&task.name))), ("title", title)];
     let fields = fields.into_iter().chain(script::input(plan, task).map(|input| ("input", input)));
+    let reads = script::reads(plan, task);
+    let fields = fields.chain((!reads.is_empty()).then(|| ("reads", reads.join("\n"))));
     let values = (0..).map(|index| format!("p{index}")).zip(script::values(plan, task));
     fields.map(|(name, value)| (name.into(), value)).chain(values).collect()
 }
 
 fn batch_item(plan: &Plan, index: usize, tasks: &[&Task]) -> Strings {
     let key = batch_key(index);
-    let inputs: Vec<_> = tasks.iter().filter_map(|task| stored_input(plan, task)).collect();
+    let inputs: Vec<_> = tasks.iter().flat_map(|task| stored_inputs(plan, task)).collect();
     let step = inputs.len().div_ceil(MAX_READS).max(1);
     let inputs = inputs.into_iter().rev().step_by(step);
     let reads: Vec<_> = [format!("{BATCH_DIRECTORY}/{key}{SCRIPT}")].into_iter().chain(inputs).collect();
@@ -200,7 +204,8 @@ fn map_template(spec: &Spec, plan: &Plan, work: &Work<'_>, fields: &Strings) -> 
     };
     let title = (DISPLAY_NAME.to_owned(), tag(if fields.contains_key("title") { "title" } else { "name" }));
     pod.annotations.extend([title.clone()]);
-    pod.annotations.extend(fields.contains_key("input").then(|| (READS.into(), tag("input"))));
+    let reads = ["reads", "input"].into_iter().find(|field| fields.contains_key(*field));
+    pod.annotations.extend(reads.map(|field| (READS.into(), tag(field))));
     pod.annotations.extend(work.awaits_inputs.then(|| (AWAIT_READS.into(), "true".into())));
     // A pod waits for a silent node according to its run time, but a batch loses only its current task.
     let tolerations =

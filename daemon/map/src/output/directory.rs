@@ -1,7 +1,7 @@
 //! Downloads into `--output`.
 
 use crate::plan::layout::REDUCED;
-use crate::plan::{Delivery, Item, Source, Stored, files};
+use crate::plan::{Delivery, Input, Item, Stored, files};
 use crate::run::Run;
 use crate::store::{Location, Store};
 use anyhow::{Context, Result, bail, ensure};
@@ -15,6 +15,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 #[derive(Default)]
 pub(crate) struct Directory {
@@ -51,11 +52,14 @@ impl volume::Source for Content<'_> {
 }
 
 impl Directory {
-    pub(crate) fn new(root: &Path, items: &[Item]) -> Result<Self> {
-        let files = items.iter().filter_map(|item| match &item.input.as_ref()?.source {
-            Source::File(path) => file_id(path).ok(),
-            _ => None,
+    pub(crate) fn new(root: &Path, items: &[Item], references: &[Arc<Input>]) -> Result<Self> {
+        let inputs = items.iter().flat_map(Item::inputs).chain(references.iter().map(|input| &**input));
+        let mut seen = HashSet::new();
+        let inputs = inputs.filter(|input| input.is_local() && seen.insert(&input.origin));
+        let paths = inputs.flat_map(|input| {
+            [&input.origin].into_iter().chain(input.tree.iter().flatten().map(|file| &file.source))
         });
+        let files = paths.filter_map(|path| file_id(path).ok());
         let directory = Self { root: root.into(), inputs: files.collect(), ..Self::default() };
         items.iter().try_for_each(|item| directory.protect_input(&item.result))?;
         Ok(directory)

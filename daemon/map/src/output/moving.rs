@@ -5,7 +5,7 @@
 use super::receipts::{Group, Receipt, Receipts};
 use crate::event::{Activity, Event};
 use crate::plan::layout::SMALL_BYTES;
-use crate::plan::{Delivery, Identity, Results, Stored, Task, files};
+use crate::plan::{Delivery, Identity, Item, Results, Stored, Task, files};
 use crate::run::Run;
 use anyhow::Result;
 use gaggle_base::listing::{Entry, Kind, escape};
@@ -25,8 +25,13 @@ use tokio::time::timeout;
 const DOCKER_WITHIN: Duration = Duration::from_secs(10);
 
 /// The name of a task's receipt, or of the reduce step's.
-pub(crate) fn name(task: Option<&Task>) -> String {
-    task.map(|task| escape(&to_bytes(&task.item.result))).unwrap_or_default()
+fn name(task: Option<&Task>) -> String {
+    task.map(|task| name_of(&task.item)).unwrap_or_default()
+}
+
+/// The name of the receipt of this item's task.
+pub(crate) fn name_of(item: &Item) -> String {
+    escape(&to_bytes(&item.result))
 }
 
 /// `None` for a result that is not this cluster's, or has the layout of release 0.2.0.

@@ -1,7 +1,7 @@
 //! The user's command with its placeholders, and how text reaches the container unchanged.
 
-use super::item::{Item, Source};
-use crate::spec::Program;
+use super::item::{Input, Item, Source};
+use crate::spec::Spec;
 use gaggle_base::platform::{to_bytes, to_path};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -31,10 +31,13 @@ pub(crate) struct Command {
     parameters: Vec<String>,
     /// Placeholders that stand inside code, as in `sh -c 'cat {input}'`, where no quoting is right for every language.
     in_code: Vec<String>,
+    /// Whether the path of an input or of the output stands inside code.
+    has_path_in_code: bool,
 }
 
 impl Command {
-    pub(crate) fn parse(program: &Program, parameters: &[&str], has_inputs: bool) -> Result<Self, String> {
+    pub(crate) fn parse(spec: &Spec, parameters: &[&str], has_inputs: bool) -> Result<Self, String> {
+        let program = &spec.program;
         let words = &program.command;
         let reduce = program.reduce.as_deref();
         let uses = |placeholder: &str| words.iter().any(|word| has(word, placeholder));
@@ -62,8 +65,17 @@ impl Command {
             is_shell_line || !is_plain(&fill(word, &all, str::to_owned))
         });
         let in_code = all.iter().filter(|(name, _)| code.clone().any(|(_, word)| has(word, name)));
-        let in_code = in_code.map(|(name, _)| (*name).to_owned()).collect();
-        Ok(Self { words: words.to_vec(), reduce: reduce.map(str::to_owned), parameters, in_code })
+        let in_code: Vec<_> = in_code.map(|(name, _)| (*name).to_owned()).collect();
+        let columns = spec.sources.input_columns.iter().map(|name| format!("{{{name}}}"));
+        let has_path_in_code =
+            columns.chain([INPUT.into(), OUTPUT.into()]).any(|name| in_code.contains(&name));
+        Ok(Self {
+            words: words.to_vec(),
+            reduce: reduce.map(str::to_owned),
+            parameters,
+            in_code,
+            has_path_in_code,
+        })
     }
 
     /// The names of the parameters that it uses.
@@ -91,13 +103,17 @@ impl Command {
 
     /// Refuses text that code could misread. An uploaded file gets a plain name instead.
     pub(crate) fn check(&self, item: &Item) -> Result<(), String> {
-        let input = item.input.as_ref().and_then(|input| match &input.source {
+        self.check_names(item)?;
+        let text_of = |input: &Input| match &input.source {
             Source::File(_) => None,
-            Source::Address(address) => Some((INPUT, address.clone())),
-            Source::Volume(file) => Some((INPUT, String::from_utf8_lossy(&to_bytes(&file.path)).into())),
+            Source::Address(address) => Some(address.clone()),
+            Source::Volume(file) => Some(String::from_utf8_lossy(&to_bytes(&file.path)).into()),
+        };
+        let input = item.input.as_deref().and_then(text_of).map(|text| (INPUT, text));
+        let values = self.parameters.iter().zip(self.parameters()).filter_map(|(placeholder, name)| {
+            let text = item.in_column(name).map_or_else(|| Some(item.value(name).into()), text_of)?;
+            Some((placeholder.as_str(), text))
         });
-        let values = self.parameters.iter().zip(self.parameters());
-        let values = values.map(|(placeholder, name)| (placeholder.as_str(), item.value(name).into()));
         let is_safe = |text: &str| !text.is_empty() && is_plain(&text.replace(char::is_alphanumeric, ""));
         match input.into_iter().chain(values).find(|(name, text)| self.is_in_code(name) && !is_safe(text)) {
             Some((name, _)) => Err(format!(
@@ -108,12 +124,25 @@ impl Command {
         }
     }
 
+    /// Refuses files of one directory that would get the same plain name.
+    fn check_names(&self, item: &Item) -> Result<(), String> {
+        let local = item.inputs().filter(|input| input.is_local());
+        let mut pairs = local.clone().flat_map(|first| local.clone().map(move |second| (first, second)));
+        let clash = pairs.find(|(first, second)| {
+            first.origin != second.origin
+                && first.origin.parent() == second.origin.parent()
+                && self.path_inside(first.name()) == self.path_inside(second.name())
+        });
+        clash.map_or(Ok(()), |(first, second)| {
+            Err(format!("{first} and {second} would have one name in the container; rename one"))
+        })
+    }
+
     /// The relative path that a file has in the container. No part is hidden, since results are found with `*`.
     pub(crate) fn path_inside(&self, path: &Path) -> PathBuf {
-        let is_script = self.is_in_code(INPUT) || self.is_in_code(OUTPUT);
         let is_kept = |(index, byte): (usize, u8)| match byte {
             b'.' => index > 0,
-            _ => !is_script || byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+'),
+            _ => !self.has_path_in_code || byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+'),
         };
         let plain = |name: &OsStr| {
             let name = to_bytes(name);
@@ -211,9 +240,9 @@ mod tests {
     use super::*;
 
     fn command(words: &[&str]) -> Command {
-        let mut program = crate::tests::spec("-o out f -- x").program;
-        program.command = words.iter().map(|word| (*word).to_owned()).collect();
-        Command::parse(&program, &["n"], true).unwrap()
+        let mut spec = crate::tests::spec("-o out f -- x");
+        spec.program.command = words.iter().map(|word| (*word).to_owned()).collect();
+        Command::parse(&spec, &["n"], true).unwrap()
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The decisions of a run: which stored results to accept, which submissions to follow, and what to submit.
 
 use super::history::History;
-use super::item::Source;
+
 use super::results::Results;
 use super::stored::{Reduce, Seal};
 use super::submission::{Kind, Lifecycle, Pods, Submission, Work};
@@ -90,7 +90,8 @@ pub(crate) fn work<'a>(name: String, left: Missing<'a>, division: Division<'a>, 
     let has_all = kind == Kind::Workflow && pods == Pods::Tasks && groups.len() == left.tasks.len();
     let reduce = left.reduce.filter(|_| pods == Pods::Reduce || has_all);
     // A task whose input is in another volume would wait in vain if that file were removed.
-    let reads_volume = groups.iter().flatten().any(|task| matches!(task.source(), Some(Source::Volume(_))));
+    let reads_volume =
+        groups.iter().flatten().flat_map(|task| task.item.inputs()).any(|input| input.in_volume().is_some());
     let awaits_inputs = can_await_inputs && policy.mode != Mode::Detach && !reads_volume;
     Work { name, pods, groups, reduce, awaits_inputs }
 }

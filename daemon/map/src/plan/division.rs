@@ -8,22 +8,28 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAX_AUTO_TASKS: usize = 1000;
 /// `auto` does not split a place's tasks into smaller batches. A container costs as much as several short tasks.
 const MIN_AUTO_TASKS: usize = 8;
+/// With inputs of this size in place, a task is not short on a node that reads them over the network.
+const LARGE_BYTES: u64 = 8 << 20;
 /// With `auto`, so that a fast node can take over from a slow one.
 const BATCHES_PER_PLACE: usize = 2;
 
 impl BatchSize {
     /// The indexes of each batch's tasks. `holders` has, for each task, the nodes that store its input.
+    /// `in_place_bytes` is the size of all inputs that are read in place.
     pub(crate) fn divide(
         self,
         spec: &Spec,
         nodes: &[NodeCapacity],
         holders: &[BTreeSet<String>],
+        in_place_bytes: u64,
     ) -> Vec<Vec<usize>> {
         let places = nodes.iter().map(|node| (node.name.as_str(), places_on(&spec.resources, node)));
         let places: Vec<_> = places.filter(|(_, count)| *count > 0).collect();
         let total: usize = places.iter().map(|(_, count)| count).sum();
-        let size =
-            self.of_each(holders.len(), total.min(spec.policy.parallel.map_or(total, |most| most as usize)));
+        let total = total.min(spec.policy.parallel.map_or(total, |most| most as usize));
+        // The source's node is then much faster than the others, and must be able to take over from them.
+        let fewest = if in_place_bytes / LARGE_BYTES >= holders.len() as u64 { 1 } else { MIN_AUTO_TASKS };
+        let size = self.with_fewest(holders.len(), total, fewest);
         let is_off = |name: &String| nodes.iter().all(|node| node.name != *name || !node.ready);
         let mut order = order_by_holder(holders, &places, size);
         // Inputs whose nodes are all off come last, so that they hold up few others. A batch waits for its last input.
@@ -41,12 +47,16 @@ impl BatchSize {
 
     /// The number of tasks in a batch, if `places` containers run at a time.
     pub(crate) fn of_each(self, tasks: usize, places: usize) -> usize {
+        self.with_fewest(tasks, places, MIN_AUTO_TASKS)
+    }
+
+    fn with_fewest(self, tasks: usize, places: usize, fewest: usize) -> usize {
         match self {
             Self::Tasks(size) => size,
             Self::Auto => {
                 // All places get equally many batches, or a few would run theirs while the others are idle.
                 let per_place = tasks.div_ceil(places.max(1)).max(1);
-                let batches = (per_place / MIN_AUTO_TASKS).min(BATCHES_PER_PLACE);
+                let batches = (per_place / fewest).min(BATCHES_PER_PLACE);
                 per_place.div_ceil(batches.max(per_place.div_ceil(MAX_AUTO_TASKS)))
             }
         }
@@ -109,7 +119,7 @@ mod tests {
             .split(' ')
             .map(|word| word.matches(char::is_alphabetic).map(String::from).collect())
             .collect();
-        BatchSize::Tasks(size).divide(&spec("-o out f -- x"), nodes, &holders)
+        BatchSize::Tasks(size).divide(&spec("-o out f -- x"), nodes, &holders, 0)
     }
 
     #[test]
@@ -134,13 +144,23 @@ mod tests {
     }
 
     #[test]
+    fn large_inputs_in_place_give_each_place_two_batches_however_small() {
+        let count = |bytes| {
+            BatchSize::Auto
+                .divide(&spec("-o out f -- x"), &[node("a", 8)], &vec![BTreeSet::new(); 32], bytes)
+                .len()
+        };
+        assert_eq!([0, 32 * LARGE_BYTES - 1, 32 * LARGE_BYTES].map(count), [8, 8, 16]);
+    }
+
+    #[test]
     fn places_are_limited_by_every_resource() {
         let nodes = [node("a", 8), node("b", 8), NodeCapacity { ready: false, ..node("c", 8) }];
         for (options, places) in
             [("", 16), ("--cpu 3", 4), ("-m 3g", 4), ("--gpus 1", 2), ("--parallel 5", 5)]
         {
             let spec = spec(&format!("-o out {options} f -- x"));
-            let batches = BatchSize::Auto.divide(&spec, &nodes, &vec![BTreeSet::new(); 1600]);
+            let batches = BatchSize::Auto.divide(&spec, &nodes, &vec![BTreeSet::new(); 1600], 0);
             assert_eq!(batches.len(), BATCHES_PER_PLACE * places, "{options}");
         }
     }

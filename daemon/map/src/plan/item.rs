@@ -1,8 +1,8 @@
 //! What a task is about: an input, values of parameters, or both.
 
-use gaggle_client_base::volume::printable;
+use gaggle_client_base::volume::{Local, below, printable};
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Characters of one value in messages.
@@ -10,13 +10,14 @@ const MAX_SHOWN_CHARS: usize = 80;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Source {
+    /// A local file or directory.
     File(PathBuf),
     /// The container reads it itself.
     Address(String),
     Volume(VolumeFile),
 }
 
-/// A file that is in a volume already.
+/// A file or directory that is in a volume already.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct VolumeFile {
     pub volume: String,
@@ -25,18 +26,44 @@ pub(crate) struct VolumeFile {
     pub content: String,
 }
 
-#[derive(Debug)]
 pub(crate) struct Input {
     pub source: Source,
     /// Its whole path, without an address's credentials and query, which may be secret.
     pub origin: PathBuf,
     /// Its path below the directory that all inputs share. The result gets the same below `--output`.
     pub relative: PathBuf,
+    /// Set for a local directory: itself, and all files and directories below it.
+    pub tree: Option<Vec<Local>>,
 }
 
 impl Input {
     pub(crate) fn new(source: Source, origin: PathBuf) -> Self {
-        Self { source, relative: origin.clone(), origin }
+        Self { source, relative: origin.clone(), origin, tree: None }
+    }
+
+    /// Its local regular files: the path of each as it was given, and the absolute one.
+    pub(crate) fn local_files(&self) -> Vec<(&Path, PathBuf)> {
+        match (&self.source, &self.tree) {
+            (_, Some(tree)) => {
+                let files = tree.iter().filter(|file| file.metadata.is_file());
+                files.map(|file| (&*file.source, below(&self.origin, &file.relative))).collect()
+            }
+            (Source::File(path), None) => vec![(path, self.origin.clone())],
+            _ => Vec::new(),
+        }
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        matches!(self.source, Source::File(_))
+    }
+
+    pub(crate) fn in_volume(&self) -> Option<&VolumeFile> {
+        if let Source::Volume(file) = &self.source { Some(file) } else { None }
+    }
+
+    /// The last part of its path.
+    pub(crate) fn name(&self) -> &Path {
+        Path::new(self.origin.file_name().unwrap_or_default())
     }
 
     /// The same however the input was spelt.
@@ -58,10 +85,25 @@ impl fmt::Display for Input {
     }
 }
 
+impl fmt::Debug for Input {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// An input of a task besides its `{input}`.
+#[derive(Clone, Debug)]
+pub(crate) struct Further {
+    /// The column that names it. `None` for a companion.
+    pub column: Option<Arc<str>>,
+    pub input: Arc<Input>,
+}
+
 /// One point of the grid.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Item {
     pub input: Option<Arc<Input>>,
+    pub further: Vec<Further>,
     /// The parameters that the command uses or that tell tasks apart, with their values.
     pub values: Vec<(Arc<str>, String)>,
     /// Below `--output`.
@@ -69,6 +111,17 @@ pub(crate) struct Item {
 }
 
 impl Item {
+    pub(crate) fn inputs(&self) -> impl Iterator<Item = &Input> + Clone {
+        self.input.iter().chain(self.further.iter().map(|further| &further.input)).map(|input| &**input)
+    }
+
+    pub(crate) fn in_column(&self, name: &str) -> Option<&Input> {
+        self.further
+            .iter()
+            .find(|further| further.column.as_deref() == Some(name))
+            .map(|further| &*further.input)
+    }
+
     pub(crate) fn value(&self, name: &str) -> &str {
         self.values.iter().find(|(own, _)| **own == *name).map_or("", |(_, value)| value)
     }

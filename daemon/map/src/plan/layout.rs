@@ -2,17 +2,23 @@
 //!
 //! | Path | Contents |
 //! |---|---|
-//! | `inputs/HASH/PATH` | An input file; or for the reduce step, its list or a result from another cluster |
-//! | `includes/HASH/` | A working directory |
+//! | `inputs/HASH/PATH` | The inputs of a task that lie in one directory; or for the reduce step, its list or a result from another cluster |
+//! | `inputs/HASH/.complete-HASH` | Written once all files of an input directory are there |
+//! | `references/HASH/NAME` | A file or directory that all tasks read |
+//! | `includes/HASH/` | A working directory, with a link to each reference |
 //! | `tasks/KEY/output/` | What a task wrote |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
 //! | `batches/RECIPE/WORKFLOW/` | The keys of each pod, and a Job's task list or each batch's script and journal |
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
+//! | `surveys/WORKFLOW.json` | The files that the volumes of its inputs had when it was submitted |
 //! | `partial/`, `tasks/.attempts/` | Unfinished uploads and outputs, in a Kubernetes claim |
 //!
 //! Once its pod is known to have succeeded, a result is sealed: `done-WORKFLOW` becomes a link to the hash of the output.
 
 pub(crate) const INPUTS: &str = "inputs";
+pub(crate) const COMPLETE: &str = ".complete-";
+pub(crate) const REFERENCES: &str = "references";
+pub(crate) const SURVEYS: &str = "surveys";
 pub(crate) const INCLUDES: &str = "includes";
 pub(crate) const TASKS: &str = "tasks";
 pub(crate) const OUTPUT: &str = "output";
@@ -25,6 +31,8 @@ pub(crate) const TASK_LIST: &str = "tasks";
 pub(crate) const SCRIPT: &str = ".sh";
 pub(crate) const JOURNAL: &str = ".journal";
 pub(crate) const ORIGINS: &str = "origins";
+/// All that a run writes at the top of its volume.
+pub(crate) const OWN: [&str; 8] = [INPUTS, REFERENCES, INCLUDES, TASKS, BATCHES, ORIGINS, SURVEYS, "partial"];
 /// The name of the reduce step's `{output}`.
 pub(crate) const REDUCED: &str = "reduced";
 /// Inputs and results of batches up to about this size are packed into scripts and journals.

@@ -2,17 +2,14 @@
 
 use super::command::Command;
 use super::digest::digest;
+use super::files::Files;
 use super::image::Image;
-use super::item::{Input, Item, Source};
-use super::layout::{INPUTS, SMALL_BYTES, is_batch_key};
+use super::item::{Further, Item};
+use super::layout::is_batch_key;
 use crate::spec::Program;
 use gaggle_base::platform::to_bytes;
-use gaggle_base::served::Attributes;
-use gaggle_client_base::volume::Local;
-use gaggle_client_base::volume::serve::NamedFile;
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 pub(crate) struct Plan {
     pub command: Command,
@@ -29,31 +26,12 @@ pub(crate) struct Plan {
     by_key: HashMap<String, usize>,
 }
 
-/// The local files of a run, as they were hashed.
-#[derive(Default)]
-pub(crate) struct Files {
-    /// Of every uploaded input and every included file.
-    pub versions: HashMap<PathBuf, Version>,
-    /// Of every input that is read in place.
-    pub in_place: HashMap<PathBuf, Attributes>,
-    /// The hash of the working directory, and its files.
-    pub includes: Option<(String, Vec<Local>)>,
-}
-
-pub(crate) struct Version {
-    /// The hash of the content.
-    pub content: String,
-    pub size: u64,
-    pub modified: SystemTime,
-    pub is_executable: bool,
-}
-
 pub(crate) struct Task {
     pub item: Item,
     pub key: String,
     /// The key in release 0.2.0, which left out directories. A result under it counts if no other task has it too.
     pub old_key: Option<String>,
-    /// The hash of the file's content, of its version in place, or of the address.
+    /// A hash of all its inputs.
     pub content: String,
     /// The result's path as the container sees it.
     pub name: PathBuf,
@@ -61,7 +39,9 @@ pub(crate) struct Task {
 
 impl Plan {
     pub(crate) fn new(program: &Program, command: Command, image: Image, hashed: (Vec<Item>, Files)) -> Self {
-        let (items, files) = hashed;
+        let (items, mut files) = hashed;
+        items.iter().flat_map(Item::inputs).for_each(|input| files.add_directory(input));
+        add_references(&mut files);
         let entrypoint = image.entrypoint.clone().filter(|_| program.keep_entrypoint).unwrap_or_default();
         let mounts =
             program.mounts.iter().map(|it| digest([&it.host_path, &it.path, &it.is_writable.to_string()]));
@@ -80,18 +60,7 @@ impl Plan {
         let portable_recipe = digest([included, &line, &literal, &digest([variables, mounts])]);
         let mut tasks = Vec::new();
         for item in items {
-            let source = item.input.as_ref().map(|input| &input.source);
-            let content = match source {
-                Some(Source::File(path)) => match files.in_place.get(path) {
-                    Some(file) => digest([b"in place", &file.version.0[..]]),
-                    None => files.versions[path].content.clone(),
-                },
-                Some(Source::Address(address)) => digest(["address", address]),
-                Some(Source::Volume(file)) => {
-                    digest([file.volume.as_bytes(), &to_bytes(&file.path), file.content.as_bytes()])
-                }
-                None => String::new(),
-            };
+            let content = content(&files, &item);
             let name = command.path_inside(&item.result);
             let hash = |rest: &[&[u8]]| {
                 digest([software.as_bytes(), words.as_bytes(), content.as_bytes()].iter().chain(rest))
@@ -131,33 +100,6 @@ impl Plan {
         }
     }
 
-    /// A task's local input, and where in the volume it is uploaded to.
-    pub(crate) fn upload_of<'a>(&self, task: &'a Task) -> Option<(&'a Path, PathBuf)> {
-        let input = task.item.input.as_ref()?;
-        let Source::File(path) = &input.source else { return None };
-        let is_uploaded = !self.files.in_place.contains_key(path);
-        is_uploaded.then(|| (&**path, Path::new(INPUTS).join(self.place_of(task, input))))
-    }
-
-    /// A task's local input, if it is read in place.
-    pub(crate) fn in_place(&self, task: &Task) -> Option<NamedFile> {
-        let input = task.item.input.as_ref()?;
-        let Source::File(path) = &input.source else { return None };
-        let attributes = *self.files.in_place.get(path)?;
-        Some(NamedFile { path: self.place_of(task, input), source: input.origin.clone(), attributes })
-    }
-
-    fn place_of(&self, task: &Task, input: &Input) -> PathBuf {
-        Path::new(&task.content).join(self.command.path_inside(&input.relative))
-    }
-
-    /// The local input of a task, if it travels in the script of a batch. That would drop an executable bit.
-    pub(crate) fn packed_input<'a>(&'a self, task: &'a Task) -> Option<(&'a Path, &'a Version)> {
-        let (path, _) = self.upload_of(task)?;
-        let version = &self.files.versions[path];
-        (version.size <= SMALL_BYTES && !version.is_executable).then_some((path, version))
-    }
-
     /// "1 file", "2 files", or "2 tasks" if there are parameters.
     pub(crate) fn count(&self, count: usize) -> String {
         let noun = if self.tasks.iter().all(|task| task.item.values.is_empty()) { "file" } else { "task" };
@@ -165,15 +107,34 @@ impl Plan {
     }
 }
 
+/// The working directory has a link to each reference, so they are part of its hash.
+fn add_references(files: &mut Files) {
+    for input in files.references.clone() {
+        files.add_directory(&input);
+        let content = files.content(&input);
+        let (hash, _) = files.includes.get_or_insert_default();
+        *hash = digest([hash.as_bytes(), &to_bytes(input.name()), content.as_bytes()]);
+    }
+}
+
+fn content(files: &Files, item: &Item) -> String {
+    let main = item.input.as_ref().map(|input| files.content(input)).unwrap_or_default();
+    item.further.iter().fold(main, |hash, Further { column, input }| {
+        let column = column.as_deref().unwrap_or_default();
+        digest([
+            hash.as_bytes(),
+            column.as_bytes(),
+            &to_bytes(&input.relative),
+            files.content(input).as_bytes(),
+        ])
+    })
+}
+
 fn values(item: &Item) -> String {
     digest(item.values.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]))
 }
 
 impl Task {
-    pub(crate) fn source(&self) -> Option<&Source> {
-        Some(&self.item.input.as_ref()?.source)
-    }
-
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         [self.key.as_str()].into_iter().chain(self.old_key.as_deref())
     }

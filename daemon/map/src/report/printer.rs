@@ -3,6 +3,7 @@
 use crate::event::{Activity, Counts, Event, TaskProgress};
 use gaggle_client_base::text::{printable, span};
 use indicatif::{HumanBytes, HumanDuration, MultiProgress, ProgressBar, ProgressStyle};
+use std::collections::HashSet;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,7 @@ pub(crate) struct Printer {
     /// Of the ongoing activities, the innermost last.
     bars: Vec<ProgressBar>,
     following: Option<Following>,
+    hints: HashSet<&'static str>,
     /// The first error on standard output. It does not end the run.
     pub failure: Option<io::Error>,
 }
@@ -39,6 +41,11 @@ impl Printer {
             }
             Event::Note(line) => self.screen.suspend(|| eprintln!("{}", printable(&line))),
             Event::Warning(line) => self.print(Event::Note(format!("Warning: {line}"))),
+            Event::Hint(line) => {
+                if self.hints.insert(line) {
+                    self.print(Event::Note(line.into()));
+                }
+            }
             Event::Began(activity) => {
                 let bar = self.bar(activity);
                 self.bars.push(self.screen.add(bar));

@@ -157,7 +157,7 @@ fn last_lines(log: &[u8]) -> Vec<String> {
 }
 
 /// "a, b, c and 7 more". `None` for no names.
-fn some(mut names: impl Iterator<Item = impl ToString>) -> Option<String> {
+pub(crate) fn some(mut names: impl Iterator<Item = impl ToString>) -> Option<String> {
     let named =
         names.by_ref().take(MAX_NAMED).map(|name| name.to_string()).reduce(|all, name| all + ", " + &name)?;
     let more = names.count();

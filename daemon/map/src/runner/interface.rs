@@ -57,6 +57,9 @@ pub(crate) trait Namespace {
     /// Serves the files to a submission's pods, in a claim of its name that is deleted with it at the latest.
     async fn serve(&self, owner: &Submission, files: Vec<NamedFile>) -> Result<Infallible>;
 
+    /// For each set of files that are read in place, whether one is no longer known to be in its version.
+    async fn have_changed(&self, sets: Vec<Vec<NamedFile>>) -> Result<Vec<bool>>;
+
     /// Whether some command serves the claim.
     async fn has_source(&self, name: &str) -> Result<bool>;
 

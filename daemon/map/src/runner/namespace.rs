@@ -65,7 +65,11 @@ impl Namespace for ApiNamespace<'_> {
                     self.api.events.warn(format!("{warning}: {}", error.root_cause()));
                     return Ok(());
                 }
-                _ => return created,
+                _ => {
+                    // The waves of a head start share this lock, and another may have released it meanwhile.
+                    self.may_hold.set(true);
+                    return created;
+                }
             }
             let Some(found) = self.lease().await? else { continue };
             other.take_if(|(uid, _)| *uid != found.metadata.uid);
@@ -118,6 +122,16 @@ impl Namespace for ApiNamespace<'_> {
             Link::Restored => events.note("serving the inputs again"),
         };
         claim.serve(&spec.host.name, NamedFiles::new(files), report).await
+    }
+
+    /// On a thread of its own, so that a file server that hangs holds up neither serving nor Ctrl-C.
+    async fn have_changed(&self, sets: Vec<Vec<NamedFile>>) -> Result<Vec<bool>> {
+        let host = self.api.spec.host.name.clone();
+        let has_changed = move |files: &Vec<NamedFile>| files.iter().any(|file| file.has_changed(&host));
+        let (sender, answer) = tokio::sync::oneshot::channel();
+        std::thread::Builder::new()
+            .spawn(move || drop(sender.send(sets.iter().map(has_changed).collect())))?;
+        Ok(answer.await?)
     }
 
     async fn has_source(&self, name: &str) -> Result<bool> {

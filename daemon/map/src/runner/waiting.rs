@@ -2,7 +2,7 @@
 
 use super::tracker::{Attempt, Followed, Stage};
 use crate::cluster::{Api, NO_QUORUM};
-use crate::plan::{Kind, Source};
+use crate::plan::Kind;
 use anyhow::Result;
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_base::storage::INPUT_OFFLINE;
@@ -41,8 +41,7 @@ pub(crate) fn without_preemption(message: &str) -> &str {
 
 impl<'a> Waiting<'a> {
     pub(crate) fn new(api: Api<'a>, followed: Followed<'a>) -> Self {
-        let in_volume =
-            followed.plan.tasks.iter().any(|task| matches!(task.source(), Some(Source::Volume(_))));
+        let in_volume = followed.plan.all_in_volumes().next().is_some();
         let may_be_served = api.kind == Kind::Workflow && (in_volume || followed.submission.reads_in_place);
         Self {
             asked_for_reads: may_be_served.then(Instant::now),

@@ -1,30 +1,43 @@
 //! Keeps the [`Results`] of a run in step with its volume.
 
-use super::in_place;
 use crate::plan::decide::{self, Verdict};
-use crate::plan::{Results, Seal, Source, Stored};
+use crate::plan::{Results, Seal, Stored, Task};
 use crate::run::Run;
-use crate::runner::interface::Runner;
+use crate::runner::interface::{Namespace, Runner};
 use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_workflow::record::Phase;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
+use tokio::sync::OnceCell;
 
 /// Requests at a time.
 const PARALLEL: usize = 8;
 
+/// What has become of the files that a task reads where they are.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
+    None,
+    /// One in place has changed or is out of reach. Its version does not return after a change, so the result may stay.
+    InPlace,
+    InVolume,
+}
+
+/// That of the references. It holds for all results that had been finished before it was found.
+type Common = OnceCell<Change>;
+
 pub(crate) struct Cache<'a> {
     run: &'a Run<'a>,
     runner: &'a dyn Runner,
+    namespace: &'a dyn Namespace,
     pub results: RefCell<Results<'a>>,
     /// Keys whose broken seal was reported.
     damaged: RefCell<HashSet<String>>,
 }
 
 impl<'a> Cache<'a> {
-    pub(crate) fn new(run: &'a Run<'a>, runner: &'a dyn Runner) -> Self {
-        Self { run, runner, results: Results::new(run.plan).into(), damaged: RefCell::default() }
+    pub(crate) fn new(run: &'a Run<'a>, runner: &'a dyn Runner, namespace: &'a dyn Namespace) -> Self {
+        Self { run, runner, namespace, results: Results::new(run.plan).into(), damaged: RefCell::default() }
     }
 
     /// Takes in what the volume has gained.
@@ -46,11 +59,12 @@ impl<'a> Cache<'a> {
     /// Takes in the results of tasks of `workflow` that have succeeded.
     pub(crate) async fn collect(&self, keys: &[String], workflow: &str) -> Result<()> {
         let is_unpacked = |key: &&String| self.results.borrow().get(key).is_none_or(|it| it.packed.is_none());
+        let common = &Common::new();
         let collect = async |key: &String| {
             let Some(stored) = self.run.volume.get(key).await?.filter(|it| it.workflow == workflow) else {
                 return Ok(());
             };
-            self.apply(decide::verdict(stored.seal(), Some(Phase::Succeeded), true), stored).await
+            self.apply(decide::verdict(stored.seal(), Some(Phase::Succeeded), true), stored, common).await
         };
         for_each(keys.iter().filter(is_unpacked), collect).await
     }
@@ -77,29 +91,61 @@ impl<'a> Cache<'a> {
             found = list().await?;
             found.retain(|stored| seen.contains(&(stored.key.clone(), stored.workflow.clone())));
         }
+        let common = &Common::new();
         let apply = |stored: Stored| {
             let phase = states.get(&stored.workflow).and_then(|states| Some(states.get(&stored.key)?.phase));
-            self.apply(decide::verdict(stored.seal(), phase, can_write), stored)
+            self.apply(decide::verdict(stored.seal(), phase, can_write), stored, common)
         };
         for_each(found, apply).await
     }
 
-    async fn apply(&self, verdict: Verdict, stored: Stored) -> Result<()> {
+    /// For `None`, of the references.
+    async fn change(&self, task: Option<&Task>) -> Result<Change> {
+        let Run { plan, volume, .. } = self.run;
+        for file in plan.in_volumes(task) {
+            if volume.has_changed(file).await? {
+                return Ok(Change::InVolume);
+            }
+        }
+        let files = plan.in_place(task);
+        let has_changed = !files.is_empty() && self.namespace.have_changed(vec![files]).await? == [true];
+        Ok(if has_changed { Change::InPlace } else { Change::None })
+    }
+
+    /// So that a task whose read in place has failed is reported with the cause.
+    pub(crate) async fn note_outdated(&self) -> Result<()> {
+        let plan = self.run.plan;
+        let missing = plan
+            .tasks
+            .iter()
+            .filter(|task| plan.reads_in_place() && self.results.borrow().of(task).is_none());
+        let missing: Vec<_> = missing.collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let sets = missing.iter().copied().map(Some).chain([None]).map(|task| plan.in_place(task));
+        let changes = self.namespace.have_changed(sets.collect()).await?;
+        let outdated = missing.iter().zip(&changes).filter(|(_, own)| **own || changes.last() == Some(&true));
+        self.results.borrow_mut().outdated.extend(outdated.map(|(task, _)| task.key.clone()));
+        Ok(())
+    }
+
+    async fn apply(&self, verdict: Verdict, stored: Stored, common: &Common) -> Result<()> {
         let Run { plan, volume, events, .. } = self.run;
         match verdict {
-            // A mount gives the bytes of one version or none, so the result stays: the file may only be out of reach.
-            Verdict::Seal
-                if plan.task(&stored.key).is_some_and(|task| in_place::is_outdated(self.run, task)) =>
-            {
-                self.results.borrow_mut().outdated.insert(stored.key);
-            }
             Verdict::Accept => self.results.borrow_mut().insert(stored),
             Verdict::Seal => {
-                if let Some(Source::Volume(file)) = plan.task(&stored.key).and_then(|task| task.source())
-                    && volume.has_changed(file).await?
-                {
+                let mut change = *common.get_or_try_init(|| self.change(None)).await?;
+                if let Some(task) = plan.task(&stored.key) {
+                    change = change.max(self.change(Some(task)).await?);
+                }
+                if change != Change::None {
                     self.results.borrow_mut().outdated.insert(stored.key.clone());
-                    return volume.discard(&stored.key).await;
+                    return if change == Change::InVolume {
+                        volume.discard(&stored.key).await
+                    } else {
+                        Ok(())
+                    };
                 }
                 volume.seal(&stored).await?;
                 self.results.borrow_mut().insert(stored);

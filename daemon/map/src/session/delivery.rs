@@ -18,21 +18,26 @@ use tokio_util::sync::CancellationToken;
 pub(crate) struct Deliverer<'a> {
     pub run: &'a Run<'a>,
     pub cache: &'a Cache<'a>,
-    pub directory: Directory,
-    pub receipts: Receipts,
-    pub progress: Progress,
+    pub directory: &'a Directory,
+    pub receipts: &'a Receipts,
+    pub progress: &'a Progress,
 }
 
 impl Deliverer<'_> {
     /// Downloads the results that are not in place yet.
     pub(crate) async fn download_rest(&self) -> Result<()> {
+        self.catch_up().await?;
+        self.run.events.note(format!("download: {}", self.progress.summary()));
+        Ok(())
+    }
+
+    /// As [`Self::download_rest`], without the summary.
+    pub(crate) async fn catch_up(&self) -> Result<()> {
         self.cache.refresh().await?;
         let mut results = self.cache.results.borrow().deliveries();
         results.extend(self.cache.results.borrow().reduced().map(|stored| (None, stored.clone())));
         let _shown = self.run.events.begin(Activity::Transfer(self.progress.bar.clone()));
-        self.download(&results).await?;
-        self.run.events.note(format!("download: {}", self.progress.summary()));
-        Ok(())
+        self.download(&results).await
     }
 
     /// Downloads the results of a submission as its tasks succeed.
@@ -63,7 +68,7 @@ impl Deliverer<'_> {
     async fn download(&self, results: &[Delivery<'_>]) -> Result<()> {
         let new = results.iter().filter(|(_, stored)| !self.directory.has_delivered(stored));
         self.receipts.add(new.filter_map(|result| moving::receipt(&self.cache.results.borrow(), result)));
-        self.directory.download(self.run, results, &self.progress).await
+        self.directory.download(self.run, results, self.progress).await
     }
 
     async fn follow_journals(&self, of: Followed<'_>) {

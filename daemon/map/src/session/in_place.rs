@@ -1,10 +1,10 @@
-//! `--in-place`: serving the inputs while a submission runs, and noticing that one has changed.
+//! `--in-place`: serving the inputs while a submission runs.
 
-use crate::plan::{Submission, Task};
+use crate::plan::Submission;
 use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
 use anyhow::Result;
-use gaggle_client_base::volume::serve::{NamedFile, attributes_of};
+use gaggle_client_base::volume::serve::NamedFile;
 use gaggle_client_base::workflow::POLL;
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -13,14 +13,6 @@ use tokio::time::{Instant, sleep};
 
 /// The source of a submission is back within this after its daemon has restarted.
 const ABANDONED_AFTER: Duration = Duration::from_secs(15);
-
-/// Whether a task's input is read in place, and is no longer known to be the version in its key.
-pub(crate) fn is_outdated(run: &Run<'_>, task: &Task) -> bool {
-    run.plan.in_place(task).is_some_and(|file| {
-        !attributes_of(&run.spec.host.name, &file.source)
-            .is_ok_and(|now| now.version == file.attributes.version)
-    })
-}
 
 /// The source of one submission's inputs.
 pub(crate) struct Supplier<'a> {
@@ -43,8 +35,10 @@ impl Supplier<'_> {
         let keys =
             submission.members.as_ref().map_or_else(|| submission.keys.clone(), |members| members.concat());
         let tasks: Option<Vec<_>> = keys.iter().map(|key| plan.task(key)).collect();
+        // A submission without tasks is related by its reduce step, whose key covers the references.
         if let Some(tasks) = tasks {
-            let files: Vec<NamedFile> = tasks.into_iter().filter_map(|task| plan.in_place(task)).collect();
+            let files: Vec<NamedFile> =
+                tasks.into_iter().map(Some).chain([None]).flat_map(|task| plan.in_place(task)).collect();
             return self.namespace.serve(submission, files).await;
         }
         let name = submission.name();

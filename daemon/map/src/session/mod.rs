@@ -2,7 +2,11 @@
 
 pub(crate) mod cache;
 pub(crate) mod delivery;
+pub(crate) mod head_start;
 pub(crate) mod in_place;
+pub(crate) mod other_files;
+pub(crate) mod room;
+pub(crate) mod setting;
 pub(crate) mod start;
 pub(crate) mod steps;
 pub(crate) mod upload;

@@ -2,7 +2,8 @@
 
 use super::cache::Cache;
 use super::delivery::Deliverer;
-use super::in_place::{self, Supplier};
+use super::in_place::Supplier;
+use super::other_files::OtherFiles;
 use super::upload::Upload;
 use crate::cluster::{is_transient, reason, unique_name};
 use crate::event::{Activity, Counts, Event};
@@ -34,7 +35,8 @@ pub(crate) struct Session<'a> {
     pub namespace: &'a dyn Namespace,
     pub cache: &'a Cache<'a>,
     pub deliverer: Deliverer<'a>,
-    pub secrets: BTreeMap<String, ByteString>,
+    pub other_files: OtherFiles<'a>,
+    pub secrets: &'a BTreeMap<String, ByteString>,
     /// The unfinished submission that this process has made, or is about to.
     pub own: RefCell<Option<String>>,
     /// The related submissions whose results have been taken into account.
@@ -45,30 +47,38 @@ pub(crate) struct Session<'a> {
 impl<'a> Session<'a> {
     pub(crate) async fn run(&self) -> Result<()> {
         let Run { spec, events, .. } = self.run;
-        self.cache.refresh().await?;
-        moving::adopt(self.run, &self.cache.results, &self.deliverer.receipts).await?;
-        origins::check(self.run, &self.cache.results).await?;
-        if self.attach().await?.is_break() || self.submit_missing().await?.is_break() {
-            return Ok(());
-        }
+        self.begin().await?;
+        let is_submitted = self.run_tasks().await?.is_break();
         if spec.policy.mode == Mode::Detach {
-            events.output("all is done; repeat the command without --detach to download the results");
-            return Ok(());
+            if !is_submitted {
+                events.output("all is done; repeat the command without --detach to download the results");
+            }
+            return self.other_files.warn().await;
         }
         let downloaded = self.deliverer.download_rest().await;
-        self.note_outdated();
+        self.cache.note_outdated().await?;
+        let checked = self.other_files.warn().await;
         let summary =
             Summary { spec, events, results: &self.cache.results.borrow(), history: &self.history.borrow() };
-        downloaded.and(summary.report())
+        downloaded.and(summary.report()).and(checked)
     }
 
-    /// So that a task whose read failed is reported with the cause.
-    fn note_outdated(&self) {
-        let results = &mut *self.cache.results.borrow_mut();
-        let missing = self.run.plan.tasks.iter().filter(|task| results.of(task).is_none());
-        let outdated = missing.filter(|task| in_place::is_outdated(self.run, task));
-        let keys: Vec<_> = outdated.map(|task| task.key.clone()).collect();
-        results.outdated.extend(keys);
+    /// Finds what is up to date.
+    pub(crate) async fn begin(&self) -> Result<()> {
+        self.cache.refresh().await?;
+        moving::adopt(self.run, &self.cache.results, self.deliverer.receipts).await?;
+        self.other_files.note_finished();
+        origins::check(self.run, &self.cache.results).await
+    }
+
+    /// Breaks if it has left a submission running, which only `--detach` does.
+    pub(crate) async fn run_tasks(&self) -> Result<ControlFlow<()>> {
+        if self.attach().await?.is_break() { Ok(ControlFlow::Break(())) } else { self.submit_missing().await }
+    }
+
+    /// Whether another command's submission is at work on these tasks.
+    pub(crate) async fn has_company(&self) -> Result<bool> {
+        Ok(self.related().await?.iter().any(|submission| submission.stage != Lifecycle::Finished))
     }
 
     /// Deletes what only the pods of a submission need.
@@ -91,7 +101,7 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         stopped.map(|()| self.run.events.note(format!("stopped {name}")))?;
-        if !self.run.plan.files.in_place.is_empty() {
+        if self.run.plan.reads_in_place() {
             self.namespace.delete_served(&name).await?;
         }
         if self.secrets.is_empty() { Ok(()) } else { self.namespace.delete_secret(&name).await }
@@ -165,9 +175,9 @@ impl<'a> Session<'a> {
             }
             let count = missing.tasks.len();
             if policy.batch.is_none() && count >= MANY_TASKS && self.history.borrow().states.is_empty() {
-                events.note(
+                events.send(Event::Hint(
                     "Each of these tasks gets a container. If they are short, --batch auto is much faster.",
-                );
+                ));
             }
             let division = self.runner.divide(plan, &missing.tasks).await?;
             let kind = division.kind;
@@ -204,6 +214,7 @@ impl<'a> Session<'a> {
             let list = batches.root.join(&work.name).join(TASK_LIST);
             volume.store.write(&list, job::task_list(spec, plan, work)).await?;
         }
+        self.other_files.record(work).await?;
         let rest = Upload::begin(self.run, work).await?;
         work.awaits_inputs &= !rest.is_empty();
         if work.awaits_inputs { Ok(Some(rest)) } else { rest.finish().await.map(|()| None) }
@@ -227,7 +238,7 @@ impl<'a> Session<'a> {
             created.set_members(work.members());
         }
         if !self.secrets.is_empty()
-            && let Err(error) = self.namespace.create_secret(&created, &self.secrets).await
+            && let Err(error) = self.namespace.create_secret(&created, self.secrets).await
         {
             return self.stop().await.and(Err(error));
         }

@@ -1,59 +1,118 @@
 //! The upload of what a submission needs and the volume lacks.
 
-use crate::event::Activity;
+use super::room::LONG_UPLOAD;
+use crate::event::{Activity, Event};
 use crate::manifest::{batch, script};
-use crate::plan::layout::{INCLUDES, INPUTS, LIST, SCRIPT, UNPACK, batch_key};
-use crate::plan::{Plan, Pods, Task, Work, digest};
+use crate::plan::layout::{INCLUDES, INPUTS, LIST, REFERENCES, SCRIPT, UNPACK, batch_key};
+use crate::plan::{Placed, Plan, Pods, Task, Work, digest};
 use crate::run::Run;
-use crate::store::{Deferred, Location, Trees, Volume};
+use crate::store::{Deferred, Location, Tree, Trees, Volume};
 use anyhow::{Context, Result, bail, ensure};
-use futures::TryStreamExt;
-use gaggle_client_base::volume::{Progress, printable, walk};
+use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_client_base::volume::{PARALLEL, Progress, printable, walk};
+use indicatif::ProgressBar;
 use std::collections::{BTreeSet, HashSet};
+use std::convert::Infallible;
 use std::fs;
-use std::path::Path;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::Duration;
 
-/// The rest of an upload, which may go on while tasks run.
-pub(crate) struct Upload<'a> {
-    run: &'a Run<'a>,
-    deferred: Deferred<'a>,
-    /// A batch's pod may start as soon as its script is there.
-    scripts: Vec<(Location, Vec<&'a Task>)>,
-    pub progress: Rc<Progress>,
-    has_files: bool,
+/// The speed of an upload is known after this.
+const MEASURED_AFTER: Duration = Duration::from_secs(5);
+const LONG: Duration = Duration::from_secs(120);
+
+/// A file that a pod waits for, and that is written once some inputs are there.
+struct Signal<'a> {
+    at: Location,
+    /// The indexes of the inputs that no earlier signal has followed.
+    inputs: Range<usize>,
+    /// Set for the script of a batch. The marker of a directory is empty.
+    tasks: Option<Vec<&'a Task>>,
 }
 
-impl<'a> Upload<'a> {
-    /// Uploads all except the scripts of batches, and the inputs that the store defers.
-    pub(crate) async fn begin(run: &'a Run<'a>, work: &Work<'a>) -> Result<Self> {
+/// The inputs of a submission, each once.
+#[derive(Default)]
+struct Inputs<'a> {
+    trees: Vec<Tree>,
+    signals: Vec<Signal<'a>>,
+    /// The sizes of those that travel in scripts.
+    packed: Vec<u64>,
+    seen: HashSet<PathBuf>,
+}
+
+impl<'a> Inputs<'a> {
+    async fn of(run: &Run<'a>, work: &Work<'a>) -> Result<Self> {
         let Run { plan, volume: Volume { store, root }, .. } = run;
-        let mut scripts = Vec::new();
-        let mut tasks = work.groups.concat();
-        let mut packed = Vec::new();
+        let mut inputs = Self::default();
+        let top = &root.join(INPUTS);
         if work.pods == Pods::Batches {
             let dir = run.batches.root.join(&work.name);
             let present: HashSet<_> =
                 store.list(&dir, 1).await?.into_iter().map(|entry| entry.path).collect();
             let named =
                 work.groups.iter().enumerate().map(|(index, tasks)| (batch_key(index) + SCRIPT, tasks));
-            let missing = named.filter(|(name, _)| !present.contains(name));
-            scripts.extend(missing.map(|(name, tasks)| (dir.join(name), tasks.clone())));
-            tasks = scripts.iter().flat_map(|(_, tasks)| tasks).copied().collect();
-            packed.extend(tasks.iter().filter_map(|task| Some(plan.packed_input(task)?.1.size)));
-            tasks.retain(|task| plan.packed_input(task).is_none());
+            for (name, tasks) in named.filter(|(name, _)| !present.contains(name)) {
+                inputs.packed.extend(tasks.iter().filter_map(|task| Some(plan.packed_input(task)?.1.size)));
+                let unpacked = tasks.iter().filter(|task| plan.packed_input(task).is_none());
+                let added = inputs.add(top, unpacked.flat_map(|task| plan.uploads(task)))?;
+                inputs.signals.push(Signal { at: dir.join(name), inputs: added, tasks: Some(tasks.clone()) });
+            }
+            return Ok(inputs);
         }
-        let mut seen = HashSet::new();
-        let inputs =
-            tasks.iter().filter_map(|task| plan.upload_of(task)).filter(|(_, to)| seen.insert(to.clone()));
-        let inputs = inputs.map(|(path, to)| Ok((root.join(to), walk(path)?))).collect::<Result<Vec<_>>>()?;
+        for task in work.groups.iter().flatten() {
+            let added = inputs.add(top, plan.uploads(task))?;
+            let markers: BTreeSet<_> = plan.uploads(task).filter_map(|placed| placed.marker()).collect();
+            let markers = markers.into_iter().filter(|_| work.awaits_inputs && !added.is_empty());
+            inputs.signals.extend(markers.map(|path| Signal {
+                at: top.join(path),
+                inputs: added.clone(),
+                tasks: None,
+            }));
+        }
+        Ok(inputs)
+    }
+
+    /// Returns the indexes of those that are new.
+    fn add<'p>(&mut self, top: &Location, places: impl Iterator<Item = Placed<'p>>) -> Result<Range<usize>> {
+        let first = self.trees.len();
+        for placed in places.filter(|placed| self.seen.insert(placed.path.clone())) {
+            self.trees.push(tree(top, &placed)?);
+        }
+        Ok(first..self.trees.len())
+    }
+}
+
+fn tree(top: &Location, placed: &Placed<'_>) -> Result<Tree> {
+    Ok((top.join(&placed.path), placed.input.tree.clone().map_or_else(|| walk(placed.source), Ok)?))
+}
+
+/// The rest of an upload, which may go on while tasks run.
+pub(crate) struct Upload<'a> {
+    run: &'a Run<'a>,
+    deferred: Deferred<'a>,
+    signals: Vec<Signal<'a>>,
+    pub progress: Rc<Progress>,
+    has_files: bool,
+}
+
+impl<'a> Upload<'a> {
+    /// Uploads all except the signals, and the inputs that the store defers.
+    pub(crate) async fn begin(run: &'a Run<'a>, work: &Work<'a>) -> Result<Self> {
+        let Run { plan, volume: Volume { store, root }, .. } = run;
+        let Inputs { trees: inputs, signals, packed, .. } = Inputs::of(run, work).await?;
         let includes =
-            plan.files.includes.iter().map(|(hash, files)| (root.join(INCLUDES).join(hash), files.clone()));
+            plan.files.includes.as_ref().map(|(hash, files)| (root.join(INCLUDES).join(hash), files));
         let results = work.reduce.iter().flat_map(|reduce| reduce.elsewhere.values());
         let results = results.filter(|stored| stored.packed.is_none());
         let results =
             results.filter_map(|stored| Some((root.join(stored.as_input()), stored.local.clone()?)));
-        let others: Vec<_> = includes.chain(results).collect();
+        let mut others: Vec<_> =
+            includes.iter().map(|(top, files)| (top.clone(), files.to_vec())).chain(results).collect();
+        for placed in plan.uploaded_references() {
+            others.push(tree(&root.join(REFERENCES), &placed)?);
+        }
         let mut files = inputs.iter().chain(&others).flat_map(|(_, files)| files);
         if let Some(file) = files.find(|file| has_changed(plan, &file.source)) {
             bail!("{} changed while it was read; repeat the command", printable(&file.source));
@@ -62,7 +121,13 @@ impl<'a> Upload<'a> {
         let progress = Rc::new(run.events.transfer());
         progress.bar.inc_length(packed.iter().sum());
         let _shown = run.events.begin(Activity::Transfer(progress.bar.clone()));
-        let deferred = store.upload(Trees { inputs, others }, progress.clone()).await?;
+        let deferred =
+            advising(run, &progress.bar, store.upload(Trees { inputs, others }, progress.clone())).await?;
+        if let Some((top, _)) = includes {
+            for (name, target) in script::reference_links(plan) {
+                store.link(&top.join(name), &target).await?;
+            }
+        }
         if let Some(reduce) = &work.reduce {
             let dir = root.join(INPUTS).join(&reduce.list);
             store.write(&dir.join(LIST), script::result_patterns(reduce).into()).await?;
@@ -70,11 +135,14 @@ impl<'a> Upload<'a> {
                 store.write(&dir.join(UNPACK), batch::unpacking(reduce)).await?;
             }
         }
-        Ok(Self { run, deferred, scripts, progress, has_files })
+        let signals =
+            stream::iter(signals).map(|signal| unless_given(run, signal, &deferred.0)).buffered(PARALLEL);
+        let signals = signals.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+        Ok(Self { run, deferred, signals, progress, has_files })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.deferred.0.is_empty() && self.scripts.is_empty()
+        self.deferred.0.is_empty() && self.signals.is_empty()
     }
 
     /// As [`Self::send`], while no task is followed.
@@ -84,19 +152,24 @@ impl<'a> Upload<'a> {
     }
 
     pub(crate) async fn send(self) -> Result<()> {
-        let Self { run, deferred: (sources, mut sent), progress, .. } = self;
+        advising(self.run, &self.progress.bar.clone(), self.send_rest()).await
+    }
+
+    async fn send_rest(self) -> Result<()> {
+        let Self { run, deferred: (owners, mut sent), progress, .. } = self;
         let Run { spec, plan, events, volume, .. } = run;
-        let mut unsent = BTreeSet::from_iter(0..sources.len());
-        let mut needed = 0;
-        // A batch's script follows all its inputs. Those of the next batches keep the link busy meanwhile.
-        for (at, tasks) in self.scripts {
-            let own: HashSet<_> = tasks.iter().filter_map(|task| Some(plan.upload_of(task)?.0)).collect();
-            needed += sources[needed..].iter().take_while(|source| own.contains(source.as_path())).count();
-            while unsent.first().is_some_and(|first| *first < needed)
+        let mut unsent = BTreeSet::from_iter(0..owners.len());
+        // The inputs of the next signals keep the link busy meanwhile.
+        for Signal { at, inputs, tasks } in self.signals {
+            while unsent.first().is_some_and(|first| owners[*first] < inputs.end)
                 && let Some(index) = sent.try_next().await?
             {
                 unsent.remove(&index);
             }
+            let Some(tasks) = tasks else {
+                volume.store.write(&at, Vec::new()).await?;
+                continue;
+            };
             let tasks = tasks.into_iter().map(|task| Ok((task, read_packed(plan, task)?)));
             let tasks = tasks.collect::<Result<Vec<_>>>()?;
             volume.store.write(&at, batch::script(spec, plan, &tasks)).await?;
@@ -111,6 +184,42 @@ impl<'a> Upload<'a> {
             events.note(format!("upload: {summary}"));
         }
         Ok(())
+    }
+}
+
+/// `None` for a marker that is there and true. One whose directory lacks a file is removed. `deferred` has the index of each
+/// input that does, in order.
+async fn unless_given<'a>(
+    run: &Run<'_>,
+    signal: Signal<'a>,
+    deferred: &[usize],
+) -> Result<Option<Signal<'a>>> {
+    let store = run.volume.store;
+    if signal.tasks.is_some() || store.list(&signal.at, 0).await?.is_empty() {
+        return Ok(Some(signal));
+    }
+    let next = deferred.get(deferred.partition_point(|index| *index < signal.inputs.start));
+    match next.is_some_and(|index| signal.inputs.contains(index)) {
+        true => store.remove(&signal.at).await.map(|()| Some(signal)),
+        false => Ok(None),
+    }
+}
+
+/// Names `--in-place` if the upload is going to be long.
+async fn advising<T>(run: &Run<'_>, bar: &ProgressBar, upload: impl Future<Output = T>) -> T {
+    let advice = async {
+        if run.volume.store.can_serve() && !run.spec.sources.in_place {
+            while bar.eta() < LONG || bar.elapsed() < MEASURED_AFTER {
+                tokio::time::sleep(MEASURED_AFTER).await;
+            }
+            run.events.send(Event::Hint(LONG_UPLOAD));
+        }
+        std::future::pending::<Infallible>().await
+    };
+    tokio::select! {
+        biased;
+        ended = upload => ended,
+        never = advice => match never {},
     }
 }
 

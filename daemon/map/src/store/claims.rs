@@ -114,8 +114,8 @@ impl Store for Claims<'_> {
         written.map(drop).with_context(|| format!("cannot write {at}"))
     }
 
-    async fn link(&self, at: &Location, target: &str) -> Result<()> {
-        self.link_to(at, target.as_bytes()).await
+    async fn link(&self, at: &Location, target: &[u8]) -> Result<()> {
+        self.ask(at, Request::new("link").arg(target).arg(self.path(at))).await.map(drop)
     }
 
     async fn remove(&self, at: &Location) -> Result<()> {
@@ -155,17 +155,13 @@ impl Claims<'_> {
         all.map(|entry| self.path(&at.join(path_of(&entry.path)))).fold(Request::new(command), Request::arg)
     }
 
-    async fn link_to(&self, at: &Location, target: &[u8]) -> Result<()> {
-        self.ask(at, Request::new("link").arg(target).arg(self.path(at))).await.map(drop)
-    }
-
     async fn upload_one(&self, at: &Location, local: &Local, progress: &Progress) -> Result<()> {
         let Local { source, metadata, .. } = local;
         progress.bar.set_message(printable(source));
         if metadata.is_dir() {
             return self.ask(at, self.request("mkdir -p", at)).await.map(drop);
         } else if metadata.is_symlink() {
-            return self.link_to(at, &to_bytes(&fs::read_link(source)?)).await;
+            return self.link(at, &to_bytes(&fs::read_link(source)?)).await;
         } else if !metadata.is_file() {
             progress.unsupported(&printable(source));
             return Ok(());

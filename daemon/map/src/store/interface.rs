@@ -29,8 +29,17 @@ pub(crate) struct Trees {
     pub others: Vec<Tree>,
 }
 
-/// Uploads that a store has left for later: their sources in order, and a stream that yields each index as it is sent.
-pub(crate) type Deferred<'a> = (Vec<PathBuf>, LocalBoxStream<'a, Result<usize>>);
+/// Uploads that a store has left for later: the index among the `inputs` that each is part of, in order, and a stream that
+/// yields the position of each in that list once it is sent.
+pub(crate) type Deferred<'a> = (Vec<usize>, LocalBoxStream<'a, Result<usize>>);
+
+/// The limit of a volume and what it holds, in bytes.
+#[derive(Clone, Copy)]
+pub(crate) struct Room {
+    pub capacity: u64,
+    /// `None` if the volume has yet to be created.
+    pub used: Option<u64>,
+}
 
 #[async_trait(?Send)]
 pub(crate) trait Store {
@@ -40,6 +49,17 @@ pub(crate) trait Store {
     }
 
     async fn is_writable(&self) -> Result<bool>;
+
+    /// Of the run's volume, also if it has yet to be created. `None` if the store knows no limit, or if these bytes are few
+    /// beside it.
+    async fn room_for(&self, _bytes: u64) -> Result<Option<Room>> {
+        Ok(None)
+    }
+
+    /// Whether `--in-place` is possible.
+    fn can_serve(&self) -> bool {
+        false
+    }
 
     /// The entry at this path, then those up to `depth` levels below it, parents first. Empty if the path does not
     /// exist. Hashes and link targets may be missing until [`Self::complete`].
@@ -64,7 +84,7 @@ pub(crate) trait Store {
     async fn write(&self, at: &Location, content: Vec<u8>) -> Result<()>;
 
     /// Replaces the file by a symbolic link.
-    async fn link(&self, at: &Location, target: &str) -> Result<()>;
+    async fn link(&self, at: &Location, target: &[u8]) -> Result<()>;
 
     /// Removes whatever is at this path.
     async fn remove(&self, at: &Location) -> Result<()>;

@@ -1,15 +1,18 @@
 //! The store on gaggle: shared volumes.
 
-use super::interface::{Deferred, Location, Store, Tree, Trees};
+use super::interface::{Deferred, Location, Room, Store, Tree, Trees};
 use crate::cluster::{Api, reason};
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use axum::http::Method;
 use futures::{StreamExt, stream};
-use gaggle_base::listing::Entry;
+use gaggle_base::health::Health;
+use gaggle_base::listing::{Entry, escape};
+use gaggle_client_base::connection::JSON;
 use gaggle_client_base::volume::{
     PARALLEL, Progress, Remote, Source, Sources, Upload, claims, list_uploads, send_all,
 };
+use gaggle_sched::scheduler::quantity;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use std::io::Write;
 use std::ops::Range;
@@ -17,6 +20,8 @@ use std::rc::Rc;
 
 /// A limit, not a reservation.
 const SIZE: &str = "1Ti";
+/// A node takes a while to count what volumes hold, so it is asked only before an upload of this part of the limit.
+const NOTABLE_PART: u64 = 100;
 
 #[derive(Clone, Copy)]
 pub(crate) struct SharedVolumes<'a>(pub Api<'a>);
@@ -59,6 +64,30 @@ impl Store for SharedVolumes<'_> {
         self.0.has_quorum().await
     }
 
+    async fn room_for(&self, bytes: u64) -> Result<Option<Room>> {
+        let claim = self.0.get::<PersistentVolumeClaim>(&self.0.spec.volume).await?.unwrap_or_default();
+        let spec = claim.spec.unwrap_or_default();
+        let stated = claim.status.and_then(|status| status.capacity?.remove("storage"));
+        let stated = stated.or_else(|| spec.resources?.requests?.remove("storage"));
+        let capacity =
+            u64::try_from(quantity::units(stated.as_ref().map_or(SIZE, |size| &size.0))?).unwrap_or(u64::MAX);
+        if bytes < capacity / NOTABLE_PART {
+            return Ok(None);
+        }
+        // A user of one namespace may not ask. The limit alone then tells of the worst cases.
+        let health = self.0.client.connection.get("/gaggle/v1/storage", JSON).await.unwrap_or_default();
+        let volumes = serde_json::from_value::<Health>(health).unwrap_or_default().volumes;
+        let own = volumes.iter().find(|volume| Some(&volume.volume) == spec.volume_name.as_ref());
+        Ok(Some(Room {
+            capacity,
+            used: spec.volume_name.as_ref().map(|_| own.map_or(0, |volume| volume.bytes)),
+        }))
+    }
+
+    fn can_serve(&self) -> bool {
+        true
+    }
+
     async fn list(&self, at: &Location, depth: u32) -> Result<Vec<Entry>> {
         self.remote(at)?.list_if_present(depth).await
     }
@@ -78,9 +107,9 @@ impl Store for SharedVolumes<'_> {
         self.remote(at)?.write(content).await
     }
 
-    async fn link(&self, at: &Location, target: &str) -> Result<()> {
+    async fn link(&self, at: &Location, target: &[u8]) -> Result<()> {
         let path = self.remote(at)?;
-        path.change(Method::PUT, path.query().with("target", target)).await
+        path.change(Method::PUT, path.query().with("target", escape(target))).await
     }
 
     async fn remove(&self, at: &Location) -> Result<()> {
@@ -90,16 +119,28 @@ impl Store for SharedVolumes<'_> {
     }
 
     async fn upload(&self, trees: Trees, progress: Rc<Progress>) -> Result<Deferred<'_>> {
+        let owners: Vec<_> = trees
+            .inputs
+            .iter()
+            .enumerate()
+            .flat_map(|(index, (_, files))| vec![index; files.len()])
+            .collect();
         let mut first = self.uploads(trees.inputs).await?;
+        let owners = owners
+            .into_iter()
+            .zip(&first)
+            .filter(|(_, upload)| upload.is_new())
+            .map(|(index, _)| index)
+            .collect();
         let later: Vec<_> = first.extract_if(.., |upload| upload.is_new()).collect();
         first.extend(self.uploads(trees.others).await?);
         progress.bar.inc_length(first.iter().chain(&later).map(Upload::bytes).sum());
         send_all(&first, &progress).await?;
-        let sources = later.iter().map(|upload| upload.source().to_owned()).collect();
+
         let sends = stream::iter(later).enumerate().map(move |(index, upload)| {
             let progress = progress.clone();
             async move { upload.send(&progress).await.map(|()| index) }
         });
-        Ok((sources, sends.buffer_unordered(PARALLEL).boxed_local()))
+        Ok((owners, sends.buffer_unordered(PARALLEL).boxed_local()))
     }
 }

@@ -2,8 +2,10 @@
 
 use super::interface::{Location, Store};
 use crate::plan::layout::{DONE, OUTPUT, TASKS};
-use crate::plan::{Stored, VolumeFile};
+use crate::plan::{Stored, VolumeFile, digest};
 use anyhow::Result;
+use gaggle_base::listing::{Entry, Kind};
+use gaggle_client_base::volume::path_of;
 use std::collections::{BTreeMap, HashSet};
 
 pub(crate) struct Volume<'a> {
@@ -48,7 +50,7 @@ impl Volume<'_> {
 
     pub(crate) async fn seal(&self, stored: &Stored) -> Result<()> {
         let marker = self.task(&stored.key).join(format!("{DONE}{}", stored.workflow));
-        self.store.link(&marker, &stored.hash()).await
+        self.store.link(&marker, stored.hash().as_bytes()).await
     }
 
     pub(crate) async fn discard(&self, key: &str) -> Result<()> {
@@ -58,6 +60,25 @@ impl Volume<'_> {
     /// A task reads a file in a volume where it is, so that file may no longer be the one in its key.
     pub(crate) async fn has_changed(&self, file: &VolumeFile) -> Result<bool> {
         let at = Location::root(&file.volume).join(&file.path);
-        Ok(self.store.versions(&at, &self.store.list(&at, 0).await?).await?.first() != Some(&file.content))
+        let entries = self.store.list(&at, 0).await?;
+        Ok(contents(self.store, &at, &entries).await?.first() != Some(&file.content))
     }
+}
+
+/// For each entry that was listed at this path, a hash that changes when the file does, or anything below the directory.
+pub(crate) async fn contents(store: &dyn Store, at: &Location, entries: &[Entry]) -> Result<Vec<String>> {
+    let mut versions = store.versions(at, entries).await?;
+    for (entry, version) in
+        entries.iter().zip(&mut versions).filter(|(entry, _)| entry.kind == Kind::Directory)
+    {
+        let top = at.join(path_of(&entry.path));
+        let mut below = store.list(&top, u32::MAX).await?;
+        below.sort_by(|a, b| a.path.cmp(&b.path));
+        let parts = below.iter().zip(store.versions(&top, &below).await?).flat_map(|(entry, version)| {
+            // The times of a directory add nothing to its entries.
+            [entry.path.clone(), if entry.kind == Kind::Directory { String::new() } else { version }]
+        });
+        *version = digest(parts);
+    }
+    Ok(versions)
 }

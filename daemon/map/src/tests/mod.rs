@@ -48,14 +48,22 @@ fn plan_of(spec: &Spec) -> Result<Plan> {
     block_on(async { Gathered::read(spec, Err("no daemon"), &silent()).await?.plan(image).await })
 }
 
-/// `@` stands for a directory with the equal files `a/x` and `b/x`, and the tables `t.csv` and `inputs.csv`.
+/// `@` stands for a directory with the equal files `a/x` and `b/x`, `a/x.i` and `a/y`, and the tables `t.csv`,
+/// `inputs.csv` and `pairs.csv`.
 fn plan(line: &str) -> Result<(Spec, Plan)> {
     let dir = DIR.with(|dir| dir.path().to_owned());
     let root = dir.to_str().unwrap();
     let inputs = format!("input,first\n{root}/a/x,0\n{root}/a/x,5\n");
-    for (file, text) in
-        [("a/x", "1"), ("b/x", "1"), ("t.csv", "Mass,note\n1,n\n2,n\n"), ("inputs.csv", &inputs)]
-    {
+    let pairs = format!("sample,r1,r2\nnear,{root}/a/x,{root}/a/y\nfar,{root}/a/x,{root}/b/x\n");
+    for (file, text) in [
+        ("a/x.i", "2"),
+        ("a/y", "3"),
+        ("pairs.csv", &pairs),
+        ("a/x", "1"),
+        ("b/x", "1"),
+        ("t.csv", "Mass,note\n1,n\n2,n\n"),
+        ("inputs.csv", &inputs),
+    ] {
         std::fs::create_dir_all(dir.join(file).parent().unwrap())?;
         std::fs::write(dir.join(file), text)?;
     }

@@ -4,8 +4,11 @@
 use super::memory::{Client, Cluster, Node};
 use super::spec;
 use crate::event::{Event, Events};
-use crate::plan::Kind;
-use crate::session::start::{Backend, Gathered};
+use crate::inputs::hashing::{self, Readings};
+use crate::plan::{Kind, Version};
+use crate::session::setting::Backend;
+use crate::session::start::Gathered;
+use futures::{StreamExt, stream};
 use gaggle_client_base::failure::{AlreadyReported, Killed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -15,6 +18,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 const SEEDS: u64 = 100;
@@ -30,6 +34,15 @@ enum End {
     Forged(u32),
 }
 
+/// Takes so many milliseconds of the test's clock for each file.
+fn hash<const MS: u64>(paths: Vec<PathBuf>, cache: Option<PathBuf>) -> Readings<Version> {
+    let hash = |(path, cache): (PathBuf, Option<PathBuf>)| async move {
+        tokio::time::sleep(Duration::from_millis(MS)).await;
+        Ok((path.clone(), hashing::version(&path, cache.as_deref())?))
+    };
+    stream::iter(paths.into_iter().zip(std::iter::repeat(cache))).then(hash).boxed_local()
+}
+
 struct World {
     dir: tempfile::TempDir,
     random: StdRng,
@@ -42,6 +55,8 @@ struct World {
     in_volume: Option<String>,
     /// Set if runs may read in place: whether the next one does.
     in_place: Option<bool>,
+    /// Set if each input has a directory as its companion, and the run a reference: the versions of both.
+    extras: Option<[u32; 2]>,
     script: u32,
     image: u32,
     variable: u32,
@@ -65,6 +80,7 @@ impl World {
             inputs: BTreeMap::new(),
             in_volume: None,
             in_place: None,
+            extras: (seed % 3 == 1).then_some([0; 2]),
             script: 0,
             image: 0,
             variable: 0,
@@ -151,7 +167,10 @@ impl World {
                 self.set_input(&inputs[0].0, content);
             }
             3 => self.set_input("a/copy", content),
-            4 => self.script ^= 1,
+            4 => match &mut self.extras {
+                Some(versions) if number < 800 => versions[number % 2] += 1,
+                _ => self.script ^= 1,
+            },
             5 => self.image ^= 1,
             6 => self.variable ^= 1,
             7 => self.values = if self.values.len() == 1 { &["2", "1"] } else { &["1"] },
@@ -206,6 +225,28 @@ impl World {
         self.run(options, end).await;
     }
 
+    /// Brings the companions and the reference to their versions. Returns the options that name them.
+    fn write_extras(&self) -> &'static str {
+        let Some([companion, reference]) = self.extras else { return "" };
+        let inner = [(1, "c".into()), (2, companion.to_string())];
+        let companions = self
+            .inputs
+            .keys()
+            .flat_map(|path| inner.clone().map(|(name, text)| (format!("{path}.i/{name}"), text)));
+        for (path, content) in companions.chain([("reference".into(), format!("r{reference} "))]) {
+            if fs::read_to_string(self.path("in").join(&path)).ok().as_ref() != Some(&content) {
+                self.replace(&path, &content);
+            }
+        }
+        for cluster in &self.clusters {
+            cluster
+                .borrow_mut()
+                .files
+                .extend(inner.clone().map(|(name, text)| (format!("data/z.i/{name}"), Node::File(text))));
+        }
+        "--companion .i --reference @/in/reference"
+    }
+
     /// Returns whether it has succeeded, and then checks its output.
     async fn run(&mut self, options: &str, end: End) -> bool {
         self.write("script", &self.script.to_string());
@@ -213,10 +254,12 @@ impl World {
         let files: String = files.chain(self.in_volume.iter().map(|_| "data:z".into())).collect();
         let batch = ["", "", "--batch 2", "--batch auto"].choose(&mut self.random).unwrap();
         let in_place = if self.in_place == Some(true) { "--in-place" } else { "" };
+        let extras = self.write_extras();
+        let hasher = if self.random.random() { hash::<0> } else { hash::<900> };
         let Self { variable, reduce, program, .. } = self;
         let values = self.values.join(",");
         let line = format!(
-            "{files} {options} {in_place} {batch} -e V={variable} --param p={values} --reduce {reduce}{{inputs}} -o @/out --volume v \
+            "{files} {options} {in_place} {extras} {batch} -e V={variable} --param p={values} --reduce {reduce}{{inputs}} -o @/out --volume v \
              --include @/script --secret @/secret -- {program} {{input}} {{output}} {{p}}"
         );
         self.note(format!("run on {}, {end:?}: {line}", self.at));
@@ -244,8 +287,10 @@ impl World {
         cluster.borrow_mut().is_locked = false;
         let secrets = cluster.borrow().secrets.clone();
         let running = async {
-            let gathered = Gathered::read(&spec, Ok(client), events).await?;
-            let backend = Backend { store: client, runner: client, namespace: client };
+            let mut gathered = Gathered::read(&spec, Ok(client), events).await?;
+            gathered.hasher = hasher;
+            let head_start_bytes = (cluster.borrow().kind == Kind::Workflow).then_some(0);
+            let backend = Backend { store: client, runner: client, namespace: client, head_start_bytes };
             let interrupt = async || match end {
                 End::Interrupted(_) => client.alarm.notified().await,
                 _ => std::future::pending().await,
@@ -286,12 +331,16 @@ impl World {
     fn expected(&self) -> Vec<(String, String)> {
         let Self { image, variable, script, .. } = self;
         let suffixes: &[_] = if self.program == "two" { &[".a", ".b"] } else { &[""] };
+        let extras = self
+            .extras
+            .map(|[companion, reference]| format!("c{companion}r{reference} "))
+            .unwrap_or_default();
         let mut expected = Vec::new();
         for (path, content) in
             self.inputs.clone().into_iter().chain(self.in_volume.clone().map(|it| ("z".into(), it)))
         {
             for value in self.values {
-                let output = format!("{image} {variable} {value} {script} {content},");
+                let output = format!("{extras}{image} {variable} {value} {script} {content},");
                 expected.extend(
                     suffixes.iter().map(|suffix| (format!("{path}_p-{value}{suffix}"), output.clone())),
                 );
@@ -362,17 +411,22 @@ impl Drop for World {
     }
 }
 
-async fn play(kinds: &[Kind]) {
+/// Returns how many runs had a head start.
+async fn play(kinds: &[Kind]) -> usize {
+    let mut count = 0;
     for seed in 0..SEEDS {
         let mut world = World::new(kinds, seed);
         world.note(format!("seed {seed}"));
         world.play().await;
+        count +=
+            world.log.lock().unwrap().iter().filter(|line| line.contains("starting the first tasks")).count();
     }
+    count
 }
 
 #[tokio::test(start_paused = true)]
 async fn on_gaggle_every_history_ends_as_a_run_from_nothing() {
-    play(&[Kind::Workflow]).await;
+    assert!(play(&[Kind::Workflow]).await > SEEDS as usize);
 }
 
 #[tokio::test(start_paused = true)]

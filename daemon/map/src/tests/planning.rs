@@ -8,6 +8,8 @@ use crate::plan::{Pods, Results, Work, repeated};
 use crate::runner::workflow::status;
 use crate::spec::BatchSize;
 use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::symlink;
 
 fn keys(line: &str) -> Vec<String> {
     plan(line).unwrap().1.tasks.into_iter().map(|task| task.key).collect()
@@ -16,8 +18,7 @@ fn keys(line: &str) -> Vec<String> {
 #[test]
 fn a_key_covers_what_a_result_depends_on_and_nothing_else() {
     let key = |options: &str| keys(&format!("@/a/x {options} -- cat {{input}}")).remove(0);
-    let neutral =
-        "--cpu 2 -m 1g --gpus 1 --on a=b --timeout 5 --retries 2 --name n --batch 2 --secret @/t.csv --force";
+    let neutral = "--cpu 2 -m 1g --gpus 1 --on a=b --timeout 5 --retries 2 --name n --batch 2 --secret @/t.csv --force --ignore-other-files";
     assert_eq!(key(neutral), key(""));
     assert_eq!(key("-e A=0 -e B=2 -e A=1"), key("-e B=2 -e A=1"));
     let changes = [
@@ -30,6 +31,10 @@ fn a_key_covers_what_a_result_depends_on_and_nothing_else() {
         "--mount /b:/a",
         "--include @/b",
         "--in-place",
+        "--reference @/b",
+        "--reference @/b/x",
+        "--reference @/t.csv",
+        "--companion .i",
         "@/b/x",
     ];
     assert_eq!(repeated(&changes.map(key)), None);
@@ -89,6 +94,48 @@ fn files_rows_and_values_form_a_grid() {
 }
 
 #[test]
+fn inputs_that_share_a_directory_share_one_in_the_container() {
+    let line = "--params @/pairs.csv --input-column r1 --input-column r2 --companion .i -- x {r1} {r2}";
+    let (_, plan) = plan(line).unwrap();
+    let results: Vec<_> = plan.tasks.iter().map(|task| task.item.result.to_str().unwrap()).collect();
+    assert_eq!(results, ["sample-near", "sample-far"]);
+    let directories = |task| {
+        let paths: Vec<_> = plan.uploads(task).map(|placed| placed.path).collect();
+        Vec::from_iter(paths.iter().map(|path| {
+            (path.file_name().unwrap().to_str().unwrap().to_owned(), path.parent() == paths[0].parent())
+        }))
+    };
+    let named = |all: [(&str, bool); 3]| all.map(|(name, is_beside)| (name.to_owned(), is_beside));
+    assert_eq!(directories(&plan.tasks[0]), named([("x", true), ("y", true), ("x.i", true)]));
+    assert_eq!(directories(&plan.tasks[1]), named([("x", true), ("x", false), ("x.i", true)]));
+}
+
+#[test]
+fn a_key_covers_the_names_and_contents_of_all_in_a_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |path: &str| dir.path().join(path);
+    let key = |edit: &dyn Fn() -> std::io::Result<()>| {
+        edit().unwrap();
+        let line = "@/scan -o @/scan/out -- ls {input}".replace('@', dir.path().to_str().unwrap());
+        super::plan_of(&super::spec(&line)).unwrap().tasks.remove(0).key
+    };
+    let keys = [
+        key(&|| fs::create_dir(at("scan"))),
+        key(&|| fs::create_dir(at("scan/sub"))),
+        key(&|| fs::write(at("scan/sub/a"), "1")),
+        key(&|| fs::write(at("scan/sub/a"), "2")),
+        key(&|| fs::rename(at("scan/sub/a"), at("scan/sub/b"))),
+        key(&|| fs::write(at("outside"), "1").and_then(|()| symlink("../outside", at("scan/link")))),
+        key(&|| fs::write(at("outside"), "2")),
+    ];
+    assert_eq!(repeated(&keys), None);
+    assert_eq!(
+        key(&|| fs::create_dir(at("scan/out")).and_then(|()| fs::write(at("scan/out/scan"), "result"))),
+        keys[6]
+    );
+}
+
+#[test]
 fn placeholders_and_parameters_that_do_not_match_are_refused() {
     for (line, why) in [
         ("--param seed=1 -- x {sead}", "does not use {seed}"),
@@ -100,6 +147,15 @@ fn placeholders_and_parameters_that_do_not_match_are_refused() {
         ("--param s=1 --reduce {inputs}{s} -- x {s}", "cannot use {s}"),
         ("@/a/x --params @/inputs.csv -- x {input}", "no other input files"),
         ("1 -- x {input}", "use --param"),
+        ("@/a/x @/b/x --companion .i -- x {input}", "b/x has no companion x.i beside it"),
+        ("root://h/a.bam --companion .bai -- x {input}", "no companion a.bam.bai or a.bai"),
+        ("--param s=1 --companion .i -- x {s}", "needs input files"),
+        ("--params @/pairs.csv --input-column R2 -- x {r2}", "none of the table's columns (sample, r1, r2)"),
+        ("--params @/t.csv --input-column note -- x {note}", "line 2: cannot read n"),
+        ("@/a @/a/x -- x {input}", "which is an input too"),
+        ("@/a/x --reference @/a/x --reference @/b/x -- x {input}", "two --reference paths are named x"),
+        ("@/a/x --reference @/a/x --include @/b/x -- x {input}", "would have the same name"),
+        ("@/a/x --reference root://h/a -- x {input}", "is an address"),
     ] {
         let told = format!("{:#}", plan(line).err().unwrap());
         assert!(told.contains(why), "{line}: {told}");
@@ -124,7 +180,7 @@ fn tasks_beyond_one_workflow_are_left_for_the_next() {
 #[test]
 fn the_largest_run_fits_one_workflow_of_batches() {
     let (spec, plan) = plan("--param s=1..100000 --batch auto -- x {s}").unwrap();
-    let batches = BatchSize::Auto.divide(&spec, &[], &vec![Default::default(); plan.tasks.len()]);
+    let batches = BatchSize::Auto.divide(&spec, &[], &vec![Default::default(); plan.tasks.len()], 0);
     let batches: Vec<Vec<_>> =
         batches.iter().map(|batch| batch.iter().map(|index| &plan.tasks[*index]).collect()).collect();
     assert_eq!((workflow::capacity(&plan, Pods::Batches, &batches), batches.concat().len()), (100, 100_000));

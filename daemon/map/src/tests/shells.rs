@@ -5,11 +5,13 @@
 use super::{plan_of, spec_of, work};
 use crate::manifest::batch;
 use crate::manifest::job::{self, Profile};
+use crate::manifest::script::reference_links;
 use crate::manifest::workflow::Workflow;
 use crate::plan::journal::End;
 use crate::plan::{Kind, Plan, Pods, Record};
 use crate::spec::Spec;
-use gaggle_client_base::volume::walk;
+use gaggle_base::platform::to_path;
+use gaggle_client_base::volume::{Local, below, walk};
 use k8s_openapi::api::core::v1::Container;
 use serde_json::json;
 use std::fs;
@@ -21,7 +23,7 @@ use std::process::Command;
 type Outcome = Result<String, String>;
 
 const ODD: &str = "a 'b' $(c) \\0101 {{d}} %s é";
-/// The input's name and content, options, the command, and the outcome. `@` is the directory of the input.
+/// The input's name and content, options, the command, and the outcome. `@` is the directory of the input, which also has `f.d/g`.
 type Case = (
     &'static str,
     &'static str,
@@ -29,7 +31,7 @@ type Case = (
     &'static [&'static str],
     Result<&'static str, &'static str>,
 );
-const CASES: [Case; 14] = [
+const CASES: [Case; 18] = [
     ("f", "text", &[], &["cat", "{input}"], Ok("f=text")),
     ("f", "", &[], &["cat", "{input}"], Ok("f=")),
     (
@@ -66,6 +68,28 @@ const CASES: [Case; 14] = [
     ),
     ("f", "", &[], &["sh", "-c", ": {input}; echo 1 > scratch; cat scratch given"], Ok("f=1\nimage")),
     ("f", "", &[], &["sh", "-c", ": {input}; echo part > {output}; exit 3"], Err("exit code 3")),
+    ("f", "text", &["--companion", ".d"], &["sh", "-c", "cat {input} {input}.d/g"], Ok("f=textinner")),
+    (
+        "f",
+        "",
+        &["--reference", "@/f.d", "--reference", "@/f.d/g"],
+        &["sh", "-c", ": {input}; cat f.d/g g"],
+        Ok("f=innerinner"),
+    ),
+    (
+        ODD,
+        "text",
+        &["--reference", "@"],
+        &["sh", "-c", ": \"$1\"; cat ./.tmp*/f.d/g", "sh", "{input}"],
+        Ok("a 'b' $(c) \\0101 {{d}} %s é=inner"),
+    ),
+    (
+        "f",
+        "text",
+        &["--reference", "@/f"],
+        &["sh", "-c", ": {input}; [ -L f ] && ! echo more >> f && cat f"],
+        Ok("f=text"),
+    ),
     ("f", "", &[], &["true", "{input}", "{output}"], Err("wrote nothing")),
     ("f", "", &["--timeout", "1"], &["sh", "-c", ": {input}; echo part; sleep 60"], Err("timed out")),
 ];
@@ -102,21 +126,32 @@ fn container(spec: &Spec, plan: &Plan, kind: Kind, pods: Pods) -> Container {
     serde_json::from_str(&text).unwrap()
 }
 
+fn copy(files: &[Local], top: &Path) {
+    for file in files.iter().filter(|file| file.metadata.is_file()) {
+        write(&below(top, &file.relative), fs::read(&file.source).unwrap());
+    }
+}
+
 /// Fills the volume as an upload does.
 fn upload(volume: &Path, spec: &Spec, plan: &Plan, pods: Pods) {
     let task = &plan.tasks[0];
-    let (source, target) = plan.upload_of(task).unwrap();
-    let content = fs::read(source).unwrap();
-    let is_packed = pods == Pods::Batches && plan.packed_input(task).is_some();
-    if !is_packed {
-        write(&volume.join(target), &content);
+    let packed = plan
+        .packed_input(task)
+        .filter(|_| pods == Pods::Batches)
+        .map(|(source, _)| fs::read(source).unwrap());
+    let inputs = plan.uploads(task).filter(|_| packed.is_none()).map(|placed| ("inputs", placed));
+    for (top, placed) in inputs.chain(plan.uploaded_references().map(|placed| ("references", placed))) {
+        copy(&walk(placed.source).unwrap(), &volume.join(top).join(placed.path));
     }
     if let Some((hash, files)) = &plan.files.includes {
-        write(&volume.join("includes").join(hash).join(&files[0].relative), &content);
+        let top = volume.join("includes").join(hash);
+        fs::create_dir_all(&top).unwrap();
+        copy(files, &top);
+        reference_links(plan).for_each(|(name, target)| symlink(to_path(&target), top.join(name)).unwrap());
     }
     let directory = volume.join("batches").join(&plan.recipe).join("name");
     write(&directory.join("tasks"), job::task_list(spec, plan, &work(plan, Pods::Tasks)));
-    write(&directory.join("batch-1.sh"), batch::script(spec, plan, &[(task, is_packed.then_some(content))]));
+    write(&directory.join("batch-1.sh"), batch::script(spec, plan, &[(task, packed)]));
 }
 
 /// Returns what the pod has said, if it fails. Its user cannot write to the image's working directory.
@@ -194,6 +229,7 @@ fn run_cases(shell: &str) {
     for (name, content, options, command, expected) in CASES {
         let inputs = tempfile::tempdir().unwrap();
         write(&inputs.path().join(name), large(content));
+        write(&inputs.path().join("f.d/g"), "inner");
         let at = inputs.path().to_str().unwrap();
         let words: Vec<_> =
             options.iter().map(|word| word.replace('@', at)).chain([format!("{at}/{name}")]).collect();

@@ -1,16 +1,17 @@
 //! Single files from anywhere, each in the version that it had when it was named.
 
-use super::reading::Files;
+use super::reading::{Files, attributes_of};
 use crate::platform;
 use gaggle_base::platform::{to_bytes, to_path};
 use gaggle_base::served::{Attributes, Failure, PAGE};
 use gaggle_sched::storage::Name;
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A local file and its place in the volume.
+/// A local file or directory, and its place in the volume.
 #[derive(Clone, Debug)]
 pub struct NamedFile {
     /// Below the volume's root.
@@ -21,11 +22,19 @@ pub struct NamedFile {
     pub attributes: Attributes,
 }
 
+impl NamedFile {
+    /// Whether it is a file that is no longer known to be in its version. Blocks.
+    pub fn has_changed(&self, host: &OsStr) -> bool {
+        !self.attributes.is_directory
+            && !attributes_of(host, &self.source).is_ok_and(|now| now.version == self.attributes.version)
+    }
+}
+
 /// A volume of these files and the directories above them.
 pub struct NamedFiles(BTreeMap<PathBuf, (Attributes, Option<PathBuf>)>);
 
 impl NamedFiles {
-    /// No path may be the directory of another.
+    /// No file's path may be the directory of another.
     pub fn new(files: Vec<NamedFile>) -> Self {
         let mut tree = BTreeMap::from([(PathBuf::new(), (Attributes::directory(), None))]);
         for NamedFile { path, source, attributes } in files {

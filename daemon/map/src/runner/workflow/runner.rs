@@ -6,7 +6,8 @@ use crate::cluster::{Api, reason};
 use crate::manifest::pod::LABEL;
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::decide::Division;
-use crate::plan::{History, Image, Kind, Plan, Pods, Source, State, Submission, Task, Work};
+use crate::plan::layout::INPUTS;
+use crate::plan::{History, Image, Kind, Plan, Pods, State, Submission, Task, Work};
 use crate::runner::follow::Follower;
 use crate::runner::interface::Runner;
 use crate::runner::tracker::Followed;
@@ -39,12 +40,14 @@ impl<'a> Workflows<'a> {
         Self { api, preflight: Preflight::new(api), used: RefCell::default() }
     }
 
-    /// The nodes that store a task's input already.
+    /// The nodes that store a task's first input already.
     async fn holders(&self, plan: &Plan, task: &Task) -> Result<BTreeSet<String>> {
-        let at = match (task.source(), plan.upload_of(task)) {
-            (Some(Source::Volume(file)), _) => Location::root(&file.volume).join(&file.path),
-            (_, Some((local, path))) if plan.files.versions[local].size >= MIN_LOCATED_BYTES => {
-                Location::root(&self.api.spec.volume).join(path)
+        let is_large =
+            |source| plan.files.versions.get(source).is_some_and(|file| file.size >= MIN_LOCATED_BYTES);
+        let at = match (plan.in_volumes(Some(task)).next(), plan.uploads(task).next()) {
+            (Some(file), _) => Location::root(&file.volume).join(&file.path),
+            (_, Some(placed)) if is_large(placed.source) => {
+                Location::root(&self.api.spec.volume).join(INPUTS).join(placed.path)
             }
             _ => return Ok(BTreeSet::new()),
         };
@@ -84,7 +87,13 @@ impl Runner for Workflows<'_> {
         if let Some(size) = self.api.spec.policy.batch.filter(|_| !tasks.is_empty()) {
             let nodes = nodes.context("--batch needs a newer gaggle on the nodes")?;
             let holders = stream::iter(tasks).map(|task| self.holders(plan, task)).buffered(PARALLEL);
-            let batches = size.divide(self.api.spec, &nodes, &holders.try_collect::<Vec<_>>().await?);
+            let holders: Vec<_> = holders.try_collect().await?;
+            let in_place = tasks
+                .iter()
+                .flat_map(|task| plan.in_place(Some(task)))
+                .map(|file| file.attributes.size)
+                .fold(0, u64::saturating_add);
+            let batches = size.divide(self.api.spec, &nodes, &holders, in_place);
             pods = Pods::Batches;
             groups = batches.iter().map(|batch| batch.iter().map(|at| tasks[*at]).collect()).collect();
         }

@@ -77,13 +77,20 @@ impl Client<'_> {
     fn command(&self, plan: &Plan, task: &Task) -> Command {
         let input = script::input(plan, task).unwrap();
         let variable = String::from_utf8_lossy(&self.spec.program.variables["V"]);
+        let stored = |path: &str| {
+            path.replace("/gaggle/volumes/", "")
+                .replace("/gaggle/in-place/", "in-place/")
+                .replace("/gaggle/", "v/")
+        };
+        let companions =
+            task.item.further.iter().flat_map(|_| [1, 2].map(|name| format!("{input}.i/{name}")));
+        let references = script::reference_links(plan).map(|(_, target)| String::from_utf8(target).unwrap());
         Command {
+            others: companions.chain(references).map(|path| stored(&path)).collect(),
+            reads: script::reads(plan, task).iter().map(|path| stored(path)).collect(),
             key: task.key.clone(),
             name: task.name.display().to_string(),
-            input: input
-                .replace("/gaggle/volumes/", "")
-                .replace("/gaggle/in-place/", "in-place/")
-                .replace("/gaggle/", "v/"),
+            input: stored(&input),
             script: format!("v/includes/{}/script", plan.files.includes.as_ref().unwrap().0),
             settings: format!("{} {variable} {}", self.image, task.item.value("p")),
             suffixes: if plan.command.words[0] == "two" { &[".a", ".b"] } else { &[""] },
@@ -169,8 +176,8 @@ impl Store for Client<'_> {
         self.put(name(at), Node::File(String::from_utf8(content)?)).await
     }
 
-    async fn link(&self, at: &Location, target: &str) -> Result<()> {
-        self.put(name(at), Node::Link(target.into())).await
+    async fn link(&self, at: &Location, target: &[u8]) -> Result<()> {
+        self.put(name(at), Node::Link(String::from_utf8(target.into())?)).await
     }
 
     async fn remove(&self, at: &Location) -> Result<()> {
@@ -179,23 +186,26 @@ impl Store for Client<'_> {
     }
 
     async fn upload(&self, trees: Trees, _: Rc<Progress>) -> Result<Deferred<'_>> {
-        let files = |trees: Vec<(Location, Vec<Local>)>| -> Vec<(Location, PathBuf)> {
-            let files = trees.iter().flat_map(|(top, files)| files.iter().map(move |file| (top, file)));
-            let files = files.filter(|(_, file)| file.metadata.is_file());
-            files.map(|(top, file)| (top.join(&file.relative), file.source.clone())).collect()
+        let files = |trees: Vec<(Location, Vec<Local>)>| -> Vec<(Location, PathBuf, usize)> {
+            let files = trees
+                .iter()
+                .zip(0..)
+                .flat_map(|((top, files), index)| files.iter().map(move |file| (top, file, index)));
+            let files = files.filter(|(_, file, _)| file.metadata.is_file());
+            files.map(|(top, file, index)| (top.join(&file.relative), file.source.clone(), index)).collect()
         };
-        let (later, first): (Vec<_>, Vec<_>) = files(trees.inputs).into_iter().partition(|(at, _)| {
+        let (later, first): (Vec<_>, Vec<_>) = files(trees.inputs).into_iter().partition(|(at, ..)| {
             let cluster = self.cluster.borrow();
             cluster.kind == Kind::Workflow && cluster.read(&name(at)).is_none()
         });
-        for (at, source) in files(trees.others).into_iter().chain(first) {
+        for (at, source, _) in files(trees.others).into_iter().chain(first) {
             self.write(&at, std::fs::read(source)?).await?;
         }
-        let sources = later.iter().map(|(_, source)| source.clone()).collect();
-        let send = move |(index, (at, source))| async move {
+        let owners = later.iter().map(|(.., index)| *index).collect();
+        let send = move |(index, (at, source, _))| async move {
             self.write(&at, std::fs::read(source)?).await.map(|()| index)
         };
-        Ok((sources, stream::iter(later).enumerate().then(send).boxed_local()))
+        Ok((owners, stream::iter(later).enumerate().then(send).boxed_local()))
     }
 }
 
@@ -255,6 +265,8 @@ impl Runner for Client<'_> {
         });
         let reduce = work.reduce.iter().map(|reduce| {
             let command = Command {
+                others: Vec::new(),
+                reads: Vec::new(),
                 key: reduce.key.clone(),
                 name: "reduced".into(),
                 input: format!("v/inputs/{}/results.txt", reduce.list),
@@ -274,7 +286,8 @@ impl Runner for Client<'_> {
             keys: pods.iter().take(work.groups.len()).map(|pod| pod.key.clone()).collect(),
             reduce: work.reduce.as_ref().map(|reduce| reduce.key.clone()),
             has_secret: !self.spec.program.secrets.is_empty(),
-            reads_in_place: !work.groups.is_empty() && !plan.files.in_place.is_empty(),
+            reads_in_place: plan.reads_in_place()
+                && !(work.groups.is_empty() && plan.files.references.is_empty()),
             awaits_inputs: work.awaits_inputs,
             ..Submission::default()
         };
@@ -343,7 +356,7 @@ impl Runner for Client<'_> {
 #[async_trait(?Send)]
 impl Namespace for Client<'_> {
     async fn lock(&self) -> Result<()> {
-        self.request(|mut cluster| cluster.is_locked = true).await;
+        while self.request(|mut cluster| std::mem::replace(&mut cluster.is_locked, true)).await {}
         Ok(())
     }
 
@@ -365,6 +378,10 @@ impl Namespace for Client<'_> {
         let files = Rc::new(files);
         self.request(|mut cluster| cluster.served.insert(owner.name().into(), Rc::downgrade(&files))).await;
         std::future::pending().await
+    }
+
+    async fn have_changed(&self, sets: Vec<Vec<NamedFile>>) -> Result<Vec<bool>> {
+        Ok(sets.iter().map(|files| files.iter().any(|file| file.has_changed(&self.spec.host.name))).collect())
     }
 
     async fn has_source(&self, name: &str) -> Result<bool> {

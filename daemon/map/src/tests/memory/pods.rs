@@ -34,6 +34,10 @@ pub(crate) struct Command {
     pub name: String,
     /// Its input, or the reduce step's list.
     pub input: String,
+    /// The files of its companion, and its reference.
+    pub others: Vec<String>,
+    /// What its pod waits for, if the submission awaits inputs.
+    pub reads: Vec<String>,
     pub script: String,
     /// Stands for the image, the variables and the parameters.
     pub settings: String,
@@ -144,13 +148,26 @@ impl Cluster {
         let script = batch.as_ref().map(|batch| self.read(&format!("{batch}.sh")));
         let command = &pod.commands[0];
         let in_place = self.read_in_place(submission.name(), &command.input);
+        let others: Vec<_> =
+            command.others.iter().map(|path| self.read_in_place(submission.name(), path)).collect();
+        let is_any = |state: InPlace| others.iter().chain([&in_place]).flatten().any(|own| *own == state);
+        let is_absent = |path: &String| {
+            path.starts_with("v/") && self.read(path).is_none() && self.below(path).next().is_none()
+        };
         let output = match script {
             Some(None) => None,
             // The command that finished an upload leaves out the tasks that are not its own.
             Some(Some(script)) if !script.contains(&command.key) => Some(None),
-            _ if in_place == Some(InPlace::Away) => None,
-            _ if in_place == Some(InPlace::Changed) => return pod.phase = Some(Phase::Failed),
-            script => self.output(command, script.flatten(), in_place).map(Some),
+            None if submission.awaits_inputs && command.reads.iter().any(is_absent) => None,
+            _ if is_any(InPlace::Away) => None,
+            _ if is_any(InPlace::Changed) => return pod.phase = Some(Phase::Failed),
+            script => self.output(command, script.flatten(), in_place).map(|output| {
+                let others = command.others.iter().zip(&others).map(|(path, in_place)| match in_place {
+                    Some(InPlace::Read(content)) => content,
+                    _ => self.read(path).unwrap_or_else(|| panic!("a task started before {path} was there")),
+                });
+                Some(others.chain([&*output]).collect::<String>())
+            }),
         };
         let Some(output) = output else {
             assert!(

@@ -93,7 +93,7 @@ run() { map -o stored 'data:*/*.txt' -- head -n1 {input}; }
 ok run; never_says upload:; is 11 stored/real/a.txt
 echo 5 > data/mc/a.txt; gaggle volume put data/ data:
 ok run; says '1 done, 1 up to date'; is 5 stored/mc/a.txt
-exits 1 map -o stored data:mc -- cat {input}; says 'is a directory'
+exits 1 map -o stored data:mc -- cat {input}; says 'FAILED data:mc' 'Is a directory'
 start -o stored data:mc/a.txt -- sh -c 'sleep 3; cat {input}'; soon says 'workflow map-'
 gaggle volume put values data:mc/a.txt; ends 1; says 'its input changed during the run'
 for n in $(seq 11); do printf "%0100000d\n" $n; done > long

@@ -4,6 +4,7 @@ pub mod batch;
 pub mod cases;
 mod faults;
 mod in_place;
+mod inputs;
 mod kubernetes;
 pub mod model;
 mod pipeline;

@@ -34,7 +34,7 @@ echo slow > $data/B/a.root; start -o out --cpu 100m 'data:*/*.root' -- sh -c "$l
 soon lists pods 'map-.....-0-.*Running'; echo 3 > $data/B/a.root; touch $state/disks/$space/inputs/go
 ends 1; says 'FAILED data:B/a.root: its input changed during the run'; is 2 out/B/a.root
 exits 1 map -o out 'data:D/*.root' -- cat {input}; says 'cannot read data:D/*.root: no file matches'
-exits 1 map -o out data:B -- cat {input}; says 'data:B is a directory'
+exits 1 map -o out data:B -- cat {input}; says 'FAILED data:B' 'Is a directory'
 exits 1 map -o out data:../../volume/inputs/go -- cat {input}; says 'cannot contain ".."'
 echo own > $state/disks/$space/own; ok map -o out --mount $data:/site gaggle-map:own -- cat {input} /site/C/notes; [ "$(xargs < out/own)" = 'own 1' ]
 "#;

@@ -2,7 +2,7 @@
 
 mod cases;
 
-use super::model;
+use super::{inputs, model};
 use crate::skim::{self, finish, root};
 use anyhow::Result;
 use gaggle_tests::bench::{Bench, Up, on_bench, poll};
@@ -86,6 +86,16 @@ fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
         ("refusals", cases::REFUSALS),
         ("users", cases::USERS),
     ])
+}
+
+const STOCK: &str = r#"
+claim; volume $space-stock ReadWriteMany; claim_on $space-stock stock ReadWriteMany
+store() { cp -Ru files/. $state/disks/$space-stock; }
+"#;
+
+#[test]
+fn full_tasks_get_several_files_directories_and_references() -> Result<()> {
+    run(&[("local", &format!("claim{}", inputs::LOCAL)), ("stock", &format!("{STOCK}{}", inputs::IN_VOLUME))])
 }
 
 #[test]
