@@ -90,7 +90,16 @@ fn over_xrootd(bench: &Bench, prefix: &Path) -> Result<(f64, f64)> {
     poll(SOON, "XRootD", || {
         source.exec(&format!("ss -Hltn sport = {XROOTD_PORT} | grep ."))?.ok().map(Some)
     })?;
-    let before = sent_mib(bench.desktops())?;
+    // `sent_mib` needs the daemons, which are not started yet.
+    let sent_mib = || {
+        let of = |node| {
+            anyhow::Ok(
+                run(bench, node, "cat /sys/class/net/eth0/statistics/tx_bytes")?.trim().parse::<f64>()?,
+            )
+        };
+        anyhow::Ok(bench.desktops().iter().map(of).sum::<Result<f64>>()? / MIB as f64)
+    };
+    let before = sent_mib()?;
     let began = Instant::now();
     bench.each(|node| {
         std::fs::write(node.dir().join("home/skim.py"), include_str!("skim.py"))?;
@@ -105,7 +114,7 @@ fn over_xrootd(bench: &Bench, prefix: &Path) -> Result<(f64, f64)> {
         run(bench, node, &line).map(drop)
     })?;
     let seconds = began.elapsed().as_secs_f64();
-    let sent = sent_mib(bench.desktops())? - before;
+    let sent = sent_mib()? - before;
     let results =
         bench.desktops().iter().map(|node| run(bench, node, "cat remote")).collect::<Result<String>>()?;
     ensure!(results == run(bench, source, "cat alone")?, "the results over XRootD differ");
