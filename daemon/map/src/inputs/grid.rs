@@ -105,7 +105,8 @@ fn product(mut axes: Vec<Vec<Item>>, events: &Events) -> Result<Vec<Item>> {
     for axis in &mut axes {
         let mut seen = HashSet::new();
         axis.retain(|item| {
-            let is_new = seen.insert((item.input.as_deref().map(Input::identity), item.values.clone()));
+            let is_new =
+                seen.insert((Vec::from_iter(item.inputs().map(Input::identity)), item.values.clone()));
             if !is_new {
                 events.warn(format!("{item} is named more than once; it counts once"));
             }

@@ -48,7 +48,16 @@ impl<'a> OtherFiles<'a> {
         surveys::write(volume, &work.name, &surveys::take(volume, plan.all_in_volumes()).await.0).await
     }
 
-    pub(crate) async fn warn(&self) -> Result<()> {
+    /// The results stand even if the check fails.
+    pub(crate) async fn warn(&self) {
+        if let Err(error) = self.check().await {
+            self.run.events.warn(format!(
+                "cannot check whether other files in the inputs' volumes have changed: {error:#}"
+            ));
+        }
+    }
+
+    async fn check(&self) -> Result<()> {
         let Run { plan, volume, events, .. } = self.run;
         let mut counts = BTreeMap::<_, usize>::new();
         for (task, stored) in self.cache.results.borrow().deliveries() {

@@ -53,14 +53,15 @@ impl<'a> Session<'a> {
             if !is_submitted {
                 events.output("all is done; repeat the command without --detach to download the results");
             }
-            return self.other_files.warn().await;
+            self.other_files.warn().await;
+            return Ok(());
         }
         let downloaded = self.deliverer.download_rest().await;
         self.cache.note_outdated().await?;
-        let checked = self.other_files.warn().await;
+        self.other_files.warn().await;
         let summary =
             Summary { spec, events, results: &self.cache.results.borrow(), history: &self.history.borrow() };
-        downloaded.and(summary.report()).and(checked)
+        downloaded.and(summary.report())
     }
 
     /// Finds what is up to date.
