@@ -33,6 +33,8 @@ const DIRECTORY_TTL: Duration = Duration::from_secs(1);
 /// The attributes of an inode never change.
 const ATTRIBUTES_TTL: Duration = Duration::from_secs(3600);
 const PREFERRED_IO_BYTES: u32 = 128 << 10;
+/// What the kernel reads around a page fault or beyond a read crosses the network. A sequential reader has the mount's own read-ahead.
+const KERNEL_READ_AHEAD_BYTES: u32 = 32 << 10;
 /// Files in passthrough mode stay open until the pod ends.
 const MAX_PASSED_FILES: usize = 1024;
 
@@ -168,6 +170,8 @@ impl FileSystem {
 
 impl AsyncFilesystem for FileSystem {
     async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
+        // A kernel whose own limit is lower keeps that.
+        _ = config.set_max_readahead(KERNEL_READ_AHEAD_BYTES);
         // Linux has it from 6.9 on. Without it, no backing file can be opened.
         if config.add_capabilities(InitFlags::FUSE_PASSTHROUGH).is_ok() {
             config.set_max_stack_depth(1).map_err(|_| io::Error::other("FUSE refuses a stack depth of 1"))?;
