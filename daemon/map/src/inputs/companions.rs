@@ -7,6 +7,7 @@ use anyhow::{Result, anyhow, ensure};
 use gaggle_base::listing::Entry;
 use gaggle_client_base::volume::{path_of, printable};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use std::sync::Arc;
 fn names(input: &Input, suffix: &str) -> Vec<PathBuf> {
     let name = input.name();
     let bases = [Some(name.as_os_str()), name.extension().and(name.file_stem())].into_iter().flatten();
-    let names = bases.map(|base| PathBuf::from_iter([[base, suffix.as_ref()].join("".as_ref())]));
+    let names = bases.map(|base| PathBuf::from(OsString::from_iter([base, suffix.as_ref()])));
     names.filter(|other| other != name).collect()
 }
 

@@ -3,8 +3,10 @@
 //! The items that are ready form a wave, which is a session of its own. Waves have no task in common, and run side by side.
 //! The session of the whole plan comes afterwards. It finds their results, and runs the reduce step.
 
+use super::board::Board;
 use super::setting::Setting;
-use crate::event::{Activity, Counts, Event, Events, TaskProgress};
+use super::steps::INTERRUPTED;
+use crate::event::{Activity, Counts, Event, Events};
 use crate::inputs::hashing::Hashing;
 use crate::plan::{Command, Files, History, Image, Item, Plan};
 use crate::spec::{Mode, Policy};
@@ -14,7 +16,7 @@ use futures::stream::FuturesUnordered;
 use gaggle_client_base::failure::{Killed, Signal};
 use gaggle_client_base::workflow::POLL;
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
 use std::time::Duration;
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
@@ -30,6 +32,13 @@ pub(crate) struct Earlier {
     pub outdated: HashSet<String>,
 }
 
+enum Step {
+    Hashed,
+    Tick,
+    /// See [`HeadStart::wave`].
+    Ended(Option<Earlier>),
+}
+
 pub(crate) struct HeadStart<'a> {
     pub setting: &'a Setting<'a>,
     pub events: &'a Events,
@@ -38,55 +47,6 @@ pub(crate) struct HeadStart<'a> {
     pub items: &'a [Item],
     /// Of all files to hash.
     pub bytes: u64,
-}
-
-/// What one wave has last reported.
-#[derive(Default)]
-struct Wave {
-    progress: TaskProgress,
-    /// It has submitted its tasks and uploaded their inputs, or has ended.
-    has_uploaded: bool,
-}
-
-#[derive(Clone, Default)]
-struct Board(Arc<Mutex<Vec<Wave>>>);
-
-impl Board {
-    fn waves(&self) -> MutexGuard<'_, Vec<Wave>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Adds a wave of so many tasks. Returns its index, and events that keep its progress off the screen.
-    fn add(&self, tasks: usize, events: &Events) -> (usize, Events) {
-        let index = self.waves().len();
-        self.waves().push_mut(Wave::default()).progress.counts.total = tasks;
-        let board = self.clone();
-        let events = events.clone();
-        let filter = move |event| match event {
-            Event::Tasks(progress) => {
-                board.waves()[index] = Wave { has_uploaded: progress.upload.is_none(), progress }
-            }
-            Event::Began(_) | Event::Counted(_) | Event::Ended => {}
-            other => events.send(other),
-        };
-        (index, Events(Arc::new(filter)))
-    }
-
-    fn sum(&self, unhashed: usize) -> TaskProgress {
-        let mut sum = TaskProgress::default();
-        sum.counts.total = unhashed;
-        for Wave { progress, .. } in &*self.waves() {
-            sum.counts.total += progress.counts.total;
-            sum.counts.done += progress.counts.done;
-            sum.counts.failed += progress.counts.failed;
-            sum.running += progress.running;
-            sum.upload = progress.upload.or(sum.upload);
-            if sum.slowest.is_empty() {
-                sum.slowest.clone_from(&progress.slowest);
-            }
-        }
-        sum
-    }
 }
 
 impl HeadStart<'_> {
@@ -120,7 +80,9 @@ impl HeadStart<'_> {
         let began = Instant::now();
         let mut due = FIRST_AFTER;
         let mut ticks = interval(POLL);
+        // The items before this are in waves.
         let mut next = 0;
+        // Whether further waves may start.
         let mut is_open = true;
         let mut failure = None;
         loop {
@@ -130,29 +92,32 @@ impl HeadStart<'_> {
             if !is_open && waves.is_empty() {
                 return failure.map_or(Ok(earlier), Err);
             }
-            let stepped = tokio::select! {
+            let step = tokio::select! {
                 biased;
-                () = interrupt() => match failure.is_none() && !waves.is_empty() {
-                    true => {
-                        events.note("interrupted; finished tasks are kept, so repeat the command to continue");
-                        Err(Killed(Signal::Interrupt).into())
-                    }
-                    false => return Err(Killed(Signal::Interrupt).into()),
-                },
-                Some(ended) = waves.next() => Result::map(ended, |ended: Option<Earlier>| {
-                    is_open &= ended.as_ref().is_some_and(|ended| ended.history.stop.is_none());
-                    ended.into_iter().for_each(|ended| earlier.add(ended));
-                }),
-                _ = ticks.tick() => {
+                () = interrupt() => Err(Killed(Signal::Interrupt).into()),
+                Some(ended) = waves.next() => Result::map(ended, Step::Ended),
+                _ = ticks.tick() => Ok(Step::Tick),
+                hashed = hashing.step(), if hashing.left > 0 && failure.is_none() => hashed.map(|()| Step::Hashed),
+            };
+            match step {
+                Ok(Step::Hashed) if next == 0 => events.send(Event::Counted(1)),
+                Ok(Step::Hashed) => {}
+                Ok(Step::Ended(Some(wave))) => {
+                    is_open &= wave.history.stop.is_none();
+                    earlier.add(wave);
+                }
+                Ok(Step::Ended(None)) => is_open = false,
+                Ok(Step::Tick) => {
                     // One upload at a time brings the first results soonest.
-                    let is_due = is_open && (began.elapsed() >= due || hashing.left == 0) && board.waves().iter().all(|wave| wave.has_uploaded);
+                    let is_due =
+                        is_open && (began.elapsed() >= due || hashing.left == 0) && !board.is_uploading();
                     let ready = if is_due { hashing.ready(&items[next..]) } else { 0 };
+                    if ready > 0 && next == 0 {
+                        drop(shown.take());
+                        events.note("starting the first tasks while the remaining files are hashed");
+                        shown = Some(events.begin(Activity::Following(Duration::ZERO)));
+                    }
                     if ready > 0 {
-                        if next == 0 {
-                            shown.take();
-                            events.note("starting the first tasks while the remaining files are hashed");
-                            shown = Some(events.begin(Activity::Following(Duration::ZERO)));
-                        }
                         waves.push(self.wave(hashing.files(), &items[next..next + ready], board, cancel));
                         next += ready;
                         due = 2 * began.elapsed();
@@ -160,16 +125,18 @@ impl HeadStart<'_> {
                     if next > 0 {
                         events.send(Event::Tasks(board.sum(items.len() - next)));
                     }
-                    Ok(())
                 }
-                hashed = hashing.step(), if hashing.left > 0 && failure.is_none() => {
-                    events.send(Event::Counted(usize::from(next == 0)));
-                    hashed
+                Err(error) => {
+                    if error.is::<Killed>() {
+                        // A second Ctrl-C does not wait for the waves to stop.
+                        if failure.is_some() || next == 0 {
+                            return Err(error);
+                        }
+                        events.note(INTERRUPTED);
+                    }
+                    failure.get_or_insert(error);
+                    cancel.cancel();
                 }
-            };
-            if let Err(error) = stepped {
-                failure.get_or_insert(error);
-                cancel.cancel();
             }
         }
     }
@@ -205,10 +172,8 @@ impl HeadStart<'_> {
                 // What is missing after an error here is downloaded at the end.
                 _ = session.deliverer.catch_up().await;
                 let results = &mut *session.cache.results.borrow_mut();
-                let wave = &mut board.waves()[index];
                 let done = results.deliveries().len();
-                *wave = Wave { has_uploaded: true, ..Wave::default() };
-                wave.progress.counts = Counts { total: items.len(), done, failed: items.len() - done };
+                board.end(index, Counts { total: items.len(), done, failed: items.len() - done });
                 Ok(Some(Earlier {
                     history: session.history.take(),
                     outdated: std::mem::take(&mut results.outdated),

@@ -1,5 +1,6 @@
 //! One run, on any store and runner. The decisions are those of [`crate::plan`].
 
+mod board;
 pub(crate) mod cache;
 pub(crate) mod delivery;
 pub(crate) mod head_start;

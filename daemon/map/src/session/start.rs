@@ -3,7 +3,7 @@
 use super::head_start::HeadStart;
 use super::room;
 use super::setting::{Backend, Setting};
-use super::steps::Session;
+use super::steps::{INTERRUPTED, Session};
 use crate::event::Events;
 use crate::inputs::files::{Finder, Volumes};
 use crate::inputs::hashing::{self, Hasher, Hashing, Sizes};
@@ -107,7 +107,7 @@ async fn finish(session: &Session<'_>, interrupt: &mut impl AsyncFnMut()) -> Res
     let ended = allow(interrupt, session.run()).await;
     if ended.as_ref().is_err_and(anyhow::Error::is::<Killed>) {
         allow(interrupt, session.stop()).await?;
-        events.note("interrupted; finished tasks are kept, so repeat the command to continue");
+        events.note(INTERRUPTED);
         if session.run.spec.policy.mode != Mode::Detach {
             events.note("downloading the finished results; Ctrl-C again skips that");
             allow(interrupt, session.deliverer.download_rest()).await?;

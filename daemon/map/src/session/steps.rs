@@ -28,6 +28,8 @@ use tokio_util::sync::CancellationToken;
 
 /// From this many tasks on, `--batch` is mentioned before they run.
 const MANY_TASKS: usize = 1000;
+pub(crate) const INTERRUPTED: &str =
+    "interrupted; finished tasks are kept, so repeat the command to continue";
 
 pub(crate) struct Session<'a> {
     pub run: &'a Run<'a>,
