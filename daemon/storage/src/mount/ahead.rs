@@ -1,4 +1,4 @@
-//! How far to fetch ahead of a reader, and what to drop behind it. Pure.
+//! How far to fetch ahead of a reader. Pure.
 //!
 //! The distance grows with the run of adjacent bytes that has been read. A reader that skips therefore fetches only what
 //! it reads, and one that stops leaves less unread than it has read.
@@ -58,32 +58,6 @@ impl ReadAhead {
     }
 }
 
-/// The kernel caches a file's pages beside those of its pieces. A reader that streams a large file would fill memory twice,
-/// and allocating those pages takes longer than copying them.
-#[derive(Default)]
-pub struct DropBehind {
-    runs: Runs,
-    /// What lies before this is dropped only once, so a file that is read again stays cached.
-    dropped: u64,
-}
-
-impl DropBehind {
-    /// Reads before this offset need not be noted.
-    pub const KEPT_BYTES: u64 = 32 << 20;
-    const STEP_BYTES: u64 = 8 << 20;
-
-    /// Notes a read, and returns what the kernel should forget.
-    pub fn after(&mut self, read: Range<u64>) -> Option<Range<u64>> {
-        let end = read.end;
-        let run = self.runs.after(read);
-        let passed = self.dropped.max(end - run)..end.saturating_sub(Self::STEP_BYTES);
-        (run >= Self::KEPT_BYTES && passed.end >= passed.start + Self::STEP_BYTES).then(|| {
-            self.dropped = passed.end;
-            passed
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -106,22 +80,6 @@ mod tests {
             }
         }
         assert!(requests < 35 && requested >= 22 * PIECE, "{requests} requests up to {requested}");
-    }
-
-    #[test]
-    fn only_the_first_long_run_through_a_file_is_dropped() {
-        let mut behind = DropBehind::default();
-        let mut read = |range: Range<u64>| {
-            let dropped = range.step_by(REQUEST as usize).filter_map(|start| {
-                behind
-                    .after(start..start + REQUEST)
-                    .inspect(|dropped| assert!(dropped.end + PIECE / 2 < start))
-            });
-            dropped.map(|dropped| dropped.end - dropped.start).sum::<u64>()
-        };
-        assert_eq!(read(0..3 * PIECE), 0);
-        assert_eq!(read(10 * PIECE..30 * PIECE), 19 * PIECE);
-        assert_eq!(read(10 * PIECE..30 * PIECE), 0);
     }
 
     #[test]

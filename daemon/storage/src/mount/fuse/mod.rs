@@ -3,7 +3,6 @@
 pub(super) mod convert;
 mod requests;
 
-use super::ahead::DropBehind;
 use super::caller::{Abandoned, unless_dying};
 use super::file::Stat;
 use super::locks::{Attempt, Locks};
@@ -24,15 +23,12 @@ use nix::libc::O_APPEND;
 use std::collections::HashMap;
 use std::ffi::OsStr;
 use std::io;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 
 /// Files whose pages the kernel may keep from one open to the next.
 const MAX_CACHED_FILES: usize = 16_384;
-
-/// Large files whose reads are remembered.
-const MAX_STREAMED_FILES: usize = 256;
 
 type Answer<T> = std::result::Result<T, Error>;
 
@@ -42,7 +38,6 @@ struct FileSystem {
     abandoned: Abandoned,
     /// The version that the kernel's cached pages of a file belong to.
     cached: Mutex<HashMap<Ino, Version>>,
-    streamed: Mutex<HashMap<Ino, DropBehind>>,
     /// The entries of open directories, by handle.
     listings: Mutex<HashMap<u64, Listing>>,
     /// See [`Session::has_ended`].
@@ -93,7 +88,6 @@ pub fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Res
         locks: locks.clone(),
         abandoned,
         cached: Mutex::default(),
-        streamed: Mutex::default(),
         listings: Mutex::default(),
         _served: served,
     })?;
@@ -179,24 +173,6 @@ impl FileSystem {
         let unchanged = cached.insert(inode.ino, inode.version) == Some(inode.version);
         let flags = if unchanged { FopenFlags::FOPEN_KEEP_CACHE } else { FopenFlags::empty() };
         OpenResponse::new(FileHandle(self.volume.add_handle(file, Access::Read)), flags)
-    }
-
-    fn drop_behind(&self, ino: INodeNo, read: Range<u64>) {
-        if read.start < DropBehind::KEPT_BYTES {
-            return;
-        }
-        let mut streamed = locked(&self.streamed);
-        if streamed.len() > MAX_STREAMED_FILES {
-            streamed.clear();
-        }
-        if let Some(passed) = streamed.entry(ino.0).or_default().after(read)
-            && let Some(kernel) = self.locks.kernel.get().cloned()
-        {
-            // It waits for pages that are being read. If it fails, they only stay cached.
-            tokio::task::spawn_blocking(move || {
-                kernel.inval_inode(ino, passed.start.cast_signed(), (passed.end - passed.start).cast_signed())
-            });
-        }
     }
 
     fn lock_of(

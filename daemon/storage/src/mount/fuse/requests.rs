@@ -223,10 +223,7 @@ impl AsyncFilesystem for FileSystem {
         _: OpenFlags,
         _: Option<LockOwner>,
     ) -> Result<ReadResponse> {
-        let Handle { file, access } = self.handle(handle)?;
-        if access == Access::Read {
-            self.drop_behind(ino, offset..offset.saturating_add(size.into()));
-        }
+        let file = self.handle(handle)?.file;
         let read = async { file.state.lock().await.read(offset, size).await };
         self.answer(context, ino, while_wanted(context.pid(), read).await).map(ReadResponse::new)
     }
