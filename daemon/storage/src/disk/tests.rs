@@ -75,3 +75,24 @@ fn a_copy_that_a_write_has_just_renewed_is_not_deleted_for_room() {
     pieces.iter().for_each(|(hash, _)| disk.delete_if_older(*hash, age).unwrap());
     assert_eq!(disk.list().unwrap(), HashSet::from([pieces[0].0]));
 }
+
+#[test]
+fn parts_of_served_files_count_for_the_cache_and_are_evicted_from_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Disk::open(dir.path(), "n").unwrap();
+    let [old, new, filler] = ["old", "new", "filler"].map(|name| hash_of(name.as_bytes()));
+    let bytes = vec![7; 1 << 20];
+    disk.write_segment(old, 0, &bytes).unwrap();
+    assert_eq!(disk.read_segment(old, 5..8), Some(vec![7; 3]));
+    {
+        // Without the segment, the cache would be just within its limit.
+        let cache = &mut *locked(&disk.cache);
+        cache.pieces.insert(filler, (Instant::now(), MAX_CACHE_BYTES));
+        cache.bytes += MAX_CACHE_BYTES;
+    }
+    disk.write_segment(new, 0, &bytes).unwrap();
+    assert!(!disk.has_segment(old, &(5..8)) && !disk.path("cache", old).exists());
+    assert_eq!(locked(&disk.cache).bytes, bytes.len() as u64);
+    disk.write_segment(old, 100, b"later").unwrap();
+    assert_eq!(disk.read_segment(old, 5..8), None, "evicted bytes must not come back as zeros");
+}
