@@ -36,7 +36,7 @@ enum Step {
     Hashed,
     Tick,
     /// See [`HeadStart::wave`].
-    Ended(Option<Earlier>),
+    Ended(Option<Box<Earlier>>),
 }
 
 pub(crate) struct HeadStart<'a> {
@@ -95,7 +95,7 @@ impl HeadStart<'_> {
             let step = tokio::select! {
                 biased;
                 () = interrupt() => Err(Killed(Signal::Interrupt).into()),
-                Some(ended) = waves.next() => Result::map(ended, Step::Ended),
+                Some(ended) = waves.next() => Result::map(ended, |wave: Option<_>| Step::Ended(wave.map(Box::new))),
                 _ = ticks.tick() => Ok(Step::Tick),
                 hashed = hashing.step(), if hashing.left > 0 && failure.is_none() => hashed.map(|()| Step::Hashed),
             };
@@ -104,7 +104,7 @@ impl HeadStart<'_> {
                 Ok(Step::Hashed) => {}
                 Ok(Step::Ended(Some(wave))) => {
                     is_open &= wave.history.stop.is_none();
-                    earlier.add(wave);
+                    earlier.add(*wave);
                 }
                 Ok(Step::Ended(None)) => is_open = false,
                 Ok(Step::Tick) => {

@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// The speed of an upload is known after this.
-const MEASURED_AFTER: Duration = Duration::from_secs(5);
+const MEASURED_AFTER: Duration = Duration::from_secs(15);
 const LONG: Duration = Duration::from_secs(120);
 
 /// A file that a pod waits for, and that is written once some inputs are there.
@@ -117,7 +117,8 @@ impl<'a> Upload<'a> {
         if let Some(file) = files.find(|file| has_changed(plan, &file.source)) {
             bail!("{} changed while it was read; repeat the command", printable(&file.source));
         }
-        let has_files = !inputs.is_empty() || !others.is_empty() || !packed.is_empty();
+        let has_files =
+            inputs.iter().chain(&others).any(|(_, files)| !files.is_empty()) || !packed.is_empty();
         let progress = Rc::new(run.events.transfer());
         progress.bar.inc_length(packed.iter().sum());
         let _shown = run.events.begin(Activity::Transfer(progress.bar.clone()));
@@ -209,7 +210,12 @@ async fn unless_given<'a>(
 async fn advising<T>(run: &Run<'_>, bar: &ProgressBar, upload: impl Future<Output = T>) -> T {
     let advice = async {
         if run.volume.store.can_serve() && !run.spec.sources.in_place {
-            while bar.eta() < LONG || bar.elapsed() < MEASURED_AFTER {
+            // The bar's own estimate jumps at every stall.
+            let is_long = || {
+                let left = bar.length().unwrap_or(0).saturating_sub(bar.position());
+                bar.elapsed().as_secs_f64() * left as f64 > LONG.as_secs_f64() * bar.position() as f64
+            };
+            while bar.elapsed() < MEASURED_AFTER || !is_long() {
                 tokio::time::sleep(MEASURED_AFTER).await;
             }
             run.events.send(Event::Hint(LONG_UPLOAD));
