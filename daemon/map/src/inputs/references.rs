@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 /// Copying this much takes about as long as starting a container.
 const LARGE_BYTES: u64 = 32 << 20;
-const HINT: &str = "Each task gets its own copy of the included files. Name large ones with --reference, which copies nothing.";
+const HINT: &str = "Each task gets its own copy of the included files. Name large ones with \
+                    --reference, which copies nothing.";
 
 /// Gives each reference its name in the working directory. It takes the place of the same file among the `included`.
 pub(crate) fn make_room(references: &[Arc<Input>], included: &mut Vec<Local>, events: &Events) -> Result<()> {

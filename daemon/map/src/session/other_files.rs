@@ -81,7 +81,8 @@ impl<'a> OtherFiles<'a> {
         for (submission, count) in counts {
             let tasks = plan.count(count);
             if !recorded.contains(&submission) {
-                events.note(format!("for {tasks} of {submission}, files that this command does not name are checked only from now on"));
+                let others = "files that this command does not name";
+                events.note(format!("for {tasks} of {submission}, {others} are checked only from now on"));
                 if volume.store.is_writable().await? {
                     surveys::write(volume, &submission, &now).await?;
                 }

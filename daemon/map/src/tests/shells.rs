@@ -23,7 +23,8 @@ use std::process::Command;
 type Outcome = Result<String, String>;
 
 const ODD: &str = "a 'b' $(c) \\0101 {{d}} %s é";
-/// The input's name and content, options, the command, and the outcome. `@` is the directory of the input, which also has `f.d/g`.
+/// The input's name and content, options, the command, and the outcome. `@` is the directory of the input, which
+/// also has `f.d/g`.
 type Case = (
     &'static str,
     &'static str,

@@ -33,7 +33,8 @@ const DIRECTORY_TTL: Duration = Duration::from_secs(1);
 /// The attributes of an inode never change.
 const ATTRIBUTES_TTL: Duration = Duration::from_secs(3600);
 const PREFERRED_IO_BYTES: u32 = 128 << 10;
-/// What the kernel reads around a page fault or beyond a read crosses the network. A sequential reader has the mount's own read-ahead.
+/// What the kernel reads around a page fault or beyond a read crosses the network. A sequential reader has the
+/// mount's own read-ahead.
 const KERNEL_READ_AHEAD_BYTES: u32 = 32 << 10;
 /// Files in passthrough mode stay open until the pod ends.
 const MAX_PASSED_FILES: usize = 1024;
