@@ -76,6 +76,42 @@ fn full_a_lab_has_the_machines_images_and_leaves_nothing() -> Result<()> {
     Ok(())
 }
 
+/// The server squashes root, so only the user's own rights can open the files. The client would cache attributes for ten
+/// minutes, and the edit on the server's side keeps the size and the modification time.
+#[test]
+fn full_map_reads_in_place_through_nfs() -> Result<()> {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let script = r#"
+        set -x
+        ip link add lan type dummy; ip address add 10.9.0.1/24 dev lan; ip link set lan up; ip route add default dev lan
+        systemctl start docker
+        mkdir -p /tmp/image/bin; cp /usr/bin/busybox /tmp/image/bin
+        for name in sh rm mkdir cat md5sum; do ln -s busybox /tmp/image/bin/$name; done
+        tar -c -C /tmp/image . | docker import - busybox
+        useradd -m ann; mkdir -p /srv/data /nfs
+        head -c 3MiB /dev/urandom > /srv/data/a; echo b > /srv/data/b; echo c > /srv/data/c
+        chown ann /srv/data/{a,b}; chmod 600 /srv/data/*
+        modprobe -a nfsd nfsv4; mountpoint -q /proc/fs/nfsd || mount -t nfsd nfsd /proc/fs/nfsd
+        exportfs -o rw,root_squash,fsid=0,no_subtree_check 127.0.0.1:/srv
+        rpc.mountd -N 3 > /dev/null 2>&1; rpc.nfsd -N 3 -G 10 -L 10 2
+        mount -t nfs4 -o vers=4.2,actimeo=600 127.0.0.1:/ /nfs
+        if cat /nfs/data/b; then exit 1; fi
+        gaggle up > /tmp/log 2>&1 &
+        is_ready() { gaggle get clusterrole edit -o yaml | grep /source && gaggle get nodes | grep ' Ready '; }
+        for _ in $(seq 120); do is_ready && break; sleep 1; done
+        cd ~ann; gaggle kubeconfig --user ann --role edit -n default > config
+        map() { runuser -u ann -- gaggle --kubeconfig config map --image busybox --in-place -o out "$@" -- md5sum {input}; }
+        is_right() { for name in a b; do grep $(md5sum < /srv/data/$name | cut -c-32) out/$name; done; }
+        map /nfs/data/{a,b}; is_right
+        touch -r /srv/data/a then; printf forged | dd of=/srv/data/a bs=1 seek=2000000 conv=notrunc; touch -r then /srv/data/a
+        map /nfs/data/{a,b}; is_right
+        if map /nfs/data/c 2> refused; then exit 1; fi
+        grep 'Permission denied' refused; test ! -e out/c"#;
+    let output = in_guest(dir.path(), script)?;
+    ensure!(output.contains("2 done") && output.contains("1 done, 1 up to date"), "{output}");
+    Ok(())
+}
+
 #[test]
 fn full_faults_that_use_cgroups_work() -> Result<()> {
     const TESTS: [&str; 3] = [

@@ -130,6 +130,17 @@ soon failed; grep 'changed while it was read' task
 gaggle delete pod task server; kill $source
 "#;
 
+/// At 4 Mbit/s the upload would take more than three minutes. The file is far below the size that gives the hint at once.
+const SLOW_UPLOAD: &str = r#"
+gaggle kubeconfig --user cem --role edit -n default --server $guest > cem
+head -c 1MiB /dev/urandom > small; head -c 100MiB /dev/urandom > large
+tc qdisc add dev eth0 root tbf rate 4mbit burst 32k latency 20ms
+ok map --kubeconfig cem -o out small -- md5sum {input}; never_says --in-place
+start --kubeconfig cem -o out large -- md5sum {input}; soon says 'This upload will take a while. With --in-place'
+tc qdisc del dev eth0 root
+ends 0; [ $(grep -c -- --in-place ~/said) = 1 ]; grep $(md5sum < large | cut -c-32) out/large
+"#;
+
 fn script(bench: &Bench, name: &str, text: &str) -> Result<()> {
     let text = format!("guest={}{FUNCTIONS}{text}", bench.desktop(2).address());
     run(bench.desktop(1), &[(name, &text)])
@@ -170,5 +181,15 @@ fn tasks_read_files_where_they_are_and_wait_for_their_source() {
             script(bench, "served", SERVED),
             script(bench, "beside", BESIDE),
         ])
+    });
+}
+
+#[test]
+fn full_a_slow_upload_names_the_flag() {
+    on_bench(2, |bench| {
+        bench.desktop(1).start_daemon(&Up::default())?;
+        bench.desktop(2).start_daemon(&Up::default().arg("--guest"))?;
+        ready(bench)?;
+        script(bench, "slow", SLOW_UPLOAD)
     });
 }
