@@ -35,6 +35,7 @@ impl Machine {
 
     /// A machine that goes on from a snapshot, or from nothing.
     pub fn from_snapshot(view: View, lineage: Lineage, file: SnapshotFile, newest: Option<Record>) -> Self {
+        let has_state = newest.is_some();
         let (store, meta) = match newest {
             Some(record) => (Store::from_snapshot(record.state), record.meta),
             None => (blank(lineage.epoch), Meta::default()),
@@ -47,7 +48,10 @@ impl Machine {
             members: meta.last_membership,
             staging: Some(store),
         };
-        machine.show_if_caught_up();
+        // A new voter's empty state must not replace the replica, which may still be that of an earlier epoch.
+        if has_state {
+            machine.show_if_caught_up();
+        }
         machine
     }
 

@@ -81,7 +81,7 @@ fn beginning(record: Option<(Record, Vec<u8>)>, epoch: u64) -> (Store, u64) {
     }
 }
 
-/// Reads the files of a group that does not run; `None` if there is none. What they say stays as it is.
+/// Reads the files of a group that does not run; `None` if there is none, or it never received any state. What they say stays as it is.
 ///
 /// # Errors
 /// When a file is damaged: then what is in it does not count.
@@ -90,14 +90,18 @@ pub async fn salvage(dir: &Path) -> Result<Option<Salvaged>, GroupError> {
     let look = |storage: &Arc<dyn Storage>, dir: &Path| {
         let Some((log, identity)) = open(storage, dir)? else { return Ok(None) };
         let record = identity.snapshot_file(storage.clone(), dir).read()?;
-        let beginning = beginning(record, identity.epoch);
-        Ok(Some((log, identity, beginning)))
+        Ok(Some((log, record.is_some(), beginning(record, identity.epoch), identity)))
     };
     let found = at_disk(&storage, dir, look).await?;
-    let Some((log, identity, (mut store, first))) = found else { return Ok(None) };
+    let Some((log, has_snapshot, (mut store, first), identity)) = found else { return Ok(None) };
     let entries = log.read_from(first).await;
     log.close().await;
-    for entry in entries? {
+    let entries = entries?;
+    // An empty state of this epoch would rank above the whole state of an earlier one.
+    if !has_snapshot && entries.is_empty() {
+        return Ok(None);
+    }
+    for entry in entries {
         apply(&mut store, &entry);
     }
     Ok(Some(Salvaged { lineage: identity.lineage(), store }))

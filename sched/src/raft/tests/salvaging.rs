@@ -52,6 +52,38 @@ async fn what_a_quorum_acknowledged_is_in_each_voters_files_and_founds_the_next_
     bench.end(groups.into_values()).await;
 }
 
+/// The leader of a new epoch invites voters at once. On a busy cluster that is before their replicas have its state.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_of_a_new_epoch_keeps_its_objects_until_it_has_the_new_state() {
+    let mut bench = Bench::new();
+    let groups = bench.flock(&["b"]).await;
+    let committed = write(&groups["a"], "workflow").await;
+    reached(&bench.view("b"), committed.revision).await;
+    for peer in ["a", "b"] {
+        bench.kill(peer).await;
+        Group::forget(&storage(), &bench.dir(peer)).unwrap();
+        bench.hub.heal(peer);
+    }
+    let view = bench.view("b");
+    let (config, port) = (bench.config("b"), bench.hub.port("b"));
+    let invited = Group::join(config, port, view.clone(), group_id(), 2, set(&["a"])).await.unwrap();
+    assert!(has(&view, "workflow"), "after the invitation");
+    invited.stop().await;
+    assert!(salvage(&bench.dir("b")).await.unwrap().is_none(), "its empty log is no state to recover from");
+    let invited = Group::resume(bench.config("b"), bench.hub.port("b"), view.clone()).await.unwrap().unwrap();
+    assert!(has(&view, "workflow"), "after a restart");
+
+    invited.tell(set(&["a"]));
+    bench.hub.put("b", &invited);
+    let (config, port) = (bench.config("a"), bench.hub.port("a"));
+    let leader = Group::found(config, port, bench.view("a"), group_id(), 2).await.unwrap();
+    until(&leader, |status| status.role == Role::Leader && status.quorum).await;
+    leader.set_voters(set(&["a", "b"])).await.unwrap();
+    reached(&view, write(&leader, "next").await.revision).await;
+    assert!(has(&view, "workflow") && has(&view, "next"));
+    bench.end([leader, invited]).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_running_voters_log_holds_beyond_its_view_counts() {
     let mut bench = Bench::new();
