@@ -5,6 +5,7 @@
 
 pub mod assembly;
 pub mod attempts;
+pub mod consent;
 pub mod founding;
 pub mod presence;
 pub mod resume;

@@ -2,7 +2,7 @@
 //!
 //! The long form is `cargo run -p gaggle-simulation -- --seeds 10000`.
 
-use gaggle_simulation::safety::{CLOCK_PPM, Mutation, Plan, Violation, run};
+use gaggle_simulation::safety::{CLOCK_PPM, Mutation, Plan, Stall, Violation, run, run_with_stall};
 use gaggle_simulation::shrink::{report, shrink};
 use gaggle_simulation::work::{Bend, Load};
 
@@ -79,6 +79,22 @@ fn faults_of_every_kind_are_met_and_survived() {
     }
     assert!(kinds.len() == 12 && kinds.values().all(|count| *count > 0), "{kinds:?}");
     assert!(foundings > 0 && yields > 0 && roster_changes > 60, "{foundings} {yields} {roster_changes}");
+}
+
+/// The eight nodes that do not vote are a majority of fifteen, and their replicas lag behind the voters.
+#[test]
+fn slow_voters_cause_no_epoch_and_lose_no_commit() {
+    const SECOND: u64 = 1_000_000;
+    let run = |seed, needs_consent| {
+        let plan = Plan { faults: Vec::new(), until: 50 * SECOND, ..Plan::of_seed(seed, Some(15)) };
+        run_with_stall(&plan, Stall { at: 30 * SECOND, lasts: 18 * SECOND, needs_consent })
+    };
+    let (seed, violation) =
+        (0..40).find_map(|seed| Some((seed, run(seed, false).err()?))).expect("no commit was lost");
+    assert_eq!(violation.rule, "a new epoch keeps what its live voters have committed");
+    for seed in [seed, 40, 41] {
+        assert_eq!(run(seed, true).err(), None, "seed {seed}");
+    }
 }
 
 #[test]

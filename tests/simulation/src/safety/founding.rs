@@ -4,10 +4,11 @@ use super::super::faults::Moment;
 use super::Mutation;
 use super::ledger::Id;
 use super::message::Message;
-use super::node::Campaign;
+use super::node::{Campaign, Place};
 use super::presence::counted;
 use super::world::{World, index, name};
 use gaggle_sched::electorate::attempts::Attempts;
+use gaggle_sched::electorate::consent::{Prospect, Tally};
 use gaggle_sched::electorate::founding::{
     self, Ask, FoundingRules, NoPledge, Position, Situation, Step, Survivor,
 };
@@ -16,8 +17,8 @@ use gaggle_sched::state::{Lineage, Revision};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-const PREVIEW_WITHIN_MS: u64 = 1_000;
-const PLEDGE_WITHIN_MS: u64 = 5_000;
+const PREVIEW_WITHIN_MS: u64 = 3_000;
+const PLEDGE_WITHIN_MS: u64 = 15_000;
 
 /// What a node knows best of its group.
 pub struct Best {
@@ -63,10 +64,10 @@ impl World<'_> {
     pub fn tend_founding(&mut self, node: usize) {
         let now_ms = self.ms(node);
         if let Some(campaign) = &self.process(node).campaign {
-            let granted = &campaign.granted;
-            let enough = counted(&campaign.roster, Mutation::None, |_| false)
-                .has_majority(|peer| index(peer) == node || granted.contains(&index(peer)));
-            if enough || campaign.waits_for.is_empty() || now_ms >= campaign.until_ms {
+            if campaign.tally.is_won(&campaign.roster)
+                || campaign.waits_for.is_empty()
+                || now_ms >= campaign.until_ms
+            {
                 self.weigh(node);
             }
             return;
@@ -115,19 +116,26 @@ impl World<'_> {
         process.attempts.begin(drawn, now_ms);
         let lineage = Lineage { group: of.group.clone(), epoch: highest + 1 };
         let ask = Ask { lineage, position: known.position, roster: known.revision };
-        if self.would_pledge(node, node, &ask).is_ok() {
+        if self.consent(node, node, &ask).is_ok() {
             self.note(node, || format!("asks whether epoch {} should be founded", ask.lineage.epoch));
-            self.campaign(node, ask, known.roster, false);
+            let unled_ms = now_ms.saturating_sub(self.process(node).given_ms);
+            self.campaign(node, ask, known.roster, (false, unled_ms));
         }
     }
 
-    fn campaign(&mut self, node: usize, ask: Ask, roster: Rc<Roster>, pledging: bool) {
+    fn campaign(&mut self, node: usize, ask: Ask, roster: Rc<Roster>, (pledging, unled_ms): (bool, u64)) {
         let now_ms = self.ms(node);
         let roster = Rc::new(counted(&roster, self.plan.mutation, |peer| {
             index(peer) == node || self.is_connected(node, index(peer))
         }));
-        let others = self.survivors(node).into_iter().filter(|survivor| roster.names(&survivor.peer));
-        let waits_for: BTreeSet<usize> = others.map(|survivor| index(&survivor.peer)).collect();
+        let mut waits_for: BTreeSet<usize> =
+            self.survivors(node).iter().map(|survivor| index(&survivor.peer)).collect();
+        let last_known =
+            self.best_known(node).map(|known| self.ledger.get(known.id).voters.all()).unwrap_or_default();
+        let mut voters = &(&self.present_voters(node) | &last_known) & &waits_for;
+        voters.retain(|_| self.needs_consent());
+        waits_for.retain(|peer| roster.names(&name(*peer)) || voters.contains(peer));
+        let tally = Tally::new(name(node), voters.into_iter().map(name).collect(), unled_ms);
         let number = self.random.draw();
         let asked = Rc::new(ask.clone());
         for peer in &waits_for {
@@ -139,7 +147,42 @@ impl World<'_> {
         let until_ms = now_ms + if pledging { PLEDGE_WITHIN_MS } else { PREVIEW_WITHIN_MS };
         let granted = BTreeSet::new();
         self.process(node).campaign =
-            Some(Campaign { number, ask, roster, pledging, granted, waits_for, until_ms });
+            Some(Campaign { number, ask, roster, pledging, granted, tally, unled_ms, waits_for, until_ms });
+    }
+
+    /// The other nodes of this group that are here and run Raft.
+    fn present_voters(&self, node: usize) -> BTreeSet<usize> {
+        let Some(of) = self.machines[node].process.as_ref().and_then(|process| process.of.as_ref()) else {
+            return BTreeSet::new();
+        };
+        let votes = |peer: &usize| {
+            self.facts_of(node, *peer).is_some_and(|facts| {
+                facts.role >= Place::Voter
+                    && facts
+                        .of
+                        .as_ref()
+                        .is_some_and(|theirs| theirs.group == of.group && theirs.epoch >= of.epoch)
+            })
+        };
+        self.survivors(node).iter().map(|survivor| index(&survivor.peer)).filter(votes).collect()
+    }
+
+    /// The answer to a preview, in which a voter may object.
+    pub fn consent(&self, node: usize, from: usize, ask: &Ask) -> Result<(), NoPledge> {
+        self.would_pledge(node, from, ask)?;
+        let (Some(part), Some(process)) = (self.part(node), &self.machines[node].process) else {
+            return Ok(());
+        };
+        let position = self.position_in(&part.lineage.group, process.view);
+        let mut present = self.present_voters(node);
+        present.retain(|peer| self.facts_of(node, *peer).is_some_and(|facts| facts.position <= position));
+        let voters = &self.ledger.get(part.head).voters;
+        let prospect = Prospect {
+            could_win: voters.names(node) && voters.is_quorum(|peer| peer == node || present.contains(&peer)),
+            has_leader: self.raft_leader(node).is_some() && self.ledger.get(part.commit).term == part.term,
+            unled_ms: self.ms(node).saturating_sub(process.given_ms),
+        };
+        if prospect.objects() && self.needs_consent() { Err(NoPledge::Led) } else { Ok(()) }
     }
 
     /// What this node would say, as far as its view goes; nothing is promised.
@@ -197,6 +240,7 @@ impl World<'_> {
             return;
         };
         campaign.waits_for.remove(&from);
+        campaign.tally.note(&name(from), answer.as_ref().map(|answer| answer.as_ref().copied()));
         match answer {
             Some(Ok(())) => _ = campaign.granted.insert(from),
             Some(Err(NoPledge::Newer(position))) => _ = process.corrected.insert(from, position),
@@ -208,10 +252,7 @@ impl World<'_> {
     /// A round of asking is over.
     fn weigh(&mut self, node: usize) {
         let Some(done) = self.process(node).campaign.take() else { return };
-        let enough = |roster: &Roster| {
-            roster.has_majority(|peer| index(peer) == node || done.granted.contains(&index(peer)))
-        };
-        if self.acting(node).is_some() || !enough(&done.roster) {
+        if self.acting(node).is_some() || !done.tally.is_won(&done.roster) {
             return;
         }
         if done.pledging {
@@ -221,7 +262,7 @@ impl World<'_> {
         let Some(known) = self.best_known(node) else { return };
         let ask = Ask { position: known.position, roster: known.revision, ..done.ask };
         match self.pledge(node, node, &ask, known.position) {
-            Ok(()) => self.campaign(node, ask, known.roster, true),
+            Ok(()) => self.campaign(node, ask, known.roster, (true, done.unled_ms)),
             Err(_) => self.take_up_again_unless_passed(node),
         }
     }
@@ -254,6 +295,7 @@ impl World<'_> {
             )
         });
         self.stats.foundings += 1;
+        self.check_stalled_voters(known.id);
         for peer in done.granted.iter().copied().chain([node]) {
             let Some((to, Some(seen))) = self.pledges.get(&(lineage.clone(), peer)).copied() else {
                 continue;

@@ -33,7 +33,7 @@ impl World<'_> {
                 self.on_leased(from, node, (lineage, term), asked_ms, noted);
             }
             Message::Preview { number, ask } => {
-                let answer = Some(self.would_pledge(node, from, &ask));
+                let answer = Some(self.consent(node, from, &ask));
                 self.send(node, from, Message::Answer { number, answer });
             }
             Message::Pledge { number, ask } => self.on_pledge(from, node, number, &ask),

@@ -14,8 +14,10 @@ pub(super) mod node;
 mod presence;
 mod raft;
 mod shell;
+mod stall;
 pub(super) mod world;
 
+pub use stall::Stall;
 pub(super) use world::MS;
 
 use super::clock::Micros;
@@ -139,4 +141,11 @@ pub struct Stats {
 /// Runs a plan; with `tracing`, what happened last is told.
 pub fn run(plan: &Plan, tracing: bool) -> (Result<Stats, Violation>, Trace) {
     world::World::new(plan, tracing).run()
+}
+
+/// Runs a plan in which the voters also stall.
+pub fn run_with_stall(plan: &Plan, stall: Stall) -> Result<Stats, Violation> {
+    let mut world = world::World::new(plan, false);
+    world.plan_stall(stall);
+    world.run().0
 }

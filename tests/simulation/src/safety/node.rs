@@ -5,6 +5,7 @@ use super::super::network::Network;
 use super::ledger::{Id, Voters};
 use gaggle_sched::electorate::assembly::Muster;
 use gaggle_sched::electorate::attempts::Attempts;
+use gaggle_sched::electorate::consent::Tally;
 use gaggle_sched::electorate::founding::{Ask, Position};
 use gaggle_sched::electorate::presence::{Grants, Leases, Word};
 use gaggle_sched::electorate::roster::Roster;
@@ -133,6 +134,9 @@ pub struct Campaign {
     pub roster: Rc<Roster>,
     pub pledging: bool,
     pub granted: BTreeSet<usize>,
+    pub tally: Tally,
+    /// Of the candidate, when it began.
+    pub unled_ms: u64,
     pub waits_for: BTreeSet<usize>,
     pub until_ms: u64,
 }

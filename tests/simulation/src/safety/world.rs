@@ -10,7 +10,7 @@ use super::super::work::{Later, Work};
 use super::ledger::{Id, Ledger};
 use super::message::Message;
 use super::node::{Disk, Facts, Known, Lead, Machine, NextDue, Process, Role};
-use super::{Mutation, Plan, Stats, Violation};
+use super::{Mutation, Plan, Stall, Stats, Violation};
 use gaggle_sched::electorate::Tenure;
 use gaggle_sched::electorate::assembly::Muster;
 use gaggle_sched::electorate::attempts::Attempts;
@@ -55,6 +55,7 @@ pub enum Event {
         links: Vec<(usize, usize)>,
         cut: bool,
     },
+    Stalls,
     Heals,
     Checks,
     Work(Later),
@@ -80,6 +81,8 @@ pub struct World<'a> {
     pub committed: BTreeMap<Lineage, Id>,
     pub healed_at: Option<Micros>,
     pub work: Work,
+    pub stall: Option<Stall>,
+    pub stalled: BTreeSet<usize>,
     steady_since: Option<Micros>,
     must_heal: bool,
     done: bool,
@@ -104,6 +107,8 @@ impl<'a> World<'a> {
             pledges: BTreeMap::new(),
             committed: BTreeMap::new(),
             healed_at: None,
+            stall: None,
+            stalled: BTreeSet::new(),
             work: Work::new(plan.nodes, plan.seed),
             steady_since: None,
             must_heal: true,
@@ -174,7 +179,10 @@ impl<'a> World<'a> {
             Event::Tick { node, incarnation } => {
                 let machine = &self.machines[node];
                 if machine.incarnation == incarnation && machine.acts() {
-                    self.tick(node);
+                    match self.stall_left(node) {
+                        Some(_) => self.gossip(node),
+                        None => self.tick(node),
+                    }
                     let jitter = self.random.within(0, TICK / 5);
                     self.queue.after(TICK + jitter, Event::Tick { node, incarnation });
                 }
@@ -193,6 +201,7 @@ impl<'a> World<'a> {
                 }
             }
             Event::Flips { node, left, links, cut } => self.flip(node, left, links, cut),
+            Event::Stalls => self.begin_stall(),
             Event::Heals => self.heal(),
             Event::Checks => self.check_liveness(),
             Event::Work(later) => self.happen_later(later),
@@ -202,6 +211,9 @@ impl<'a> World<'a> {
     fn arrive(&mut self, from: usize, to: usize, message: Message) {
         if self.network.is_cut(from, to) && from != to {
             return;
+        }
+        if let Some(left) = self.stall_left(to).filter(|_| !matches!(message, Message::Gossip(_))) {
+            return self.queue.after(left, Event::Arrives { from, to, message });
         }
         if self.machines[to].asleep {
             // The kernel keeps some of it until the lid is opened.
