@@ -65,8 +65,11 @@ impl MarkUsed {
 #[async_trait::async_trait]
 impl Propose for MarkUsed {
     async fn propose(&self, txn: Txn) -> Result<Result<Applied, Refused>, Unavailable> {
-        let removed = self.is_removed.get_or_try_init(|| self.remove_marker()).await;
-        removed.map_err(|error| Unavailable::Never(format!("{}: {error}", self.data_dir.display())))?;
+        // An empty one only confirms a read.
+        if !txn.writes.is_empty() {
+            let removed = self.is_removed.get_or_try_init(|| self.remove_marker()).await;
+            removed.map_err(|error| Unavailable::Never(format!("{}: {error}", self.data_dir.display())))?;
+        }
         self.inner.propose(txn).await
     }
 }

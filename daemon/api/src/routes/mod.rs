@@ -48,6 +48,7 @@ pub fn router_with<M>(mut state: ApiState, more: Router, measured: M) -> Router
 where
     M: Fn(&mut Page) + Clone + Send + Sync + 'static,
 {
+    let absence = Arc::new(lag::Absence::new(state.clone()));
     let unseen = lag::Unseen::install(&mut state);
     let (auth, gate): (Arc<dyn Authenticate>, _) = (state.tokens.clone(), state.clone());
     let requests = Arc::new(Requests::new(state.kinds.clone()));
@@ -96,6 +97,7 @@ where
         .method_not_allowed_fallback(async || status::ApiError::method_not_allowed().into_response())
         .with_state(state)
         .merge(more)
+        .layer(from_fn_with_state(absence, lag::confirm))
         .layer(from_fn_with_state(unseen, lag::hold))
         .layer(from_fn_with_state(counted, monitoring::count))
         .layer(from_fn_with_state(gate, access::guard))

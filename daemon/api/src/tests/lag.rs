@@ -5,7 +5,7 @@ use crate::{MajorityConnected, router};
 use axum::body::Body;
 use axum::http::{Request, Response};
 use axum::{Extension, Router};
-use gaggle_sched::state::{Applied, Expect, Propose, Refused, Store, Txn, Unavailable, Write};
+use gaggle_sched::state::{Applied, Expect, Key, Propose, Refused, Resource, Store, Txn, Unavailable, Write};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -78,7 +78,8 @@ impl Node {
         {
             assert_eq!(self.code(method, path).await, 503, "{method} {path}");
         }
-        assert_eq!(self.code("GET", &format!("{MAPS}/b")).await, 404);
+        let is_behind = self.leader.store.lock().unwrap().revision() > self.server.view.revision();
+        assert_eq!(self.code("GET", &format!("{MAPS}/b")).await, if is_behind { 503 } else { 404 });
         assert_eq!(self.code("GET", "/api/v1/namespaces/kube-system/configmaps").await, 200);
         assert_eq!(self.code("GET", "/api/v1/pods").await, 200);
     }
@@ -89,6 +90,8 @@ impl Node {
         let kept = kept.into_iter().map(|(key, value)| {
             Txn::from(Write::Put { key, value: value.unwrap(), expect: Expect::Any, intent: None })
         });
+        let kept: Vec<_> = kept.collect();
+        kept.iter().for_each(|txn| _ = self.leader.store.lock().unwrap().apply(txn));
         for txn in self.leader.undelivered.lock().unwrap().drain(..).chain(kept) {
             self.server.view.write(|store| store.apply(&txn)).unwrap();
         }
@@ -149,4 +152,40 @@ async fn an_offline_object_is_not_reported_missing_and_a_minority_can_still_list
     node.has_no_answer_about_the_map().await;
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert_eq!(node.code("GET", MAP).await, 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_another_node_has_committed_is_not_reported_missing() {
+    let node = Node::start().await;
+    let inside = "/api/v1/namespaces/lab/configmaps";
+    assert_eq!(node.code("GET", MAP).await, 404);
+    for (resource, namespace, name) in [("configmaps", "default", "a"), ("namespaces", "", "lab")] {
+        let key = Key::new(Resource::fixed(resource), namespace, name);
+        let value = json!({"metadata": {"name": name, "uid": name}});
+        node.leader
+            .propose(Write::Put { key, value, expect: Expect::Any, intent: None }.into())
+            .await
+            .unwrap()
+            .unwrap();
+    }
+    let by_name = format!("{MAPS}?fieldSelector=metadata.name%3Da");
+    for (method, path) in
+        [("GET", MAP), ("PATCH", MAP), ("DELETE", MAP), ("GET", &by_name), ("GET", "/apis/x.org/v1/things")]
+    {
+        assert_eq!(node.code(method, path).await, 503, "{method} {path}");
+    }
+    assert_eq!(node.create(inside, "first").await, 503);
+    for known in [MAPS, "/api/v1/namespaces/default", "/api/v1/componentstatuses/scheduler"] {
+        assert_eq!(node.code("GET", known).await, 200, "{known}");
+    }
+
+    node.server.quorum.send_replace(false);
+    node.majority.send_replace(false);
+    let alone = node.send("GET", MAP, ("accept", "application/json"), Value::Null).await;
+    assert_eq!(alone.status(), 404);
+    assert!(alone.headers()["warning"].to_str().unwrap().contains("may lack objects"));
+
+    node.server.quorum.send_replace(true);
+    node.catch_up();
+    assert_eq!((node.code("GET", MAP).await, node.create(inside, "first").await), (200, 201));
 }

@@ -2,10 +2,12 @@
 //!
 //! Clients take 404 to mean that an object was deleted. Such a request therefore waits for the replica, and gets 503 if
 //! that takes too long. Without quorum, what is needed to keep working goes on: creating, applying and, in a minority,
-//! listing.
+//! listing. Objects that other nodes have acknowledged are the matter of [`absence`].
 
+mod absence;
 mod unseen;
 
+pub(super) use absence::{Absence, confirm};
 pub(super) use unseen::Unseen;
 
 use crate::access::{Asked, Attributes};
