@@ -1,7 +1,10 @@
-//! The replication state of shared data, as `gaggle status` gets it from the daemon.
+//! The replication state of shared data, as `gaggle status` gets it from the daemon, and why a node is not ready.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+
+/// What `/readyz` says if quorum is missing although no node needs to be switched on.
+pub const NO_LEADER: &str = "most nodes are connected, but the cluster has no leader at the moment";
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

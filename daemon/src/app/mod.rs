@@ -3,7 +3,7 @@
 mod addresses;
 mod descriptors;
 mod facts;
-mod gossip_thread;
+
 pub(crate) mod join;
 mod leave;
 mod name;
@@ -143,7 +143,7 @@ struct Daemon {
     dir: DataDir,
     /// Until it is dismissed.
     guard: Option<Guard>,
-    _gossip_thread: gossip_thread::GossipThread,
+    _threads: flock::Threads,
     transport: Transport,
     membership: Membership,
     view: View,

@@ -61,6 +61,10 @@ impl Progress {
 fn no_quorum(status: &FlockStatus) -> String {
     match status.roster {
         0 => "still looking for the cluster (see `gaggle status`)".to_owned(),
+        _ if status.gathered => {
+            "no leader, although most nodes are connected: scheduling is paused (see `gaggle status`)"
+                .to_owned()
+        }
         members => format!(
             "no quorum, with {} of {members} nodes: scheduling is paused (see `gaggle status`)",
             status.there

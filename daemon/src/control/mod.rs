@@ -87,6 +87,8 @@ struct StatusAnswer {
     report: StatusReport,
     /// How many more nodes may fail without the cluster losing quorum; `null` without quorum.
     may_fail: Option<usize>,
+    /// More than half of the members are connected, so quorum needs no node to be switched on.
+    majority_connected: bool,
     capacity: std::collections::BTreeMap<String, status::Capacity>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     problems: Vec<String>,
@@ -107,6 +109,7 @@ async fn status(
     let sources = network.iter().flat_map(|network| &network.problems);
     Json(StatusAnswer {
         may_fail: status::may_fail(&flock),
+        majority_connected: flock.gathered,
         report,
         capacity,
         links: state.view.read(|store| links::Links::of(store, &members, &state.recover.topology())),

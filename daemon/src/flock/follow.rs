@@ -17,13 +17,14 @@ pub(super) struct Heard {
     pub status: raft::Status,
 }
 
-/// Follows a voter on another desktop until the stream breaks; says why it did.
+/// Follows a voter on another desktop until the stream breaks; says why it did. `is_alive` vouches for a silent one.
 pub(super) async fn follow_peer(
     transport: Transport,
     from: PeerId,
     view: View,
     expected: Option<Lineage>,
     heard: mpsc::Sender<Heard>,
+    is_alive: impl Fn() -> bool + Send + Sync,
 ) -> String {
     let stream = match transport.open(from, FOLLOW).await {
         Ok(stream) => stream,
@@ -33,7 +34,7 @@ pub(super) async fn follow_peer(
         // A full channel only delays: the newest status comes with the next heartbeat.
         let _ = heard.try_send(Heard { from, status });
     };
-    match raft::follow::follow_lineage(view, expected, stream, told).await {
+    match raft::follow::follow_while_alive(view, expected, stream, told, is_alive).await {
         Ok(never) => match never {},
         // With its causes, which say what the other side said.
         Err(error) => format!("{:#}", anyhow::Error::from(error)),
@@ -107,7 +108,7 @@ mod tests {
         for number in 1..=140 {
             let ((heard, mut hears), replica) = (mpsc::channel(1), View::default());
             let transport = hub.transport(PeerId::random());
-            let stream = tokio::spawn(follow_peer(transport, voter, replica.clone(), None, heard));
+            let stream = tokio::spawn(follow_peer(transport, voter, replica.clone(), None, heard, || false));
             assert!(hears.recv().await.is_some(), "non-voter {number} was refused: {:?}", stream.await);
             assert_eq!(replica.read(|store| store.lineage().cloned()).as_ref(), Some(&lineage));
             streams.push(stream);

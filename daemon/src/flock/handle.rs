@@ -2,10 +2,12 @@
 
 use super::carry_over::{AfterMerge, CarryOver, Merger};
 use super::presence::{Leader, Leading, Promises, serve_presence};
-use super::raft_net::{RaftNetwork, serve_group};
+use super::raft_net::{RaftNetwork, serve_proposals, serve_raft};
 use super::shell::{Inlets, Outlets, Shell, Surroundings};
 use super::tell::Tell;
-use super::{FlockStatus, NodeKind, Part, ToLeader, follow, is_guest};
+use super::{FlockStatus, NodeKind, Part, Runtimes, ToLeader, follow, is_guest};
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use gaggle_common::tasks;
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::{Member, Membership, Topology};
@@ -21,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// What peers ask the shell to decide at once; more are told to come again.
+/// What peers ask the shell to decide at once; more wait.
 const ERRANDS: usize = 64;
 
 const STILL_A_HOST: &str = "this node cannot be a guest, because it still counts toward the quorum of its cluster. \
@@ -106,18 +108,20 @@ impl Flock {
         view: View,
         intent: Intent,
     ) -> anyhow::Result<Self> {
-        Self::start_as(NodeKind::Host, config, transport, membership, view, intent).await
+        Self::start_as((NodeKind::Host, Runtimes::current()), config, transport, membership, view, intent)
+            .await
     }
 
+    /// To be run on the consensus runtime.
     pub(crate) async fn start_as(
-        kind: NodeKind,
+        (kind, runtimes): (NodeKind, Runtimes),
         config: FlockConfig,
         transport: Transport,
         membership: Membership,
         view: View,
         intent: Intent,
     ) -> anyhow::Result<Self> {
-        let network = Arc::new(RaftNetwork::new(transport.clone()));
+        let network = Arc::new(RaftNetwork::new(transport.clone(), runtimes.clone()));
         match raft::load_view(&config.view) {
             Ok(Some(saved)) => view.write(|store| *store = saved),
             Ok(None) => {}
@@ -125,8 +129,14 @@ impl Flock {
             Err(error) => tracing::warn!(%error, "the saved replica is unreadable; fetching it from peers"),
         }
         let tell = Tell::new(transport.local(), view.clone(), config.notes.clone());
-        let (leader, leases) =
-            Leader::new(transport.clone(), view.clone(), membership.clone(), tell.clone(), config.voters);
+        let (leader, leases) = Leader::new(
+            transport.clone(),
+            view.clone(),
+            membership.clone(),
+            tell.clone(),
+            config.voters,
+            runtimes.clone(),
+        );
         let (of_tx, of) = watch::channel(view.read(|store| store.lineage().cloned()));
         let (status_tx, status) = watch::channel(FlockStatus::default());
         let carry_over = CarryOver::open(config.view.with_file_name("."))?;
@@ -174,22 +184,24 @@ impl Flock {
         let (recover_tx, recover) = mpsc::channel(1);
         let (errands_tx, errands) = mpsc::channel(ERRANDS);
 
-        tasks::spawn("raft server", {
-            let (transport, view, part) = (transport.clone(), view.clone(), part.clone());
-            async move {
-                if let Err(error) = serve_group(transport, view, part, invitations_tx).await {
-                    tracing::error!(%error, "Raft cannot be served");
-                }
-            }
-        });
+        let on_gossip =
+            |name, task: BoxFuture<'static, ()>| runtimes.gossip.spawn(tasks::supervised(name, task));
+        on_gossip(
+            "raft server",
+            serve_raft(transport.clone(), part.clone(), invitations_tx, runtimes.clone()).boxed(),
+        );
+        tasks::spawn("proposal server", serve_proposals(transport.clone(), view.clone(), part.clone()));
         tasks::spawn(
             "replica server",
             follow::serve_followers(transport.clone(), view.clone(), part.clone()),
         );
-        tasks::spawn("lease server", serve_presence(transport.clone(), promises.clone(), errands_tx));
+        on_gossip(
+            "lease server",
+            serve_presence(transport.clone(), promises.clone(), errands_tx, runtimes.clone()).boxed(),
+        );
         tasks::spawn("clone detection", super::clones::serve_witness(transport.clone()));
         let paused = leader.paused();
-        tasks::spawn("leader leases", leader.run(promises.clone(), part.clone()));
+        on_gossip("leader leases", leader.run(promises.clone(), part.clone()).boxed());
         let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), part));
         let merger = Merger {
             carry_over: carry_over.clone(),
@@ -199,7 +211,7 @@ impl Flock {
             status: status.clone(),
             of: of_tx.subscribe(),
         };
-        tasks::spawn("result merging", merger.run());
+        runtimes.main.spawn(tasks::supervised("result merging", merger.run()));
         let outlets = Outlets { part: part_tx, of: of_tx, status: status_tx, lead: lead_tx };
         let inlets = Inlets { invitations, errands, recover, stop };
         let surroundings = Surroundings {

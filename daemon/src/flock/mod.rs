@@ -14,7 +14,9 @@ pub mod eviction;
 mod follow;
 mod handle;
 mod orphans;
+mod outages;
 mod presence;
+mod progress;
 mod propose;
 mod raft_net;
 mod reports;
@@ -25,6 +27,7 @@ mod rpc;
 mod shell;
 mod sync;
 mod tell;
+mod threads;
 
 pub(crate) use adopt::adopt_pausable;
 pub use adopt::{FlockDocuments, adopt_forever, apply_forever, compact_forever};
@@ -36,6 +39,7 @@ pub use reports::{images_by_node, node_reports};
 pub(crate) use restarts::{RESTARTING, Restarts};
 pub(crate) use shell::is_guest;
 pub use sync::exchange;
+pub(crate) use threads::{Runtimes, Threads};
 
 use gaggle_gossip::PeerId;
 use serde::Serialize;

@@ -44,7 +44,15 @@ impl Tell {
         };
         let Lineage { group, epoch } = &begun.of;
         let message = format!("{me} began epoch {epoch} of group {group}: {}{missing}", begun.why);
-        self.note(Note::warning(&about(me), SOURCE, begun.reason, message));
+        self.outage(begun.reason, message);
+    }
+
+    /// An election, a loss of quorum or a new epoch: one line in this node's log, and an Event about it.
+    pub fn outage(&self, reason: &'static str, message: String) {
+        tracing::warn!("{message}");
+        if let Some(me) = self.names().get(&self.me.to_string()) {
+            self.note(Note::warning(&about(me), SOURCE, reason, message));
+        }
     }
 
     /// The electorate is another one.

@@ -40,13 +40,13 @@ pub(super) async fn run(
         let remaining = (patience + spread).saturating_sub(links.pulse.silence().unwrap_or_default());
         // A vote that was just asked for gets the time to be counted.
         let until = Instant::now() + remaining.max(timings.heartbeat + spread);
-        let race = Race::of(&raft, id, &log);
+        let race = Race::of(&raft, id, &log, &timings);
         // The first round waits too: after a restart the leader is most likely alive.
         if race.runs() && (race.alone || (round > 1 && links.pulse.silence().is_none_or(|s| s >= patience))) {
             poll.ask(&race, &links);
         }
         loop {
-            let race = Race::of(&raft, id, &log);
+            let race = Race::of(&raft, id, &log, &timings);
             let unheard = links.pulse.silence().is_none_or(|silence| silence >= patience);
             if race.runs() && (race.alone || unheard) && race.is_won_by(poll.fresh(timings.lease)) {
                 // Whoever said so may have voted by the time of the next round.
@@ -81,19 +81,20 @@ struct Race {
     me: NodeId,
     members: Members,
     last: Option<Id>,
-    /// Neither leads already, nor is still being filled.
+    /// Neither leads already, nor is still being filled, nor waits for its disk, which may be storing its last candidacy.
     stands: bool,
     /// Nobody else votes.
     alone: bool,
 }
 
 impl Race {
-    fn of(raft: &Raft, me: NodeId, log: &Log) -> Self {
+    fn of(raft: &Raft, me: NodeId, log: &Log, timings: &Timings) -> Self {
         let metrics = raft.metrics().borrow().clone();
         let members = metrics.membership_config.membership().clone();
         let alone = members.voter_ids().all(|voter| voter == me);
         let last = raft.data_metrics().borrow().last_log;
-        let stands = metrics.state != ServerState::Leader && !log.is_filling();
+        let stands =
+            metrics.state != ServerState::Leader && !log.is_filling() && log.busy_for() <= timings.heartbeat;
         Self { me, members, last, stands, alone }
     }
 

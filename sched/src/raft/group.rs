@@ -13,7 +13,7 @@ use super::proposer::{self, Proposal, ProposeError};
 use super::snapshot::{SnapshotError, SnapshotFault, SnapshotFile};
 use super::status::{Pulse, Role, Status, derive};
 use super::storage::{Storage, off_thread};
-use super::types::{Ballot, GroupId, Meta, Raft, RaftPeer};
+use super::types::{Ballot, GroupId, Meta, Raft, RaftPeer, node_id};
 use crate::state::{Applied, Lineage, MAX_DEPTH, Propose, Refused, Store, Txn, Unavailable, View};
 use futures::future::BoxFuture;
 use gaggle_common::tasks::supervised;
@@ -290,10 +290,10 @@ impl Group {
                 "raft proposer",
                 proposer::run(raft.clone(), waiting, status.clone(), timings.clone(), gate, stop.clone()),
             ));
-            tasks.spawn(supervised(
-                "raft heartbeats",
-                heart::run(raft.clone(), links.clone(), log.clone(), timings.clone(), stop.clone()),
-            ));
+            let heartbeats =
+                heart::run(raft.clone(), links.clone(), log.clone(), timings.clone(), stop.clone());
+            let runtime = links.network.keep_alive_runtime().unwrap_or_else(tokio::runtime::Handle::current);
+            tasks.spawn_on(supervised("raft heartbeats", heartbeats), &runtime);
             let (me, timings) = (config.me.clone(), timings.clone());
             tasks.spawn(supervised(
                 "raft elections",
@@ -405,6 +405,25 @@ impl Group {
     /// leader that the flock does not stand behind. What was proposed meanwhile may be ordered later.
     pub fn resign(&self, pause: Duration) {
         self.inner.links.resign(pause);
+    }
+
+    /// Whether a quorum of voters has lately answered this node as their leader. Unlike [`Group::status`], it is up to date
+    /// while the group's runtime is blocked.
+    pub fn is_followed(&self) -> bool {
+        let Inner { raft, links, config, .. } = &*self.inner;
+        let metrics = raft.metrics();
+        let limit = 2 * config.timings.quorum_timeout;
+        heart::hears_quorum(&links.pulse, metrics.borrow().membership_config.membership(), config.id(), limit)
+    }
+
+    /// Whether this node may stand for election, and could win it with the votes of these peers.
+    pub fn could_win(&self, peers: &BTreeSet<String>) -> bool {
+        let metrics = self.inner.raft.metrics().borrow().clone();
+        let members = metrics.membership_config.membership();
+        let votes = peers.iter().map(|peer| node_id(peer)).chain([metrics.id]).collect();
+        self.inner.log().is_some_and(|log| !log.is_filling())
+            && members.voter_ids().any(|voter| voter == metrics.id)
+            && election::is_quorum(members, &votes)
     }
 
     /// Whether this node's own log says that a leader brings it in, as one that does not vote yet.

@@ -10,7 +10,8 @@
 //! load), the voters would take their leader for dead and elect another, which is no faster, and a leader would miss its
 //! quorum: an election for every write. So a leader asks those who have not
 //! answered for a while whether they are still there, beside the core, and is answered beside the core. That says nothing of
-//! what anybody's log holds.
+//! what anybody's log holds. The same covers a core that waits for a CPU or for the store's lock, if the keep-alives have a
+//! runtime of their own ([`super::Network::keep_alive_runtime`]).
 
 use super::config::Timings;
 use super::election::is_quorum;
@@ -67,7 +68,7 @@ pub(super) async fn run(raft: Raft, links: Links, log: Log, timings: Timings, st
         }
         let metrics = raft.metrics().borrow().clone();
         let leads = metrics.state == ServerState::Leader && metrics.running_state.is_ok();
-        if !leads || !metrics.vote.is_committed() || log.busy_for() > BUSY_LIMIT {
+        if !leads || !metrics.vote.is_committed() || log.busy_for() > BUSY_LIMIT || links.network.is_stuck() {
             continue;
         }
         let has_appended = std::mem::replace(&mut last_index, metrics.last_log_index) != last_index;

@@ -30,6 +30,16 @@ pub trait Network: Send + Sync + 'static {
     /// # Errors
     /// In words, when the peer cannot be reached or does not answer.
     async fn call(&self, to: &str, frame: Vec<u8>) -> Result<Vec<u8>, String>;
+
+    /// Where a leader's keep-alives run, if not with the rest of the group: a runtime that nothing blocks.
+    fn keep_alive_runtime(&self) -> Option<tokio::runtime::Handle> {
+        None
+    }
+
+    /// Whether the rest of this node has stopped making progress. Its keep-alives then end, so that it is replaced.
+    fn is_stuck(&self) -> bool {
+        false
+    }
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -155,18 +155,21 @@ impl Group {
                 Reply::Snapshot(result)
             }
             Request::Alive { vote, quorum } => {
-                let follows = self.follows(&vote) && self.disk_works();
+                let follows = self.follows(&vote);
                 if follows {
                     pulse.heard_leader(vote.leader_id().term, quorum);
                 }
-                Reply::Alive(follows)
+                Reply::Alive(follows && self.disk_works() && !self.inner.links.network.is_stuck())
             }
             Request::Vote(rpc) => Reply::Vote(self.vote(rpc).await),
             Request::WouldVote { last_log_id } => {
                 let patience = pulse.patience(self.inner.config.timings.lease);
                 let unheard = pulse.silence().is_none_or(|silence| silence >= patience);
                 let mine = raft.data_metrics().borrow().last_log;
-                Reply::WouldVote(unheard && !pulse.leads_with_quorum() && last_log_id >= mine)
+                // The disk may be storing a vote. Another election would overtake that one, and be no faster.
+                let is_busy =
+                    self.inner.log().is_none_or(|log| log.busy_for() > self.inner.config.timings.heartbeat);
+                Reply::WouldVote(unheard && !is_busy && !pulse.leads_with_quorum() && last_log_id >= mine)
             }
         })
     }

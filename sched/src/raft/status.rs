@@ -80,7 +80,7 @@ struct Heard {
 /// For how long a gap is remembered, at least; at most twice as long.
 const GAPS_FOR: Duration = Duration::from_secs(15);
 /// The longest patience: beyond it, whoever is lost on a bad network is as good as dead.
-const LONGEST_PATIENCE: Duration = Duration::from_millis(1500);
+const LONGEST_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The longest pauses between two words of one leader, in this period of time and the one before.
 #[derive(Default)]
@@ -180,7 +180,11 @@ pub(super) fn derive(
     let voter_ids: BTreeSet<NodeId> = members.voter_ids().collect();
     let votes = voter_ids.contains(&metrics.id);
     // Whoever left is not remembered for ever.
-    pulse.answers.lock().unwrap_or_else(PoisonError::into_inner).retain(|id, _| voter_ids.contains(id));
+    pulse
+        .answers
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .retain(|id, _| members.get_node(id).is_some());
     *pulse.voters.lock().unwrap_or_else(PoisonError::into_inner) = voter_ids;
     let role = match (votes, metrics.state) {
         (true, ServerState::Leader) => Role::Leader,

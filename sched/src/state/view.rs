@@ -1,7 +1,7 @@
 //! The shared handle on a node's store: many readers, one writer, and a bell that rings at every revision.
 
 use super::{Change, Expired, Key, Revision, Store};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, TryLockError};
 use tokio::sync::watch;
 
 /// How far a reader of changes has come. Revisions of two groups may overlap, so a revision alone does not say it.
@@ -59,6 +59,15 @@ impl View {
 
     pub fn read<R>(&self, read: impl FnOnce(&Store) -> R) -> R {
         read(&self.store.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// As [`View::read`], for a thread that must not wait: `None` while a writer holds or awaits the lock.
+    pub fn try_read<R>(&self, read: impl FnOnce(&Store) -> R) -> Option<R> {
+        match self.store.try_read() {
+            Ok(store) => Some(read(&store)),
+            Err(TryLockError::Poisoned(poisoned)) => Some(read(&poisoned.into_inner())),
+            Err(TryLockError::WouldBlock) => None,
+        }
     }
 
     /// Changes the store and wakes whoever waits for a revision. For the state machine and the follower only.

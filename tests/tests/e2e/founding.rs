@@ -10,7 +10,7 @@ fn up() -> Up {
     Up::default().arg("--voters=3")
 }
 
-fn again() -> Up {
+pub fn again() -> Up {
     Up::bare().arg("--voters=3")
 }
 
@@ -39,7 +39,7 @@ fn together(bench: &Bench, members: &[usize], voters: usize, deadline: Duration)
     })
 }
 
-fn five_with_three_voters(bench: &Bench) -> Result<Flock> {
+pub fn five_with_three_voters(bench: &Bench) -> Result<Flock> {
     bench.each(|desktop| desktop.start_daemon(&up()))?;
     let flock = together(bench, &[1, 2, 3, 4, 5], 3, Duration::from_secs(90))?;
     // While the roster grows, more than half of the smaller one is needed as well: each is to know that this is over.

@@ -83,7 +83,7 @@ fn answer(found: Value) -> Response {
 }
 
 fn component(state: &ApiState, name: &str) -> Value {
-    let (status, message) = match health::no_quorum(state) {
+    let (status, message) = match health::no_quorum(state, &None) {
         None => ("True", "ok"),
         Some(why) => ("False", why),
     };

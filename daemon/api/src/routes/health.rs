@@ -1,34 +1,40 @@
 //! `/livez`, `/readyz` and `/healthz`: whether this desktop is well, and the checks by which that is said, each with a path of its
 //! own. In the words of Kubernetes' API server (`k8s.io/apiserver/pkg/server/healthz`).
 
+use super::lag::MajorityConnected;
 use crate::http::query::Query;
 use crate::model::status::ApiError;
 use crate::state::ApiState;
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
+use gaggle_base::health::NO_LEADER;
 use std::collections::BTreeSet;
 use std::fmt::Write;
+
+type Majority = Option<Extension<MajorityConnected>>;
 
 /// One thing that can be wrong.
 struct Check {
     name: &'static str,
     /// What is, if it is.
-    trouble: fn(&ApiState) -> Option<&'static str>,
+    trouble: fn(&ApiState, &Majority) -> Option<&'static str>,
 }
 
 /// This process answers.
-const PING: Check = Check { name: "ping", trouble: |_| None };
+const PING: Check = Check { name: "ping", trouble: |_, _| None };
 /// Writes would be ordered.
 const QUORUM: Check = Check { name: "quorum", trouble: no_quorum };
 
 /// What is asked, and the checks behind it.
 static ALL: [(&str, &[Check]); 3] = [("healthz", &[PING]), ("livez", &[PING]), ("readyz", &[PING, QUORUM])];
 
-pub fn no_quorum(state: &ApiState) -> Option<&'static str> {
-    (!*state.quorum.borrow()).then_some("a majority of the cluster's nodes is not reachable")
+pub fn no_quorum(state: &ApiState, majority: &Majority) -> Option<&'static str> {
+    let is_connected = majority.as_ref().is_some_and(|Extension(majority)| *majority.0.borrow());
+    let why = if is_connected { NO_LEADER } else { "a majority of the cluster's nodes is not reachable" };
+    (!*state.quorum.borrow()).then_some(why)
 }
 
 /// For discovery.
@@ -41,10 +47,12 @@ pub fn paths() -> impl Iterator<Item = String> {
 
 pub fn routes() -> Router<ApiState> {
     ALL.iter().fold(Router::new(), |router, (asked, checks)| {
-        let whole = async move |State(state): State<ApiState>, uri: Uri| told(&state, asked, checks, &uri);
-        let one = async move |State(state): State<ApiState>, Path(name): Path<String>| {
+        let whole = async move |State(state): State<ApiState>, majority: Majority, uri: Uri| {
+            told(&state, &majority, asked, checks, &uri)
+        };
+        let one = async move |State(state): State<ApiState>, majority: Majority, Path(name): Path<String>| {
             let check = checks.iter().find(|check| check.name == name).ok_or_else(ApiError::no_such_path)?;
-            Ok::<_, ApiError>(match (check.trouble)(&state) {
+            Ok::<_, ApiError>(match (check.trouble)(&state, &majority) {
                 None => "ok".into_response(),
                 Some(why) => failed(format!("internal server error: {why}\n")),
             })
@@ -54,13 +62,19 @@ pub fn routes() -> Router<ApiState> {
 }
 
 /// What all checks say together, but for those that the client would rather not hear of.
-fn told(state: &ApiState, asked: &str, checks: &[Check], uri: &Uri) -> Result<Response, ApiError> {
+fn told(
+    state: &ApiState,
+    majority: &Majority,
+    asked: &str,
+    checks: &[Check],
+    uri: &Uri,
+) -> Result<Response, ApiError> {
     let query = Query::of(uri)?;
     let mut excluded: BTreeSet<&str> = query.all("exclude").collect();
     let (mut lines, mut is_well) = (String::new(), true);
     for Check { name, trouble } in checks {
         // Writing to memory does not fail.
-        let _ = match trouble(state) {
+        let _ = match trouble(state, majority) {
             _ if excluded.remove(name) => writeln!(lines, "[+]{name} excluded: ok"),
             None => writeln!(lines, "[+]{name} ok"),
             Some(why) => {

@@ -1,10 +1,10 @@
 //! Start-up of what makes this node a member: transport, gossip, documents, Raft and the leader's loops.
 
 use super::Setup;
-use crate::app::gossip_thread::GossipThread;
+
 use crate::app::watches::{derived, runner_inputs};
 use crate::app::{Milestone, notes, revocations, workflows};
-use crate::flock::{self, Flock, FlockConfig, FlockDocuments};
+use crate::flock::{self, Flock, FlockConfig, FlockDocuments, Threads};
 use crate::remote::data_port::DataPort;
 use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
 use anyhow::Context;
@@ -22,7 +22,7 @@ use tokio::sync::{Notify, mpsc};
 const EVENTS_WAITING: usize = 64;
 
 pub struct Cluster {
-    pub gossip_thread: GossipThread,
+    pub threads: Threads,
     pub transport: Transport,
     pub data_port: DataPort,
     pub membership: Membership,
@@ -37,15 +37,15 @@ impl Cluster {
     /// Also returns the receiving end of `events`.
     pub async fn start(setup: &Setup<'_>) -> anyhow::Result<(Self, mpsc::Receiver<Note>)> {
         let Setup { options, more, dir, key, started_ms, report } = *setup;
-        let gossip_thread = GossipThread::start()?;
-        let transport = start_transport(setup, &gossip_thread)?;
+        let threads = Threads::start()?;
+        let transport = start_transport(setup, &threads)?;
         let seed = key.derive("data port authority");
         let data_port =
             DataPort::start(transport.clone(), &seed, options.listen.ip(), more.data_port).await?;
         tracing::info!(peer = %transport.local(), "node key loaded");
         report(Milestone::Step(format!("starting node {} in cluster {}", options.name, key.cluster_id())));
         let membership = Membership::start(transport.clone(), started_ms, MembershipConfig::lan());
-        let membership = gossip_thread.runtime.spawn(supervised("membership start", membership)).await??;
+        let membership = threads.runtimes.gossip.spawn(supervised("membership start", membership)).await??;
 
         let intent = open_documents(setup, &transport)?;
         let view = View::default();
@@ -60,14 +60,14 @@ impl Cluster {
             notes: events.clone(),
         };
         let flock = Flock::start_as(
-            more.kind,
+            (more.kind, threads.runtimes.clone()),
             config,
             transport.clone(),
             membership.clone(),
             view.clone(),
             intent.clone(),
-        )
-        .await?;
+        );
+        let flock = threads.runtimes.consensus.spawn(supervised("consensus start", flock)).await??;
 
         let revoked = Revocations::default();
         // Before the first request, so that a revocation holds over a restart, with or without quorum.
@@ -79,8 +79,7 @@ impl Cluster {
             view.clone(),
             revoked,
         ));
-        let cluster =
-            Self { gossip_thread, transport, data_port, membership, intent, view, flock, tokens, events };
+        let cluster = Self { threads, transport, data_port, membership, intent, view, flock, tokens, events };
         Ok((cluster, waiting_events))
     }
 
@@ -130,7 +129,7 @@ impl Cluster {
     }
 }
 
-fn start_transport(setup: &Setup<'_>, thread: &GossipThread) -> anyhow::Result<Transport> {
+fn start_transport(setup: &Setup<'_>, threads: &Threads) -> anyhow::Result<Transport> {
     let Setup { options, dir, key, .. } = *setup;
     let config = TransportConfig {
         listen: vec![options.listen],
@@ -138,7 +137,7 @@ fn start_transport(setup: &Setup<'_>, thread: &GossipThread) -> anyhow::Result<T
         remembered: dir.remembered().peers,
         mdns: true,
     };
-    let _on_its_thread = thread.runtime.enter();
+    let _on_its_thread = threads.runtimes.gossip.enter();
     Transport::start(config, key, dir.node_key()?).with_context(|| {
         format!("cannot listen for other nodes on {} (choose another address with --listen)", options.listen)
     })

@@ -73,7 +73,7 @@ impl Daemon {
             options,
             dir,
             guard: Some(guard),
-            _gossip_thread: cluster.gossip_thread,
+            _threads: cluster.threads,
             transport: cluster.transport,
             membership: cluster.membership,
             view: cluster.view,

@@ -126,6 +126,10 @@ fn with_daemon(status: &Value, options: &UpOptions) -> Vec<Finding> {
     let own = status["nodes"].as_array().into_iter().flatten().find(|node| node["name"] == name.as_str());
     let outcome = match own.map(|node| text(&node["problem"])) {
         Some(problem) if !problem.is_empty() => Err(format!("{name} is not ready: {problem}")),
+        _ if status["quorum"] != true && status["majority_connected"] == true => Err(format!(
+            "no quorum: {}. Enough nodes are connected; if this lasts, check their load and their disks",
+            text(&status["waiting"])
+        )),
         _ if status["quorum"] != true => Err(format!(
             "no quorum: {}. Switch the missing nodes on, or see `gaggle recover --help`",
             text(&status["waiting"])

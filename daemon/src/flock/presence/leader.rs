@@ -1,12 +1,14 @@
 //! The leader's side: it asks everybody, counts leases, and says whether it may act. The roster, by which it counts, is
 //! its own to change.
+//!
+//! It runs on the gossip thread, and so never waits for the store's lock.
 
 use super::arrivals::Arrivals;
 use super::{Answer, LeaseAsk, PRESENCE, Promises, Request, ask};
 use crate::boottime::boottime_ms;
-use crate::flock::roster;
 use crate::flock::rpc::Rpc;
 use crate::flock::tell::Tell;
+use crate::flock::{Runtimes, roster};
 use gaggle_common::{tasks, ticks};
 use gaggle_gossip::PeerId;
 use gaggle_gossip::identity::peer_text;
@@ -15,7 +17,7 @@ use gaggle_gossip::transport::{ConnectedPeers, Transport};
 use gaggle_sched::electorate::presence::{self, ASK_EVERY_MS, LEASE_MS, NoLease, STEP_ASIDE_MS, Standing};
 use gaggle_sched::electorate::roster::{Count, Roster};
 use gaggle_sched::raft::{self, Gate, Group, Role};
-use gaggle_sched::state::{Lineage, Resource, Revision, View};
+use gaggle_sched::state::{Lineage, Resource, Revision, Shown, View};
 use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -40,6 +42,8 @@ const COMMIT_MARGIN_MS: u64 = 500;
 const DISCOVERY: Duration = Duration::from_secs(4);
 /// How often a settled leader asks for leases. Otherwise it is [`ASK_EVERY_MS`].
 const SETTLED_ASK_EVERY: Duration = Duration::from_millis(LEASE_MS / 4);
+/// When the store was locked, the roster is read again after this.
+const READ_AGAIN: Duration = Duration::from_millis(10);
 /// Far beyond anything that still matters; the timer for it is never due.
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -97,6 +101,9 @@ pub(in crate::flock) struct Leader {
     voters: usize,
     most_voters: usize,
     roster: (Roster, Revision),
+    roster_changes: watch::Receiver<Shown>,
+    roster_read: RosterRead,
+    runtimes: Runtimes,
     asking: BTreeSet<PeerId>,
     answers: JoinSet<Heard>,
     changing: Option<JoinHandle<()>>,
@@ -109,6 +116,16 @@ pub(in crate::flock) struct Leader {
     arrivals: Arrivals,
     started: Instant,
     paused: watch::Sender<bool>,
+}
+
+/// Whether the roster by which the leader counts is the one in the store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RosterRead {
+    Current,
+    /// This lead has taken one more step. Counting by the stage before is safe, but a further step is not.
+    Outdated,
+    /// Not since this lead began, so nothing may be counted.
+    Missing,
 }
 
 /// When the next round of lease requests is due; see [`Leader::is_settled`].
@@ -140,6 +157,7 @@ impl Leader {
         membership: Membership,
         tell: Tell,
         most_voters: usize,
+        runtimes: Runtimes,
     ) -> (Self, Leases) {
         let (leading, watching) = watch::channel(Leading::default());
         let until = Arc::default();
@@ -151,6 +169,9 @@ impl Leader {
             started: Instant::now(),
             paused: watch::Sender::new(false),
             rpc: Rpc::new(transport, PRESENCE, super::FRAME_LIMIT),
+            roster_changes: view.subscribe_to(&Roster::key()),
+            roster_read: RosterRead::Missing,
+            runtimes,
             view,
             membership,
             tell,
@@ -184,14 +205,16 @@ impl Leader {
     pub async fn run(mut self, promises: Promises, mut part: watch::Receiver<Option<Group>>) {
         self.promises = Some(promises);
         let mut next_round = NextRound::from_now();
-        let mut roster = self.view.subscribe_to(&Roster::key());
         let mut status = part.borrow().as_ref().map(Group::status);
         loop {
             let expiry = Instant::now() + self.left();
             let round = if self.is_settled() { next_round.settled } else { next_round.unsettled };
             let mut ask_now = false;
+            // Nothing announces that a leader is no longer stuck, or is followed again.
+            let is_elected = status.as_ref().is_some_and(|status| status.borrow().role == Role::Leader)
+                || self.lead.is_some();
             tokio::select! {
-                () = tokio::time::sleep_until(round), if self.lead.is_some() => ask_now = true,
+                () = tokio::time::sleep_until(round), if is_elected => ask_now = true,
                 Some(heard) = self.answers.join_next() => match heard {
                     Ok(heard) => self.hear(heard),
                     // Whose question ended in a panic is not known: everybody may be asked again.
@@ -204,22 +227,30 @@ impl Leader {
                     status = part.borrow_and_update().as_ref().map(Group::status);
                 }
                 changed = next_status(&mut status) => if changed.is_err() { status = None },
-                changed = roster.changed() => {
+                changed = self.roster_changes.changed() => {
                     if changed.is_err() {
                         return;
                     }
-                    self.read_roster();
+                    if self.roster_read == RosterRead::Current {
+                        self.roster_read = RosterRead::Outdated;
+                    }
                 }
+                () = tokio::time::sleep(READ_AGAIN), if self.lead.is_some() && self.roster_read != RosterRead::Current => {}
                 Ok(()) = self.connected.changed() => {}
                 () = tokio::time::sleep_until(expiry) => {}
             }
             let group = part.borrow().clone();
             let lead = status.as_ref().and_then(|status| lead_of(&status.borrow()));
+            // The status is the consensus thread's, which may be blocked.
+            let lead = lead.filter(|_| {
+                group.as_ref().is_some_and(Group::is_followed) && !self.runtimes.progress.is_stuck()
+            });
             self.voters = status.as_ref().map_or(0, |status| status.borrow().voters.len());
             if lead != self.lead {
                 self.begin(lead);
                 ask_now = true;
             }
+            self.read_roster();
             if ask_now {
                 next_round = NextRound::from_now();
             }
@@ -253,7 +284,7 @@ impl Leader {
         self.leases = presence::Leases::default();
         self.waits_since = None;
         self.aside_until_ms = None;
-        self.read_roster();
+        self.roster_read = RosterRead::Missing;
     }
 
     /// Stops asking while members have gone beyond this leader's epoch; begins anew when they had time to found the next.
@@ -288,19 +319,29 @@ impl Leader {
             self.arrivals.seen_in_other_group(member.peer);
         }
         // Nodes that were switched off before this one may have resumed without it.
-        let nodes = || self.view.read(|store| store.count(&Resource::fixed("nodes")));
+        let nodes =
+            || self.view.try_read(|store| store.count(&Resource::fixed("nodes"))).unwrap_or(usize::MAX);
         let members = self.roster.0.members.len();
         arriving || (self.started.elapsed() < DISCOVERY && members > 0 && nodes() > members)
     }
 
     /// Counts by the roster that is in force now.
     fn read_roster(&mut self) {
-        self.roster = self.view.read(|store| Roster::of(store).unwrap_or_default());
+        if self.roster_read != RosterRead::Current
+            && let Some(roster) = self.view.try_read(|store| Roster::of(store).unwrap_or_default())
+        {
+            self.roster = roster;
+            self.roster_read = RosterRead::Current;
+        }
     }
 
     fn recompute(&mut self) {
         let now_ms = boottime_ms();
-        let standing = self.lead.as_ref().map(|_| self.leases.standing(&self.roster.0, now_ms));
+        let standing = self
+            .lead
+            .as_ref()
+            .filter(|_| self.roster_read != RosterRead::Missing)
+            .map(|_| self.leases.standing(&self.roster.0, now_ms));
         let until = match (&self.lead, standing) {
             (Some((lineage, term)), Some(Standing::Acts { until_ms })) => {
                 Some((lineage.clone(), *term, until_ms))
@@ -430,11 +471,14 @@ impl Leader {
         let leaving = members.iter().filter(|member| member.node.as_ref().is_some_and(|node| node.leaving));
         let leaving: BTreeSet<String> = leaving.map(|member| peer_text(member.peer)).collect();
         let now_ms = boottime_ms();
-        let step = self.view.read(|store| roster::step(store, &leaving, &self.leases, now_ms));
-        let Some(step) = step else { return };
+        let step = self.view.try_read(|store| {
+            let in_force = store.get(&Roster::key()).map(|object| object.revision()).unwrap_or_default();
+            roster::step(store, &leaving, &self.leases, now_ms).filter(|_| in_force == self.roster.1)
+        });
+        let Some(step) = step.flatten() else { return };
         tracing::info!(why = step.why, "changing the member list");
         let (group, tell) = (group.clone(), self.tell.clone());
-        self.changing = Some(tasks::spawn("member change", async move {
+        self.changing = Some(self.runtimes.consensus.spawn(tasks::supervised("member change", async move {
             match group.propose(step.txn).await {
                 // The end of a joint stage is no news for people.
                 Ok(Ok(_)) if settles => {}
@@ -442,7 +486,7 @@ impl Leader {
                 Ok(Err(refused)) => tracing::debug!(%refused, "failed to change the member list"),
                 Err(error) => tracing::debug!(%error, "failed to change the member list"),
             }
-        }));
+        })));
     }
 
     fn resign_if_forlorn(&mut self, group: &Group) {

@@ -83,7 +83,7 @@ pub(super) enum Answer {
     NoPledge(NoPledge),
     /// What was asked for by people was done, or why not.
     Done(Result<String, String>),
-    /// This node cannot keep a promise now (its disk, or too much to do); nothing was promised.
+    /// This node cannot keep a promise now (its disk has failed, or it is stuck or stopping); nothing was promised.
     Unable(String),
 }
 

@@ -7,13 +7,18 @@ use crate::flock::carry_over::CarryOver;
 use gaggle_gossip::PeerId;
 use gaggle_sched::controller::node;
 use gaggle_sched::electorate::founding::{self, Ask, NoPledge, Position};
-use gaggle_sched::electorate::presence::{Grants, LEASE_MS};
+use gaggle_sched::electorate::presence::{Grants, LEASE_MS, Word};
 use gaggle_sched::electorate::roster::{Count, Roster};
 use gaggle_sched::raft;
 use gaggle_sched::state::{Lineage, Revision, View};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::{Mutex, watch};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+
+/// How long a lease waits for the disk to record a new member list. After that a later lease reports it.
+const NOTED_WITHIN: Duration = Duration::from_millis(200);
 
 /// A leader that asked this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +54,10 @@ struct Shared {
     /// See [`Promises::led`].
     led: watch::Sender<u64>,
     kept: Mutex<Kept>,
+    /// Held while the word changes, and taken before `kept`. Renewing a lease changes no word.
+    saving: Arc<Mutex<()>>,
+    /// See [`Promises::object`].
+    objects: AtomicBool,
     carry_over: CarryOver,
 }
 
@@ -56,6 +65,8 @@ struct Kept {
     grants: Grants,
     /// When a lease or a pledge was given last; the start, if none was yet.
     given_ms: u64,
+    /// A lineage whose state was last seen to await no nodes. It answers while the store is locked.
+    awaits_none: Option<Lineage>,
 }
 
 /// Why this node promises nothing.
@@ -89,10 +100,25 @@ impl Promises {
                 Grants::lost(now)
             }
         };
-        let kept = Mutex::new(Kept { grants, given_ms: now });
+        let kept = Mutex::new(Kept { grants, given_ms: now, awaits_none: None });
         let heard = watch::Sender::new(None);
         let led = watch::Sender::new(0);
-        Self { shared: Arc::new(Shared { file, view, of, status, heard, led, kept, carry_over }) }
+        let saving = Arc::default();
+        let objects = AtomicBool::new(false);
+        Self {
+            shared: Arc::new(Shared {
+                file,
+                view,
+                of,
+                status,
+                heard,
+                led,
+                kept,
+                saving,
+                objects,
+                carry_over,
+            }),
+        }
     }
 
     /// The pending merges, which every lease reports.
@@ -112,6 +138,8 @@ impl Promises {
     }
 
     /// Answers a leader. `from` is who the transport says it is; this node asks itself too.
+    ///
+    /// It never waits for the store's lock, and for the disk only in the first lease of a lineage.
     pub async fn lease(&self, from: PeerId, ask: &LeaseAsk) -> Answer {
         let mine = self.shared.of.borrow().clone();
         if mine.as_ref() == Some(&ask.lineage) {
@@ -120,30 +148,79 @@ impl Promises {
             }
             self.hear(from, ask);
         }
+        let is_first = self.shared.kept.lock().await.grants.word().given.as_ref() != Some(&ask.lineage);
+        let saving = if is_first { Some(self.shared.saving.lock().await) } else { None };
         let mut kept = self.shared.kept.lock().await;
         let mut grants = kept.grants.clone();
         if let Err(no_lease) = grants.grant(&ask.lineage, mine.as_ref(), boottime_ms()) {
             return Answer::NoLease(no_lease);
         }
-        grants.note_roster(&ask.lineage, self.roster_in_force(&ask.lineage));
-        let noted = grants.word().roster;
-        if let Err(why) = self.keep(&mut kept, grants).await {
+        let roster = self.roster_in_force(&ask.lineage);
+        if is_first {
+            grants.note_roster(&ask.lineage, roster);
+        } else if grants.word() != kept.grants.word() {
+            return Answer::Unable("this node has just turned to another epoch".into());
+        }
+        if let Err(why) = self.keep(&mut kept, grants.clone()).await {
             return Answer::Unable(why);
         }
         kept.given_ms = boottime_ms();
-        if ask.acting && ask.holds && !self.may_await_nodes(&ask.lineage) {
+        if ask.acting && ask.holds && !self.may_await_nodes(&ask.lineage, &mut kept.awaits_none) {
             self.shared.led.send_replace(boottime_ms());
+        }
+        drop((kept, saving));
+        let mut noted = grants.word().roster;
+        grants.note_roster(&ask.lineage, roster);
+        if grants.word().roster != noted
+            && let Ok(saving) = self.shared.saving.clone().try_lock_owned()
+        {
+            let noting = tokio::spawn(self.clone().note_roster(ask.lineage.clone(), roster, saving));
+            if let Ok(Ok(Some(saved))) = tokio::time::timeout(NOTED_WITHIN, noting).await {
+                noted = saved;
+            }
         }
         Answer::Lease { noted, merging: self.shared.carry_over.is_blocking() }
     }
 
+    /// Records the member list while leases go on being renewed. Returns the revision that is on the disk then.
+    async fn note_roster(
+        self,
+        lineage: Lineage,
+        roster: Revision,
+        _saving: OwnedMutexGuard<()>,
+    ) -> Option<Revision> {
+        let mut grants = self.shared.kept.lock().await.grants.clone();
+        // After a promise, a list must not be reported as recorded: the candidate has not been refused for it.
+        if grants.word().given.as_ref() != Some(&lineage) || grants.has_passed(&lineage) {
+            return None;
+        }
+        grants.note_roster(&lineage, roster);
+        self.save(grants.word().clone()).await.ok()?;
+        self.shared.kept.lock().await.grants.note_roster(&lineage, roster);
+        Some(grants.word().roster)
+    }
+
     /// A group that resumed without some members cannot fence them, so its leases run no at-most-once pods.
     /// The view cannot rule that out while it holds another group's state.
-    fn may_await_nodes(&self, lineage: &Lineage) -> bool {
-        self.shared.view.read(|store| {
-            store.lineage().is_some_and(|held| held.group != lineage.group)
-                || !node::awaited(store).is_empty()
-        })
+    fn may_await_nodes(&self, lineage: &Lineage, awaits_none: &mut Option<Lineage>) -> bool {
+        let seen = self.shared.view.try_read(|store| {
+            let may_await = store.lineage().is_some_and(|held| held.group != lineage.group)
+                || !node::awaited(store).is_empty();
+            *awaits_none = store.lineage().filter(|_| !may_await).cloned();
+            may_await
+        });
+        seen.unwrap_or_else(|| awaits_none.as_ref() != Some(lineage))
+    }
+
+    /// Sets whether this node refuses to begin a new epoch, because it expects an election.
+    pub fn object(&self, objects: bool) {
+        self.shared.objects.store(objects, Ordering::Relaxed);
+    }
+
+    /// As [`Promises::preview`], before anybody has promised. An objection would come too late afterwards.
+    pub async fn consent(&self, from: PeerId, ask: &Ask) -> Result<(), NoPledge> {
+        self.preview(from, ask).await?;
+        if self.shared.objects.load(Ordering::Relaxed) { Err(NoPledge::Led) } else { Ok(()) }
     }
 
     /// Whether this node would pledge itself, as far as can be said without looking into its log.
@@ -156,6 +233,7 @@ impl Promises {
 
     /// Pledges this node, which holds `position` and takes no part in the electorate any more.
     pub async fn pledge(&self, from: PeerId, ask: &Ask, position: Position) -> Result<(), Unkept> {
+        let _saving = self.shared.saving.lock().await;
         let mine = self.shared.of.borrow().clone();
         let mut kept = self.shared.kept.lock().await;
         let mut grants = kept.grants.clone();
@@ -184,25 +262,30 @@ impl Promises {
     /// What is said must be on the disk first.
     async fn keep(&self, kept: &mut Kept, grants: Grants) -> Result<(), String> {
         if grants.word() != kept.grants.word() {
-            let (file, word) = (self.shared.file.clone(), grants.word().clone());
-            let saved = tokio::task::spawn_blocking(move || raft::save_word(&file, &word)).await;
-            let saved = saved.map_err(|error| error.to_string());
-            let saved =
-                saved.and_then(|saved| saved.map_err(|error| format!("{:#}", anyhow::Error::from(error))));
-            if let Err(why) = &saved {
-                tracing::error!(why, "failed to save a promise, so it was not given");
-            }
-            saved?;
+            self.save(grants.word().clone()).await?;
         }
         kept.grants = grants;
         Ok(())
     }
 
+    async fn save(&self, word: Word) -> Result<(), String> {
+        let file = self.shared.file.clone();
+        let saved = tokio::task::spawn_blocking(move || raft::save_word(&file, &word)).await;
+        let saved = saved.map_err(|error| error.to_string());
+        let saved =
+            saved.and_then(|saved| saved.map_err(|error| format!("{:#}", anyhow::Error::from(error))));
+        saved.inspect_err(|why| tracing::error!(why, "failed to save a promise, so it was not given"))
+    }
+
+    /// 0 if it is not known now.
     fn roster_in_force(&self, lineage: &Lineage) -> Revision {
-        self.shared.view.read(|store| match store.lineage() == Some(lineage) {
-            true => store.get(&Roster::key()).map_or(Revision::default(), |object| object.revision()),
-            false => Revision::default(),
-        })
+        let revision = self.shared.view.try_read(|store| {
+            store
+                .get(&Roster::key())
+                .filter(|_| store.lineage() == Some(lineage))
+                .map(|object| object.revision())
+        });
+        revision.flatten().unwrap_or_default()
     }
 
     /// Where a leader is known, only it and those who may follow it are listened to: every lease holds up whoever has
@@ -234,9 +317,10 @@ impl Promises {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
     use gaggle_sched::electorate::founding::NoPledge;
     use gaggle_sched::electorate::presence::{HOLD_MS, NoLease};
-    use std::time::Duration;
+    use gaggle_sched::state::{Expect, Write};
 
     struct Node {
         dir: tempfile::TempDir,
@@ -310,6 +394,31 @@ mod tests {
         assert!(matches!(answer, Answer::Unable(_)), "{answer:?}");
         std::fs::remove_dir(node.file()).unwrap();
         assert!(matches!(promises.lease(leader, &question(1)).await, Answer::Lease { .. }));
+    }
+
+    #[tokio::test]
+    async fn a_lease_is_renewed_while_the_store_is_locked_and_the_disk_is_busy() {
+        let (node, leader) = (Node::new(), PeerId::random());
+        let promises = node.start();
+        let noted = async || match promises.lease(leader, &question(1)).await {
+            Answer::Lease { noted, .. } => noted,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(noted().await, Revision::default());
+        let value = Roster::default().object();
+        let roster = Write::Put { key: Roster::key(), value, expect: Expect::Any, intent: None };
+        let listed = node.view.write(|store| store.apply(&roster.into())).unwrap().revision;
+
+        let busy_disk = promises.shared.saving.lock().await;
+        assert_eq!(noted().await, Revision::default(), "the list is not on the disk yet");
+        drop(busy_disk);
+        promises.shared.led.send_replace(0);
+        assert_eq!(node.view.write(|_| noted().now_or_never()), Some(Revision::default()));
+        assert_ne!(*promises.led().borrow(), 0, "at-most-once pods go on");
+        while noted().await != listed {
+            tokio::time::sleep(NOTED_WITHIN).await;
+        }
+        assert_eq!(raft::load_word(&node.file()).unwrap().unwrap().roster, listed);
     }
 
     #[tokio::test]

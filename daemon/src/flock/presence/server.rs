@@ -1,6 +1,7 @@
 //! The answering side: what can be said at once, and what the shell has to decide.
 
 use super::{Answer, FRAME_LIMIT, MAX_EPOCH, PRESENCE, Promises, Request};
+use crate::flock::Runtimes;
 use crate::flock::rpc::serve;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::Transport;
@@ -16,10 +17,13 @@ pub(in crate::flock) struct Errand {
 }
 
 /// Serves peers until the transport ends. The shell hears of leaders of newer foundings, too.
+///
+/// To be run on the gossip runtime. Only requests for leases are answered there, since the others read the store.
 pub(in crate::flock) async fn serve_presence(
     transport: Transport,
     promises: Promises,
     errands: mpsc::Sender<Errand>,
+    runtimes: Runtimes,
 ) {
     let acceptor = match transport.accept(PRESENCE, 256) {
         Ok(acceptor) => acceptor,
@@ -27,9 +31,17 @@ pub(in crate::flock) async fn serve_presence(
     };
     serve(acceptor, FRAME_LIMIT, move |from, frame| {
         let (promises, errands) = (promises.clone(), errands.clone());
+        let is_stuck = runtimes.progress.is_stuck();
+        let consensus = runtimes.consensus.clone();
         async move {
             let answer = match rmp_serde::from_slice(&frame) {
-                Ok(request) => answer(from, request, &promises, &errands).await,
+                Ok(Request::Lease(_)) if is_stuck => Answer::Unable("this node is stuck".into()),
+                Ok(request @ Request::Lease(_)) => answer(from, request, &promises, &errands).await,
+                Ok(request) => {
+                    let answered =
+                        consensus.spawn(async move { answer(from, request, &promises, &errands).await });
+                    answered.await.unwrap_or_else(|_| Answer::Unable("this node is stopping".into()))
+                }
                 Err(error) => Answer::Unable(format!("the request does not decode: {error}")),
             };
             rmp_serde::to_vec_named(&answer).unwrap_or_default()
@@ -57,7 +69,7 @@ async fn answer(
             }
             answer
         }
-        Request::Preview(ask) => match promises.preview(from, ask).await {
+        Request::Preview(ask) => match promises.consent(from, ask).await {
             Ok(()) => Answer::Pledged,
             Err(no_pledge) => Answer::NoPledge(no_pledge),
         },
@@ -72,9 +84,8 @@ async fn answer(
 
 async fn hand_over(from: PeerId, request: Request, errands: &mpsc::Sender<Errand>) -> Answer {
     let (answer, answered) = oneshot::channel();
-    if errands.try_send(Errand { from, request, answer }).is_err() {
-        return Answer::Unable("this node is overloaded".into());
-    }
+    // If that fails, so does the wait for the answer.
+    let _ = errands.send(Errand { from, request, answer }).await;
     answered.await.unwrap_or_else(|_| Answer::Unable("this node is stopping".into()))
 }
 

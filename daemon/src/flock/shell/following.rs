@@ -50,7 +50,13 @@ impl Shell {
         if let Some(own) = own.as_ref().filter(|own| own.leader.is_some()) {
             return Some(own.clone());
         }
-        let heard = self.heard.as_ref().filter(|(_, at)| at.elapsed() < STALE);
+        // While the leader that it names asks for leases, the stream is only slow.
+        let leader = self.acting().map(peer_text);
+        let is_valid = |(heard, at): &&(Heard, Instant)| {
+            let is_confirmed = leader.is_some() && heard.status.leader == leader;
+            at.elapsed() < if is_confirmed { raft::follow::SLOW_SILENCE } else { STALE }
+        };
+        let heard = self.heard.as_ref().filter(is_valid);
         heard.map(|(heard, _)| heard.status.clone()).or(own)
     }
 
@@ -110,7 +116,17 @@ impl Shell {
             true => (View::default(), None),
             false => (self.view.clone(), self.of.borrow().clone()),
         };
-        let task = follow::follow_peer(self.transport.clone(), from, view, expected, self.heard_tx.clone());
+        let leader = self.promises.heard();
+        let is_alive =
+            move || leader.borrow().as_ref().is_some_and(|leader| leader.peer == from && leader.is_recent());
+        let task = follow::follow_peer(
+            self.transport.clone(),
+            from,
+            view,
+            expected,
+            self.heard_tx.clone(),
+            is_alive,
+        );
         self.following =
             Some(Following { from, task: tokio::spawn(supervised("replication", task)), leaderless: None });
     }

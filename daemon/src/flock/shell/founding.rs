@@ -1,10 +1,11 @@
 //! Founding the group anew, when nobody leads it and more than half of its roster is here: the shell around
 //! `sched::electorate::founding`.
 //!
-//! First everybody is asked whether they would pledge themselves, which changes nothing. If more than half would, this
-//! node gives up its own part, pledges itself, and asks the others for their word. With the word of more than half it
-//! founds. Each step is on the disk before the next, and an interruption anywhere leaves something that goes on: until
-//! the new group's log is there, the old files or the saved view hold everything.
+//! First everybody is asked whether they would pledge themselves, which changes nothing. If more than half would, and
+//! every reachable voter (`sched::electorate::consent`), this node gives up its own part, pledges itself, and asks the
+//! others for their word. With the word of more than half it founds. Each step is on the disk before the next, and an
+//! interruption anywhere leaves something that goes on: until the new group's log is there, the old files or the saved
+//! view hold everything.
 
 use super::{Shell, is_guest, millis};
 use crate::flock::orphans;
@@ -17,18 +18,19 @@ use gaggle_gossip::PeerId;
 use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::{GroupFacts, Member, Role};
 use gaggle_sched::electorate::attempts::Attempts;
+use gaggle_sched::electorate::consent::{Prospect, Tally};
 use gaggle_sched::electorate::founding::{self, Ask, NoPledge, Position, Situation, Step, Survivor};
 use gaggle_sched::electorate::roster::{Count, Roster};
 use gaggle_sched::raft::{Group, GroupId, Salvaged, Tail};
-use gaggle_sched::state::{Lineage, Revision};
+use gaggle_sched::state::{Lineage, Revision, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
 /// How long others may take to say what they would do.
-const PREVIEW_WITHIN: Duration = Duration::from_millis(1_000);
+const PREVIEW_WITHIN: Duration = Duration::from_secs(3);
 /// How long they may take to end their part, look into their log and write their word down.
-const PLEDGE_WITHIN: Duration = Duration::from_secs(5);
+const PLEDGE_WITHIN: Duration = Duration::from_secs(15);
 
 /// How far this node has come with founding its group anew.
 #[derive(Default)]
@@ -41,6 +43,10 @@ pub(super) struct Founding {
     held: Option<(Tail, Option<Known>)>,
     /// How many are here, when nobody leads.
     pub here: Option<Count>,
+    /// Why this node has asked for a new epoch.
+    cause: String,
+    /// How long it had granted no lease then. Its own promise restarts that count.
+    unled_ms: u64,
     /// For people; empty while there is nothing to say.
     pub why: String,
 }
@@ -60,7 +66,7 @@ struct Campaign {
     ask: Ask,
     roster: Roster,
     stage: Stage,
-    tally: JoinHandle<Tally>,
+    tally: JoinHandle<Answers>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,8 +76,8 @@ enum Stage {
 }
 
 #[derive(Default)]
-struct Tally {
-    granted: BTreeSet<String>,
+struct Answers {
+    tally: Tally,
     refused: Vec<(String, NoPledge)>,
 }
 
@@ -85,6 +91,9 @@ pub(super) struct Known {
 
 impl Shell {
     pub(super) async fn tend_founding(&mut self, members: &[Member]) {
+        let unled_ms = self.promises.unled_ms().await;
+        let present = self.present_voters(members);
+        self.promises.object(self.prospect(members, &present, unled_ms).objects());
         if let Some(done) = self.founding.campaign.take_if(|campaign| campaign.tally.is_finished()) {
             let Campaign { ask, roster, stage, tally } = done;
             let tally = tally.await.unwrap_or_default();
@@ -101,10 +110,11 @@ impl Shell {
         if !self.confirmed {
             rules = rules.after_start();
         }
-        if self.can_elect(members) {
+        let voting = self.voters.intersection(&present).count();
+        let can_elect = voting * 2 > self.voters.len();
+        if can_elect {
             rules = rules.with_voters();
         }
-        let unled_ms = self.promises.unled_ms().await;
         if unled_ms >= rules.wait_ms {
             self.look_into_log().await;
         }
@@ -123,6 +133,7 @@ impl Shell {
         self.founding.here = Some(known.roster.count(there));
         match founding::next(&situation) {
             Step::Stay => self.founding.why.clear(),
+            Step::TooFew(count) if self.gathered => self.founding.why = super::publish::slow_nodes(count),
             Step::TooFew(count) => {
                 self.founding.why = format!(
                     "{} of {} nodes are reachable: more than half are needed (`gaggle recover` continues with the nodes present)",
@@ -133,6 +144,7 @@ impl Shell {
                     self.go_on_alone(members).await;
                 }
             }
+            Step::Wait { .. } if can_elect => self.founding.why.clear(),
             Step::Wait { founder } => {
                 self.founding.why = format!(
                     "waiting for {} to recover the cluster into a new epoch",
@@ -141,27 +153,47 @@ impl Shell {
             }
             Step::Ask { why } => {
                 if self.founding.attempts.is_due(millis(self.started)) {
-                    self.preview(known, why, members).await;
+                    let voters = match self.voters.len() {
+                        0 => "no voter has answered".to_owned(),
+                        count if can_elect => format!(
+                            "{voting} of {count} voters are reachable, but none has led for {} s",
+                            unled_ms / 1000
+                        ),
+                        count => format!("only {voting} of {count} voters are reachable"),
+                    };
+                    self.preview(known, format!("{why}; {voters}"), members).await;
                 }
             }
         }
     }
 
-    /// Whether more than half of the voters are here and take part.
-    fn can_elect(&self, members: &[Member]) -> bool {
-        let Some(known) = self.known() else { return false };
-        let me = peer_text(self.me);
-        let group = known.group.as_str();
-        let takes_part = |member: &&Member| {
-            let votes =
-                |facts: &GroupFacts| facts.group == group && matches!(facts.role, Role::Voter | Role::Leader);
-            member.alive && member.connected && member.group.as_ref().is_some_and(votes)
+    /// The nodes of this group that are here and run Raft, with this one if it does.
+    fn present_voters(&self, members: &[Member]) -> BTreeSet<String> {
+        let of = self.of.borrow().clone();
+        let votes = |facts: &GroupFacts| {
+            of.as_ref().is_some_and(|of| facts.group == of.group && facts.epoch >= of.epoch)
+                && matches!(facts.role, Role::Voter | Role::Leader)
         };
-        let there: BTreeSet<String> =
-            members.iter().filter(takes_part).map(|member| peer_text(member.peer)).collect();
-        let votes =
-            |peer: &&String| if **peer == me { self.part.borrow().is_some() } else { there.contains(*peer) };
-        known.voters.iter().filter(votes).count() * 2 > known.voters.len()
+        let others =
+            members.iter().filter(|member| member.peer != self.me && member.alive && member.connected);
+        let others =
+            others.filter(|member| member.group.as_ref().is_some_and(votes)).map(|member| member.peer);
+        others.chain(self.part.borrow().is_some().then_some(self.me)).map(peer_text).collect()
+    }
+
+    fn prospect(&self, members: &[Member], present: &BTreeSet<String>, unled_ms: u64) -> Prospect {
+        let own = self.own_status().filter(|own| own.failed.is_none());
+        let could_win = own.as_ref().is_some_and(|own| {
+            let position = self.view.read(|store| position_in(own.group.as_str(), store));
+            let survivors =
+                self.survivors(members).into_iter().filter(|survivor| survivor.position <= position);
+            let votes =
+                survivors.map(|survivor| survivor.peer).filter(|peer| present.contains(peer)).collect();
+            self.part.borrow().as_ref().is_some_and(|group| group.could_win(&votes))
+        });
+        let has_leader = own
+            .is_some_and(|own| own.leader.is_some() && own.quorum && self.view.read(Store::term) == own.term);
+        Prospect { could_win, has_leader, unled_ms }
     }
 
     /// What this node would found with.
@@ -241,29 +273,47 @@ impl Shell {
         let lineage = Lineage { group: of.group, epoch: highest + 1 };
         let ask = Ask { lineage, position: known.position, roster: known.roster_revision };
         self.founding.attempts.begin(rand::random(), millis(self.started));
-        if let Err(no_pledge) = self.promises.preview(self.me, &ask).await {
+        if let Err(no_pledge) = self.promises.consent(self.me, &ask).await {
             tracing::debug!(%no_pledge, "this node would refuse its own recovery proposal");
             return;
         }
-        self.founding.why = format!("recovering into a new epoch: {why}");
         tracing::info!(
             epoch = ask.lineage.epoch,
             why,
             "asking the other nodes whether to recover into a new epoch"
         );
-        self.campaign(ask, known.roster, Stage::Preview);
+        self.founding.cause = why;
+        self.campaign(ask, known.roster, Stage::Preview).await;
     }
 
-    fn campaign(&mut self, ask: Ask, roster: Roster, stage: Stage) {
-        let others = self.survivors(&self.membership.members().borrow());
-        let others = others.into_iter().map(|survivor| survivor.peer).filter(|peer| roster.names(peer));
-        let tally = collect(self.rpc.clone(), ask.clone(), stage, roster.clone(), self.me, others.collect());
-        self.founding.campaign = Some(Campaign { ask, roster, stage, tally: tokio::spawn(tally) });
+    async fn campaign(&mut self, ask: Ask, roster: Roster, stage: Stage) {
+        let members = self.membership.members().borrow().clone();
+        let present = self.present_voters(&members);
+        let mut others: Vec<String> =
+            self.survivors(&members).into_iter().map(|survivor| survivor.peer).collect();
+        // A voter that has stopped its Raft instance for another candidate still has its log.
+        let voters = others.iter().filter(|peer| present.contains(*peer) || self.voters.contains(*peer));
+        let voters: BTreeSet<String> = voters.cloned().collect();
+        others.retain(|peer| roster.names(peer) || voters.contains(peer));
+        if stage == Stage::Preview {
+            self.founding.unled_ms = self.promises.unled_ms().await;
+        }
+        let tally = Tally::new(peer_text(self.me), voters, self.founding.unled_ms);
+        let answers = collect(self.rpc.clone(), ask.clone(), stage, roster.clone(), tally, others);
+        self.founding.campaign = Some(Campaign { ask, roster, stage, tally: tokio::spawn(answers) });
     }
 
     /// A round of asking is over.
-    async fn weigh(&mut self, mut ask: Ask, roster: Roster, stage: Stage, tally: Tally, members: &[Member]) {
-        for (peer, no_pledge) in tally.refused {
+    async fn weigh(
+        &mut self,
+        mut ask: Ask,
+        roster: Roster,
+        stage: Stage,
+        answers: Answers,
+        members: &[Member],
+    ) {
+        let Answers { tally, refused } = answers;
+        for (peer, no_pledge) in refused {
             tracing::info!(peer = name_of(members, &peer), ?stage, %no_pledge, "a node refused to promise the new epoch");
             match no_pledge {
                 NoPledge::Newer(position) => _ = self.founding.corrected.insert(peer, position),
@@ -273,14 +323,14 @@ impl Shell {
                 NoPledge::OtherGroup | NoPledge::Led | NoPledge::Unsure | NoPledge::NewerRoster(_) => {}
             }
         }
-        let me = peer_text(self.me);
-        if self.acting().is_some() || !roster.has_majority(|peer| peer == me || tally.granted.contains(peer))
-        {
+        if self.acting().is_some() || !tally.is_won(&roster) {
+            tracing::info!(?stage, voters = ?tally.awaited(), "no new epoch for now");
             return;
         }
         if stage == Stage::Pledge {
             return self.found_anew(ask, &roster, members).await;
         }
+        self.founding.why = format!("recovering into a new epoch: {}", self.founding.cause);
         self.stop_following();
         self.set_aside().await;
         let Some(known) = self.best_known() else { return };
@@ -291,7 +341,7 @@ impl Shell {
                     epoch = ask.lineage.epoch,
                     "promised the new epoch; asking the other nodes for their promises"
                 );
-                self.campaign(ask, known.roster, Stage::Pledge);
+                self.campaign(ask, known.roster, Stage::Pledge).await;
             }
             Err(unkept) => {
                 tracing::info!(%unkept, "this node abandoned its recovery into a new epoch");
@@ -312,7 +362,7 @@ impl Shell {
         let begun = Begun {
             of: ask.lineage.clone(),
             reason: "GroupFoundedAnew",
-            why: std::mem::take(&mut self.founding.why),
+            why: format!("recovering into a new epoch: {}", self.founding.cause),
             missing: roster.members.difference(&here).cloned().collect(),
         };
         if self.begin_group(id, ask.lineage.epoch).await {
@@ -420,7 +470,7 @@ impl Shell {
     }
 }
 
-fn name_of(members: &[Member], peer: &str) -> String {
+pub(super) fn name_of(members: &[Member], peer: &str) -> String {
     let member = members.iter().find(|member| peer_text(member.peer) == peer);
     let named = member.and_then(|member| Some(member.node.as_ref()?.name.clone()));
     named.unwrap_or_else(|| peer.to_owned())
@@ -432,14 +482,13 @@ async fn collect(
     question: Ask,
     stage: Stage,
     roster: Roster,
-    me: PeerId,
+    mut tally: Tally,
     others: Vec<String>,
-) -> Tally {
+) -> Answers {
     let (request, limit) = match stage {
         Stage::Preview => (Request::Preview(question), PREVIEW_WITHIN),
         Stage::Pledge => (Request::Pledge(question), PLEDGE_WITHIN),
     };
-    let me = me.to_string();
     let mut asked: FuturesUnordered<_> = others
         .into_iter()
         .filter_map(|name| name.parse::<PeerId>().ok().map(|peer| (name, peer)))
@@ -448,16 +497,20 @@ async fn collect(
             async move { (name, ask(&rpc, peer, &request, limit).await) }
         })
         .collect();
-    let mut tally = Tally::default();
+    let mut refused = Vec::new();
     while let Some((peer, answer)) = asked.next().await {
         match answer {
-            Ok(Answer::Pledged) => _ = tally.granted.insert(peer),
-            Ok(Answer::NoPledge(no_pledge)) => tally.refused.push((peer, no_pledge)),
+            Ok(Answer::Pledged) => tally.note(&peer, Some(Ok(()))),
+            Ok(Answer::NoPledge(no_pledge)) => {
+                tally.note(&peer, Some(Err(&no_pledge)));
+                refused.push((peer, no_pledge));
+            }
+            Ok(Answer::Unable(_) | Answer::Stranger) => tally.note(&peer, None),
             other => tracing::debug!(peer, ?other, "no answer to a recovery request"),
         }
-        if roster.has_majority(|peer| peer == me || tally.granted.contains(peer)) {
+        if tally.is_won(&roster) {
             break;
         }
     }
-    tally
+    Answers { tally, refused }
 }

@@ -14,6 +14,7 @@ pub(super) use part::take_up;
 
 use super::follow::Heard;
 use super::handle::{FlockConfig, Keep, RecoverOrder, Stop};
+use super::outages::Outages;
 use super::presence::{Errand, Leases, PRESENCE, Promises};
 use super::raft_net::{Invitation, RaftNetwork};
 use super::rpc::Rpc;
@@ -80,6 +81,9 @@ pub(super) struct Shell {
     /// What the files of a part hold that this node has given up for a founding, and still keeps.
     aside: Option<Salvaged>,
     founding: Founding,
+    /// The voters of this node's lineage, as last known.
+    voters: BTreeSet<String>,
+    outages: Outages,
     /// Which nodes are waited for after a shutdown, for users.
     absent: Option<String>,
     tell: Tell,
@@ -168,6 +172,7 @@ impl Shell {
     ) -> Self {
         let Surroundings { kind, transport, membership, view, network, tell } = surroundings;
         let now = Instant::now();
+        let outages = Outages::new(transport.local());
         // The channel lives as long as the shell: its own tasks send, it receives.
         let (heard_tx, heard_rx) = mpsc::channel(64);
         Self {
@@ -189,6 +194,8 @@ impl Shell {
             part: outlets.part,
             aside,
             founding: Founding::default(),
+            voters: BTreeSet::new(),
+            outages,
             absent: None,
             tell,
             begun: None,
@@ -337,6 +344,7 @@ impl Shell {
             self.tend_electorate(members);
         }
         self.publish();
+        self.report_outages(members);
         self.save();
     }
 
@@ -348,6 +356,9 @@ impl Shell {
             .collect();
         if live != self.live || self.expects_peers(members) {
             (self.live, self.live_since) = (live, Instant::now());
+        }
+        if let Some(known) = self.known() {
+            self.voters = known.voters;
         }
         if self.acting().is_some() {
             self.confirmed = true;
@@ -457,6 +468,7 @@ impl Shell {
             );
             self.stop_following();
             self.founding.abandon();
+            self.voters.clear();
             (self.muster, self.apart_since) = (Muster::Few, None);
             self.heard = None;
             self.told_by = None;

@@ -1,10 +1,11 @@
 //! What this node says of its place in the flock, to the daemon and to the other desktops, and what it writes down.
 
+use super::founding::name_of;
 use super::{Shell, millis};
 use crate::flock::{FlockStatus, Part};
 use gaggle_gossip::PeerId;
 use gaggle_gossip::identity::peer_text;
-use gaggle_gossip::membership::{GroupFacts, Role as GossipRole};
+use gaggle_gossip::membership::{GroupFacts, Member, Role as GossipRole};
 use gaggle_sched::electorate::assembly::Muster;
 use gaggle_sched::electorate::presence::LEASE_MS;
 use gaggle_sched::electorate::roster::Count;
@@ -93,7 +94,13 @@ impl Shell {
             Some(count)
                 if leads && count.there * 2 <= count.of && millis(self.without_quorum_since) > LEASE_MS =>
             {
-                format!("{} of {} nodes are reachable: more than half are needed", count.there, count.of)
+                match self.gathered {
+                    true => slow_nodes(count),
+                    false => format!(
+                        "{} of {} nodes are reachable: more than half are needed",
+                        count.there, count.of
+                    ),
+                }
             }
             _ if leads => "the leader is waiting for leases from a majority of the nodes".into(),
             _ if known.is_some() => "waiting for a leader to be elected".into(),
@@ -190,6 +197,18 @@ impl Shell {
         }
     }
 
+    /// Every node keeps track, and the one that leads afterwards reports.
+    pub(super) fn report_outages(&mut self, members: &[Member]) {
+        let status = self.status.borrow().clone();
+        let name = |peer: PeerId| name_of(members, &peer_text(peer));
+        let is_reachable =
+            |peer| members.iter().any(|member| member.peer == peer && member.alive && member.connected);
+        let is_together = self.muster == Muster::Together;
+        for report in self.outages.observe(&status, is_together, is_reachable, Instant::now().into_std()) {
+            self.tell.outage(report.reason(), report.describe(name(self.me), name));
+        }
+    }
+
     fn gossip(&mut self, facts: GroupFacts) {
         if self.gossiped.as_ref().is_none_or(|(last, at)| is_due(&facts, last, at.elapsed())) {
             self.membership.publish_group(facts.clone());
@@ -227,6 +246,11 @@ impl Shell {
         let saved = saved.map_err(|error| error.to_string())?;
         saved.map_err(|error| format!("{:#}", anyhow::Error::from(error)))
     }
+}
+
+/// For a cluster without quorum whose nodes need not be switched on.
+pub(super) fn slow_nodes(Count { there, of }: Count) -> String {
+    format!("more than half of the nodes are connected, but only {there} of {of} answer in time")
 }
 
 /// A new leader lacks its predecessor's last commits until it has committed an entry of its own term.

@@ -40,6 +40,8 @@ impl Shell {
         let waiting = format!("waiting for {}, which may hold newer state", missing.join(", "));
         match step {
             Step::NotNeeded => {}
+            // The nodes are connected, and only slow.
+            Step::TooFew if self.gathered => {}
             // No node was switched off: the count of members says it all.
             Step::TooFew if known.roster.names(&me) && recent.len() <= known.roster.members.len() => {}
             Step::TooFew => {

@@ -3,8 +3,7 @@
 use super::super::codec;
 use super::super::snapshot::MAX_SNAPSHOT_BYTES;
 use super::super::status::Status;
-use super::SILENCE;
-use super::frame::{self, Hello, Item, Message};
+use super::frame::{self, Hello, IsAlive, Item, Message};
 use crate::state::{Claim, Lineage, Store, View};
 use std::convert::Infallible;
 use std::io;
@@ -48,8 +47,25 @@ where
 pub async fn follow_lineage<S>(
     view: View,
     expected: Option<Lineage>,
+    stream: S,
+    on_status: impl FnMut(Status) + Send,
+) -> Result<Infallible, FollowError>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send,
+{
+    follow_while_alive(view, expected, stream, on_status, || false).await
+}
+
+/// As [`follow_lineage`], but waits up to [`super::SLOW_SILENCE`] for a silent voter while `is_alive` vouches for it.
+///
+/// # Errors
+/// See [`FollowError`].
+pub async fn follow_while_alive<S>(
+    view: View,
+    expected: Option<Lineage>,
     mut stream: S,
     mut on_status: impl FnMut(Status) + Send,
+    is_alive: impl Fn() -> bool + Send + Sync,
 ) -> Result<Infallible, FollowError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send,
@@ -59,13 +75,13 @@ where
     // Without a lineage, what the view holds means nothing to anybody.
     frame::write(&mut stream, &Hello { lineage, revision }).await?;
     loop {
-        match frame::read(&mut stream, SILENCE).await? {
+        match frame::read(&mut stream, &is_alive).await? {
             Message::Snapshot { lineage, bytes } => {
                 if expected.as_ref().is_some_and(|expected| *expected != lineage) {
                     let Lineage { group, epoch } = lineage;
                     return Err(FollowError::Refused(format!("it is in epoch {epoch} of group {group}")));
                 }
-                let store = receive(&mut stream, bytes, &mut on_status).await?;
+                let store = receive(&mut stream, bytes, &mut on_status, &is_alive).await?;
                 replace(&view, claim, store, lineage)?;
             }
             Message::Changes { term, items } => {
@@ -89,13 +105,14 @@ async fn receive<S: AsyncRead + Unpin>(
     stream: &mut S,
     len: u64,
     on_status: &mut (impl FnMut(Status) + Send),
+    is_alive: IsAlive<'_>,
 ) -> Result<Store, FollowError> {
     if len > MAX_SNAPSHOT_BYTES {
         return Err(FollowError::Protocol(format!("a snapshot of {len} bytes is too large")));
     }
     let mut bytes = Vec::new();
     while (bytes.len() as u64) < len {
-        match frame::read(stream, SILENCE).await? {
+        match frame::read(stream, is_alive).await? {
             Message::Part(part) if !part.is_empty() => bytes.extend_from_slice(&part),
             Message::Beat(status) => on_status(status),
             _ => return Err(FollowError::Protocol("a snapshot was broken off".into())),

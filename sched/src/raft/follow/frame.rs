@@ -94,14 +94,17 @@ where
         .unwrap_or_else(|_| Err(late("the peer has stopped reading")))
 }
 
-/// Reads one frame. `silence` bounds the wait for each piece of it, so that a large one may take its time.
-pub(super) async fn read<R, T>(stream: &mut R, silence: Duration) -> io::Result<T>
+/// Whether a silent peer is known to be alive by other means.
+pub(super) type IsAlive<'a> = &'a (dyn Fn() -> bool + Sync);
+
+/// Reads one frame. The wait is bounded for each piece of it, so that a large one may take its time.
+pub(super) async fn read<R, T>(stream: &mut R, is_alive: IsAlive<'_>) -> io::Result<T>
 where
     R: AsyncRead + Unpin,
     T: DeserializeOwned,
 {
     let mut len = [0; 4];
-    fill(stream, &mut len, silence).await?;
+    fill(stream, &mut len, is_alive).await?;
     let len = u32::from_be_bytes(len) as usize;
     if len > MAX_FRAME_BYTES {
         return Err(invalid(format!("a frame of {len} bytes is larger than {MAX_FRAME_BYTES}")));
@@ -111,13 +114,25 @@ where
     let mut piece = [0; 16 << 10];
     while body.len() < len {
         let piece = &mut piece[..(len - body.len()).min(16 << 10)];
-        fill(stream, piece, silence).await?;
+        fill(stream, piece, is_alive).await?;
         body.extend_from_slice(piece);
     }
     codec::decode(&body).map_err(invalid)
 }
 
-async fn fill<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut [u8], silence: Duration) -> io::Result<()> {
-    let read = tokio::time::timeout(silence, stream.read_exact(buffer)).await;
-    read.unwrap_or_else(|_| Err(late("the peer has stopped sending"))).map(|_| ())
+async fn fill<R: AsyncRead + Unpin>(
+    stream: &mut R,
+    buffer: &mut [u8],
+    is_alive: IsAlive<'_>,
+) -> io::Result<()> {
+    let began = tokio::time::Instant::now();
+    let mut read = std::pin::pin!(stream.read_exact(buffer));
+    let mut patience = super::SILENCE;
+    loop {
+        match tokio::time::timeout(patience, &mut read).await {
+            Ok(read) => return read.map(drop),
+            Err(_) if began.elapsed() < super::SLOW_SILENCE && is_alive() => patience = super::BEAT,
+            Err(_) => return Err(late("the peer has stopped sending")),
+        }
+    }
 }

@@ -8,7 +8,7 @@ mod follower;
 mod frame;
 mod server;
 
-pub use follower::{FollowError, follow, follow_lineage};
+pub use follower::{FollowError, follow, follow_lineage, follow_while_alive};
 pub use server::{ServeError, serve};
 
 use std::time::Duration;
@@ -18,3 +18,6 @@ pub const BEAT: Duration = Duration::from_millis(500);
 
 /// A voter that has said nothing for this long is given up: several beats, since desktops are busy with their owners.
 pub const SILENCE: Duration = Duration::from_secs(2);
+
+/// The same for a voter that is known to be alive. A new stream would only add to its load.
+pub const SLOW_SILENCE: Duration = Duration::from_secs(20);

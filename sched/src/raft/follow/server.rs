@@ -3,8 +3,8 @@
 use super::super::codec;
 use super::super::snapshot::BorrowedState;
 use super::super::status::{Role, Status};
+use super::BEAT;
 use super::frame::{self, Hello, Message, PART_BYTES};
-use super::{BEAT, SILENCE};
 use crate::state::{Change, Expired, Lineage, Revision, View};
 use gaggle_common::ticks;
 use serde_bytes::ByteBuf;
@@ -35,7 +35,7 @@ pub async fn serve<S>(view: View, status: watch::Receiver<Status>, mut stream: S
 where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
-    let hello: Hello = match frame::read(&mut stream, SILENCE).await {
+    let hello: Hello = match frame::read(&mut stream, &|| false).await {
         Ok(hello) => hello,
         Err(error) => {
             // One of another version reads the number of ours, and can say what is wrong on its side too.

@@ -206,3 +206,18 @@ async fn nonsense_and_silence_end_a_follow_stream() {
     }
     bench.end([group]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_voter_is_waited_for_only_while_it_is_known_to_be_alive() {
+    use crate::raft::follow::{SILENCE, SLOW_SILENCE, follow_while_alive};
+    for (alive_for, waited) in
+        [(Duration::ZERO, SILENCE), (SILENCE * 3, SILENCE * 3), (SLOW_SILENCE * 2, SLOW_SILENCE)]
+    {
+        let (ours, _theirs) = duplex(1 << 10);
+        let began = tokio::time::Instant::now();
+        let ended =
+            follow_while_alive(View::default(), None, ours, |_| (), || began.elapsed() < alive_for).await;
+        assert!(matches!(ended, Err(FollowError::Stream(_))));
+        assert_eq!(began.elapsed(), waited);
+    }
+}
