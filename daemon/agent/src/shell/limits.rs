@@ -1,10 +1,20 @@
 //! How much the engine is asked to do at once, and what goes first. It must never know what the work is for.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit, watch};
+use tokio::time::Instant;
 
 /// How many containers are created and started at once. An engine does not get faster beyond it (measured: four
 /// to five in flight give its best rate), and every one more makes each of them slower.
 const STARTS_AT_ONCE: usize = 5;
+
+/// A start that takes this long shows a node under pressure, be it short of CPU, memory or disk. It halves the limit.
+const SLOW_START: Duration = Duration::from_secs(5);
+/// A start that takes no longer raises the limit by one.
+const QUICK_START: Duration = Duration::from_millis(2500);
+/// So does this long without the end of any start, since one that hangs must not hold up all others.
+const STALLED_AFTER: Duration = Duration::from_secs(30);
 
 /// Removals give way to starts, which somebody waits for.
 const REMOVALS_AT_ONCE: usize = 2;
@@ -12,37 +22,103 @@ const REMOVALS_AT_ONCE: usize = 2;
 /// What tasks share, so that the engine and the disk are not overrun.
 pub struct Limits {
     starts: Semaphore,
+    pace: Mutex<Pace>,
     removals: Semaphore,
     /// Containers that wait for their start.
     waiting: watch::Sender<usize>,
+}
+
+struct Pace {
+    limit: usize,
+    /// Permits in existence. Those above the limit are destroyed when they come back.
+    permits: usize,
+    changed_at: Instant,
+}
+
+/// The right to start one container.
+pub struct Start<'a> {
+    limits: &'a Limits,
+    permit: Option<SemaphorePermit<'a>>,
+    /// `None` if it was not used.
+    began: Option<Instant>,
+}
+
+impl Drop for Start<'_> {
+    fn drop(&mut self) {
+        let Some(took) = self.began.map(|began| began.elapsed()) else { return };
+        let mut pace = self.limits.pace();
+        pace.changed_at = Instant::now();
+        if took >= SLOW_START {
+            pace.limit = (pace.limit / 2).max(1);
+            pace.permits -= self.limits.starts.forget_permits(pace.permits - pace.limit);
+        } else if took <= QUICK_START {
+            self.limits.raise(&mut pace);
+        }
+        if let Some(permit) = self.permit.take_if(|_| pace.permits > pace.limit) {
+            permit.forget();
+            pace.permits -= 1;
+        }
+    }
 }
 
 impl Limits {
     pub fn new() -> Self {
         Self {
             starts: Semaphore::new(STARTS_AT_ONCE),
+            pace: Mutex::new(Pace {
+                limit: STARTS_AT_ONCE,
+                permits: STARTS_AT_ONCE,
+                changed_at: Instant::now(),
+            }),
             removals: Semaphore::new(REMOVALS_AT_ONCE),
             waiting: watch::Sender::new(0),
         }
     }
 
+    fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn raise(&self, pace: &mut Pace) {
+        pace.limit = (pace.limit + 1).min(STARTS_AT_ONCE);
+        if pace.permits < pace.limit {
+            pace.permits += 1;
+            self.starts.add_permits(1);
+        }
+    }
+
+    async fn start(&self) -> Result<Start<'_>, AcquireError> {
+        let mut acquired = std::pin::pin!(self.starts.acquire());
+        loop {
+            if let Ok(permit) = tokio::time::timeout(STALLED_AFTER, &mut acquired).await {
+                return Ok(Start { limits: self, permit: Some(permit?), began: Some(Instant::now()) });
+            }
+            let mut pace = self.pace();
+            if pace.changed_at.elapsed() >= STALLED_AFTER {
+                pace.changed_at = Instant::now();
+                self.raise(&mut pace);
+            }
+        }
+    }
+
     /// Before a container of a pod that has its sandbox.
-    pub async fn container(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
+    pub async fn container(&self) -> Result<Start<'_>, AcquireError> {
         let _waiting = Waiting::new(&self.waiting);
-        self.starts.acquire().await
+        self.start().await
     }
 
     /// Before a sandbox: pods that are begun come first, so that of many some are done soon, and few sandboxes
     /// stand idle.
-    pub async fn sandbox(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
+    pub async fn sandbox(&self) -> Result<Start<'_>, AcquireError> {
         let mut waiting = self.waiting.subscribe();
         loop {
             // The sender is our own, so it is there.
             let _ = waiting.wait_for(|containers| *containers == 0).await;
-            let permit = self.starts.acquire().await?;
+            let mut start = self.start().await?;
             if *self.waiting.borrow() == 0 {
-                return Ok(permit);
+                return Ok(start);
             }
+            start.began = None;
         }
     }
 
@@ -71,6 +147,27 @@ impl Drop for Waiting<'_> {
 mod tests {
     use super::*;
     use futures::FutureExt;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_starts_lower_the_limit_and_quick_or_hanging_ones_raise_it() {
+        let limits = Limits::new();
+        let round = async |took: Duration| {
+            let starts: Vec<_> = std::iter::from_fn(|| limits.container().now_or_never()).collect();
+            tokio::time::sleep(took).await;
+            starts.len()
+        };
+        assert_eq!([round(SLOW_START).await, round(SLOW_START).await], [STARTS_AT_ONCE, 1]);
+        let hanging = limits.container().await;
+        let began = Instant::now();
+        let next = limits.container().await;
+        assert_eq!(began.elapsed(), STALLED_AFTER);
+        drop((next, hanging));
+        let mut counts = Vec::new();
+        for _ in 0..5 {
+            counts.push(round(QUICK_START).await);
+        }
+        assert_eq!(counts, [1, 2, 4, STARTS_AT_ONCE, STARTS_AT_ONCE]);
+    }
 
     #[tokio::test]
     async fn a_container_goes_before_sandboxes_that_have_waited_longer() {
