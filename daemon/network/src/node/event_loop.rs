@@ -13,6 +13,7 @@ use crate::host::links::{Links, Routes};
 use crate::host::monitor::Monitor;
 use crate::host::{conntrack, forwarding};
 use crate::pods::{Pods, Reload};
+use crate::probe::{Silence, Silent};
 use crate::rules::Ruleset;
 use crate::subnet::{self, Claim};
 use crate::tunnel::{Owners, Tunnel};
@@ -110,7 +111,7 @@ impl Node {
     pub async fn run(
         mut self,
         mut reloads: mpsc::Receiver<Reload>,
-        mut unreachable: watch::Receiver<BTreeSet<String>>,
+        mut unreachable: watch::Receiver<Silent>,
     ) {
         let mut revisions = self.config.view.subscribe();
         let mut peers = self.config.peers.clone();
@@ -186,7 +187,7 @@ impl Node {
         })
     }
 
-    pub fn report(&self, failure: Option<&String>, unreachable: &BTreeSet<String>) {
+    pub fn report(&self, failure: Option<&String>, unreachable: &Silent) {
         let mut problems: Vec<_> = match &*lock(&self.pods.outage) {
             Some(why) => vec![format!(
                 "this node starts no pods, because its pod network is down: {why}. The daemon keeps trying; if this \
@@ -201,14 +202,21 @@ impl Node {
         problems.extend(self.pods.disabled.get().map(|why| format!("new pods have no pod network: {why}")));
         let peers = self.config.peers.borrow();
         let alive = || peers.iter().filter(|peer| peer.alive);
-        let silent: Vec<_> =
-            alive().map(|peer| peer.name.as_str()).filter(|name| unreachable.contains(*name)).collect();
-        if !silent.is_empty() {
-            problems.push(format!(
-                "pod traffic to {} gets no answer: a packet filter or VPN drops it here or there; run `sudo gaggle \
-                 doctor` on both",
-                silent.join(", ")
-            ));
+        for (silence, cause) in [
+            (
+                Silence::Dropped,
+                "a packet filter or VPN drops it here or there; run `sudo gaggle doctor` on both",
+            ),
+            (
+                Silence::Slow,
+                "the daemons answer each other slowly too, so this node, that one or the network is overloaded",
+            ),
+        ] {
+            let names = alive().map(|peer| peer.name.as_str());
+            let silent: Vec<_> = names.filter(|name| unreachable.get(*name) == Some(&silence)).collect();
+            if !silent.is_empty() {
+                problems.push(format!("pod traffic to {} gets no answer: {cause}", silent.join(", ")));
+            }
         }
         for problem in problems.iter().filter(|problem| !self.config.problems.borrow().contains(problem)) {
             tracing::warn!("{problem}");

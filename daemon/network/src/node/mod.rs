@@ -20,7 +20,7 @@ use gaggle_common::tasks::supervised;
 use gaggle_sched::confinement::Confinement;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::View;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -95,8 +95,13 @@ impl Network {
         let (reload, reloads) = mpsc::channel(RELOADS_WAITING);
         let pods = Arc::new(Pods::new(config.view.clone(), links.clone(), reload, confinement));
         let path_check = PathCheck::new(pods.clone(), config.peers.clone(), config.api);
-        let (unreachable, probed) = watch::channel(BTreeSet::new());
-        let probes = probe::watch_peers(pods.subnet.subscribe(), config.peers.clone(), unreachable);
+        let (unreachable, probed) = watch::channel(probe::Silent::new());
+        let probes = probe::watch_peers(
+            pods.subnet.subscribe(),
+            config.peers.clone(),
+            config.carrier.clone(),
+            unreachable,
+        );
 
         let mut node = Node::new(config, links.clone(), pods.clone());
         let prepared = match node.start_tunnel(device) {
@@ -105,7 +110,7 @@ impl Network {
         };
         node.announce();
         node.set_outage(prepared.err().map(|error| error.to_string()).or(unsupported));
-        node.report(None, &BTreeSet::new());
+        node.report(None, &probe::Silent::new());
         let mut tasks = JoinSet::new();
         tasks.spawn(supervised("pod network", node.run(reloads, probed)));
         tasks.spawn(supervised("tunnel probes", probes));

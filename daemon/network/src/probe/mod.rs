@@ -6,9 +6,11 @@ mod path;
 pub use path::{PathCheck, Probe, Target};
 
 use crate::subnet::{self, Peer};
+use crate::tunnel::Carrier;
 use futures::StreamExt;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -16,6 +18,20 @@ const PROBE_EVERY: Duration = Duration::from_secs(10);
 /// A daemon's restart must not outlast these.
 const ATTEMPTS: usize = 3;
 const PROBES_AT_ONCE: usize = 64;
+/// A daemon that accepts a connection within this has had the time to pass on a probe.
+const PROMPT: Duration = Duration::from_secs(1);
+
+/// Why a node's gateway does not answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Silence {
+    /// Its daemon answered promptly all along.
+    Dropped,
+    /// Its daemon did not, so the packets may only be late.
+    Slow,
+}
+
+/// By node name.
+pub type Silent = BTreeMap<String, Silence>;
 
 /// The names and gateways of the live nodes that have a pod network.
 fn gateways(peers: &[Peer]) -> Vec<(String, Ipv4Addr)> {
@@ -29,7 +45,8 @@ fn gateways(peers: &[Peer]) -> Vec<(String, Ipv4Addr)> {
 pub async fn watch_peers(
     own_subnet: watch::Receiver<Option<Ipv4Addr>>,
     peers: watch::Receiver<Vec<Peer>>,
-    unreachable: watch::Sender<BTreeSet<String>>,
+    carrier: Arc<dyn Carrier>,
+    unreachable: watch::Sender<Silent>,
 ) {
     let mut turn = usize::from(rand::random::<u16>());
     loop {
@@ -40,9 +57,10 @@ pub async fn watch_peers(
         let chosen = all
             .into_iter()
             .enumerate()
-            .filter(|(index, (name, _))| Some(*index) == next || unreachable.borrow().contains(name));
+            .filter(|(index, (name, _))| Some(*index) == next || unreachable.borrow().contains_key(name));
         let chosen: Vec<_> = chosen.map(|(_, (name, _))| name).collect();
-        let probes = futures::stream::iter(chosen).map(|name| name_if_silent(name, &own_subnet, &peers));
+        let probes =
+            futures::stream::iter(chosen).map(|name| name_if_silent(name, &own_subnet, &peers, &*carrier));
         let silent = probes.buffer_unordered(PROBES_AT_ONCE).filter_map(std::future::ready).collect().await;
         unreachable.send_if_modified(|last| std::mem::replace(last, silent) != *last);
     }
@@ -53,13 +71,19 @@ async fn name_if_silent(
     name: String,
     own_subnet: &watch::Receiver<Option<Ipv4Addr>>,
     peers: &watch::Receiver<Vec<Peer>>,
-) -> Option<String> {
+    carrier: &dyn Carrier,
+) -> Option<(String, Silence)> {
+    let mut silence = Silence::Dropped;
     for _ in 0..ATTEMPTS {
         let from = subnet::gateway(subnet::of((*own_subnet.borrow())?));
         let (_, to) = gateways(&peers.borrow()).into_iter().find(|(other, _)| *other == name)?;
         if packets::host_answers(from, to).await {
             return None;
         }
+        let id = peers.borrow().iter().find(|peer| peer.name == name)?.id.clone();
+        if !matches!(tokio::time::timeout(PROMPT, carrier.open(&id)).await, Ok(Ok(_))) {
+            silence = Silence::Slow;
+        }
     }
-    Some(name)
+    Some((name, silence))
 }
