@@ -9,6 +9,7 @@ use super::output::take_items;
 use super::table::text;
 use super::target::{NamespaceArgs, Query, parse_targets};
 use crate::duration;
+use gaggle_client_base::outage::ride_out;
 use gaggle_model::format::jsonpath::JsonPath;
 use kube::core::Status;
 use serde_json::Value;
@@ -137,7 +138,7 @@ pub async fn run(place: &Place, args: WaitArgs) -> anyhow::Result<()> {
     let mut tally = Tally::default();
     for Awaited { resource, name } in &awaited {
         let collection = resource.collection_path(Some(&namespace));
-        let waiting = follow_one(&connection, &collection, name, |object| {
+        let judge = |object: Option<&Value>| {
             if args.state.reached(object) {
                 return Ok(ControlFlow::Break(()));
             }
@@ -145,7 +146,8 @@ pub async fn run(place: &Place, args: WaitArgs) -> anyhow::Result<()> {
                 (None, Goal::Condition { .. } | Goal::Path { .. }) => Err(not_found(resource, name)),
                 _ => Ok(ControlFlow::Continue(())),
             }
-        });
+        };
+        let waiting = ride_out(async || follow_one(&connection, &collection, name, judge).await);
         let outcome = match tokio::time::timeout_at(deadline, waiting).await {
             Ok(Ok(())) => writeln!(std::io::stdout(), "{}/{name} condition met", resource.full_singular())
                 .map_err(Into::into),

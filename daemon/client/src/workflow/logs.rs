@@ -10,6 +10,7 @@ use anyhow::Result;
 use axum::http::Method;
 use futures::channel::mpsc;
 use futures::{StreamExt, TryStreamExt};
+use gaggle_client_base::outage::ride_out;
 use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use gaggle_workflow::names::WORKFLOW;
 use gaggle_workflow::task::MAIN;
@@ -91,16 +92,12 @@ async fn find_pods(client: &Client, args: &LogsArgs, found: mpsc::UnboundedSende
         .with("labelSelector", selector)
         .with_some("fieldSelector", args.pod.as_ref().map(|pod| format!("metadata.name={pod}")));
     let (mut seen, mut listed) = (HashSet::new(), Value::Null);
+    let path = format!("/api/v1/namespaces/{}/pods", client.namespace);
+    let mut workflow = client.summary(&name).await?;
     loop {
-        let workflow = client.summary(&name).await?;
         if workflow != listed {
-            let pods = follow::list(
-                &client.connection,
-                &format!("/api/v1/namespaces/{}/pods", client.namespace),
-                &query,
-                JSON,
-            )
-            .await?;
+            let pods =
+                ride_out(async || Ok(follow::list(&client.connection, &path, &query, JSON).await?)).await?;
             let mut started: Vec<_> = items(&pods["items"])
                 .iter()
                 .filter_map(|pod| Some((start_of(pod, args.container())?, &pod["metadata"])))
@@ -116,8 +113,7 @@ async fn find_pods(client: &Client, args: &LogsArgs, found: mpsc::UnboundedSende
             }
             return Ok(());
         }
-        listed = workflow;
-        tokio::time::sleep(watch::POLL).await;
+        listed = std::mem::replace(&mut workflow, watch::next_summary(client, &name).await?);
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{say, text, tree};
 use anyhow::{Result, ensure};
 use console::Term;
+use gaggle_client_base::outage::ride_out;
 use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use serde_json::Value;
 use std::collections::HashMap;
@@ -17,13 +18,16 @@ pub fn verdict(workflow: &Value) -> Result<()> {
 }
 
 pub async fn until_finished(client: &Client, name: &str) -> Result<Value> {
-    loop {
-        let workflow = client.summary(name).await?;
-        if is_finished(&workflow) {
-            return Ok(workflow);
-        }
-        tokio::time::sleep(POLL).await;
+    let mut workflow = client.summary(name).await?;
+    while !is_finished(&workflow) {
+        workflow = next_summary(client, name).await?;
     }
+    Ok(workflow)
+}
+
+pub async fn next_summary(client: &Client, name: &str) -> Result<Value> {
+    tokio::time::sleep(POLL).await;
+    ride_out(async || client.summary(name).await).await
 }
 
 pub async fn wait(client: &Client, name: &str) -> Result<()> {
@@ -47,11 +51,10 @@ pub async fn watch(client: &Client, name: &str) -> Result<()> {
         if is_finished(&workflow) {
             return tree::show(&workflow, None).and_then(|()| verdict(&workflow));
         }
-        tokio::time::sleep(POLL).await;
-        if client.summary(name).await?["metadata"]["resourceVersion"]
+        if next_summary(client, name).await?["metadata"]["resourceVersion"]
             != workflow["metadata"]["resourceVersion"]
         {
-            workflow = client.get(WORKFLOWS, name).await?;
+            workflow = ride_out(async || client.get(WORKFLOWS, name).await).await?;
         }
     }
 }

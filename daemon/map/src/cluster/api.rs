@@ -3,7 +3,7 @@
 use crate::event::Events;
 use crate::plan::Kind;
 use crate::spec::Spec;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use axum::http::Method;
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_client_base::connection::{JSON, RequestError};
@@ -11,7 +11,7 @@ use gaggle_client_base::follow;
 use gaggle_client_base::json::items;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::volume::serve::ServedClaim;
-use gaggle_client_base::workflow::{Client, POLL};
+use gaggle_client_base::workflow::Client;
 use k8s_openapi::Resource;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, Pod, PodTemplateSpec};
@@ -19,14 +19,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::time::{Duration, Instant};
 
 /// The label with a Job's name on its pods.
 pub(crate) const JOB_NAME: &str = "batch.kubernetes.io/job-name";
-pub(crate) const NO_QUORUM: &str = "the cluster has no quorum: switch on more of its nodes, or go on without them with \
-                             `gaggle recover`. `gaggle status` lists them";
-/// Nodes that have just started find each other within this.
-const QUORUM_WITHIN: Duration = Duration::from_secs(5);
 
 /// The cluster of a run.
 #[derive(Clone, Copy)]
@@ -53,7 +48,10 @@ impl Api<'_> {
         T: Resource + DeserializeOwned,
     {
         let query = Query::default().with("labelSelector", labels).with("fieldSelector", fields);
-        let list = follow::list(&self.client.connection, &self.collection::<T>(), &query, JSON).await?;
+        let path = self.collection::<T>();
+        let list = self
+            .ride_out(async || Ok(follow::list(&self.client.connection, &path, &query, JSON).await?))
+            .await?;
         items(&list["items"]).iter().map(|item| Ok(T::deserialize(item)?)).collect()
     }
 
@@ -110,26 +108,6 @@ impl Api<'_> {
     pub(crate) async fn warning(&self, name: &str) -> Result<Option<Event>> {
         let events: Vec<Event> = self.list("", &format!("involvedObject.name={name},type=Warning")).await?;
         Ok(events.into_iter().max_by_key(|event| event.last_timestamp.clone()))
-    }
-
-    /// Always, on Kubernetes.
-    pub(crate) async fn has_quorum(&self) -> Result<bool> {
-        if self.kind == Kind::Job {
-            return Ok(true);
-        }
-        match self.client.connection.stream(Method::GET, "/readyz", "*/*").await {
-            Err(RequestError::Refused(status)) if status.code >= 500 => Ok(false),
-            answer => Ok(answer.map(|_| true)?),
-        }
-    }
-
-    pub(crate) async fn require_quorum(&self) -> Result<()> {
-        let began = Instant::now();
-        while !self.has_quorum().await? {
-            ensure!(began.elapsed() < QUORUM_WITHIN, NO_QUORUM);
-            tokio::time::sleep(POLL).await;
-        }
-        Ok(())
     }
 
     /// Those with the run's labels and the `extra` one are selected. `None` from release 0.2.0, and on Kubernetes, where

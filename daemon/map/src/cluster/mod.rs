@@ -2,8 +2,10 @@
 
 mod api;
 mod helper;
+mod outage;
 pub(crate) mod status;
 
-pub(crate) use api::{Api, JOB_NAME, NO_QUORUM, is_transient, reason, unique_name};
+pub(crate) use api::{Api, JOB_NAME, is_transient, reason, unique_name};
 pub(crate) use helper::pod::Helper;
 pub(crate) use helper::shell::{Error, Request};
+pub(crate) use outage::QUORUM_WITHIN;

@@ -10,6 +10,7 @@ use futures::TryStreamExt;
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::follow::{self, Seen};
 use gaggle_client_base::json::items;
+use gaggle_client_base::outage::PATIENCE;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::workflow::POLL;
 use k8s_openapi::api::core::v1::Pod;
@@ -19,8 +20,6 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// A daemon that restarts is back within this.
-const PATIENCE: Duration = Duration::from_secs(60);
 const EXPLAIN_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Follower<'a> {

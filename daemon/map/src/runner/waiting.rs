@@ -1,7 +1,7 @@
 //! What a run waits for: quorum, a silent node, an image, an input, or a free place.
 
 use super::tracker::{Attempt, Followed, Stage};
-use crate::cluster::{Api, NO_QUORUM};
+use crate::cluster::{Api, QUORUM_WITHIN};
 use crate::plan::Kind;
 use anyhow::Result;
 use gaggle_base::capacity::NodeCapacity;
@@ -24,6 +24,7 @@ pub(crate) struct Waiting<'a> {
     /// When a task last had a node.
     active: Instant,
     inquired: Option<Instant>,
+    without_quorum_since: Option<Instant>,
     /// Set if a read can wait while all nodes are ready, as one of a served volume does.
     asked_for_reads: Option<Instant>,
     /// The topics of the last look, which are not repeated while they last.
@@ -49,6 +50,7 @@ impl<'a> Waiting<'a> {
             followed,
             active: Instant::now(),
             inquired: None,
+            without_quorum_since: None,
             told: HashSet::new(),
             details: BTreeMap::new(),
             shown_events: HashSet::new(),
@@ -81,8 +83,13 @@ impl<'a> Waiting<'a> {
             self.explain_reads(&open).await?;
         }
         let is_stalled = self.active.elapsed() > STALL;
-        if !self.api.has_quorum().await? {
-            reasons.insert("quorum".into(), format!("waiting: {NO_QUORUM}"));
+        let lack = self.api.lacks_quorum().await?;
+        self.without_quorum_since = lack.map(|_| self.without_quorum_since.unwrap_or_else(Instant::now));
+        if let Some(why) = lack.map(|lack| lack.explain()) {
+            // A daemon that has just restarted knows of no other node.
+            if self.without_quorum_since.is_some_and(|since| since.elapsed() >= QUORUM_WITHIN) {
+                reasons.insert(why.into(), format!("waiting: {why}"));
+            }
         } else if is_stalled {
             let is_uploading = self.followed.tracker.borrow().upload.is_some();
             let all = open.iter().filter_map(|(_, attempt)| queued(&attempt.stage, &nodes));

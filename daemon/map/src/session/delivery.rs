@@ -68,7 +68,12 @@ impl Deliverer<'_> {
     async fn download(&self, results: &[Delivery<'_>]) -> Result<()> {
         let new = results.iter().filter(|(_, stored)| !self.directory.has_delivered(stored));
         self.receipts.add(new.filter_map(|result| moving::receipt(&self.cache.results.borrow(), result)));
-        self.directory.download(self.run, results, self.progress).await
+        loop {
+            match self.directory.download(self.run, results, self.progress).await {
+                Err(error) if self.run.volume.store.has_recovered_from(&error).await => {}
+                outcome => return outcome,
+            }
+        }
     }
 
     async fn follow_journals(&self, of: Followed<'_>) {

@@ -50,6 +50,12 @@ pub(crate) trait Store {
 
     async fn is_writable(&self) -> Result<bool>;
 
+    /// Whether a download is worth repeating, because it failed in an outage that is over now. The other methods repeat
+    /// themselves.
+    async fn has_recovered_from(&self, _: &anyhow::Error) -> bool {
+        false
+    }
+
     /// Of the run's volume, also if it has yet to be created. `None` if the store knows no limit, or if these bytes are few
     /// beside it.
     async fn room_for(&self, _bytes: u64) -> Result<Option<Room>> {

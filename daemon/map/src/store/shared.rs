@@ -5,13 +5,11 @@ use crate::cluster::{Api, reason};
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use axum::http::Method;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::health::Health;
 use gaggle_base::listing::{Entry, escape};
 use gaggle_client_base::connection::JSON;
-use gaggle_client_base::volume::{
-    PARALLEL, Progress, Remote, Source, Sources, Upload, claims, list_uploads, send_all,
-};
+use gaggle_client_base::volume::{PARALLEL, Progress, Remote, Source, Sources, Upload, claims, list_uploads};
 use gaggle_sched::scheduler::quantity;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use std::io::Write;
@@ -54,14 +52,19 @@ impl<'a> SharedVolumes<'a> {
 
     async fn uploads(&self, trees: Vec<Tree>) -> Result<Vec<Upload<'a>>> {
         let trees = trees.into_iter().map(|(top, files)| Ok((self.remote(&top)?, files)));
-        list_uploads(&trees.collect::<Result<Vec<_>>>()?, Sources::Listed).await
+        let trees = trees.collect::<Result<Vec<_>>>()?;
+        self.0.ride_out(async || list_uploads(&trees, Sources::Listed).await).await
     }
 }
 
 #[async_trait(?Send)]
 impl Store for SharedVolumes<'_> {
     async fn is_writable(&self) -> Result<bool> {
-        self.0.has_quorum().await
+        self.0.ride_out(async || self.0.has_quorum().await).await
+    }
+
+    async fn has_recovered_from(&self, error: &anyhow::Error) -> bool {
+        self.0.has_recovered_from(error).await
     }
 
     async fn room_for(&self, bytes: u64) -> Result<Option<Room>> {
@@ -89,14 +92,16 @@ impl Store for SharedVolumes<'_> {
     }
 
     async fn list(&self, at: &Location, depth: u32) -> Result<Vec<Entry>> {
-        self.remote(at)?.list_if_present(depth).await
+        self.0.ride_out(async || self.remote(at)?.list_if_present(depth).await).await
     }
 
     async fn read(&self, at: &Location, part: Option<Range<u64>>) -> Result<Vec<u8>> {
-        match part {
-            Some(part) => self.remote(at)?.read_part(part.start, part.end - part.start).await,
-            None => self.remote(at)?.read().await,
-        }
+        self.0
+            .ride_out(async || match &part {
+                Some(part) => self.remote(at)?.read_part(part.start, part.end - part.start).await,
+                None => self.remote(at)?.read().await,
+            })
+            .await
     }
 
     async fn download(&self, at: &Location, _: &Entry, mut to: &mut dyn Write) -> Result<()> {
@@ -104,17 +109,22 @@ impl Store for SharedVolumes<'_> {
     }
 
     async fn write(&self, at: &Location, content: Vec<u8>) -> Result<()> {
-        self.remote(at)?.write(content).await
+        self.0.ride_out(async || self.remote(at)?.write(content.clone()).await).await
     }
 
     async fn link(&self, at: &Location, target: &[u8]) -> Result<()> {
         let path = self.remote(at)?;
-        path.change(Method::PUT, path.query().with("target", escape(target))).await
+        self.0
+            .ride_out(async || path.change(Method::PUT, path.query().with("target", escape(target))).await)
+            .await
     }
 
     async fn remove(&self, at: &Location) -> Result<()> {
         let path = self.remote(at)?;
-        let removed = path.change(Method::DELETE, path.query().with("recursive", "true")).await;
+        let removed = self
+            .0
+            .ride_out(async || path.change(Method::DELETE, path.query().with("recursive", "true")).await)
+            .await;
         if reason(&removed) == Some("NotFound") { Ok(()) } else { removed }
     }
 
@@ -135,11 +145,12 @@ impl Store for SharedVolumes<'_> {
         let later: Vec<_> = first.extract_if(.., |upload| upload.is_new()).collect();
         first.extend(self.uploads(trees.others).await?);
         progress.bar.inc_length(first.iter().chain(&later).map(Upload::bytes).sum());
-        send_all(&first, &progress).await?;
+        let send = async |upload: &Upload<'_>| self.0.ride_out(async || upload.send(&progress).await).await;
+        stream::iter(&first).map(Ok).try_for_each_concurrent(PARALLEL, &send).await?;
 
         let sends = stream::iter(later).enumerate().map(move |(index, upload)| {
             let progress = progress.clone();
-            async move { upload.send(&progress).await.map(|()| index) }
+            async move { self.0.ride_out(async || upload.send(&progress).await).await.map(|()| index) }
         });
         Ok((owners, sends.buffer_unordered(PARALLEL).boxed_local()))
     }

@@ -70,11 +70,12 @@ impl Runner for Workflows<'_> {
 
     async fn list(&self) -> Result<Vec<Submission>> {
         let query = Query::default().with("labelSelector", format!("{LABEL}={}", self.api.spec.volume));
-        Ok(self.api.client.list(WORKFLOWS, query).await?.iter().map(status::submission).collect())
+        let listed = self.api.ride_out(async || self.api.client.list(WORKFLOWS, query.clone()).await).await?;
+        Ok(listed.iter().map(status::submission).collect())
     }
 
     async fn states(&self, name: &str) -> Result<HashMap<String, State>> {
-        let found = self.api.client.get(WORKFLOWS, name).await;
+        let found = self.api.ride_out(async || self.api.client.get(WORKFLOWS, name).await).await;
         Ok(if reason(&found) == Some("NotFound") { HashMap::new() } else { status::states(&found?) })
     }
 
@@ -103,7 +104,13 @@ impl Runner for Workflows<'_> {
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {
         let workflow = Workflow::new(self.api.spec, plan, work).to_json();
-        Ok(status::submission(&self.api.client.create(&workflow, Query::default()).await?))
+        let client = self.api.client;
+        let created = self.api.ride_out(async || match client.create(&workflow, Query::default()).await {
+            // The name is new, so this is an attempt whose answer was lost.
+            Err(error) if error.reason() == "AlreadyExists" => client.get(WORKFLOWS, &work.name).await,
+            created => Ok(created?),
+        });
+        Ok(status::submission(&created.await?))
     }
 
     async fn follow(&self, followed: Followed<'_>) -> Result<History> {
