@@ -125,6 +125,10 @@ impl Machine {
         self.kinds.iter().map(move |kind| (self, &*kind.one, kind.count))
     }
 
+    pub(super) fn architecture(&self) -> Option<&str> {
+        self.labels.get("kubernetes.io/arch").map(|label| crate::images::architecture(label))
+    }
+
     pub(super) fn free(&self, resource: &str) -> i64 {
         let offered = self.offers.get(resource).copied().unwrap_or(0);
         offered.saturating_sub(self.used.get(resource).copied().unwrap_or(0))
@@ -137,6 +141,10 @@ pub(super) struct Cluster {
     pub machines: Vec<Machine>,
     by_name: BTreeMap<String, usize>,
     pub namespaces: BTreeMap<String, Labels>,
+    /// Whether a pod on some node has pod affinity or anti-affinity, which concerns every later pod.
+    pub has_pod_affinity: bool,
+    /// The CPU architectures of the nodes.
+    pub architectures: BTreeSet<String>,
     /// How many pods were held against machines, and kinds of pods against one another: what the time that a call takes grows
     /// with.
     comparisons: Cell<usize>,
@@ -167,16 +175,30 @@ impl Cluster {
                 ..Machine::new(key.name, &node, images)
             });
         }
+        let present: BTreeSet<_> = cluster.machines.iter().filter_map(Machine::architecture).collect();
+        cluster.architectures = present.into_iter().map(str::to_owned).collect();
         for namespace in store.list_as::<Namespace>(None) {
             let name = namespace.metadata.name.clone().unwrap_or_default();
             cluster.namespaces.insert(name, namespace.metadata.labels.clone().unwrap_or_default());
         }
         for demand in bound {
-            if let Some(index) = pods::node_of(&demand.pod).and_then(|node| cluster.by_name.get(node)) {
-                cluster.machines[*index].place(demand.clone());
+            if let Some(&index) = pods::node_of(&demand.pod).and_then(|node| cluster.by_name.get(node)) {
+                cluster.place(index, demand.clone());
             }
         }
         cluster
+    }
+
+    pub(super) fn place(&mut self, index: usize, demand: Arc<Demand>) {
+        let affinity = demand.spec().and_then(|spec| spec.affinity.as_ref());
+        self.has_pod_affinity |= affinity
+            .is_some_and(|affinity| affinity.pod_affinity.is_some() || affinity.pod_anti_affinity.is_some());
+        self.machines[index].place(demand);
+    }
+
+    /// As [`Self::kinds`], or nothing if none of them has pod affinity or anti-affinity.
+    pub(super) fn kinds_with_terms(&self) -> impl Iterator<Item = (&Machine, &Demand, i64)> {
+        self.has_pod_affinity.then(|| self.kinds()).into_iter().flatten()
     }
 
     /// One of every kind of pods that run, with its node and how many of the kind are there.

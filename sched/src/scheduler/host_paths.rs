@@ -57,6 +57,11 @@ impl<'a> HostPaths<'a> {
         Self { store, volumes }
     }
 
+    /// Whether the pod prefers some node.
+    pub(super) fn concern(&self, pod: &Pod) -> bool {
+        self.volumes.iter().any(|host| host.holds_any(&paths_of(self.store, pod)))
+    }
+
     /// Reduces the nodes that fit a pod to the preferred ones, if any of those fits.
     pub(super) fn narrow(&self, pod: &Pod, machines: &[Machine], candidates: &mut Vec<usize>) {
         let paths = paths_of(self.store, pod);

@@ -65,7 +65,7 @@ fn age(then: &Time, now: &Time) -> Duration {
 
 impl Applicant<'_> {
     /// Replicas are spread instead, and a pod's own preferences go first.
-    fn follows_its_input(&self) -> bool {
+    pub(super) fn follows_its_input(&self) -> bool {
         let is_task_without_preferences = self.demand.spec().is_some_and(|spec| {
             matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure"))
                 && spec.affinity.is_none()

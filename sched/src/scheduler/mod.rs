@@ -126,6 +126,7 @@ pub fn schedule(
                         cluster: &mut cluster,
                         host_paths: &mut host_paths,
                         locality: &mut round.locality,
+                        next_sample: &mut round.next_sample,
                         now,
                     };
                     placer.place(&pod, &demand, &position.share, fencing, &mut plan)

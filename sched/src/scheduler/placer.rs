@@ -1,4 +1,7 @@
 //! Choosing a node for one pod, and binding the pod to it.
+//!
+//! In a large cluster, a pod that prefers no node is scored on a sample of those that fit. Each sample begins where the last
+//! one ended, so all nodes get their turn. A pod is refused only after every node has been tried.
 
 use super::cluster::Cluster;
 use super::demand::Demand;
@@ -16,12 +19,17 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::sync::Arc;
 
+/// Clusters up to this size score every node.
+const SAMPLE_ABOVE: usize = 100;
+const SAMPLE: usize = 32;
+
 /// What the placement of one pod reads and changes.
 pub(super) struct Placer<'a, 'b> {
     pub store: &'a Store,
     pub cluster: &'b mut Cluster,
     pub host_paths: &'b mut HostPaths<'a>,
     pub locality: &'b mut Locality,
+    pub next_sample: &'b mut usize,
     pub now: &'a Time,
 }
 
@@ -52,9 +60,9 @@ impl Placer<'_, '_> {
             let message = format!("Waiting for pods of lower priority to stop on node {node}.");
             Refusal { nominated: Some(node), ..Refusal::unschedulable(message, Scope::Pod) }
         })?;
-        let machine = &mut self.cluster.machines[best];
-        let mut writes = claims.bind(store, machine, now);
-        machine.place(demand.clone());
+        let mut writes = claims.bind(store, &self.cluster.machines[best], now);
+        self.cluster.place(best, demand.clone());
+        let machine = &self.cluster.machines[best];
         writes.push(pod.edit(|value| bind(value, pod, &machine.name, fencing, now)));
         plan.transaction(writes);
         let message =
@@ -87,19 +95,43 @@ impl Placer<'_, '_> {
         Ok(inputs)
     }
 
+    /// Whether any node that fits is about as good for the pod as another.
+    fn may_sample(&self, pod: &Applicant) -> bool {
+        let has_preferences = pod
+            .demand
+            .spec()
+            .is_some_and(|spec| spec.affinity.is_some() || spec.topology_spread_constraints.is_some());
+        self.cluster.machines.len() > SAMPLE_ABOVE
+            && !(has_preferences
+                || self.cluster.has_pod_affinity
+                || pod.follows_its_input()
+                || self.host_paths.concern(&pod.demand.pod))
+    }
+
     /// The node (by index) where the pod belongs, or why each of them cannot have it.
     pub(super) fn choose(&mut self, pod: &Applicant, claims: &PodClaims) -> Result<usize, Refusal> {
         let store = self.store;
         let cluster = &*self.cluster;
         let demand = pod.demand;
         let (mut candidates, mut rejections) = (Vec::new(), Vec::new());
-        cluster.compared(cluster.machines.len());
         let architectures = Architectures::of(store, cluster, demand);
         let mut crowded = Vec::new();
-        for (index, machine) in cluster.machines.iter().enumerate() {
+        let count = cluster.machines.len();
+        let (first, mut wanted) =
+            if self.may_sample(pod) { (*self.next_sample % count, SAMPLE) } else { (0, usize::MAX) };
+        for index in (first..count).chain(0..first) {
+            if wanted == 0 {
+                *self.next_sample = index;
+                break;
+            }
+            cluster.compared(1);
+            let machine = &cluster.machines[index];
             let suits = || claims.check(machine).and_then(|()| architectures.check(machine));
             match filter::check(demand, machine).and_then(|()| suits()) {
-                Ok(()) => candidates.push(index),
+                Ok(()) => {
+                    candidates.push(index);
+                    wanted -= usize::from(filter::intolerable_preferences(demand, machine) == 0);
+                }
                 Err(rejection) => {
                     crowded.extend((rejection.resolvable && suits().is_ok()).then_some(index));
                     rejections.push(rejection);

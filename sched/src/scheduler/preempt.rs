@@ -49,8 +49,8 @@ pub(super) fn preempt(
         plan.events.push(Note::normal(&victim.key, NAME, "Preempted", &why));
         machine.preempted.insert(victim.key);
     }
-    machine.place(demand.clone());
-    Some(machine.name.clone())
+    cluster.place(index, demand.clone());
+    Some(cluster.machines[index].name.clone())
 }
 
 /// The pods that must go for `demand` to fit, or `None` if that would not help. Those that a disruption budget protects,

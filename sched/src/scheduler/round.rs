@@ -18,6 +18,8 @@ pub struct Round {
     pub(super) tried: BTreeSet<Key>,
     pub(super) refused: BTreeSet<ClassId>,
     pub(super) locality: Locality,
+    /// The node at which the next sample begins; see [`super::placer`].
+    pub(super) next_sample: usize,
     pub(super) comparison_limit: usize,
 }
 
@@ -34,6 +36,7 @@ impl Round {
             tried: BTreeSet::new(),
             refused: BTreeSet::new(),
             locality: Locality::default(),
+            next_sample: 0,
             comparison_limit,
         }
     }

@@ -1,4 +1,4 @@
-//! Preemption, and nodes that are withheld or asleep.
+//! Preemption, large clusters, and nodes that are withheld or asleep.
 
 use super::sleep::Sleep;
 use super::tests::{asking, node, place_of, pod, run, why};
@@ -72,6 +72,32 @@ fn no_toleration_opens_a_node_that_its_owner_withholds() {
     let key = pod(&mut world, "one", json!({"tolerations": [{"operator": "Exists"}]}));
     run(&mut world, &[]);
     assert!(why(&world, &key).contains("1 node(s) were not shared by their owners"));
+}
+
+#[test]
+fn a_large_cluster_is_sampled_yet_fills_up_and_honours_preferences() {
+    let mut world = World::new(1);
+    for index in 0..150 {
+        node(&mut world, &format!("n{index:03}"), "1", |node| {
+            if index < 40 {
+                node["spec"]["taints"] = json!([{"key": "busy", "effect": "PreferNoSchedule"}]);
+            }
+        });
+    }
+    let mut choosy = asking("1");
+    let last = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["n149"]}]});
+    choosy["affinity"] = json!({"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": last}]}});
+    let choosy = pod(&mut world, "choosy", choosy);
+    let plain = pod(&mut world, "plain", asking("1"));
+    run(&mut world, &[]);
+    assert_eq!(place_of(&world, &choosy).as_deref(), Some("n149"));
+    let sampled = place_of(&world, &plain).unwrap();
+    assert!(("n040".."n072").contains(&sampled.as_str()), "{sampled}");
+
+    let rest: Vec<_> = (0..149).map(|index| pod(&mut world, &format!("p{index:03}"), asking("1"))).collect();
+    run(&mut world, &[]);
+    assert!(rest[..148].iter().all(|key| place_of(&world, key).is_some()));
+    assert!(why(&world, &rest[148]).starts_with("0/150 nodes are available: 150 Insufficient cpu"));
 }
 
 /// Nodes `n1`… with one CPU each, all of which ask to sleep.

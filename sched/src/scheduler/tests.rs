@@ -343,6 +343,7 @@ fn wishes_take_no_time_where_there_is_no_choice_and_no_more_for_many_replicas_th
             cluster: &mut cluster,
             host_paths: &mut HostPaths::new(&world.store),
             locality: &mut Locality::default(),
+            next_sample: &mut 0,
             now: &world.now,
         };
         let share = shares::Share::of(

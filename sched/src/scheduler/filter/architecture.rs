@@ -6,7 +6,7 @@
 use super::{Rejection, affinity};
 use crate::controller::loaded::Loaded;
 use crate::controller::{Note, Plan, node};
-use crate::images::{self, PINS, Pins, UNUSABLE, architecture};
+use crate::images::{self, PINS, Pins, UNUSABLE};
 use crate::scheduler::cluster::{Cluster, Machine};
 use crate::scheduler::demand::Demand;
 use crate::scheduler::preassigned::is_preassigned;
@@ -15,7 +15,7 @@ use crate::state::{Resource, Store};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 const EVICTED: &str = "ImageArchitecture";
 
@@ -24,7 +24,7 @@ pub(in crate::scheduler) struct Architectures<'a>(Vec<(&'a str, Vec<String>)>);
 
 impl<'a> Architectures<'a> {
     pub(in crate::scheduler) fn of(store: &Store, cluster: &Cluster, demand: &'a Demand) -> Self {
-        let present: BTreeSet<_> = cluster.machines.iter().filter_map(family).collect();
+        let present = &cluster.architectures;
         if present.len() < 2 {
             return Self(Vec::new());
         }
@@ -34,9 +34,9 @@ impl<'a> Architectures<'a> {
             let is_required = record.values().any(|published| published.build.required);
             let has_failed_on = |architecture| {
                 let mut failed = cluster.machines.iter().filter(|machine| machine.unusable.contains(image));
-                failed.any(|machine| machine.ready && family(machine) == Some(architecture))
+                failed.any(|machine| machine.ready && machine.architecture() == Some(architecture))
             };
-            let lacking = present.iter().copied().filter(|&architecture| match pins.get(image) {
+            let lacking = present.iter().map(String::as_str).filter(|&architecture| match pins.get(image) {
                 Some(pinned) => !pinned.contains_key(architecture),
                 None => !record.contains_key(architecture) && (is_required || has_failed_on(architecture)),
             });
@@ -93,12 +93,8 @@ fn pins(demand: &Demand) -> Pins {
     pins.into_iter().map(|(image, builds)| (familiar(&image), builds)).collect()
 }
 
-fn family(machine: &Machine) -> Option<&str> {
-    machine.labels.get("kubernetes.io/arch").map(|label| architecture(label))
-}
-
 fn is_among(machine: &Machine, architectures: &[String]) -> bool {
-    architectures.iter().any(|architecture| family(machine) == Some(architecture))
+    architectures.iter().any(|architecture| machine.architecture() == Some(architecture))
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ impl<'a> Topology<'a> {
             domains_with(cluster, demand, term).into_iter().map(|domain| (term.topology_key.as_str(), domain))
         });
         let mut unwelcome = BTreeSet::new();
-        for (machine, placed, _) in cluster.kinds() {
+        for (machine, placed, _) in cluster.kinds_with_terms() {
             for term in terms::away(placed) {
                 let domain = machine.labels.get(&term.topology_key);
                 if let Some(domain) = domain.filter(|_| covers(cluster, placed, term, demand)) {

@@ -21,6 +21,9 @@ impl<'a> Wishes<'a> {
         let spreads = Spread::all("ScheduleAnyway", demand, cluster);
         let mut wishes = Self { spreads, liking: BTreeMap::new() };
         let own: Vec<_> = terms::wishes(demand).collect();
+        if own.is_empty() && !cluster.has_pod_affinity {
+            return wishes;
+        }
         for (machine, placed, count) in cluster.kinds() {
             for &(weight, term) in &own {
                 if covers(cluster, demand, term, placed) {
