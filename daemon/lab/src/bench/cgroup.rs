@@ -199,6 +199,18 @@ pub fn limit_cpu(layout: &Layout, index: usize, percent: Option<u32>) -> Result<
     std::fs::write(&file, value).with_context(|| format!("writing {}", file.display()))
 }
 
+/// Limits the node's writes per second to a device, given as `MAJOR:MINOR`, or lifts the limit.
+pub fn limit_writes(layout: &Layout, index: usize, device: &str, per_second: Option<u32>) -> Result<()> {
+    let (file, value) = if is_unified() {
+        let limit = per_second.map_or_else(|| "max".to_owned(), |limit| limit.to_string());
+        (unified(layout, index).join("io.max"), format!("{device} wiops={limit}"))
+    } else {
+        let file = in_older_hierarchy(layout, index, "blkio.throttle.write_iops_device")?;
+        (file, format!("{device} {}", per_second.unwrap_or(0)))
+    };
+    std::fs::write(&file, value).with_context(|| format!("writing {}", file.display()))
+}
+
 /// How often the desktop's processes had to wait because their share was used up.
 pub fn throttled(layout: &Layout, index: usize) -> Result<u64> {
     let file = match is_unified() {

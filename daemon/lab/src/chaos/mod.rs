@@ -19,10 +19,12 @@ use crate::bench::Bench;
 use crate::cluster::Cluster;
 use crate::history::clients::Stop;
 use crate::history::fixture;
+use crate::nemesis::overload::Overload;
 use crate::nemesis::plan::Step;
 use anyhow::{Context, Result, ensure};
 use monitor::Monitor;
 use runner::Runner;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use workload::{Scene, Workload};
@@ -34,6 +36,8 @@ pub struct Run {
     workloads: Vec<WorkloadName>,
     /// Where the report goes.
     dir: PathBuf,
+    /// By the index of their steps, which have no other faults.
+    pub(crate) overloads: BTreeMap<usize, Overload>,
     pub(crate) check: Option<Check>,
     pub(crate) recover_within: Duration,
 }
@@ -41,7 +45,15 @@ pub struct Run {
 impl Run {
     #[must_use]
     pub fn new(seed: u64, steps: Vec<Step>, workloads: Vec<WorkloadName>, dir: PathBuf) -> Self {
-        Self { seed, steps, workloads, dir, check: None, recover_within: Duration::from_secs(180) }
+        Self {
+            seed,
+            steps,
+            workloads,
+            dir,
+            overloads: BTreeMap::new(),
+            check: None,
+            recover_within: Duration::from_secs(180),
+        }
     }
 
     /// Runs on a cluster whose daemons are up, until the last step or until `interrupt`, and writes the report.

@@ -5,6 +5,7 @@ use super::timeline::Timeline;
 use crate::bench::Bench;
 use crate::cluster::Cluster;
 use crate::nemesis::act::Roles;
+use crate::nemesis::overload::Overload;
 use crate::nemesis::plan::Step;
 use anyhow::{Context, Result};
 use k8s_openapi::jiff::Timestamp;
@@ -57,11 +58,11 @@ pub(super) struct StepReport {
 }
 
 impl StepReport {
-    pub fn new(step: &Step, roles: &Roles, at_s: f64) -> Self {
+    pub fn new(step: &Step, overload: Option<Overload>, roles: &Roles, at_s: f64) -> Self {
         Self {
-            planned: step.describe(),
+            planned: overload.map_or_else(|| step.describe(), Overload::describe),
             hold_s: step.holds.as_secs_f64(),
-            injected: roles.describe(&step.faults),
+            injected: overload.map_or_else(|| roles.describe(&step.faults), Overload::describe),
             at_s,
             healed_at_s: at_s,
             leader_back_s: None,

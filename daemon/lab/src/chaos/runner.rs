@@ -10,6 +10,7 @@ use crate::cluster::Cluster;
 use crate::history::clients::Stop;
 use crate::nemesis::act::{Roles, inject};
 use crate::nemesis::fault::Fault;
+use crate::nemesis::overload::Overload;
 use crate::nemesis::plan::Step;
 use crate::nemesis::repair::heal;
 use anyhow::{Context, Result, ensure};
@@ -81,10 +82,11 @@ impl Runner<'_> {
                 break;
             }
             let roles = Roles::of(self.cluster)?;
-            let mut report = StepReport::new(step, &roles, self.monitor.now());
+            let overload = self.run.overloads.get(&index).copied();
+            let mut report = StepReport::new(step, overload, &roles, self.monitor.now());
             let label = format!("fault {} of {count} ({})", index + 1, report.injected);
             (self.tell)(&format!("{label} for {:.1} s; d{} leads", report.hold_s, roles.leader));
-            let done = self.step(step, &roles, step.whole || index + 1 == count, &mut report);
+            let done = self.step(step, overload, &roles, step.whole || index + 1 == count, &mut report);
             reports.push(report);
             done.context(label)?;
             self.interrupt.wait(step.calm);
@@ -92,9 +94,21 @@ impl Runner<'_> {
         Ok(())
     }
 
-    fn step(&self, step: &Step, roles: &Roles, awaits_recovery: bool, report: &mut StepReport) -> Result<()> {
+    fn step(
+        &self,
+        step: &Step,
+        overload: Option<Overload>,
+        roles: &Roles,
+        awaits_recovery: bool,
+        report: &mut StepReport,
+    ) -> Result<()> {
         self.workloads.iter().for_each(|workload| workload.note_fault(&report.injected));
-        let injected = step.faults.iter().try_for_each(|fault| inject(self.cluster, fault, roles));
+        let epoch = || self.cluster.with_quorum().map(|(_, status)| status.epoch);
+        let epoch_before = overload.map(|_| epoch()).transpose()?;
+        let injected = match overload {
+            Some(overload) => overload.inject(self.cluster, roles),
+            None => step.faults.iter().try_for_each(|fault| inject(self.cluster, fault, roles)),
+        };
         if injected.is_ok() {
             self.interrupt.wait(step.holds);
         }
@@ -107,6 +121,9 @@ impl Runner<'_> {
             return Ok(());
         }
         self.run.await_health(self.cluster, &[], self.interrupt, self.tell)?;
+        if let Some(before) = epoch_before {
+            ensure!(epoch()? == before, "the cluster began a new epoch, although its nodes were only slow");
+        }
         let recovery = report.recovery_s.insert(seconds(self.monitor.now() - report.healed_at_s));
         (self.tell)(&format!("  recovered {recovery:.1} s after healing began"));
         if !self.workloads.is_empty() {

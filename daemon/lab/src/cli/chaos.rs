@@ -6,6 +6,7 @@ use crate::bench::{Layout, machine};
 use crate::chaos::{Check, Run, WorkloadName};
 use crate::cluster::Cluster;
 use crate::history::clients::Stop;
+use crate::nemesis::overload::{self, Overload};
 use crate::nemesis::plan::{Choices, Kind, Step, steps};
 use crate::nemesis::repair::Repairs;
 use crate::seed::Seed;
@@ -14,7 +15,7 @@ use clap::{Args, ValueEnum, value_parser};
 use gaggle_client::failure::{AlreadyReported, Usage};
 use gaggle_client::{duration, say};
 use k8s_openapi::jiff::Timestamp;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -51,6 +52,9 @@ pub struct ChaosArgs {
     /// Leave out these kinds of fault
     #[arg(long, value_name = "FAULTS", value_delimiter = ',', hide_possible_values = true)]
     skip: Vec<Kind>,
+    /// Also slow down all nodes in these ways, between the other faults
+    #[arg(long, value_name = "FAULTS", value_delimiter = ',')]
+    overload: Vec<overload::Kind>,
     /// Let some faults begin before the cluster has recovered from the last
     #[arg(long)]
     overlap: bool,
@@ -78,6 +82,12 @@ pub struct ChaosArgs {
     /// A command that exits with 0 if your application is well
     #[arg(last = true)]
     check: Vec<String>,
+}
+
+struct Schedule {
+    steps: Vec<Step>,
+    /// By the index of their steps.
+    overloads: BTreeMap<usize, Overload>,
 }
 
 fn parse_minutes(text: &str) -> Result<Duration> {
@@ -112,12 +122,14 @@ impl ChaosArgs {
         Ok(Choices { hosts, guests, kinds, recovery: USUAL_RECOVERY })
     }
 
-    fn schedule(&self, seed: u64, choices: &Choices) -> Vec<Step> {
+    fn schedule(&self, seed: u64, choices: &Choices) -> Schedule {
         let mut steps = steps(&mut Seed::new(seed).part("faults", 0), choices, self.minutes);
         for step in &mut steps {
             step.whole |= !self.overlap;
         }
-        steps
+        let overloads =
+            overload::insert(&mut Seed::new(seed).part("overloads", 0), &self.overload, &mut steps);
+        Schedule { steps, overloads }
     }
 
     fn own_lab(&self) -> UpArgs {
@@ -150,14 +162,18 @@ pub fn run(lab: &Lab, args: &ChaosArgs) -> Result<()> {
     let schedule = args.schedule(seed, &choices);
     eprintln!(
         "seed {seed}: {} fault(s) on {} hosts and {} guest(s)",
-        schedule.len(),
+        schedule.steps.len(),
         choices.hosts,
         choices.guests
     );
     if args.dry_run {
-        schedule
-            .iter()
-            .for_each(|step| say(&format!("{:>5.1} s  {}", step.holds.as_secs_f64(), step.describe())));
+        for (index, step) in schedule.steps.iter().enumerate() {
+            let fault = schedule
+                .overloads
+                .get(&index)
+                .map_or_else(|| step.describe(), |overload| overload.describe());
+            say(&format!("{:>5.1} s  {fault}", step.holds.as_secs_f64()));
+        }
         return Ok(());
     }
     check_tools(&choices, has_clocks, &args.workloads())?;
@@ -188,13 +204,14 @@ fn check_tools(choices: &Choices, has_clocks: bool, workloads: &[WorkloadName]) 
     Ok(())
 }
 
-fn run_on(lab: &Lab, cluster: &Cluster, args: &ChaosArgs, seed: u64, schedule: Vec<Step>) -> Result<()> {
+fn run_on(lab: &Lab, cluster: &Cluster, args: &ChaosArgs, seed: u64, schedule: Schedule) -> Result<()> {
     let faults = Repairs::load(cluster.bench)?.faults;
     ensure!(faults.is_empty(), "faults are in effect ({}): run `gaggle lab heal` first", faults.join("; "));
     let default_dir = || format!("chaos-{seed}-{}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ")).into();
     let dir = args.report.clone().unwrap_or_else(default_dir);
     gaggle_client::create_dir_all(&dir).with_context(|| format!("creating {}", dir.display()))?;
-    let mut run = Run::new(seed, schedule, args.workloads(), dir.clone());
+    let mut run = Run::new(seed, schedule.steps, args.workloads(), dir.clone());
+    run.overloads = schedule.overloads;
     run.recover_within = args.recover_within;
     if !args.check.is_empty() {
         let environment = check_environment(lab, cluster.bench.layout())?;

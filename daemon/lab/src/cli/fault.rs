@@ -4,7 +4,7 @@ use crate::bench::poll;
 use crate::cluster::Cluster;
 use crate::nemesis::act::{self, Roles};
 use crate::nemesis::fault::{Fault, Who};
-use crate::nemesis::repair;
+use crate::nemesis::{overload, repair};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand, value_parser};
 use gaggle_client::failure::Usage;
@@ -18,6 +18,19 @@ const RECOVERS_WITHIN: Duration = Duration::from_secs(180);
 const MAX_DELAY: Duration = Duration::from_secs(10);
 const MAX_JUMP: Duration = Duration::from_secs(10 * 365 * 86_400);
 
+#[derive(Debug, Subcommand)]
+pub enum AnyFault {
+    #[command(flatten)]
+    Listed(FaultArgs),
+    /// Limit the writes per second to the disk of the data directory: slow-disk all 5
+    SlowDisk {
+        nodes: String,
+        #[arg(value_parser = value_parser!(u32).range(2..=100_000))]
+        writes: u32,
+    },
+}
+
+/// Those that are a [`Fault`].
 #[derive(Debug, Subcommand)]
 pub enum FaultArgs {
     /// Kill the daemon; its containers go on
@@ -73,8 +86,9 @@ pub enum FaultArgs {
         #[arg(allow_hyphen_values = true, value_parser = parse_minutes)]
         offset: i64,
     },
-    /// Limit a node to a share of one CPU: starve d1 5
+    /// Limit each node to a share of one CPU: starve d1 5, or starve all 10
     Starve {
+        #[arg(value_name = "NODES")]
         node: String,
         #[arg(value_parser = parse_percent)]
         percent: u8,
@@ -177,18 +191,34 @@ impl Resolver<'_> {
             FaultArgs::StopDocker(nodes) => return self.each(&nodes, Fault::StopEngine),
             FaultArgs::HangDocker(nodes) => return self.each(&nodes, Fault::StuckEngine),
             FaultArgs::ClockJump { node, offset } => Fault::Clock(self.one(&node)?, offset),
-            FaultArgs::Starve { node, percent } => Fault::Starve(self.one(&node)?, percent.into()),
+            FaultArgs::Starve { node, percent } => {
+                return Ok(self
+                    .group(&node)?
+                    .into_iter()
+                    .map(|who| Fault::Starve(who, percent.into()))
+                    .collect());
+            }
         };
         Ok(vec![fault])
     }
 }
 
-pub fn inject(cluster: &Cluster, args: FaultArgs) -> Result<()> {
-    let faults = Resolver { cluster, named: BTreeSet::new() }.faults(args)?;
+pub fn inject(cluster: &Cluster, args: AnyFault) -> Result<()> {
+    let mut resolver = Resolver { cluster, named: BTreeSet::new() };
     // Every node is named by its number now.
     let roles = Roles { leader: 1, hosts: cluster.hosts() };
-    faults.iter().try_for_each(|fault| act::inject(cluster, fault, &roles))?;
-    say(&format!("injected: {}", roles.describe(&faults)));
+    let injected = match args {
+        AnyFault::Listed(args) => {
+            let faults = resolver.faults(args)?;
+            faults.iter().try_for_each(|fault| act::inject(cluster, fault, &roles))?;
+            roles.describe(&faults)
+        }
+        AnyFault::SlowDisk { nodes, writes } => {
+            let nodes: Vec<_> = resolver.group(&nodes)?.iter().map(|who| roles.node(who)).collect();
+            overload::slow_disks(cluster, &nodes, writes)?
+        }
+    };
+    say(&format!("injected: {injected}"));
     Ok(())
 }
 

@@ -46,7 +46,7 @@ enum Verb {
     Status,
     /// Inject a fault, which lasts until `gaggle lab heal`
     #[command(subcommand, after_help = fault::NODES)]
-    Fault(fault::FaultArgs),
+    Fault(fault::AnyFault),
     /// Undo all faults, and wait until every node is ready
     Heal,
     Chaos(chaos::ChaosArgs),

@@ -2,5 +2,6 @@
 
 pub mod act;
 pub mod fault;
+pub(crate) mod overload;
 pub mod plan;
 pub(crate) mod repair;

@@ -22,6 +22,8 @@ pub(crate) struct Repairs {
     pub loss: bool,
     pub delay: bool,
     pub starved: BTreeSet<usize>,
+    #[serde(default)]
+    pub slow_disks: BTreeSet<usize>,
     pub full_disks: BTreeSet<usize>,
     pub failed_disks: BTreeSet<usize>,
     pub lost_disks: BTreeSet<usize>,
@@ -52,6 +54,9 @@ impl Repairs {
         // A node without CPU time cannot run the commands below.
         if self.starved.contains(&index) {
             node.feed()?;
+        }
+        if self.slow_disks.contains(&index) {
+            node.slow_disk(None)?;
         }
         if node.is_suspended() {
             node.resume()?;

@@ -15,7 +15,7 @@ key() { on d1 gaggle status -o json | python3 -c 'import json, sys; print(*[n["i
 "#;
 
 /// A fault, and what holds only while it lasts.
-const EFFECTS: [(&str, &str); 18] = [
+const EFFECTS: [(&str, &str); 19] = [
     ("kill d2", "state 'no daemon' && on d2 docker ps"),
     ("stop d2", "state 'no daemon' && on d1 gaggle status | grep 'd2 .*off'"),
     ("crash d2", "state off && ping2 -c 1"),
@@ -36,6 +36,10 @@ const EFFECTS: [(&str, &str); 18] = [
         "on d2 sh -c 'gaggle run p$$ --image none > /dev/null; gaggle get pod p$$ -o yaml' | grep -v $(date +%Y) | grep creationTimestamp",
     ),
     ("starve d2 5", "on d2 cat /sys/fs/cgroup/cpu.max /sys/fs/cgroup/cpu/cpu.cfs_quota_us | grep ^5000"),
+    (
+        "slow-disk d2 2",
+        "on d2 sh -c 'timeout 3 dd if=/dev/zero of=$GAGGLE_DATA_DIR/probe bs=4k count=10 oflag=dsync; [ $? = 124 ]'",
+    ),
     ("lose-disk d2", "state off && [ ! -e $GAGGLE_LAB_DIR/*/d2/disk ]"),
 ];
 

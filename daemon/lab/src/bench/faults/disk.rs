@@ -1,9 +1,9 @@
-//! A data directory on a disk of its own, which can be filled and can fail.
+//! A data directory on a disk of its own, which can be filled, be slow and fail.
 //!
 //! The disk is mounted among the desktop's own mounts. One in memory is gone when the desktop is switched off.
 
-use super::super::{Desktop, poll};
-use anyhow::Result;
+use super::super::{Desktop, cgroup, poll};
+use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -91,6 +91,22 @@ impl Desktop {
 
     pub(in crate::bench) fn disk_file(&self) -> PathBuf {
         self.dir().join("disk")
+    }
+
+    /// The disk of [`Desktop::failing_disk`] takes so many writes per second, or any number again. An fsync needs two or three.
+    pub fn slow_disk(&self, writes_per_second: Option<u32>) -> Result<()> {
+        let mut find = Command::new("losetup");
+        let found = find
+            .args(["--noheadings", "--output", "MAJ:MIN", "--associated"])
+            .arg(self.disk_file())
+            .output()?;
+        match String::from_utf8_lossy(&found.stdout).split_whitespace().next() {
+            None if writes_per_second.is_none() => Ok(()),
+            device => {
+                let device = device.with_context(|| format!("{} has no disk of its own", self.name()))?;
+                cgroup::limit_writes(&self.layout, self.index, device, writes_per_second)
+            }
+        }
     }
 
     /// The disk of [`Desktop::failing_disk`] has an error: from now on the kernel lets nobody write to it.

@@ -130,8 +130,10 @@ mod tests {
         let step =
             Step { faults: vec![Fault::KillAll], holds: Duration::ZERO, calm: Duration::ZERO, whole: true };
         let check = CheckResult { passed: false, exit_code: Some(1), duration_s: 1.0, output: markup.into() };
-        let fault =
-            StepReport { check: Some(check), ..StepReport::new(&step, &Roles { leader: 1, hosts: 3 }, 1.0) };
+        let fault = StepReport {
+            check: Some(check),
+            ..StepReport::new(&step, None, &Roles { leader: 1, hosts: 3 }, 1.0)
+        };
         let mut report =
             Report { nodes: 3, check: Some(vec![markup.into()]), faults: vec![fault], ..Report::empty(1) };
         let pod = serde_json::json!({"metadata": {"name": markup, "resourceVersion": "1"}, "spec": {"nodeName": "d1"}});
