@@ -34,6 +34,7 @@ mod lesson;
 mod membership;
 mod network;
 mod nodeloss;
+mod overload;
 mod panics;
 mod partitions;
 mod pods;
