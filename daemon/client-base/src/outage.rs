@@ -48,3 +48,35 @@ pub async fn ride_out<T>(mut work: impl AsyncFnMut() -> anyhow::Result<T>) -> an
         sleep(PAUSE).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each attempt lasts for `each`, and the first `failures` fail. Returns whether the work ended well, and when.
+    async fn ride(failures: u32, each: Duration, error: fn(String) -> RequestError) -> (bool, Duration) {
+        let began = Instant::now();
+        let mut attempts = 0;
+        let outcome = ride_out(async || {
+            sleep(each).await;
+            attempts += 1;
+            if attempts > failures { Ok(()) } else { Err(error("d1".to_owned()).into()) }
+        });
+        (outcome.await.is_ok(), began.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn work_is_repeated_until_one_outage_has_lasted_a_minute() {
+        let broken = |address| RequestError::Broken { address, source: "reset".into() };
+        assert_eq!(ride(10, Duration::ZERO, broken).await, (true, 10 * PAUSE));
+        assert_eq!(ride(1000, Duration::ZERO, broken).await, (false, PATIENCE));
+        assert!(ride(10, PATIENCE, broken).await.0, "each break of a long watch is an outage of its own");
+        assert!(!ride(10, PATIENCE, |address| RequestError::Late { address }).await.0);
+
+        let not_json = |address| {
+            let source = serde_json::from_str::<u8>("<html>").unwrap_err();
+            RequestError::NotJson { address, source }
+        };
+        assert_eq!(ride(1, Duration::ZERO, not_json).await, (false, Duration::ZERO));
+    }
+}

@@ -81,9 +81,42 @@ async fn name_if_silent(
             return None;
         }
         let id = peers.borrow().iter().find(|peer| peer.name == name)?.id.clone();
-        if !matches!(tokio::time::timeout(PROMPT, carrier.open(&id)).await, Ok(Ok(_))) {
+        if !answers_promptly(carrier, &id).await {
             silence = Silence::Slow;
         }
     }
     Some((name, silence))
+}
+
+async fn answers_promptly(carrier: &dyn Carrier, peer: &str) -> bool {
+    matches!(tokio::time::timeout(PROMPT, carrier.open(peer)).await, Ok(Ok(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gaggle_base::pods::Connection;
+    use std::io;
+
+    /// A peer's id is the milliseconds that it takes to accept a connection.
+    struct Delays;
+
+    #[async_trait::async_trait]
+    impl Carrier for Delays {
+        async fn open(&self, peer: &str) -> io::Result<Box<dyn Connection>> {
+            tokio::time::sleep(Duration::from_millis(peer.parse().map_err(io::Error::other)?)).await;
+            Ok(Box::new(tokio::io::duplex(1).0))
+        }
+
+        async fn accept(&self) -> Option<Box<dyn Connection>> {
+            None
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_prompt_daemon_puts_the_blame_on_a_filter() {
+        assert!(answers_promptly(&Delays, "200").await);
+        assert!(!answers_promptly(&Delays, "3000").await);
+        assert!(!answers_promptly(&Delays, "refuses").await);
+    }
 }

@@ -134,6 +134,10 @@ fn a_foreign_filter_is_reported(bench: &Bench) -> Result<()> {
     two.exec(&format!("nft '{filter}'"))?.ok()?;
     shows(&["a test pod gets no answer from node d2."], doctor)?;
     poll(SOON, "status to name d2", || {
-        Ok(one.gaggle("status")?.ok()?.contains("pod traffic to d2 gets no answer").then_some(()))
+        Ok(one
+            .gaggle("status")?
+            .ok()?
+            .contains("pod traffic to d2 gets no answer: a packet filter")
+            .then_some(()))
     })
 }
