@@ -2,6 +2,7 @@
 
 mod batch;
 mod bindings;
+mod busy;
 mod compare;
 mod dataset;
 mod idle;
@@ -25,6 +26,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 enum Benchmark {
     Batch(batch::Arguments),
     Bindings(bindings::Arguments),
+    Busy(busy::Arguments),
     Compare(compare::Arguments),
     Dataset(dataset::Arguments),
     Idle(idle::Arguments),
@@ -40,6 +42,7 @@ fn main() -> ExitCode {
     match Benchmark::parse() {
         Benchmark::Batch(arguments) => batch::main(arguments).report(),
         Benchmark::Bindings(arguments) => bindings::main(arguments).report(),
+        Benchmark::Busy(arguments) => busy::main(arguments).report(),
         Benchmark::Compare(arguments) => compare::main(arguments),
         Benchmark::Dataset(arguments) => dataset::main(arguments).report(),
         Benchmark::Idle(arguments) => idle::main(arguments).report(),
