@@ -454,9 +454,10 @@ fn a_corrupt_data_directory_gives_an_error_and_no_panic() {
         for file in files.lines() {
             for damage in ["dd if=/dev/urandom bs=1 count=512 conv=notrunc of=", "truncate -s 7 "] {
                 let (data, saved) = (data.display(), saved.display());
-                desktop
-                    .exec(&format!("rm -rf '{data}' && cp -a '{saved}' '{data}' && {damage}'{data}/{file}'"))?
-                    .ok()?;
+                // By renaming: the watchdog outlives a failed start, and may be creating its file just now.
+                let prepare = format!("cp -a '{saved}' '{data}.new' && {damage}'{data}.new/{file}'");
+                let swap = format!("mv '{data}' '{data}.old' && mv '{data}.new' '{data}'");
+                desktop.exec(&format!("rm -rf '{data}.old' && {prepare} && {swap}"))?.ok()?;
                 let logged = desktop.daemon_log().len();
                 desktop.restart_daemon()?;
                 // Either it can do without that file, or it says which one it cannot do without.
