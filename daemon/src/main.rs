@@ -1,11 +1,10 @@
 //! The `gaggle` binary: parse, set the process up, run one command, turn its end into an exit code.
 
-use gaggle::cli;
-use mimalloc::MiMalloc;
+use gaggle::cli::{self, Allocator};
 use std::process::ExitCode;
 
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
     cli::main()

@@ -1,6 +1,7 @@
 //! The command line, and the commands that run or maintain this node: one file per command, each with its `Args` and
 //! one `run`. The commands that only call the API are in `gaggle_client`.
 
+mod allocator;
 mod completion;
 mod doctor;
 mod down;
@@ -24,6 +25,7 @@ use log::Lines;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+pub use allocator::Allocator;
 pub use gaggle_base::LOG_VARIABLE;
 pub use gaggle_client::say;
 
