@@ -167,6 +167,12 @@ pub trait Controller: Send + Sync {
     fn all(&self, store: &Store) -> Vec<Key>;
 
     fn reconcile(&self, store: &Store, key: &Key, now: &Time) -> Plan;
+
+    /// How long changes wait after `plan` before they have its key reconciled again. For a key that is costly to reconcile
+    /// however little has changed. The plan's own timers and retries do not wait.
+    fn cooldown(&self, _store: &Store, _key: &Key, _plan: &Plan) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// What controllers are told that no store says.

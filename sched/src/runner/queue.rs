@@ -13,6 +13,8 @@ pub(super) struct Queue {
     due: BTreeSet<(Duration, Item)>,
     when: BTreeMap<Item, Duration>,
     failures: BTreeMap<Item, u32>,
+    /// Until when changes wait.
+    cooling: BTreeMap<Item, Duration>,
 }
 
 impl Queue {
@@ -27,6 +29,19 @@ impl Queue {
         }
         self.when.insert(item.clone(), at);
         self.due.insert((at, item));
+    }
+
+    /// Asks for `key` because of a change: now, or at the end of its cooldown.
+    pub fn wake(&mut self, controller: usize, key: Key, now: Duration) {
+        let item = (controller, key);
+        let at = self.cooling.get(&item).map_or(now, |until| now.max(*until));
+        self.add(controller, item.1, at);
+    }
+
+    pub fn cool(&mut self, controller: usize, key: &Key, now: Duration, cooldown: Duration) {
+        if !cooldown.is_zero() {
+            self.cooling.insert((controller, key.clone()), now + cooldown);
+        }
     }
 
     /// Asks now for what waits in a namespace.
@@ -58,6 +73,7 @@ impl Queue {
     }
 
     pub fn take(&mut self, most: usize, now: Duration) -> Vec<Item> {
+        self.cooling.retain(|_, until| *until > now);
         let mut taken = Vec::new();
         while taken.len() < most {
             match self.due.first() {
@@ -98,6 +114,22 @@ mod tests {
         queue.add(0, key("a"), now + Duration::from_secs(1));
         assert_eq!(queue.take(10, now), vec![(0, key("a"))]);
         assert_eq!(queue.next_due(), None);
+    }
+
+    #[test]
+    fn a_cooldown_delays_changes_of_its_key_only_and_no_timer() {
+        let mut queue = Queue::default();
+        let at = Duration::from_millis;
+        queue.cool(0, &key("a"), at(0), at(100));
+        queue.wake(0, key("a"), at(10));
+        queue.wake(0, key("b"), at(10));
+        assert_eq!(queue.take(10, at(10)), [(0, key("b"))]);
+        assert_eq!(queue.next_due(), Some(at(100)));
+        queue.add(0, key("a"), at(50));
+        assert_eq!(queue.take(10, at(50)), [(0, key("a"))]);
+        queue.wake(0, key("a"), at(120));
+        assert_eq!(queue.take(10, at(120)), [(0, key("a"))]);
+        assert!(queue.cooling.is_empty());
     }
 
     #[test]

@@ -121,7 +121,7 @@ impl Turn {
             }
             for (index, controller) in self.controllers.iter().enumerate() {
                 match contain("", || controller.concerned(store, change)) {
-                    Ok(keys) => keys.into_iter().for_each(|key| self.queue.add(index, key, now)),
+                    Ok(keys) => keys.into_iter().for_each(|key| self.queue.wake(index, key, now)),
                     // An Event about an Event could cause the next one.
                     Err(_) if change.key.resource == resource_of::<Event>() => {}
                     Err(panic) => self.panics.push(Note::panicked(&change.key, controller.name(), &panic)),
@@ -177,6 +177,8 @@ impl Turn {
                 continue;
             }
             charged.extend(charges);
+            let cooldown = contain("", || controller.cooldown(store, &key, &plan));
+            self.queue.cool(index, &key, now, cooldown.unwrap_or_default());
             let txns = plan.writes.iter().chain(plan.apart.iter().map(|(txn, _)| txn));
             writes += txns.map(|txn| txn.writes.len()).sum::<usize>();
             plans.push((Origin::Key(index, key), plan));

@@ -2,6 +2,7 @@
 
 use crate::ApiRules;
 use crate::engine::{Beginning, Pass, begin};
+use crate::limits::MAX_PODS;
 use crate::names::{BUDGETS, CLAIMS, CONTROLLER, WORKFLOWS, owning_workflow};
 use crate::record::{CONSTANTS, LOCKS, NODES, Node, Phase, RUNS, Records, Run, replace};
 use crate::spec::{ClaimGcStrategy, Invalid, TtlStrategy, items, overlay, text};
@@ -19,6 +20,11 @@ use std::time::Duration;
 
 const RECORDS: [Resource; 4] = [RUNS, NODES, CONSTANTS, LOCKS];
 const CLEANUPS_PER_PLAN: usize = 500;
+/// A pass visits every open node, which takes a fiftieth of this for each.
+const COOLDOWN_PER_NODE: Duration = Duration::from_millis(1);
+/// Open nodes that cause no cooldown: in any pass, and for each of its writes. A full pass is so followed at once.
+const FREE_NODES: u64 = 16;
+const FREE_NODES_PER_WRITE: u64 = 8;
 
 pub struct WorkflowController {
     pub rules: Arc<dyn ApiRules>,
@@ -88,6 +94,17 @@ impl Controller for WorkflowController {
         }
         plan
     }
+
+    fn cooldown(&self, store: &Store, key: &Key, plan: &Plan) -> Duration {
+        let run = Records::of(store, key).and_then(|records| records.run());
+        cooldown(run.map_or(0, |run| run.open), plan.writes.iter().map(|txn| txn.writes.len() as u64).sum())
+    }
+}
+
+/// Each pod changes about ten times. Without a pause, a large workflow would be walked for each of those changes.
+fn cooldown(open_nodes: u64, writes: u64) -> Duration {
+    let charged = open_nodes.min(MAX_PODS).saturating_sub(FREE_NODES + FREE_NODES_PER_WRITE * writes);
+    COOLDOWN_PER_NODE * charged as u32
 }
 
 impl WorkflowController {
@@ -209,5 +226,18 @@ fn clean_up(records: Records, run: &Run, time: &Time, plan: &mut Plan) {
             .filter(|artifact| artifact.transient)
             .for_each(|artifact| artifact.blob = None);
         plan.write_apart(records.put_node(&node), None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_workflow_with_little_to_write_cools_down_and_for_at_most_a_second() {
+        assert_eq!(cooldown(16, 0), Duration::ZERO);
+        assert_eq!(cooldown(5_000, 128), Duration::ZERO);
+        assert!(cooldown(150, 3) >= Duration::from_millis(100));
+        assert!(cooldown(5_000, 0) <= Duration::from_secs(1));
     }
 }
