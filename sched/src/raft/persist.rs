@@ -1,19 +1,14 @@
-//! What a node keeps on its disk beside a voter's log: the view that it saw last, and the word that it gave.
-//!
-//! The view is not the truth, which is the voters': it may be old, and is replaced by what the first voter says.
-//! The word is: nobody else can say what this node promised.
+//! The word that a node gave, on its disk: nobody else can say what it promised. Also the errors of the saved replica.
 
 use super::codec::{CodecError, seal, unseal};
 use super::files;
-use super::snapshot::{BorrowedState, MAX_SNAPSHOT_BYTES};
+
 use crate::electorate::presence::Word;
-use crate::state::{Lineage, Snapshot, Store, View};
-use serde::{Deserialize, Serialize};
+
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Goes into the checksum, so that no other record is taken for a view.
-const KIND: &[u8] = b"view";
+/// Goes into the checksum, so that no other record is taken for a word.
 const WORD: &[u8] = b"word";
 
 /// A word is a few names and numbers.
@@ -33,47 +28,6 @@ pub enum PersistFault {
     Io(#[from] io::Error),
     #[error("it is damaged")]
     Damaged(#[from] CodecError),
-}
-
-#[derive(Deserialize)]
-struct Record {
-    lineage: Lineage,
-    state: Snapshot,
-}
-
-/// [`Record`] without owning anything.
-#[derive(Serialize)]
-struct Borrowed<'a> {
-    lineage: &'a Lineage,
-    state: BorrowedState<'a>,
-}
-
-/// Writes the view down, on the disk when it returns; a view of no group is not written. Blocks: call it off the
-/// async threads.
-///
-/// # Errors
-/// When the file cannot be written; the one from before is left then.
-pub fn save_view(path: &Path, view: &View) -> Result<(), PersistError> {
-    let (lineage, state) = view.read(|store| (store.lineage().cloned(), store.freeze()));
-    let Some(lineage) = lineage else { return Ok(()) };
-    let error = |source: PersistFault| PersistError { path: path.to_owned(), source };
-    let record = Borrowed { lineage: &lineage, state: (&state).into() };
-    let bytes = seal(KIND, &record).map_err(|e| error(e.into()))?;
-    files::write_atomically(path, &bytes).map_err(|e| error(e.into()))
-}
-
-/// The store that was saved, `None` if none was.
-///
-/// # Errors
-/// When the file is damaged or cannot be read.
-pub fn load_view(path: &Path) -> Result<Option<Store>, PersistError> {
-    let error = |source: PersistFault| PersistError { path: path.to_owned(), source };
-    let bytes = files::read(path, MAX_SNAPSHOT_BYTES).map_err(|e| error(e.into()))?;
-    let Some(bytes) = bytes else { return Ok(None) };
-    let record: Record = unseal(KIND, &bytes).map_err(|e| error(e.into()))?;
-    let mut store = Store::default();
-    store.replace(Store::from_snapshot(record.state), record.lineage);
-    Ok(Some(store))
 }
 
 /// Writes this node's word down, on the disk when it returns. Blocks.
@@ -109,7 +63,7 @@ pub struct WordError {
 mod tests {
     use super::*;
     use crate::electorate::presence::{Left, Pledge};
-    use crate::state::Revision;
+    use crate::state::{Lineage, Revision};
 
     #[test]
     fn a_word_is_kept_and_one_that_is_damaged_anywhere_is_not_believed() {

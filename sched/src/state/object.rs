@@ -89,6 +89,11 @@ impl Object {
         self.packed.is_some() && (self.tree.get().is_some() || self.typed.get().is_some())
     }
 
+    /// The tree as MessagePack; `None` for a plain string.
+    pub(crate) fn packed_bytes(&self) -> Option<&[u8]> {
+        self.packed.as_ref().map(|packed| &*packed.bytes)
+    }
+
     /// Bytes in the compact form.
     pub(super) fn size(&self) -> usize {
         match &self.packed {

@@ -7,6 +7,7 @@ mod part;
 mod publish;
 mod recover;
 mod resume;
+mod saving;
 mod voters;
 
 pub(crate) use guest::is_guest;
@@ -39,9 +40,9 @@ use gaggle_sched::electorate::roster::Roster;
 use gaggle_sched::raft::{self, Group, Salvaged};
 use gaggle_sched::runner::Lead;
 use gaggle_sched::state::{Lineage, Resource, View};
-use publish::Saved;
+use saving::Saved;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -129,8 +130,6 @@ pub(super) struct Shell {
     /// Why it cannot be, for people.
     trouble: Option<String>,
     saved: Saved,
-    /// Held by whoever writes the view's file.
-    view_file: Arc<Mutex<()>>,
     why: String,
 }
 
@@ -176,14 +175,13 @@ impl Shell {
         // The channel lives as long as the shell: its own tasks send, it receives.
         let (heard_tx, heard_rx) = mpsc::channel(64);
         Self {
+            saved: Saved::at_start(config.view.clone(), &view, now),
             config,
             kind,
             me: transport.local(),
             rpc: Rpc::new(transport.clone(), PRESENCE, super::presence::FRAME_LIMIT),
             transport,
             membership,
-            saved: Saved::at_start(&view, now),
-            view_file: Arc::default(),
             view,
             network,
             rules: AssemblyRules::default(),

@@ -1,4 +1,4 @@
-//! What this node says of its place in the flock, to the daemon and to the other desktops, and what it writes down.
+//! What this node says of its place in the flock, to the daemon and to the other desktops.
 
 use super::founding::name_of;
 use super::{Shell, millis};
@@ -11,30 +11,15 @@ use gaggle_sched::electorate::presence::LEASE_MS;
 use gaggle_sched::electorate::roster::Count;
 use gaggle_sched::raft::{self, Role};
 use gaggle_sched::runner::Lead;
-use gaggle_sched::state::{Lineage, Revision, View};
+
 use std::str::FromStr;
-use std::sync::PoisonError;
+
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What of the view is in its file.
-pub(super) struct Saved {
-    at: Instant,
-    revision: Revision,
-    lineage: Option<Lineage>,
-}
-
-impl Saved {
-    /// What was read from the file when this node started.
-    pub fn at_start(view: &View, now: Instant) -> Self {
-        let (lineage, revision) = view.read(|store| (store.lineage().cloned(), store.revision()));
-        Self { at: now, revision, lineage }
-    }
-}
-
-/// A follower writes down what it has seen this often.
-const SAVE_EVERY: Duration = Duration::from_secs(5);
 const GOSSIP_REVISION_EVERY: Duration = Duration::from_secs(3);
+/// In a larger cluster the interval is this per member, so that a node hears one new revision a second.
+const GOSSIP_REVISION_PER_MEMBER: Duration = Duration::from_secs(1);
 
 impl Shell {
     /// The leader that acts for this node's group, if one was heard within a lease or is this node itself.
@@ -214,37 +199,6 @@ impl Shell {
             self.membership.publish_group(facts.clone());
             self.gossiped = Some((facts, Instant::now()));
         }
-    }
-
-    /// A follower writes down what it has seen; a voter's log is its memory.
-    pub(super) fn save(&mut self) {
-        let (lineage, revision) = self.view.read(|store| (store.lineage().cloned(), store.revision()));
-        let Saved { at, revision: saved, lineage: of } = &self.saved;
-        // Of a group that it has just come to follow it notes at once that it is of it.
-        let soon_enough = at.elapsed() < SAVE_EVERY && *of == lineage;
-        if soon_enough || *saved == revision || self.part.borrow().is_some() {
-            return;
-        }
-        self.saved = Saved { at: Instant::now(), revision, lineage };
-        let (path, view, file) = (self.config.view.clone(), self.view.clone(), self.view_file.clone());
-        tokio::task::spawn_blocking(move || {
-            let _alone = file.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Err(error) = raft::save_view(&path, &view) {
-                tracing::warn!(%error, "failed to save the local replica");
-            }
-        });
-    }
-
-    /// Brings the view to the disk.
-    pub(super) async fn save_now(&self) -> Result<(), String> {
-        let (path, view, file) = (self.config.view.clone(), self.view.clone(), self.view_file.clone());
-        let saved = tokio::task::spawn_blocking(move || {
-            let _alone = file.lock().unwrap_or_else(PoisonError::into_inner);
-            raft::save_view(&path, &view)
-        });
-        let saved = saved.await;
-        let saved = saved.map_err(|error| error.to_string())?;
-        saved.map_err(|error| format!("{:#}", anyhow::Error::from(error)))
     }
 }
 
