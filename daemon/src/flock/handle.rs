@@ -193,7 +193,7 @@ impl Flock {
         tasks::spawn("proposal server", serve_proposals(transport.clone(), view.clone(), part.clone()));
         tasks::spawn(
             "replica server",
-            follow::serve_followers(transport.clone(), view.clone(), part.clone()),
+            follow::serve_followers(transport.clone(), view.clone(), part.clone(), membership.members()),
         );
         on_gossip(
             "lease server",

@@ -57,6 +57,7 @@ impl Unapplied {
     /// Waits until the replica shows all that the pod has committed.
     pub async fn wait(&self, pod: &Key) {
         let Some(last) = locked(&self.by_pod).get(pod).map(|commits| commits.last) else { return };
+        self.view.ask_for(last.revision);
         let mut revisions = self.view.subscribe();
         while is_awaited(last, self.view.seen()) && revisions.changed().await.is_ok() {}
     }

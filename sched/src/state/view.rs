@@ -38,6 +38,7 @@ impl Shown {
 pub struct View {
     store: Arc<RwLock<Store>>,
     revision: Arc<watch::Sender<Revision>>,
+    awaited: watch::Sender<Revision>,
     /// Who takes this lock has the store's already.
     bells: Arc<Mutex<Bells>>,
 }
@@ -54,7 +55,12 @@ impl Default for View {
 impl View {
     pub fn new(store: Store) -> Self {
         let revision = watch::Sender::new(store.revision());
-        Self { store: Arc::new(RwLock::new(store)), revision: Arc::new(revision), bells: Arc::default() }
+        Self {
+            store: Arc::new(RwLock::new(store)),
+            revision: Arc::new(revision),
+            awaited: watch::Sender::default(),
+            bells: Arc::default(),
+        }
     }
 
     pub fn read<R>(&self, read: impl FnOnce(&Store) -> R) -> R {
@@ -119,8 +125,21 @@ impl View {
         shown
     }
 
-    /// Waits until the view has reached `revision`.
+    /// Asks the voter that this view follows not to hold back the changes up to `revision`.
+    pub fn ask_for(&self, revision: Revision) {
+        if revision > self.revision() {
+            self.awaited.send_replace(revision);
+        }
+    }
+
+    /// The latest revision of [`View::ask_for`].
+    pub(crate) fn awaited(&self) -> watch::Receiver<Revision> {
+        self.awaited.subscribe()
+    }
+
+    /// Asks for `revision`, and waits until the view has reached it.
     pub async fn reached(&self, revision: Revision) {
+        self.ask_for(revision);
         // The sender lives in `self`, so waiting cannot fail.
         let _ = self.subscribe().wait_for(|now| *now >= revision).await;
     }

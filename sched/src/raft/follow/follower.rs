@@ -1,13 +1,15 @@
 //! The follower's side of a follow stream.
 
 use super::super::codec;
+use super::super::item::Item;
 use super::super::snapshot::MAX_SNAPSHOT_BYTES;
 use super::super::status::Status;
-use super::frame::{self, Hello, IsAlive, Item, Message};
-use crate::state::{Claim, Lineage, Store, View};
+use super::frame::{self, Hello, IsAlive, Message};
+use crate::state::{Claim, Lineage, Revision, Store, View};
 use std::convert::Infallible;
 use std::io;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Notify;
 
 /// Why following ended. Except for [`FollowError::Superseded`], try another voter.
 #[derive(Debug, thiserror::Error)]
@@ -64,7 +66,7 @@ pub async fn follow_while_alive<S>(
     view: View,
     expected: Option<Lineage>,
     mut stream: S,
-    mut on_status: impl FnMut(Status) + Send,
+    on_status: impl FnMut(Status) + Send,
     is_alive: impl Fn() -> bool + Send + Sync,
 ) -> Result<Infallible, FollowError>
 where
@@ -74,20 +76,66 @@ where
     let (lineage, revision) = view.read(|store| (store.lineage().cloned(), store.revision()));
     // Without a lineage, what the view holds means nothing to anybody.
     frame::write(&mut stream, &Hello { lineage, revision }).await?;
+    let (reader, writer) = tokio::io::split(stream);
+    let is_delaying = Notify::new();
+    let ask = async {
+        // The reader reports a broken stream, after whatever the voter said last.
+        let _ = ask_for_awaited(writer, &view, &is_delaying).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        ended = take_messages(reader, (&view, claim), expected, on_status, &is_alive, &is_delaying) => ended,
+        never = ask => never,
+    }
+}
+
+/// Accepts delays. Once the voter uses them, asks for each revision that a task on this node waits for.
+async fn ask_for_awaited(
+    mut writer: impl AsyncWrite + Unpin,
+    view: &View,
+
+    is_delaying: &Notify,
+) -> io::Result<()> {
+    let mut ask = async |revision: Revision| {
+        writer.write_u64(revision.0).await?;
+        writer.flush().await
+    };
+    ask(Revision::default()).await?;
+    is_delaying.notified().await;
+    let mut awaited = view.awaited();
+    awaited.mark_changed();
+    while awaited.changed().await.is_ok() {
+        let revision = *awaited.borrow_and_update();
+        if revision > view.revision() {
+            ask(revision).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn take_messages(
+    mut stream: impl AsyncRead + Unpin,
+    (view, claim): (&View, Claim),
+    expected: Option<Lineage>,
+    mut on_status: impl FnMut(Status) + Send,
+    is_alive: IsAlive<'_>,
+    is_delaying: &Notify,
+) -> Result<Infallible, FollowError> {
     loop {
-        match frame::read(&mut stream, &is_alive).await? {
+        match frame::read(&mut stream, is_alive).await? {
             Message::Snapshot { lineage, bytes } => {
                 if expected.as_ref().is_some_and(|expected| *expected != lineage) {
                     let Lineage { group, epoch } = lineage;
                     return Err(FollowError::Refused(format!("it is in epoch {epoch} of group {group}")));
                 }
-                let store = receive(&mut stream, bytes, &mut on_status, &is_alive).await?;
-                replace(&view, claim, store, lineage)?;
+                let store = receive(&mut stream, bytes, &mut on_status, is_alive).await?;
+                replace(view, claim, store, lineage)?;
             }
             Message::Changes { term, items } => {
-                let items = items.iter().map(|item| rmp_serde::from_slice(item));
-                let items = items.collect::<Result<Vec<Item>, _>>();
-                apply(&view, claim, term, items.map_err(|error| FollowError::Protocol(error.to_string()))?)?;
+                let items =
+                    Item::decode_all(&items).map_err(|error| FollowError::Protocol(error.to_string()))?;
+                apply(view, claim, term, items)?;
             }
             Message::Beat(status) => {
                 if !view.read(|store| store.is_claimed_by(claim)) {
@@ -95,6 +143,7 @@ where
                 }
                 on_status(status);
             }
+            Message::Delaying => is_delaying.notify_one(),
             Message::Refused(why) => return Err(FollowError::Refused(why)),
             Message::Part(_) => return Err(FollowError::Protocol("a part of no snapshot".into())),
         }
@@ -145,7 +194,7 @@ fn apply(view: &View, claim: Claim, term: u64, items: Vec<Item>) -> Result<(), F
             if item.revision <= store.revision() {
                 return Err(FollowError::Protocol(format!("revision {} comes twice", item.revision)));
             }
-            store.follow(item.revision, &item.key, item.value, item.intent);
+            item.apply(store);
         }
         // Also where nothing has changed: a new leader's first entry.
         store.set_term(term);

@@ -1,13 +1,16 @@
 //! The frames of a follow stream: a length of four bytes, a version byte, the message.
+//!
+//! After its [`Hello`], a follower sends only revisions of eight bytes, each asking for the changes up to it at once. The
+//! first says that it accepts delays. Releases up to 0.3.0 neither send nor read them.
 
 use super::super::codec;
 use super::super::status::Status;
 use super::super::wire::MAX_FRAME_BYTES;
-use crate::state::{Adopted, Change, Key, Lineage, Object, Revision};
+use crate::state::{Lineage, Revision};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use serde_json::Value;
+
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -33,7 +36,7 @@ pub(super) enum Message {
         bytes: u64,
     },
     Part(ByteBuf),
-    /// Each an encoded [`Item`], in order; `term`: the one in which the last of them was ordered.
+    /// Each an encoded [`Item`](super::super::item::Item), in order; `term`: the one in which the last of them was ordered.
     Changes {
         term: u64,
         items: Vec<ByteBuf>,
@@ -41,30 +44,8 @@ pub(super) enum Message {
     Beat(Status),
     /// This node cannot be followed now.
     Refused(String),
-}
-
-#[derive(Deserialize)]
-pub(super) struct Item {
-    pub revision: Revision,
-    pub key: Key,
-    pub value: Option<Value>,
-    pub intent: Option<Adopted>,
-}
-
-/// [`Item`] without owning anything.
-#[derive(Serialize)]
-struct BorrowedItem<'a> {
-    revision: Revision,
-    key: &'a Key,
-    value: Option<&'a Object>,
-    intent: Option<&'a Adopted>,
-}
-
-pub(super) fn item(change: &Change) -> Result<ByteBuf, rmp_serde::encode::Error> {
-    let value = change.object.as_deref();
-    let intent = change.intent.as_ref();
-    rmp_serde::to_vec(&BorrowedItem { revision: change.revision, key: &change.key, value, intent })
-        .map(ByteBuf::from)
+    /// The voter has begun to hold changes back. Only sent to a follower that has sent a revision.
+    Delaying,
 }
 
 fn invalid(why: impl ToString) -> io::Error {

@@ -2,18 +2,19 @@
 //!
 //! One stream, any transport. The follower says what it has, the voter sends what is missing (changes, or the whole
 //! state when its history does not reach back that far), then each change as it is committed, and a beat with its
-//! status in between.
+//! status in between. A voter with many streams may hold changes back to send several at once; the follower then asks for
+//! those that it waits for.
 
 mod follower;
 mod frame;
 mod server;
 
 pub use follower::{FollowError, follow, follow_lineage, follow_while_alive};
-pub use server::{ServeError, serve};
+pub use server::{ServeError, serve, serve_paced};
 
 use std::time::Duration;
 
-/// A voter says something at least this often. Changes are sent at once.
+/// A voter says something at least this often.
 pub const BEAT: Duration = Duration::from_millis(500);
 
 /// A voter that has said nothing for this long is given up: several beats, since desktops are busy with their owners.

@@ -1,6 +1,7 @@
 //! The voter's side of a follow stream.
 
 use super::super::codec;
+use super::super::item::Item;
 use super::super::snapshot::BorrowedState;
 use super::super::status::{Role, Status};
 use super::BEAT;
@@ -11,7 +12,7 @@ use serde_bytes::ByteBuf;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -31,7 +32,26 @@ pub enum ServeError {
 ///
 /// # Errors
 /// When the stream breaks or the follower sends nonsense.
-pub async fn serve<S>(view: View, status: watch::Receiver<Status>, mut stream: S) -> Result<(), ServeError>
+pub async fn serve<S>(view: View, status: watch::Receiver<Status>, stream: S) -> Result<(), ServeError>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send,
+{
+    serve_paced(view, status, stream, |_| Duration::ZERO).await
+}
+
+/// As [`serve`], but a change waits until `pause` has passed since the previous changes were sent.
+///
+/// It goes earlier with any other frame, so after [`BEAT`] at the latest, and when the follower waits for it in
+/// [`View::reached`].
+///
+/// # Errors
+/// When the stream breaks or the follower sends nonsense.
+pub async fn serve_paced<S>(
+    view: View,
+    status: watch::Receiver<Status>,
+    mut stream: S,
+    pause: impl Fn(&Change) -> Duration + Send + Sync,
+) -> Result<(), ServeError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
@@ -45,13 +65,55 @@ where
             return Err(error.into());
         }
     };
-    let (lineage, revision) = (hello.lineage, hello.revision);
-    let mut served = Served { view, status, stream, lineage, revision, term: 0 };
-    served.run().await
+    let Hello { lineage, revision } = hello;
+    let (mut reader, stream) = tokio::io::split(stream);
+    let (asks, asked) = watch::channel(None);
+    let listen = async {
+        while let Ok(revision) = reader.read_u64().await {
+            asks.send_replace(Some(Revision(revision)));
+        }
+        // The next write reports the broken stream.
+        std::future::pending().await
+    };
+    let pacing = Pacing { pause: &pause, asked, sent_at: None, examined: revision, is_announced: false };
+    let mut served = Served { view, status, stream, lineage, revision, term: 0, pacing };
+    tokio::select! {
+        biased;
+        never = listen => never,
+        ended = served.run() => ended,
+    }
+}
+
+/// When one stream's next changes are sent.
+struct Pacing<'a> {
+    pause: &'a (dyn Fn(&Change) -> Duration + Sync),
+    /// The revision that the follower last asked for; `None` if it accepts no delays.
+    asked: watch::Receiver<Option<Revision>>,
+    sent_at: Option<Instant>,
+    /// Changes up to here have been sent, or have their time.
+    examined: Revision,
+    /// Whether the follower knows that it has to ask.
+    is_announced: bool,
+}
+
+impl Pacing<'_> {
+    /// Whether a follower that was sent `revision` waits for more.
+    fn is_awaited_after(&self, revision: Revision) -> bool {
+        self.asked.borrow().is_none_or(|asked| asked > revision)
+    }
+
+    /// Until when the changes since the last call may wait; `None` if they may not.
+    fn hold_until(&mut self, view: &View, sent: Revision) -> Option<Instant> {
+        let sent_at = self.sent_at.filter(|_| !self.is_awaited_after(sent))?;
+        let changes = view.read(|store| store.all_changes_after(self.examined)).ok()?;
+        self.examined = changes.last()?.revision;
+        let pause = changes.iter().map(|change| (self.pause)(change)).min()?;
+        Some(sent_at + pause).filter(|until| *until > Instant::now())
+    }
 }
 
 /// One follower and what it has.
-struct Served<S> {
+struct Served<'a, S> {
     view: View,
     status: watch::Receiver<Status>,
     stream: S,
@@ -59,6 +121,7 @@ struct Served<S> {
     revision: Revision,
     /// The term that the follower was told of last.
     term: u64,
+    pacing: Pacing<'a>,
 }
 
 /// What a follower needs now.
@@ -70,7 +133,7 @@ enum Next {
     Wait,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Served<S> {
+impl<S: AsyncWrite + Unpin + Send> Served<'_, S> {
     async fn run(&mut self) -> Result<(), ServeError> {
         let mut revisions = self.view.subscribe();
         let mut told: Option<Status> = None;
@@ -106,11 +169,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Served<S> {
                 beat_due = ticks::next_tick(BEAT);
                 told = Some(status);
             }
+            self.pacing.examined = self.revision;
+            let mut due = beat_due;
             loop {
                 tokio::select! {
-                    changed = revisions.changed() => match changed {
-                        Ok(()) => break,
-                        Err(_) => return self.refuse("this node is stopping").await,
+                    // The sender lives in `self.view`.
+                    Ok(()) = revisions.changed() => {
+                        let Some(until) = self.pacing.hold_until(&self.view, self.revision) else { break };
+                        due = due.min(until);
+                        if !std::mem::replace(&mut self.pacing.is_announced, true) {
+                            frame::write(&mut self.stream, &Message::Delaying).await?;
+                        }
+                    }
+                    Ok(()) = self.pacing.asked.changed() => if self.pacing.is_awaited_after(self.revision) {
+                        break;
                     },
                     changed = self.status.changed() => {
                         if changed.is_err() {
@@ -121,7 +193,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Served<S> {
                             break;
                         }
                     }
-                    () = tokio::time::sleep_until(beat_due) => break,
+                    () = tokio::time::sleep_until(due) => break,
                 }
             }
         }
@@ -146,7 +218,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Served<S> {
     async fn send_changes(&mut self, term: u64, changes: &[Arc<Change>]) -> Result<(), ServeError> {
         let (mut items, mut bytes) = (Vec::new(), 0);
         for change in changes {
-            let item = frame::item(change).map_err(|error| ServeError::Encode(error.to_string()))?;
+            let item = Item::encode(change).map_err(|error| ServeError::Encode(error.to_string()))?;
             if bytes + item.len() > PART_BYTES && !items.is_empty() {
                 // Only with the last part it has all that the term stands for.
                 let (term, items) = (self.term, std::mem::take(&mut items));
@@ -160,6 +232,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Served<S> {
         if !items.is_empty() || term != self.term {
             frame::write(&mut self.stream, &Message::Changes { term, items }).await?;
             self.term = term;
+            self.pacing.sent_at = Some(Instant::now());
         }
         self.revision = changes.last().map_or(self.revision, |change| change.revision);
         Ok(())
