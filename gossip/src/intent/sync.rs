@@ -18,7 +18,7 @@ pub const CALL_DEADLINE: Duration = Duration::from_secs(15);
 /// How long one comparison may take. What remains is for the next one: a peer cannot keep us for ever.
 const COMPARISON_DEADLINE: Duration = Duration::from_secs(60);
 /// How many peers are compared with in a round, in turns: what one learns it tells others in their rounds.
-const PEERS_PER_ROUND: usize = 16;
+const PEERS_PER_ROUND: usize = 4;
 /// How many peers a change is sent to at the same time.
 const SPREAD_CONCURRENCY: usize = 8;
 /// How many kept changes wait to be spread. More are left to the comparisons.

@@ -53,6 +53,8 @@ const TICK: Duration = Duration::from_millis(100);
 /// The same while the cluster is idle: it has quorum, and nothing has changed for [`IDLE_AFTER`].
 const IDLE_TICK: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(3);
+/// Each so many members lengthen a settled non-voter's tick by [`TICK`].
+const MEMBERS_PER_TICK: usize = 5;
 /// For this long after its start, a node without a group waits for the peers that it is connecting to.
 const MAX_DISCOVERY: Duration = Duration::from_secs(10);
 /// What was heard of the group is old after this, which is several heartbeats.
@@ -236,6 +238,7 @@ impl Shell {
         let mut due = Instant::now();
         let mut own_status: Option<watch::Receiver<raft::Status>> = None;
         let mut known: Option<raft::Status> = None;
+        let mut ticked = members.borrow().clone();
         loop {
             if own_status.is_none() {
                 // A status whose sender is gone says nothing any more.
@@ -245,7 +248,12 @@ impl Shell {
             let mut is_event = true;
             tokio::select! {
                 () = tokio::time::sleep_until(due) => is_event = false,
-                changed = members.changed() => if changed.is_err() { break },
+                changed = members.changed() => match changed {
+                    Err(_) => break,
+                    // Revisions change all the time in a busy cluster, and matter only without quorum.
+                    Ok(()) if self.is_settled() && publish::only_progressed(&ticked, &members.borrow()) => continue,
+                    Ok(()) => {}
+                },
                 changed = changed(&mut own_status) => match (changed, &mut own_status) {
                     (Ok(()), Some(status)) => {
                         let now = status.borrow_and_update().clone();
@@ -261,7 +269,13 @@ impl Shell {
                 Some(news) = self.heard_rx.recv() => {
                     // Mostly a heartbeat. Real news changes the status.
                     is_event = false;
+                    let is_repeated = self.heard.as_ref().is_some_and(|(last, _)| {
+                        last.from == news.from && last.status.same_but_progress(&news.status)
+                    });
                     self.hear(news).await;
+                    if is_repeated && self.is_settled() {
+                        continue;
+                    }
                 }
                 // The senders live as long as the tasks that this daemon is made of.
                 _ = leading.changed() => {}
@@ -281,20 +295,30 @@ impl Shell {
             if is_event {
                 self.active_at = Instant::now();
             }
-            let now = members.borrow_and_update().clone();
-            self.tick(&now).await;
-            due = if self.is_idle() { ticks::next_tick(IDLE_TICK) } else { Instant::now() + TICK };
+            ticked = members.borrow_and_update().clone();
+            self.tick(&ticked).await;
+            due = self.next_tick(ticked.len());
         }
     }
 
+    fn next_tick(&self, members: usize) -> Instant {
+        let is_settled = self.is_settled();
+        if is_settled && self.active_at.elapsed() >= IDLE_AFTER {
+            return ticks::next_tick(IDLE_TICK);
+        }
+        // A tick's cost grows with the members, and a settled non-voter has nothing urgent to do.
+        let may_slow = is_settled && self.part.borrow().is_none();
+        let factor = if may_slow { (members / MEMBERS_PER_TICK).max(1) as u32 } else { 1 };
+        Instant::now() + IDLE_TICK.min(TICK * factor)
+    }
+
     /// Whether nothing is under way, and the leader's lease outlasts an idle tick.
-    fn is_idle(&self) -> bool {
+    fn is_settled(&self) -> bool {
         let next_ms = boottime_ms() + IDLE_TICK.as_millis() as u64;
         let is_leased =
             self.promises.heard().borrow().as_ref().is_some_and(|heard| next_ms < heard.at_ms + LEASE_MS);
         let status = self.status.borrow();
-        let is_settled = status.quorum && status.current && self.contest.is_none() && self.changing.is_none();
-        is_leased && is_settled && self.active_at.elapsed() >= IDLE_AFTER
+        is_leased && status.quorum && status.current && self.contest.is_none() && self.changing.is_none()
     }
 
     /// Whether this new node is about to hear of more peers. On busy machines a handshake outlasts the usual wait for

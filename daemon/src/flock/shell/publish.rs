@@ -212,13 +212,32 @@ fn is_replicated(status: &raft::Status) -> bool {
     status.leader.is_some() && (status.role != Role::Leader || status.caught_up)
 }
 
+fn same_but_revision(one: &GroupFacts, other: &GroupFacts) -> bool {
+    *one == GroupFacts { revision: one.revision, ..other.clone() }
+}
+
+/// Whether the members differ in nothing but their revisions.
+pub(super) fn only_progressed(before: &[Member], now: &[Member]) -> bool {
+    let is_same = |(before, now): (&Member, &Member)| {
+        let is_same_group = match (&before.group, &now.group) {
+            (Some(before), Some(now)) => same_but_revision(before, now),
+            (before, now) => before == now,
+        };
+        is_same_group
+            && (before.peer, before.generation, before.alive, before.connected, &before.node)
+                == (now.peer, now.generation, now.alive, now.connected, &now.node)
+    };
+    before.len() == now.len() && before.iter().zip(now).all(is_same)
+}
+
 /// Whether `facts` should replace those that were gossiped `age` ago.
 ///
 /// Each commit changes the revision of every node, and each change wakes all the others. Only a recovery needs the exact
 /// revisions, so they are rationed while there is quorum.
 fn is_due(facts: &GroupFacts, last: &GroupFacts, age: Duration) -> bool {
-    let is_progress = *facts == GroupFacts { revision: facts.revision, ..last.clone() };
-    facts != last && (!is_progress || !facts.quorum || age >= GOSSIP_REVISION_EVERY)
+    let is_progress = same_but_revision(facts, last);
+    let interval = GOSSIP_REVISION_EVERY.max(GOSSIP_REVISION_PER_MEMBER * facts.members);
+    facts != last && (!is_progress || !facts.quorum || age >= interval)
 }
 
 #[cfg(test)]
@@ -249,5 +268,35 @@ mod tests {
         assert!(is_due(&facts(false, 2), &facts(false, 1), Duration::ZERO));
         assert!(is_due(&GroupFacts { term: 2, ..facts(true, 2) }, &facts(true, 1), Duration::ZERO));
         assert!(!is_due(&facts(true, 1), &facts(true, 1), GOSSIP_REVISION_EVERY));
+        let of_thirty = |revision| GroupFacts { members: 30, ..facts(true, revision) };
+        assert!(!is_due(&of_thirty(2), &of_thirty(1), Duration::from_secs(29)));
+        assert!(is_due(&of_thirty(2), &of_thirty(1), Duration::from_secs(30)));
+    }
+
+    #[test]
+    fn any_change_of_a_member_but_its_revision_is_news() {
+        let before = [Member {
+            peer: PeerId::random(),
+            generation: 1,
+            alive: true,
+            connected: true,
+            node: None,
+            group: Some(GroupFacts::default()),
+            images: Default::default(),
+            since: std::time::Instant::now(),
+        }];
+        let member = || before[0].clone();
+        let further = GroupFacts { revision: 9, ..GroupFacts::default() };
+        assert!(only_progressed(&before, &[Member { group: Some(further.clone()), ..member() }]));
+        assert!(!only_progressed(&before, &[]));
+        for changed in [
+            Member { group: Some(GroupFacts { term: 2, ..further }), ..member() },
+            Member { group: None, ..member() },
+            Member { alive: false, ..member() },
+            Member { connected: false, ..member() },
+            Member { generation: 2, ..member() },
+        ] {
+            assert!(!only_progressed(&before, &[changed]));
+        }
     }
 }
