@@ -230,9 +230,12 @@ impl Shell {
                     greeted = self.speak(&skipped);
                     spoke = tokio::time::Instant::now();
                     round = ticks::next_tick(self.rhythm.turn);
-                    // The look shares this wake-up.
-                    self.call_roll().await;
-                    look = ticks::next_tick(self.rhythm.look);
+                    // A look that is due before the next round shares this wake-up.
+                    if look < round {
+                        self.call_roll().await;
+                        let next = ticks::next_tick(self.rhythm.look);
+                        look = if next > look { next } else { next + self.rhythm.look };
+                    }
                 }
                 () = sleep_until(look), if look < round => {
                     self.call_roll().await;
