@@ -2,9 +2,7 @@
 
 use super::codec::{CodecError, seal, unseal};
 use super::files;
-
 use crate::electorate::presence::Word;
-
 use std::io;
 use std::path::{Path, PathBuf};
 

@@ -11,9 +11,7 @@ use gaggle_sched::electorate::presence::LEASE_MS;
 use gaggle_sched::electorate::roster::Count;
 use gaggle_sched::raft::{self, Role};
 use gaggle_sched::runner::Lead;
-
 use std::str::FromStr;
-
 use std::time::Duration;
 use tokio::time::Instant;
 

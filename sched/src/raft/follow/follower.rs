@@ -94,7 +94,6 @@ where
 async fn ask_for_awaited(
     mut writer: impl AsyncWrite + Unpin,
     view: &View,
-
     is_delaying: &Notify,
 ) -> io::Result<()> {
     let mut ask = async |revision: Revision| {
