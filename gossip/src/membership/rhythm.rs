@@ -33,7 +33,7 @@ const PERCENT_PER_NODE: u32 = 8;
 const SLOWEST_NODES: usize = 30;
 /// Rounds without news of a node after which it is dead. News reaches all of a thousand in six to seven.
 const ROUNDS: u32 = 8;
-/// Looks at what gossip holds in one interval: what a round brought is acted on before the next one.
+/// Looks at what gossip holds in one interval.
 const LOOKS: u32 = 2;
 
 /// What a node does at its present flock's size.
