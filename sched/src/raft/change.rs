@@ -27,6 +27,7 @@ pub(super) async fn set_voters(
         return Err(GroupError::BadVoters);
     }
     let deadline = Instant::now() + limit;
+    previous_change(raft, deadline).await?;
     let present = members(raft);
     let newcomers: BTreeMap<NodeId, RaftPeer> =
         wanted.iter().filter(|(id, _)| !present.contains(id)).map(|(id, node)| (*id, node.clone())).collect();
@@ -48,14 +49,28 @@ pub(super) async fn set_voters(
 
 /// Finishes a change that the leader before this one left half-done.
 pub(super) async fn settle(raft: &Raft, limit: Duration) -> Result<(), GroupError> {
-    let joint = raft.metrics().borrow().membership_config.membership().get_joint_config().clone();
-    match joint.as_slice() {
+    let deadline = Instant::now() + limit;
+    let metrics = previous_change(raft, deadline).await?;
+    match metrics.membership_config.membership().get_joint_config().as_slice() {
         [_, .., target] => {
             let change = raft.change_membership(target.clone(), false);
-            within(Instant::now() + limit, "finishing a change of the voters", change).await
+            within(deadline, "finishing a change of the voters", change).await
         }
         _ => Ok(()),
     }
+}
+
+/// Waits until the last change is known to be committed, since openraft refuses another before. A new leader may learn that
+/// only with its own first commit.
+async fn previous_change(
+    raft: &Raft,
+    deadline: Instant,
+) -> Result<RaftMetrics<NodeId, RaftPeer>, GroupError> {
+    wait(raft, deadline, "committing the previous change of the voters", |metrics| {
+        *metrics.membership_config.log_id() <= metrics.last_applied
+            || metrics.state != openraft::ServerState::Leader
+    })
+    .await
 }
 
 fn members(raft: &Raft) -> BTreeSet<NodeId> {

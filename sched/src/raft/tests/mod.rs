@@ -4,6 +4,7 @@ mod damage;
 mod disk;
 mod following;
 mod guard;
+mod overload;
 mod quorum;
 mod salvaging;
 mod slow;
@@ -41,6 +42,8 @@ pub(super) struct Hub {
     delay: Mutex<Duration>,
     /// How long a kilobyte takes.
     pace: Mutex<Duration>,
+    /// How long votes and appends wait for the receiver's core. Keep-alives and pre-votes do not need it.
+    backlog: Mutex<Duration>,
 }
 
 pub(super) struct Port {
@@ -80,6 +83,20 @@ impl Hub {
         *self.pace.lock().unwrap() = kilobyte;
     }
 
+    pub fn overload(&self, backlog: Duration) {
+        *self.backlog.lock().unwrap() = backlog;
+    }
+
+    async fn queue(&self, frame: &[u8]) {
+        use wire::Request::{Append, Vote};
+        let backlog = *self.backlog.lock().unwrap();
+        if !backlog.is_zero()
+            && matches!(wire::decode(&group_id(), 1, frame).unwrap(), Append { .. } | Vote(_))
+        {
+            tokio::time::sleep(backlog).await;
+        }
+    }
+
     async fn travel(&self, bytes: usize) {
         let (delay, pace) = (*self.delay.lock().unwrap(), *self.pace.lock().unwrap());
         tokio::time::sleep(delay + pace * u32::try_from(bytes / 1024).unwrap()).await;
@@ -99,6 +116,7 @@ impl Network for Port {
     async fn call(&self, to: &str, frame: Vec<u8>) -> Result<Vec<u8>, String> {
         assert!(frame.len() <= MAX_FRAME_BYTES);
         self.hub.travel(frame.len()).await;
+        self.hub.queue(&frame).await;
         let group = self.hub.reach(&self.me, to)?;
         let reply = group.receive(&self.me, &frame).await;
         self.hub.travel(reply.len()).await;
