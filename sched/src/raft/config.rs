@@ -27,8 +27,8 @@ const LAG: u64 = 5_000;
 const ENTRIES_PER_APPEND: u64 = 256;
 
 /// A voter that has not answered an append in this time is sent it again. Longer than an answer takes on a bad network, and
-/// than a flush on a slow disk: what comes later than this is never learnt.
-const APPEND_PATIENCE: Duration = Duration::from_secs(3);
+/// than a flush on a slow disk. The next attempt waits longer.
+pub(super) const APPEND_PATIENCE: Duration = Duration::from_secs(3);
 
 /// One part of a snapshot on the wire.
 const SNAPSHOT_PART_BYTES: u64 = 1 << 20;
@@ -163,7 +163,7 @@ impl GroupConfig {
         let config = openraft::Config {
             cluster_name: group.to_string(),
             heartbeat_interval: millis(self.timings.heartbeat),
-            // openraft takes the upper bound for the lease and the lower one for the patience with a vote.
+            // openraft takes the upper bound for the lease. Its timeouts for calls are in `runtime`.
             election_timeout_min: millis(self.timings.lease).saturating_sub(1),
             election_timeout_max: millis(self.timings.lease),
             enable_elect: false,

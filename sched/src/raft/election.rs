@@ -40,17 +40,21 @@ pub(super) async fn run(
         let remaining = (patience + spread).saturating_sub(links.pulse.silence().unwrap_or_default());
         // A vote that was just asked for gets the time to be counted.
         let until = Instant::now() + remaining.max(timings.heartbeat + spread);
+        let is_due = |race: &Race| {
+            links.pulse.silence().is_none_or(|silence| silence >= patience)
+                && has_backed_off(&links, &me, race.term)
+        };
         let race = Race::of(&raft, id, &log, &timings);
         // The first round waits too: after a restart the leader is most likely alive.
-        if race.runs() && (race.alone || (round > 1 && links.pulse.silence().is_none_or(|s| s >= patience))) {
+        if race.runs() && (race.alone || (round > 1 && is_due(&race))) {
             poll.ask(&race, &links);
         }
         loop {
             let race = Race::of(&raft, id, &log, &timings);
-            let unheard = links.pulse.silence().is_none_or(|silence| silence >= patience);
-            if race.runs() && (race.alone || unheard) && race.is_won_by(poll.fresh(timings.lease)) {
+            if race.runs() && (race.alone || is_due(&race)) && race.is_won_by(poll.fresh(timings.lease)) {
                 // Whoever said so may have voted by the time of the next round.
                 poll.granted.clear();
+                links.pulse.backoff().voted(race.term + 1, Instant::now());
                 tracing::info!(group = %links.group, round, "no contact with a leader; starting an election");
                 if raft.trigger().elect().await.is_err() {
                     return;
@@ -70,6 +74,12 @@ pub(super) async fn run(
     }
 }
 
+/// Whether this node may stand again. The slower the elections are, the further apart the candidates have to be.
+fn has_backed_off(links: &Links, me: &str, term: u64) -> bool {
+    let backoff = *links.pulse.backoff();
+    backoff.is_over(spread(me, term, backoff.pause()), Instant::now())
+}
+
 /// A different pause each time and on each node, so that two candidates do not stay in step.
 fn spread(me: &str, round: u64, most: Duration) -> Duration {
     let digest = Sha256::new().chain_update(me).chain_update(round.to_be_bytes()).finalize();
@@ -79,6 +89,7 @@ fn spread(me: &str, round: u64, most: Duration) -> Duration {
 /// What an election would be about.
 struct Race {
     me: NodeId,
+    term: u64,
     members: Members,
     last: Option<Id>,
     /// Neither leads already, nor is still being filled, nor waits for its disk, which may be storing its last candidacy.
@@ -95,7 +106,7 @@ impl Race {
         let last = raft.data_metrics().borrow().last_log;
         let stands =
             metrics.state != ServerState::Leader && !log.is_filling() && log.busy_for() <= timings.heartbeat;
-        Self { me, members, last, stands, alone }
+        Self { me, term: metrics.current_term, members, last, stands, alone }
     }
 
     /// Whether this node may stand at all.

@@ -8,6 +8,7 @@
 //!                            └─ committed ─▶ machine ─▶ View ─▶ follow::serve ─▶ follow::follow (other nodes)
 //! ```
 
+mod backoff;
 mod change;
 mod codec;
 mod config;
@@ -27,6 +28,7 @@ mod persist;
 mod proposer;
 mod receive;
 mod replica_file;
+mod runtime;
 mod salvage;
 mod snapshot;
 mod status;

@@ -3,10 +3,11 @@
 // openraft's error types are what its trait asks for; a call to a peer is rare enough to move one.
 #![allow(clippy::result_large_err)]
 
+use super::config::APPEND_PATIENCE;
 use super::log::Flushed;
 use super::status::Pulse;
 use super::types::{GroupId, NodeId, RaftPeer, Types};
-use super::wire::{self, Reply, Request};
+use super::wire::{self, Reply, Request, SERVE_LIMIT};
 use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
@@ -93,7 +94,7 @@ impl RaftNetworkFactory<Types> for Links {
     type Network = Link;
 
     async fn new_client(&mut self, target: NodeId, node: &RaftPeer) -> Link {
-        Link { links: self.clone(), target, peer: node.peer.clone() }
+        Link { links: self.clone(), target, peer: node.peer.clone(), is_slow: false }
     }
 }
 
@@ -102,6 +103,8 @@ pub(super) struct Link {
     links: Links,
     target: NodeId,
     peer: String,
+    /// Whether the last append took [`APPEND_PATIENCE`] or longer.
+    is_slow: bool,
 }
 
 type CallError<E> = RPCError<NodeId, RaftPeer, RaftError<NodeId, E>>;
@@ -122,6 +125,17 @@ impl Link {
     async fn ask<E: std::error::Error>(&self, request: Request) -> Result<Reply, CallError<E>> {
         let reply = self.links.ask(&self.peer, request).await;
         reply.map_err(|error| RPCError::Unreachable(Unreachable::new(&CallFailed(error))))
+    }
+
+    /// A late append may be on a dead connection, and is sent again. That one waits longer: a slow peer would otherwise only
+    /// get more work, and never be heard.
+    async fn append<E: std::error::Error>(&mut self, request: Request) -> Result<Reply, CallError<E>> {
+        let was_slow = std::mem::replace(&mut self.is_slow, true);
+        let limit = if was_slow { SERVE_LIMIT } else { APPEND_PATIENCE };
+        let began = Instant::now();
+        let reply = tokio::time::timeout(limit, self.ask(request)).await;
+        self.is_slow = began.elapsed() >= APPEND_PATIENCE;
+        reply.map_err(|late| RPCError::Network(NetworkError::new(&late)))?
     }
 
     fn remote<T, E: std::error::Error>(
@@ -149,7 +163,7 @@ impl RaftNetwork<Types> for Link {
         }
         let (quorum, counted) = (self.links.pulse.leads_with_quorum(), self.counted());
         let has_entries = !rpc.entries.is_empty();
-        match self.ask(Request::Append { rpc, quorum, counted }).await? {
+        match self.append(Request::Append { rpc, quorum, counted }).await? {
             Reply::Append(result) => {
                 if !matches!(result, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
                     self.links.pulse.answered(self.target);

@@ -13,6 +13,8 @@ use openraft::error::RaftError;
 use openraft::raft::{AppendEntriesResponse, VoteRequest, VoteResponse};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
 
 impl Group {
     /// Answers a frame that the network brought from `from` (authenticated by the network). Never fails: whatever
@@ -119,8 +121,16 @@ impl Group {
         let answer = self.inner.raft.vote(rpc).await?;
         if answer.vote_granted {
             *given = Some(vote);
+            self.inner.links.pulse.backoff().voted(vote.leader_id.term, Instant::now());
         }
         Ok(answer)
+    }
+
+    /// Whether this node may be storing a vote, or has voted lately. Another election would overtake that one, and be no faster.
+    fn is_voting(&self) -> bool {
+        self.inner.log().is_none_or(|log| log.busy_for() > self.inner.config.timings.heartbeat)
+            || self.inner.given.try_lock().is_err()
+            || !self.inner.links.pulse.backoff().is_over(Duration::ZERO, Instant::now())
     }
 
     async fn act(&self, request: Request) -> Result<Reply, Rejected> {
@@ -166,10 +176,9 @@ impl Group {
                 let patience = pulse.patience(self.inner.config.timings.lease);
                 let unheard = pulse.silence().is_none_or(|silence| silence >= patience);
                 let mine = raft.data_metrics().borrow().last_log;
-                // The disk may be storing a vote. Another election would overtake that one, and be no faster.
-                let is_busy =
-                    self.inner.log().is_none_or(|log| log.busy_for() > self.inner.config.timings.heartbeat);
-                Reply::WouldVote(unheard && !is_busy && !pulse.leads_with_quorum() && last_log_id >= mine)
+                Reply::WouldVote(
+                    unheard && !self.is_voting() && !pulse.leads_with_quorum() && last_log_id >= mine,
+                )
             }
         })
     }

@@ -1,5 +1,6 @@
 //! What a group says about itself: who leads, who votes, and whether there is a quorum right now.
 
+use super::backoff::Backoff;
 use super::config::Timings;
 use super::heart::hears_quorum;
 use super::log::{Flushed, Identity};
@@ -9,7 +10,7 @@ use openraft::{RaftMetrics, ServerState};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -61,6 +62,7 @@ impl Status {
 pub(super) struct Pulse {
     heard: Mutex<Option<Heard>>,
     gaps: Mutex<Gaps>,
+    backoff: Mutex<Backoff>,
     leads_with_quorum: AtomicBool,
     /// Who votes, as this node's log says.
     voters: Mutex<BTreeSet<NodeId>>,
@@ -112,6 +114,7 @@ impl Pulse {
     }
 
     fn heard_leader_at(&self, now: Instant, term: u64, had_quorum: bool) {
+        *self.backoff() = Backoff::default();
         let heard = Heard { at: now, term, had_quorum };
         let before = self.heard.lock().unwrap_or_else(PoisonError::into_inner).replace(heard);
         if let Some(before) = before.filter(|before| before.term == term) {
@@ -127,6 +130,10 @@ impl Pulse {
         lease.max((longest * 3 / 2).min(LONGEST_PATIENCE))
     }
 
+    pub fn backoff(&self) -> MutexGuard<'_, Backoff> {
+        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// How long ago a leader was heard.
     pub fn silence(&self) -> Option<Duration> {
         let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
@@ -135,6 +142,7 @@ impl Pulse {
 
     /// A voter answered this node as its leader.
     pub fn answered(&self, id: NodeId) {
+        *self.backoff() = Backoff::default();
         self.answers.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Instant::now());
     }
 

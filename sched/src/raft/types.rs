@@ -45,6 +45,7 @@ openraft::declare_raft_types!(
         Node = RaftPeer,
         Entry = openraft::Entry<Types>,
         SnapshotData = Cursor<Vec<u8>>,
+        AsyncRuntime = super::runtime::Runtime,
 );
 
 pub(super) type Raft = openraft::Raft<Types>;

@@ -13,8 +13,7 @@ use serde::{Deserialize, Serialize};
 /// The largest frame that is sent or looked at: one largest transaction beside a full batch, with room to spare.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
 
-/// How long a peer works on one request before it gives the asker up: the asker's own limits are far shorter,
-/// except for the last part of a snapshot.
+/// How long a peer works on one request, and the longest that the caller waits.
 pub(super) const SERVE_LIMIT: std::time::Duration = std::time::Duration::from_secs(10);
 
 #[derive(Serialize, Deserialize)]

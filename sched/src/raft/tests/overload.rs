@@ -17,3 +17,33 @@ async fn a_new_leader_changes_the_voters_before_its_first_commit() {
     until(heir, |status| status.voters == set(&["b", "c"])).await;
     bench.end(groups.into_values()).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn voters_that_need_seconds_for_a_vote_elect_a_leader() {
+    for others in [&["b", "c"][..], &["b", "c", "d", "e", "f", "g"]] {
+        let mut bench = Bench::new();
+        let mut groups = bench.flock(others).await;
+        write(&groups["a"], "before").await;
+        bench.hub.overload(Duration::from_secs(2));
+        bench.kill("a").await;
+        groups.remove("a");
+        let commits = groups.values().map(|group| Box::pin(until(group, |status| status.caught_up)));
+        let status = futures::future::select_all(commits).await.0;
+        assert!(status.term <= 10, "{status:?}");
+        write(&groups[&status.leader.unwrap()], "after").await;
+        bench.end(groups.into_values()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn voters_that_need_seconds_for_an_append_commit_and_keep_their_leader() {
+    let mut bench = Bench::new();
+    let groups = bench.flock(&["b", "c"]).await;
+    let term = groups["a"].status().borrow().term;
+    bench.hub.overload(2 * config::APPEND_PATIENCE);
+    for name in ["x", "y"] {
+        write(&groups["a"], name).await;
+    }
+    assert!(groups.values().all(|group| group.status().borrow().term == term));
+    bench.end(groups.into_values()).await;
+}
