@@ -18,7 +18,7 @@ pub(crate) struct Progress(Vec<Arc<AtomicU32>>);
 
 impl Progress {
     /// Its tasks end with their runtimes.
-    pub fn watch(observer: &Handle, runtimes: [(&'static str, &Handle); 2]) -> Self {
+    pub fn watch(observer: &Handle, runtimes: [(&'static str, &Handle); 3]) -> Self {
         let counters = runtimes.into_iter().map(|(name, runtime)| {
             let missed = Arc::new(AtomicU32::new(0));
             let counter = missed.clone();

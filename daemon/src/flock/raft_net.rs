@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 const FRAME_LIMIT: usize = MAX_FRAME_BYTES;
 /// Keep-alives, votes and empty appends are no larger. Decoding more would hold up the gossip thread.
 const SMALL_FRAME_BYTES: usize = 1024;
-/// An upper bound; Raft's own time-outs are shorter.
+/// An upper bound; Raft's own timeouts are no longer.
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// Somebody of the group sends Raft frames to this node, which has no part in the electorate yet.
@@ -42,6 +42,10 @@ impl Network for RaftNetwork {
         self.rpc.call(peer, frame, DEADLINE).await.map_err(|error| error.to_string())
     }
 
+    fn runtime(&self) -> Option<tokio::runtime::Handle> {
+        Some(self.runtimes.raft.clone())
+    }
+
     fn keep_alive_runtime(&self) -> Option<tokio::runtime::Handle> {
         Some(self.runtimes.gossip.clone())
     }
@@ -65,7 +69,7 @@ pub(super) async fn serve_raft(
     serve(acceptor, FRAME_LIMIT, move |from, frame| {
         let group = group.borrow().clone();
         let invitations = invitations.clone();
-        let elsewhere = (frame.len() > SMALL_FRAME_BYTES).then(|| runtimes.consensus.clone());
+        let elsewhere = (frame.len() > SMALL_FRAME_BYTES).then(|| runtimes.raft.clone());
         let reply = async move {
             let group = match group {
                 Some(group) => Some(group),

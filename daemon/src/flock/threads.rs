@@ -1,25 +1,28 @@
 //! The threads that keep a busy node in its cluster.
 //!
 //! On a machine that is short of CPU, a heartbeat that queues behind the daemon's other tasks and behind other programs
-//! comes seconds late. So the daemon has three runtimes, in this order of priority:
+//! comes seconds late. So the daemon has four runtimes, in this order of priority:
 //!
 //! 1. *gossip*: the transport, membership, leases and Raft's keep-alives. It waits for neither the store's lock nor a disk.
-//! 2. *consensus*: Raft and replication.
-//! 3. The main one: the API, the controllers, the agent and bulk data.
+//! 2. *raft*: elections, the log and the state machine. It blocks on neither of them, but handles large entries.
+//! 3. *consensus*: proposals, the non-voters' replicas and recovery.
+//! 4. The main one: the API, the controllers, the agent and bulk data.
 
 use super::progress::Progress;
 use std::io;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// About nine and three times the CPU weight of an ordinary thread.
+/// About nine, five and three times the CPU weight of an ordinary thread.
 const GOSSIP_NICE: i32 = -10;
+const RAFT_NICE: i32 = -7;
 const CONSENSUS_NICE: i32 = -5;
 
 /// Where each kind of task runs.
 #[derive(Clone)]
 pub(crate) struct Runtimes {
     pub gossip: Handle,
+    pub raft: Handle,
     pub consensus: Handle,
     pub main: Handle,
     pub progress: Progress,
@@ -28,14 +31,20 @@ pub(crate) struct Runtimes {
 /// Dropping it ends the threads and their tasks.
 pub(crate) struct Threads {
     pub runtimes: Runtimes,
-    _stop: [oneshot::Sender<()>; 2],
+    _stop: [oneshot::Sender<()>; 3],
 }
 
 impl Runtimes {
     /// Everything on the caller's runtime.
     pub fn current() -> Self {
         let main = Handle::current();
-        Self { gossip: main.clone(), consensus: main.clone(), main, progress: Progress::default() }
+        Self {
+            gossip: main.clone(),
+            raft: main.clone(),
+            consensus: main.clone(),
+            main,
+            progress: Progress::default(),
+        }
     }
 }
 
@@ -43,12 +52,14 @@ impl Threads {
     /// The caller's runtime is the main one.
     pub fn start() -> io::Result<Self> {
         let (gossip, stop_gossip) = start_thread("gossip", GOSSIP_NICE)?;
+        let (raft, stop_raft) = start_thread("raft", RAFT_NICE)?;
         let (consensus, stop_consensus) = start_thread("consensus", CONSENSUS_NICE)?;
         let main = Handle::current();
-        let progress = Progress::watch(&gossip, [("consensus", &consensus), ("main", &main)]);
+        let progress =
+            Progress::watch(&gossip, [("raft", &raft), ("consensus", &consensus), ("main", &main)]);
         Ok(Self {
-            runtimes: Runtimes { gossip, consensus, main, progress },
-            _stop: [stop_gossip, stop_consensus],
+            runtimes: Runtimes { gossip, raft, consensus, main, progress },
+            _stop: [stop_gossip, stop_raft, stop_consensus],
         })
     }
 }

@@ -97,6 +97,7 @@ pub(super) struct Inner {
     queue: mpsc::Sender<Proposal>,
     changing: Arc<tokio::sync::Mutex<()>>,
     tasks: TaskTracker,
+    machine_dropped: CancellationToken,
     /// Taken when the group stops, so that the file is closed.
     log: Mutex<Option<Log>>,
 }
@@ -231,10 +232,12 @@ impl Group {
         log: Log,
         machine: Machine,
     ) -> BoxFuture<'static, Result<Self, GroupError>> {
-        Box::pin(async move {
+        let runtime = network.runtime();
+        let start = Box::pin(async move {
             let settings = config.openraft(&identity.group).map_err(GroupError::Settings)?;
             log.purge_behind(machine.covers(), config.retention.log_bytes);
             let snapshot = machine.file().clone();
+            let machine_dropped = machine.dropped();
             let state = log.clone().get_log_state().await.map_err(GroupError::fatal)?;
             let blank = AtomicBool::new(state.last_log_id.is_none() && !identity.founder);
             let pulse = Arc::new(Pulse::default());
@@ -314,10 +317,14 @@ impl Group {
                 queue,
                 changing,
                 tasks,
+                machine_dropped,
                 log: Mutex::new(Some(log)),
             };
             Ok(Self { inner: Arc::new(inner) })
-        })
+        });
+        let Some(runtime) = runtime else { return start };
+        let started = runtime.spawn(supervised("raft start", start));
+        Box::pin(async { started.await.map_err(GroupError::fatal)? })
     }
 
     pub fn id(&self) -> &GroupId {
@@ -391,6 +398,8 @@ impl Group {
         if self.inner.raft.shutdown().await.is_err() {
             tracing::warn!(group = %self.id(), "the group's core ended with a panic");
         }
+        // It outlives the core until it has applied what is committed. The view must have no other writer before.
+        self.inner.machine_dropped.cancelled().await;
         let log = self.inner.log.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(log) = log {
             if let Err(error) = log.flush().await {

@@ -10,7 +10,7 @@
 //! load), the voters would take their leader for dead and elect another, which is no faster, and a leader would miss its
 //! quorum: an election for every write. So a leader asks those who have not
 //! answered for a while whether they are still there, beside the core, and is answered beside the core. That says nothing of
-//! what anybody's log holds. The same covers a core that waits for a CPU or for the store's lock, if the keep-alives have a
+//! what anybody's log holds. The same covers a core that waits for a CPU, if the keep-alives have a
 //! runtime of their own ([`super::Network::keep_alive_runtime`]).
 
 use super::config::Timings;

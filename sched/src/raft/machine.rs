@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::io::Cursor;
 use std::time::Instant;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 pub(super) struct Machine {
     view: View,
@@ -24,13 +25,15 @@ pub(super) struct Machine {
     /// The state while it is older than what the view already got by following: readers never go back in time.
     /// Gone as soon as it has caught up; from then on this machine is the view's only writer.
     staging: Option<Store>,
+    dropped: CancellationToken,
 }
 
 impl Machine {
     /// A machine whose first state is what the view holds: the founder's.
     pub fn of_view(view: View, lineage: Lineage, file: SnapshotFile) -> Self {
         view.write(Store::own);
-        Self { view, lineage, file, applied: None, members: StoredMembers::default(), staging: None }
+        let dropped = CancellationToken::new();
+        Self { view, lineage, file, applied: None, members: StoredMembers::default(), staging: None, dropped }
     }
 
     /// A machine that goes on from a snapshot, or from nothing.
@@ -40,19 +43,21 @@ impl Machine {
             Some(record) => (Store::from_snapshot(record.state), record.meta),
             None => (blank(lineage.epoch), Meta::default()),
         };
-        let mut machine = Self {
+        // A new voter's empty state must not replace the replica, which may still be that of an earlier epoch.
+        let staging = match has_state {
+            true => view.write(|shown| hand_over(store, shown, lineage.clone())),
+            false => Some(store),
+        };
+        let dropped = CancellationToken::new();
+        Self {
             view,
             lineage,
             file,
             applied: meta.last_log_id,
             members: meta.last_membership,
-            staging: Some(store),
-        };
-        // A new voter's empty state must not replace the replica, which may still be that of an earlier epoch.
-        if has_state {
-            machine.show_if_caught_up();
+            staging,
+            dropped,
         }
-        machine
     }
 
     /// The last entry that the snapshot on the disk covers, from now on.
@@ -70,45 +75,67 @@ impl Machine {
         voters(self.members.membership())
     }
 
-    /// Hands the state to the view unless the view is ahead of it.
-    fn show_if_caught_up(&mut self) {
+    /// Cancelled when the machine is dropped, and so writes to the view no more.
+    pub fn dropped(&self) -> CancellationToken {
+        self.dropped.clone()
+    }
+
+    async fn show_if_caught_up(&mut self) {
         let Some(staging) = self.staging.take() else { return };
-        let (lineage, revision) = (&self.lineage, staging.revision());
-        self.staging = self.view.write(|store| {
-            let ours = store.lineage() == Some(lineage);
-            if ours && store.revision() > revision {
-                return Some(staging);
-            }
-            // Equal revisions of one lineage are equal states: then the view keeps its history for its watches.
-            if !ours || store.revision() < revision {
-                store.replace(staging, lineage.clone());
-            } else {
-                store.learn_ordered(staging);
-            }
-            store.own();
-            None
-        });
+        let lineage = self.lineage.clone();
+        self.staging = self.with_state(move |store| hand_over(staging, store, lineage)).await;
     }
 
-    fn apply_entry(&mut self, entry: Entry) -> Outcome {
-        let apply = |store: &mut Store| apply(store, &entry);
-        let outcome = match &mut self.staging {
-            Some(staging) => apply(staging),
-            None => self.view.write(apply),
+    /// Works on the staged state, or else on the view's. If that is locked, another thread waits for it, so that Raft goes on.
+    async fn with_state<R: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut Store) -> R + Send + 'static,
+    ) -> R {
+        if let Some(staging) = &mut self.staging {
+            return work(staging);
+        }
+        let work = match self.view.try_write(work) {
+            Ok(result) => return result,
+            Err(work) => work,
         };
-        self.applied = Some(entry.log_id);
-        if let EntryPayload::Membership(members) = entry.payload {
-            self.members = StoredMembers::new(Some(entry.log_id), members);
+        let view = self.view.clone();
+        match tokio::task::spawn_blocking(move || view.write(work)).await {
+            Ok(result) => result,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime is shutting down, and drops this task too.
+            Err(_) => std::future::pending().await,
         }
-        outcome
     }
 
-    fn freeze(&self) -> Frozen {
-        match &self.staging {
-            Some(staging) => staging.freeze(),
-            None => self.view.read(Store::freeze),
+    async fn apply_entry(&mut self, entry: Entry) -> Outcome {
+        self.applied = Some(entry.log_id);
+        if let EntryPayload::Membership(members) = &entry.payload {
+            self.members = StoredMembers::new(Some(entry.log_id), members.clone());
         }
+        self.with_state(move |store| apply(store, &entry)).await
     }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.dropped.cancel();
+    }
+}
+
+/// Hands a staged state to the view's store, or gives it back if that is ahead of it.
+fn hand_over(staging: Store, store: &mut Store, lineage: Lineage) -> Option<Store> {
+    let ours = store.lineage() == Some(&lineage);
+    if ours && store.revision() > staging.revision() {
+        return Some(staging);
+    }
+    // Equal revisions of one lineage are equal states: then the view keeps its history for its watches.
+    if !ours || store.revision() < staging.revision() {
+        store.replace(staging, lineage);
+    } else {
+        store.learn_ordered(staging);
+    }
+    store.own();
+    None
 }
 
 /// What an entry does to a state.
@@ -154,8 +181,11 @@ impl RaftStateMachine<Types> for Machine {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let outcomes = entries.into_iter().map(|entry| self.apply_entry(entry)).collect();
-        self.show_if_caught_up();
+        let mut outcomes = Vec::new();
+        for entry in entries {
+            outcomes.push(self.apply_entry(entry).await);
+        }
+        self.show_if_caught_up().await;
         Ok(outcomes)
     }
 
@@ -166,7 +196,7 @@ impl RaftStateMachine<Types> for Machine {
             last_membership: self.members.clone(),
             snapshot_id: id,
         };
-        Builder { file: self.file.clone(), meta, state: self.freeze() }
+        Builder { file: self.file.clone(), meta, state: self.with_state(|store| store.freeze()).await }
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, Failure> {
@@ -185,7 +215,7 @@ impl RaftStateMachine<Types> for Machine {
         self.applied = meta.last_log_id;
         self.members = meta.last_membership.clone();
         self.staging = Some(store);
-        self.show_if_caught_up();
+        self.show_if_caught_up().await;
         Ok(())
     }
 

@@ -32,12 +32,17 @@ pub trait Network: Send + Sync + 'static {
     /// In words, when the peer cannot be reached or does not answer.
     async fn call(&self, to: &str, frame: Vec<u8>) -> Result<Vec<u8>, String>;
 
+    /// Where the group runs, if not on the runtime that starts it. It blocks there on neither the store's lock nor a disk.
+    fn runtime(&self) -> Option<tokio::runtime::Handle> {
+        None
+    }
+
     /// Where a leader's keep-alives run, if not with the rest of the group: a runtime that nothing blocks.
     fn keep_alive_runtime(&self) -> Option<tokio::runtime::Handle> {
         None
     }
 
-    /// Whether the rest of this node has stopped making progress. Its keep-alives then end, so that it is replaced.
+    /// Whether the rest of this node has stopped making progress. It then sends nothing, so it neither leads nor is elected.
     fn is_stuck(&self) -> bool {
         false
     }
@@ -80,6 +85,9 @@ impl Links {
     pub async fn ask(&self, peer: &str, request: Request) -> Result<Reply, String> {
         if self.has_resigned() {
             return Err("this node has resigned for a moment".into());
+        }
+        if self.network.is_stuck() {
+            return Err("this node is stuck".into());
         }
         let frame = wire::encode(&self.group, self.epoch, request).map_err(|error| error.to_string())?;
         let reply = self.network.call(peer, frame).await?;

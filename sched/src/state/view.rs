@@ -78,18 +78,30 @@ impl View {
 
     /// Changes the store and wakes whoever waits for a revision. For the state machine and the follower only.
     pub fn write<R>(&self, write: impl FnOnce(&mut Store) -> R) -> R {
-        let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
+        self.write_locked(&mut self.store.write().unwrap_or_else(PoisonError::into_inner), write)
+    }
+
+    /// As [`View::write`], for a thread that must not wait: gives `write` back while the lock is held.
+    pub(crate) fn try_write<R, F: FnOnce(&mut Store) -> R>(&self, write: F) -> Result<R, F> {
+        match self.store.try_write() {
+            Ok(mut store) => Ok(self.write_locked(&mut store, write)),
+            Err(TryLockError::Poisoned(poisoned)) => Ok(self.write_locked(&mut poisoned.into_inner(), write)),
+            Err(TryLockError::WouldBlock) => Err(write),
+        }
+    }
+
+    fn write_locked<R>(&self, store: &mut Store, write: impl FnOnce(&mut Store) -> R) -> R {
         let generation = store.generation();
-        let result = write(&mut store);
+        let result = write(store);
         let (revision, replaced) = (store.revision(), store.generation() != generation);
         // With the store still locked: who has read a change reads its revision too, and of two writers the later
         // one is heard last.
         self.revision.send_if_modified(|last| std::mem::replace(last, revision) != revision || replaced);
         for (key, bell) in &*self.bells.lock().unwrap_or_else(PoisonError::into_inner) {
             bell.send_if_modified(|last| {
-                let changed = !last.is_of(&store, key);
+                let changed = !last.is_of(store, key);
                 if changed {
-                    *last = Shown::of(&store, key);
+                    *last = Shown::of(store, key);
                 }
                 changed
             });

@@ -241,7 +241,7 @@ impl Leader {
             }
             let group = part.borrow().clone();
             let lead = status.as_ref().and_then(|status| lead_of(&status.borrow()));
-            // The status is the consensus thread's, which may be blocked.
+            // The status is the Raft thread's, which may be late.
             let lead = lead.filter(|_| {
                 group.as_ref().is_some_and(Group::is_followed) && !self.runtimes.progress.is_stuck()
             });

@@ -38,6 +38,7 @@ pub(super) fn set(peers: &[&str]) -> BTreeSet<String> {
 pub(super) struct Hub {
     groups: Mutex<BTreeMap<String, Group>>,
     cut: Mutex<BTreeSet<String>>,
+    stuck: Mutex<BTreeSet<String>>,
     /// How long a frame travels.
     delay: Mutex<Duration>,
     /// How long a kilobyte takes.
@@ -121,6 +122,10 @@ impl Network for Port {
         let reply = group.receive(&self.me, &frame).await;
         self.hub.travel(reply.len()).await;
         self.hub.reach(&self.me, to).map(|_| reply)
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.hub.stuck.lock().unwrap().contains(&self.me)
     }
 }
 

@@ -47,3 +47,51 @@ async fn voters_that_need_seconds_for_an_append_commit_and_keep_their_leader() {
     assert!(groups.values().all(|group| group.status().borrow().term == term));
     bench.end(groups.into_values()).await;
 }
+
+/// Holds a store's lock on another thread until the result is dropped, for at most [`PATIENCE`].
+fn lock(view: View) -> std::sync::mpsc::SyncSender<()> {
+    let (guard, held) = std::sync::mpsc::sync_channel(0);
+    std::thread::spawn(move || view.read(|_| while held.recv_timeout(PATIENCE).is_ok() {}));
+    guard.send(()).unwrap();
+    guard
+}
+
+/// All voters share this test's one thread.
+#[tokio::test]
+async fn a_voter_with_a_locked_store_acknowledges_entries_and_applies_them_before_it_stops() {
+    let mut bench = Bench::new();
+    let groups = bench.flock(&["b"]).await;
+    let view = bench.view("b");
+    let before = write(&groups["a"], "before").await.revision;
+    reached(&view, before).await;
+    let guard = lock(view.clone());
+    for name in ["x", "y", "z"] {
+        write(&groups["a"], name).await;
+    }
+    assert_eq!(view.revision(), before);
+
+    let mut stop = Box::pin(groups["b"].stop());
+    tokio::time::timeout(Duration::from_millis(200), &mut stop).await.unwrap_err();
+    assert_eq!(view.revision(), before);
+    drop(guard);
+    stop.await;
+    assert!(has(&view, "x") && has(&view, "y"));
+    groups["a"].stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stuck_node_whose_raft_still_runs_is_not_elected() {
+    let mut bench = Bench::new();
+    let mut groups = bench.flock(&["b", "c"]).await;
+    let last = write(&groups["a"], "x").await.revision;
+    reached(&bench.view("c"), last).await;
+    let term = groups["a"].status().borrow().term;
+    *bench.hub.stuck.lock().unwrap() = set(&["b", "c"]);
+    bench.kill("a").await;
+    groups.remove("a");
+    tokio::time::sleep(PATIENCE).await;
+    assert!(groups.values().all(|group| group.status().borrow().term == term));
+    bench.hub.stuck.lock().unwrap().remove("c");
+    until(&groups["c"], |status| status.role == Role::Leader).await;
+    bench.end(groups.into_values()).await;
+}
