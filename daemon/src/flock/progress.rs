@@ -2,50 +2,122 @@
 //! daemon in office that can no longer work.
 
 use gaggle_common::ticks;
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
 const BEAT_EVERY: Duration = Duration::from_secs(2);
-/// A runtime is stuck after the observer has counted so many beats without one of its own. Time in which the whole process
-/// stood still therefore does not count.
-const STUCK_AFTER_BEATS: u32 = 10;
+/// The points for a beat that the observer has and a runtime misses. Time in which the whole process stood still therefore
+/// does not count.
+const MISSED: u32 = 5;
+/// The same while the daemon waits for a CPU. Then the runtime, or the holder of a lock, is most likely only slow.
+const MISSED_WHILE_STARVED: u32 = 1;
+/// With so many points a runtime is stuck: after 20 s, or up to 76 s.
+const STUCK: u32 = 10 * MISSED;
 
-/// The missed beats of each runtime. The default watches nothing.
+/// The points of each runtime since its last beat. The default watches nothing.
 #[derive(Clone, Default)]
-pub(crate) struct Progress(Vec<Arc<AtomicU32>>);
+pub(crate) struct Progress(Vec<(&'static str, Arc<AtomicU32>)>);
 
 impl Progress {
     /// Its tasks end with their runtimes.
     pub fn watch(observer: &Handle, runtimes: [(&'static str, &Handle); 3]) -> Self {
         let counters = runtimes.into_iter().map(|(name, runtime)| {
-            let missed = Arc::new(AtomicU32::new(0));
-            let counter = missed.clone();
+            let points = Arc::new(AtomicU32::new(0));
+            let counter = points.clone();
             runtime.spawn(every_beat(move || counter.store(0, Ordering::Relaxed)));
-            let counter = missed.clone();
-            observer.spawn(every_beat(move || {
-                if counter.fetch_add(1, Ordering::Relaxed) + 1 == STUCK_AFTER_BEATS {
-                    let seconds = (BEAT_EVERY * STUCK_AFTER_BEATS).as_secs();
-                    tracing::warn!(
-                        "the daemon's {name} runtime has run nothing for {seconds} s; until it does, this node \
-                         neither leads nor counts toward quorum"
-                    );
-                }
-            }));
-            missed
+            (name, points)
         });
-        Self(counters.collect())
+        let progress = Self(counters.collect());
+        let observed = progress.clone();
+        let mut waits = CpuWaits::default();
+        observer.spawn(every_beat(move || observed.observe(&mut waits, CpuWaits::read)));
+        progress
     }
 
     pub fn is_stuck(&self) -> bool {
-        self.0.iter().any(|missed| missed.load(Ordering::Relaxed) >= STUCK_AFTER_BEATS)
+        self.worst() >= STUCK
+    }
+
+    fn worst(&self) -> u32 {
+        self.0.iter().map(|(_, points)| points.load(Ordering::Relaxed)).max().unwrap_or(0)
+    }
+
+    /// One beat of the observer. `waits` are those of the previous one; they are read only while a runtime is late.
+    fn observe(&self, waits: &mut CpuWaits, read: impl FnOnce() -> CpuWaits) {
+        let now = if self.worst() > MISSED { read() } else { CpuWaits::default() };
+        let added = if now.longest_since(waits) >= BEAT_EVERY / 2 { MISSED_WHILE_STARVED } else { MISSED };
+        *waits = now;
+        for (name, points) in &self.0 {
+            let before = points.fetch_add(added, Ordering::Relaxed);
+            if before < STUCK && before + added >= STUCK {
+                let seconds = (BEAT_EVERY * (STUCK / MISSED)).as_secs();
+                tracing::warn!(
+                    "the daemon's {name} runtime has run nothing for {seconds} s or more; until it does, this node \
+                     neither leads nor counts toward quorum"
+                );
+            }
+        }
     }
 }
 
-async fn every_beat(work: impl Fn()) {
+/// How long each thread of this process has been runnable without a CPU. Empty if the kernel does not count that.
+#[derive(Default)]
+struct CpuWaits(HashMap<OsString, Duration>);
+
+impl CpuWaits {
+    fn read() -> Self {
+        let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+        let waits = threads.filter_map(|thread| {
+            let statistics = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            let nanoseconds = statistics.split(' ').nth(1)?.parse().ok()?;
+            Some((thread.file_name(), Duration::from_nanos(nanoseconds)))
+        });
+        Self(waits.collect())
+    }
+
+    fn longest_since(&self, earlier: &Self) -> Duration {
+        let waits = self.0.iter().filter_map(|(thread, wait)| wait.checked_sub(*earlier.0.get(thread)?));
+        waits.max().unwrap_or_default()
+    }
+}
+
+async fn every_beat(mut work: impl FnMut()) {
     loop {
         ticks::tick(BEAT_EVERY).await;
         work();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For a runtime without beats, in a daemon with a thread that waits for a CPU for this share of the time.
+    fn stuck_after(share: f64) -> u64 {
+        let progress = Progress(vec![("main", Arc::default())]);
+        let mut waits = CpuWaits::default();
+        let mut time = Duration::ZERO;
+        while !progress.is_stuck() {
+            time += BEAT_EVERY;
+            let threads = [("1".into(), Duration::from_secs(900)), ("2".into(), time.mul_f64(share))];
+            progress.observe(&mut waits, || CpuWaits(threads.into()));
+        }
+        time.as_secs()
+    }
+
+    #[test]
+    fn a_daemon_that_waits_for_a_cpu_counts_as_stuck_later() {
+        assert_eq!([0.0, 0.4, 0.9].map(stuck_after), [20, 20, 76]);
+    }
+
+    #[test]
+    fn the_kernel_reports_this_threads_wait() {
+        let thread = fs::read_link("/proc/thread-self").unwrap();
+        assert!(CpuWaits::read().0.contains_key(thread.file_name().unwrap()));
     }
 }
