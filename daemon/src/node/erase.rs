@@ -36,6 +36,7 @@ const STATE: &[&str] = &[
 
 /// Whether `name` is the file `known`, its temporary, or a damaged copy of it.
 fn is_form_of(known: &str, name: &str) -> bool {
+    let name = name.strip_suffix(".tmp").unwrap_or(name);
     match name.strip_prefix(known) {
         Some(rest) if known.ends_with('-') => rest.ends_with(".replica") || rest.ends_with(".new"),
         Some(rest) => rest.is_empty() || rest.starts_with(".damaged-") || rest == ".new",
@@ -106,9 +107,14 @@ mod tests {
     fn only_gaggles_own_files_are_erased() {
         let scratch = tempfile::tempdir().unwrap();
         let dir = DataDir::open(scratch.path()).unwrap();
-        let kept = ["cluster.yaml", "lock", "options.json", "phrase", "unmerged-notes.txt", "view.png"];
+        let kept =
+            ["cluster.yaml", "lock", "notes.tmp", "options.json", "phrase", "unmerged-notes.txt", "view.png"];
         let erased = ["cluster.key", "cluster.new", "intent.redb.damaged-1", "unmerged-1.replica", "view"];
-        kept.iter().chain(&erased).for_each(|name| fs::write(dir.path(name), "").unwrap());
+        let interrupted = ["unmerged-1.replica.tmp", "view.tmp", "word.tmp"];
+        kept.iter()
+            .chain(&erased)
+            .chain(&interrupted)
+            .for_each(|name| fs::write(dir.path(name), "").unwrap());
         fs::create_dir_all(dir.path("pods/a/b")).unwrap();
         erase(&dir).unwrap();
         let mut left: Vec<_> =
