@@ -273,3 +273,34 @@ impl<S: AsyncWrite + Unpin + Send> Served<'_, S> {
         Ok(frame::write(&mut self.stream, &Message::Refused(why.into())).await?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::tests::{Bench, write};
+    use super::*;
+
+    /// Release 0.3.0 sends nothing after its hello, and cannot decode [`Message::Delaying`].
+    #[tokio::test(start_paused = true)]
+    async fn a_non_voter_of_an_older_release_gets_every_change_at_once() {
+        let mut bench = Bench::new();
+        let group = bench.found("a").await;
+        let view = bench.view("a");
+        let hello =
+            view.read(|store| Hello { lineage: store.lineage().cloned(), revision: store.revision() });
+        let (mut stream, theirs) = tokio::io::duplex(64 << 10);
+        tokio::spawn(serve_paced(view, group.status(), theirs, |_| BEAT));
+        frame::write(&mut stream, &hello).await.unwrap();
+        for name in ["x", "y", "z"] {
+            write(&group, name).await;
+            let committed = Instant::now();
+            loop {
+                match frame::read(&mut stream, &|| false).await.unwrap() {
+                    Message::Changes { items, .. } if !items.is_empty() => break,
+                    message => assert!(!matches!(message, Message::Delaying)),
+                }
+            }
+            assert_eq!(committed.elapsed(), Duration::ZERO);
+        }
+        group.stop().await;
+    }
+}

@@ -100,6 +100,51 @@ fn one_quota_is_charged_by_one_plan_in_a_round() {
     assert_eq!(world.value(&quota)["status"]["used"]["pods"], "6");
 }
 
+/// Reports one object after any change, at most once a second.
+struct Paced(Key);
+
+impl Controller for Paced {
+    fn name(&self) -> &'static str {
+        "paced"
+    }
+
+    fn concerned(&self, store: &Store, _: &Change) -> Vec<Key> {
+        self.all(store)
+    }
+
+    fn all(&self, _: &Store) -> Vec<Key> {
+        vec![self.0.clone()]
+    }
+
+    fn reconcile(&self, _: &Store, key: &Key, _: &Time) -> Plan {
+        Plan { events: vec![Note::normal(key, "paced", "Seen", "")], ..Plan::default() }
+    }
+
+    fn cooldown(&self, _: &Store, _: &Key, _: &Plan) -> Duration {
+        Duration::from_secs(1)
+    }
+}
+
+#[test]
+fn changes_during_a_cooldown_cause_one_pass_at_its_end() {
+    let mut world = World::new(1);
+    let key = world.create::<ConfigMap>("default", "a", json!({"metadata": {}}));
+    let mut turn =
+        Turn::new(&world.store, &Lead { group: "g".into(), epoch: 1, term: 1 }, &Settings::default());
+    turn.add_controllers(vec![Box::new(Paced(key))]);
+    for (ms, changes, passes) in
+        [(0, true, 1), (10, true, 0), (999, true, 0), (1_000, false, 1), (5_000, false, 0)]
+    {
+        if changes {
+            world.create::<ConfigMap>("default", &format!("at-{ms}"), json!({"metadata": {}}));
+        }
+        let now = Duration::from_millis(ms);
+        turn.take_changes(&world.store, now);
+        let notes = turn.reconcile(&world.store, &world.now, now).notes;
+        assert_eq!(notes.iter().filter(|note| note.source == "paced").count(), passes, "at {ms} ms");
+    }
+}
+
 /// Tells of every ConfigMap, and panics at the step that a ConfigMap's name names.
 struct Fragile;
 
