@@ -67,9 +67,13 @@ pub(super) async fn run(
                 Some((peer, grants)) = poll.asked.next() => poll.answered(peer, grants),
             }
         }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep_until(until) => {}
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = tokio::time::sleep_until(until) => break,
+                // The other voters hear of the candidate too. Their answers must not start another election.
+                Some((peer, _)) = poll.asked.next(), if Instant::now() < until => poll.answered(peer, false),
+            }
         }
     }
 }
@@ -77,7 +81,7 @@ pub(super) async fn run(
 /// Whether this node may stand again. The slower the elections are, the further apart the candidates have to be.
 fn has_backed_off(links: &Links, me: &str, term: u64) -> bool {
     let backoff = *links.pulse.backoff();
-    backoff.is_over(spread(me, term, backoff.pause()), Instant::now())
+    backoff.may_stand(spread(me, term, backoff.pause()), Instant::now())
 }
 
 /// A different pause each time and on each node, so that two candidates do not stay in step.

@@ -13,7 +13,6 @@ use openraft::error::RaftError;
 use openraft::raft::{AppendEntriesResponse, VoteRequest, VoteResponse};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 use tokio::time::Instant;
 
 impl Group {
@@ -130,7 +129,7 @@ impl Group {
     fn is_voting(&self) -> bool {
         self.inner.log().is_none_or(|log| log.busy_for() > self.inner.config.timings.heartbeat)
             || self.inner.given.try_lock().is_err()
-            || !self.inner.links.pulse.backoff().is_over(Duration::ZERO, Instant::now())
+            || !self.inner.links.pulse.backoff().is_over(Instant::now())
     }
 
     async fn act(&self, request: Request) -> Result<Reply, Rejected> {
@@ -176,9 +175,12 @@ impl Group {
                 let patience = pulse.patience(self.inner.config.timings.lease);
                 let unheard = pulse.silence().is_none_or(|silence| silence >= patience);
                 let mine = raft.data_metrics().borrow().last_log;
-                Reply::WouldVote(
-                    unheard && !self.is_voting() && !pulse.leads_with_quorum() && last_log_id >= mine,
-                )
+                let grants =
+                    unheard && !self.is_voting() && !pulse.leads_with_quorum() && last_log_id >= mine;
+                if grants {
+                    pulse.backoff().pre_voted(Instant::now());
+                }
+                Reply::WouldVote(grants)
             }
         })
     }

@@ -114,7 +114,6 @@ impl Pulse {
     }
 
     fn heard_leader_at(&self, now: Instant, term: u64, had_quorum: bool) {
-        *self.backoff() = Backoff::default();
         let heard = Heard { at: now, term, had_quorum };
         let before = self.heard.lock().unwrap_or_else(PoisonError::into_inner).replace(heard);
         if let Some(before) = before.filter(|before| before.term == term) {
@@ -142,7 +141,6 @@ impl Pulse {
 
     /// A voter answered this node as its leader.
     pub fn answered(&self, id: NodeId) {
-        *self.backoff() = Backoff::default();
         self.answers.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Instant::now());
     }
 
@@ -171,8 +169,8 @@ impl Pulse {
     }
 }
 
-/// Derives the status from what openraft reports, and notes in the pulse who votes and whether this node leads a
-/// quorum.
+/// Derives the status from what openraft reports, and notes in the pulse who votes, whether this node leads a
+/// quorum, and whether an election is over.
 pub(super) fn derive(
     metrics: &RaftMetrics<NodeId, RaftPeer>,
     identity: &Identity,
@@ -213,6 +211,7 @@ pub(super) fn derive(
             Role::Voter | Role::Learner => pulse.heard_quorum_within(patience),
         };
     pulse.leads_with_quorum.store(role == Role::Leader && quorum, Ordering::Relaxed);
+    pulse.backoff().committed(metrics.last_applied.map_or(0, |id| id.leader_id.term));
     let leads_still = role == Role::Leader || pulse.silence().is_some_and(|silence| silence <= patience);
     let leader =
         metrics.current_leader.filter(|id| leads_still && (*id != metrics.id || votes)).and_then(|id| {
