@@ -42,7 +42,7 @@ pub trait Network: Send + Sync + 'static {
         None
     }
 
-    /// Whether the rest of this node has stopped making progress. It then sends nothing, so it neither leads nor is elected.
+    /// Whether the rest of this node has stopped making progress. It then sends no requests and takes no entries.
     fn is_stuck(&self) -> bool {
         false
     }

@@ -39,6 +39,12 @@ impl Group {
         let request: Request = wire::decode(&identity.group, identity.epoch, frame)?;
         self.authorise(from, &request)?;
         request.check(from, node_id(from))?;
+        // Entries would pile up in memory before a store that stays locked.
+        if matches!(request, Request::Append { .. } | Request::Snapshot { .. })
+            && self.inner.links.network.is_stuck()
+        {
+            return Err(Rejected::Stuck);
+        }
         self.fill(&request)?;
         tokio::select! {
             () = self.inner.stop.cancelled() => Err(Rejected::Stopping),

@@ -120,6 +120,8 @@ pub(super) enum Rejected {
     Stopping,
     #[error("it took too long")]
     Slow,
+    #[error("this node is stuck")]
+    Stuck,
     #[error(transparent)]
     Unwritten(#[from] Unwritten),
 }

@@ -80,7 +80,7 @@ async fn a_voter_with_a_locked_store_acknowledges_entries_and_applies_them_befor
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stuck_node_whose_raft_still_runs_is_not_elected() {
+async fn a_stuck_node_whose_raft_still_runs_is_not_elected_and_takes_no_entries() {
     let mut bench = Bench::new();
     let mut groups = bench.flock(&["b", "c"]).await;
     let last = write(&groups["a"], "x").await.revision;
@@ -93,5 +93,9 @@ async fn a_stuck_node_whose_raft_still_runs_is_not_elected() {
     assert!(groups.values().all(|group| group.status().borrow().term == term));
     bench.hub.stuck.lock().unwrap().remove("c");
     until(&groups["c"], |status| status.role == Role::Leader).await;
+    tokio::time::sleep(PATIENCE).await;
+    assert!(!groups["c"].status().borrow().caught_up);
+    bench.hub.stuck.lock().unwrap().clear();
+    until(&groups["c"], |status| status.caught_up).await;
     bench.end(groups.into_values()).await;
 }
