@@ -74,8 +74,7 @@ impl CpuWaits {
         let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
         let waits = threads.filter_map(|thread| {
             let statistics = fs::read_to_string(thread.path().join("schedstat")).ok()?;
-            let nanoseconds = statistics.split(' ').nth(1)?.parse().ok()?;
-            Some((thread.file_name(), Duration::from_nanos(nanoseconds)))
+            Some((thread.file_name(), parse_wait(&statistics)?))
         });
         Self(waits.collect())
     }
@@ -84,6 +83,11 @@ impl CpuWaits {
         let waits = self.0.iter().filter_map(|(thread, wait)| wait.checked_sub(*earlier.0.get(thread)?));
         waits.max().unwrap_or_default()
     }
+}
+
+/// A `schedstat` file has the nanoseconds on a CPU, those in a run queue, and the number of time slices.
+fn parse_wait(statistics: &str) -> Option<Duration> {
+    statistics.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
 }
 
 async fn every_beat(mut work: impl FnMut()) {
@@ -119,5 +123,6 @@ mod tests {
     fn the_kernel_reports_this_threads_wait() {
         let thread = fs::read_link("/proc/thread-self").unwrap();
         assert!(CpuWaits::read().0.contains_key(thread.file_name().unwrap()));
+        assert_eq!(parse_wait("9000000 2000000 31\n"), Some(Duration::from_millis(2)));
     }
 }

@@ -15,7 +15,7 @@ const OWN_TURN: Duration = Duration::from_secs(1);
 
 /// The elections in which this node has stood or voted since the last one that led to a commit.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Backoff {
+pub(super) struct ElectionBackoff {
     /// The term of the latest, and when the node voted in it.
     latest: Option<(u64, Instant)>,
     pause: Duration,
@@ -23,7 +23,7 @@ pub(super) struct Backoff {
     pre_voted: Option<Instant>,
 }
 
-impl Backoff {
+impl ElectionBackoff {
     /// The node has voted in `term`, for itself or another.
     pub fn voted(&mut self, term: u64, now: Instant) {
         if self.latest.is_none_or(|(latest, _)| latest < term) {
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn each_term_lengthens_the_pause_once_up_to_a_bound() {
         let now = Instant::now();
-        let mut backoff = Backoff::default();
+        let mut backoff = ElectionBackoff::default();
         assert!(backoff.is_over(now));
         let pauses = [1, 1, 2, 5, 4, 6, 7, 8].map(|term| {
             backoff.voted(term, now);
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn a_node_gives_way_to_another_candidate_and_then_has_its_turn() {
         let start = Instant::now();
-        let mut backoff = Backoff::default();
+        let mut backoff = ElectionBackoff::default();
         for (now, may_stand) in [(start, false), (start + FIRST, true), (start + OWN_TURN, false)] {
             assert!(backoff.may_stand(Duration::ZERO, now));
             backoff.pre_voted(now);

@@ -1,6 +1,6 @@
 //! What a group says about itself: who leads, who votes, and whether there is a quorum right now.
 
-use super::backoff::Backoff;
+use super::backoff::ElectionBackoff;
 use super::config::Timings;
 use super::heart::hears_quorum;
 use super::log::{Flushed, Identity};
@@ -62,7 +62,7 @@ impl Status {
 pub(super) struct Pulse {
     heard: Mutex<Option<Heard>>,
     gaps: Mutex<Gaps>,
-    backoff: Mutex<Backoff>,
+    backoff: Mutex<ElectionBackoff>,
     leads_with_quorum: AtomicBool,
     /// Who votes, as this node's log says.
     voters: Mutex<BTreeSet<NodeId>>,
@@ -129,7 +129,7 @@ impl Pulse {
         lease.max((longest * 3 / 2).min(LONGEST_PATIENCE))
     }
 
-    pub fn backoff(&self) -> MutexGuard<'_, Backoff> {
+    pub fn backoff(&self) -> MutexGuard<'_, ElectionBackoff> {
         self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -73,6 +73,17 @@ fn while_stuck<T: Send>(node: &Desktop, work: impl FnOnce() -> Result<T> + Send)
     std::thread::scope(|scope| scope.spawn(stop_and_work).join()).ok().context("the tracer panicked")?
 }
 
+/// How often the daemon's Raft thread has had a CPU.
+fn raft_time_slices(node: &Desktop) -> Result<u64> {
+    let tasks = fs::read_dir(format!("/proc/{}/task", node.daemon().pid().context("no daemon")?))?;
+    let slices = tasks.flatten().filter_map(|task| {
+        let read = |file: &str| fs::read_to_string(task.path().join(file)).ok();
+        read("comm").filter(|name| name.trim() == "raft")?;
+        read("schedstat")?.split_whitespace().nth(2)?.parse::<u64>().ok()
+    });
+    slices.max().context("no Raft thread")
+}
+
 fn has_same_leader(node: &Desktop, before: &Flock) -> Result<()> {
     let now = node.status()?;
     ensure!(
@@ -112,7 +123,11 @@ fn slow_nodes_keep_their_epoch_and_tasks_and_a_stuck_leader_is_replaced() {
         let (leader, others) = bench.leader_and_others(&before)?;
         let elections = events(node, "LeaderElected")?.len();
         while_stuck(leader, || {
+            let earlier = raft_time_slices(leader)?;
             std::thread::sleep(Duration::from_secs(8));
+            // Without Raft's ticks, only the check of progress would wake the thread, every two seconds.
+            let slices = raft_time_slices(leader)? - earlier;
+            ensure!(slices > 12, "Raft does not run on its own thread, which woke {slices} times");
             has_same_leader(others[0], &before)?;
             poll(RECOVERS, "another leader", || {
                 let now = others[0].status()?;
