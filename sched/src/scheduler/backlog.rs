@@ -5,7 +5,7 @@
 
 use super::demand::Demand;
 use super::shares::{Lanes, Recent, Share, Turns};
-use super::{ATTEMPT, NAME, PODS, SCHEDULED};
+use super::{ATTEMPT, AVOID_NODES, NAME, PODS, SCHEDULED};
 use crate::claims;
 use crate::controller::{identity, pods};
 use crate::state::{Index, Key, Object, Resource, Store};
@@ -154,6 +154,8 @@ fn class_of(demand: &Demand) -> ClassId {
     let owns_claims = claims::pod_volumes(pod).any(|volume| volume.ephemeral.is_some());
     let storage = (claims, pod.metadata.uid.as_ref().filter(|_| owns_claims));
     let pins = pod.metadata.annotations.as_ref().and_then(|all| all.get(crate::images::PINS));
+    let avoided = pod.metadata.annotations.as_ref().and_then(|all| all.get(AVOID_NODES));
+    let placement = (placement, avoided.map(|own| (own, &demand.controller_uid)));
     let needs =
         (&demand.requests, &demand.ports, &demand.images, pins, &demand.required_paths, demand.violation());
     format!("{:?}", (needs, placement, storage, identity::is_single(pod), pods::is_batch(pod))).into()

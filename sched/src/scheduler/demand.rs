@@ -48,6 +48,8 @@ pub(super) struct Demand {
     /// As engines list them.
     pub images: BTreeSet<String>,
     pub required_paths: Vec<String>,
+    /// Set just before a node is chosen; see [`super::avoid`].
+    pub avoided: BTreeSet<String>,
     /// For comparing nodes only: with a figure for pods that request nothing.
     pub assumed_cpu: i64,
     pub assumed_memory: i64,
@@ -68,6 +70,7 @@ impl Demand {
             ports: ports(spec),
             images: containers(spec).filter_map(|one| one.image.as_deref()).map(familiar).collect(),
             required_paths: crate::required_paths::of_pod(&pod),
+            avoided: BTreeSet::new(),
             assumed_cpu: amount("cpu", ASSUMED_CPU_MILLIS),
             assumed_memory: amount("memory", ASSUMED_MEMORY_BYTES),
             violation: OnceLock::new(),

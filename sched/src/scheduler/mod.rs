@@ -3,6 +3,7 @@
 //! Pure. A call costs time for the nodes, the pods that run and the pods that changed, not for the length of the
 //! queue. It knows nothing of who dies or why a node is not ready, only what Node objects say.
 
+mod avoid;
 mod backlog;
 mod cluster;
 mod demand;
@@ -23,6 +24,7 @@ mod score;
 mod shares;
 pub mod sleep;
 
+pub use avoid::AVOID_NODES;
 pub(crate) use filter::tolerates;
 pub use filter::volume_allows_node;
 pub use image::familiar;
@@ -117,7 +119,9 @@ pub fn schedule(
         let is_skipped = round.tried.contains(&position.key) || round.locality.skips(&position.key, now);
         let mut attempt = || {
             let pod = Loaded::<Pod>::get(store, &position.key)?;
-            let demand = Arc::new(Demand::new(pod.key.clone(), pod.shared()));
+            let mut demand = Demand::new(pod.key.clone(), pod.shared());
+            demand.avoided = avoid::nodes(store, &cluster, &pod.object, &demand);
+            let demand = Arc::new(demand);
             holds.hold_against(&demand, &position.share, &turns, &mut cluster);
             let refusal = admit(&pod, &awaited)
                 .and_then(|()| {

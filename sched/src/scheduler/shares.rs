@@ -46,7 +46,7 @@ impl Share {
     }
 }
 
-fn controller<'a>(store: &'a Store, namespace: &str, owned: &Object) -> Option<&'a Arc<Object>> {
+pub(super) fn controller<'a>(store: &'a Store, namespace: &str, owned: &Object) -> Option<&'a Arc<Object>> {
     let owners = owned.value()["metadata"]["ownerReferences"].as_array()?;
     let owner = owners.iter().find(|owner| owner["controller"] == true)?;
     let group = owner["apiVersion"].as_str()?.split_once('/').map_or("", |(group, _)| group);

@@ -56,6 +56,9 @@ pub(super) fn check(demand: &Demand, machine: &Machine) -> Result<(), Rejection>
     taints::taints(demand, machine)?;
     readiness(machine)?;
     affinity::node_affinity(demand, machine)?;
+    if demand.avoided.contains(&machine.name) {
+        return Err(Rejection::fixed(format!("node(s) were listed in {}", super::AVOID_NODES)));
+    }
     if node::lacks_fencing_for(&machine.labels, &demand.pod) {
         return Err(Rejection::fixed("node(s) were guests, which run no at-most-once pods"));
     }

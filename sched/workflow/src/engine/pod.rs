@@ -98,6 +98,7 @@ impl Pass<'_> {
         if needs_current_agent(&pod) {
             require(&mut pod, FEATURES_LABEL, "Exists", None);
         }
+        self.extend_avoided_nodes(node, &mut pod);
         let avoided = self.hosts_to_avoid(node);
         if !avoided.is_empty() {
             require(&mut pod, HOSTNAME, "NotIn", Some(avoided));

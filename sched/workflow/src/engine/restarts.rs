@@ -5,7 +5,9 @@ use super::{Outcome, Pass};
 use crate::record::Node;
 use crate::spec::retry::{avoids_failed_nodes, set_retries};
 use crate::spec::{Template, items, text};
+use gaggle_sched::scheduler::AVOID_NODES;
 use gaggle_sched::state::Resource;
+use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -17,7 +19,7 @@ impl Pass<'_> {
     /// The hostname labels of the nodes on which this step has failed. Empty if no other node is ready, since
     /// the pod would then wait for ever.
     pub(super) fn hosts_to_avoid(&self, node: &Node) -> Vec<String> {
-        let failed = self.failed_hosts(node);
+        let failed = self.failed_hosts(node, |attempt| self.has_affinity(attempt));
         if failed.is_empty() {
             return Vec::new();
         }
@@ -29,14 +31,22 @@ impl Pass<'_> {
         tried.iter().filter_map(|(_, host)| host.label(HOSTNAME).map(Into::into)).collect()
     }
 
+    /// Adds the nodes on which this step has failed to the pod's [`AVOID_NODES`], if it has that annotation.
+    pub(super) fn extend_avoided_nodes(&self, node: &Node, pod: &mut Pod) {
+        if let Some(list) = pod.metadata.annotations.as_mut().and_then(|all| all.get_mut(AVOID_NODES)) {
+            let given = Some(list.clone()).filter(|list| !list.is_empty());
+            *list = Vec::from_iter(given.into_iter().chain(self.failed_hosts(node, |_| true))).join(",");
+        }
+    }
+
     /// The step may be an attempt itself, or part of an attempt of the steps or the DAG around it.
-    fn failed_hosts(&self, node: &Node) -> BTreeSet<String> {
+    fn failed_hosts(&self, node: &Node, counts: impl Fn(&Node) -> bool) -> BTreeSet<String> {
         let parent = |node: &Node| self.node(node.parent.as_deref()?);
         let ancestors: Vec<_> = std::iter::successors(parent(node), |node| parent(node)).collect();
         let mut hosts = BTreeSet::new();
         for attempt in ancestors.iter().map(|ancestor| &**ancestor).chain([node]) {
             let Some((number, retry)) = attempt.attempt.zip(attempt.parent.as_ref()) else { continue };
-            if number == 0 || !self.has_affinity(attempt) {
+            if number == 0 || !counts(attempt) {
                 continue;
             }
             let below = node.path.strip_prefix(&attempt.path).unwrap_or_default();

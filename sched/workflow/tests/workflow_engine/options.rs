@@ -54,6 +54,20 @@ fn a_retry_avoids_the_node_that_failed_while_there_is_another() {
 }
 
 #[test]
+fn a_retry_adds_the_node_that_failed_to_those_that_its_pod_avoids() {
+    for (given, expected) in [("", "n"), ("m", "m,n")] {
+        let mut cluster = Cluster::with([workflow(&format!(
+            "templates: [{{name: main, metadata: {{annotations: {{gaggle.dev/avoid-nodes: '{given}'}}}}, \
+             container: {{image: i, args: [fail]}}, retryStrategy: {{limit: 1}}}}]"
+        ))]);
+        while cluster.ran.is_empty() {
+            cluster.pass(1);
+        }
+        assert_eq!(cluster.open_pods()[0].1["metadata"]["annotations"]["gaggle.dev/avoid-nodes"], expected);
+    }
+}
+
+#[test]
 fn a_container_set_fails_after_its_last_restart() {
     let mut cluster = Cluster::with([workflow(
         "templates: [{name: main, containerSet: {retryStrategy: {retries: 2}, containers: [{name: a, image: i, args: [slow]}]}}]",
