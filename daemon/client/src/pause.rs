@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// Take this node back: freeze its pods and keep new ones away
 ///
-/// Pods behind a Service move to other nodes at once. Other pods move after ten minutes, without using up retries.
+/// Pods behind a Service move to other nodes at once. Other pods move after ten minutes or more, without using up retries.
 #[derive(clap::Args, Debug)]
 pub struct PauseArgs {
     /// Resume after this long, such as 2h [default: at `gaggle resume`]

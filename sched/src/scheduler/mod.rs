@@ -23,6 +23,7 @@ mod round;
 mod score;
 mod shares;
 pub mod sleep;
+mod vacancies;
 
 pub use avoid::AVOID_NODES;
 pub(crate) use filter::tolerates;
@@ -31,6 +32,7 @@ pub use image::familiar;
 pub use inputs::{AWAIT_READS, NOT_THERE_YET, READS, unescape};
 pub use round::Round;
 pub use shares::USER;
+pub(crate) use vacancies::Vacancies;
 
 use crate::controller::loaded::{Loaded, set, to_json, unset};
 use crate::controller::{Note, Plan, identity, node, pods};

@@ -207,7 +207,7 @@ fn needed_by_pods<'a>(
     needed
 }
 
-fn as_awake(node: &Loaded<Node>) -> Machine {
+pub(super) fn as_awake(node: &Loaded<Node>) -> Machine {
     let mut machine = Machine::new(node.key.name.clone(), node, BTreeSet::new());
     machine.taints.retain(|taint| !node::is_managed(taint));
     Machine { ready: true, shared: true, ..machine }

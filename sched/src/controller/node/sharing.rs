@@ -6,6 +6,7 @@ use super::super::owners::controller_of;
 use super::super::{Note, Plan, instant, pods};
 use super::eviction::{disrupted, is_remade};
 use super::{NAME, object};
+use crate::scheduler::Vacancies;
 use crate::state::{Object, Store};
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Pod, Service};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -17,8 +18,10 @@ pub const SHARING_LABEL: &str = "gaggle.dev/sharing";
 pub const MEMORY_PRESSURE_LABEL: &str = "gaggle.dev/memory-pressure";
 pub const DISK_PRESSURE_LABEL: &str = "gaggle.dev/disk-pressure";
 pub(super) const SHARING: &str = "Sharing";
-/// How long frozen pods wait for the owner to leave again.
+/// How long frozen pods wait at least for the owner to leave again.
 const MOVE_AFTER: Duration = Duration::from_secs(600);
+/// How often a frozen task that may move looks for room.
+const ROOM_CHECK_EVERY: Duration = Duration::from_secs(30);
 /// Bounds the churn of pods that name such a node in their manifest.
 const LEAST_STAY: Duration = Duration::from_secs(60);
 
@@ -101,7 +104,7 @@ pub fn moves_at_once(store: &Store, pod: &Pod) -> bool {
         && store.list_as::<Service>(pod.metadata.namespace.as_deref()).iter().any(|service| selects(service))
 }
 
-/// Moves pods off a node that does not share. They stay while no other node could take them.
+/// Moves pods off a node that does not share. They stay while no other node takes pods, and tasks until one has room.
 pub(super) fn move_pods(store: &Store, node: &Loaded<Node>, now: &Time) -> Plan {
     let mut plan = Plan::default();
     let Some(condition) = withheld(node) else { return plan };
@@ -115,7 +118,8 @@ pub(super) fn move_pods(store: &Store, node: &Loaded<Node>, now: &Time) -> Plan 
     if !store.list(&super::NODES, None).any(takes_pods) {
         return plan;
     }
-    let wait = instant::remaining(now, condition.last_transition_time.as_ref().unwrap_or(now), MOVE_AFTER);
+    let frozen_at = condition.last_transition_time.as_ref().unwrap_or(now);
+    let mut vacancies = None;
     let why = condition.message.as_deref().unwrap_or_default();
     let unfinished = store.on_node(&node.key.name).filter_map(|key| {
         let object = store.get(key).filter(|pod| !pod.is_finished())?;
@@ -124,11 +128,14 @@ pub(super) fn move_pods(store: &Store, node: &Loaded<Node>, now: &Time) -> Plan 
     for pod in unfinished.filter(|pod| pods::is_active(pod) && is_movable(pod)) {
         // A later pod names this node in its manifest, and its replacement would come straight back.
         let was_there = pod.metadata.creation_timestamp <= condition.last_transition_time;
-        match wait {
+        let work = work_at_stake(&pod, frozen_at);
+        let mut has_room = || vacancies.get_or_insert_with(|| Vacancies::of(store)).reserve(&pod);
+        match instant::remaining(now, frozen_at, work.unwrap_or_default().max(MOVE_AFTER)) {
             Some(wait) if !(was_there && (has_not_started(&pod) || moves_at_once(store, &pod))) => {
                 plan.requeue(wait);
             }
             None if is_new(&pod, now) => plan.requeue(LEAST_STAY),
+            None if work.is_some() && !has_room() => plan.requeue(ROOM_CHECK_EVERY),
             _ => {
                 plan.transaction(disrupted(&pod, "NodeNotShared", why, now).into_iter().collect());
                 let message = format!("Moving pod {} off node {}: {why}", pod.key.name, node.key.name);
@@ -137,6 +144,12 @@ pub(super) fn move_pods(store: &Store, node: &Loaded<Node>, now: &Time) -> Plan 
         }
     }
     plan
+}
+
+/// For a task that has started, how long it had run when it was frozen.
+fn work_at_stake(pod: &Pod, frozen_at: &Time) -> Option<Duration> {
+    let started = pod.status.as_ref()?.start_time.as_ref()?;
+    (pods::is_batch(pod) && !has_not_started(pod)).then(|| instant::elapsed(frozen_at, started))
 }
 
 /// Whether moving the pod loses no work. An init container may be at work in a pending pod.
@@ -161,7 +174,11 @@ mod tests {
             {"type": "Ready", "status": "True"},
             {"type": SHARING, "status": sharing, "message": "in use", "lastTransitionTime": world.now},
         ]);
-        world.create::<Node>("", name, json!({"status": {"conditions": conditions}}))
+        world.create::<Node>(
+            "",
+            name,
+            json!({"status": {"conditions": conditions, "allocatable": {"pods": "1"}}}),
+        )
     }
 
     fn moved(world: &mut World, node: &Key) -> Vec<String> {
@@ -200,5 +217,32 @@ mod tests {
         assert_eq!(moved(&mut world, &ada), ["task", "worker"]);
         let task = world.store.get_as::<Pod>("default", "task").unwrap();
         assert!(pods::is_lost(&task) && pods::is_terminating(&task), "it uses up no retry");
+    }
+
+    #[test]
+    fn a_frozen_task_waits_as_long_as_it_ran_and_then_for_room() {
+        let world = &mut World::new(1);
+        let task = |world: &mut World, name: &str, node: Option<&str>| {
+            let owner =
+                json!({"apiVersion": "v1", "kind": "Workflow", "name": "o", "uid": "u", "controller": true});
+            let pod = json!({"metadata": {"ownerReferences": [owner]}, "spec": {"nodeName": node, "containers": []},
+                "status": {"phase": "Running", "startTime": world.now}});
+            world.create::<Pod>("default", name, pod)
+        };
+        task(world, "first", Some("ada"));
+        task(world, "second", Some("ada"));
+        world.advance(7 * 3600);
+        let ada = node(world, "ada", "False");
+        node(world, "bob", "True");
+        world.advance(7 * 3600 - 1);
+        assert_eq!(moved(world, &ada), [""; 0]);
+        world.advance(1);
+        for (name, node) in [("running", Some("bob")), ("queued", None)] {
+            let other = task(world, name, node);
+            assert_eq!(moved(world, &ada), [""; 0], "a {name} pod has the only place");
+            world.edit(&other, |pod| pod["status"]["phase"] = "Succeeded".into());
+        }
+        assert_eq!(moved(world, &ada), ["first"]);
+        assert_eq!(moved(world, &ada), [""; 0], "the place is kept for the replacement");
     }
 }
