@@ -14,6 +14,7 @@ pub mod platform;
 pub mod pod;
 pub mod query;
 mod request_error;
+pub mod terminal;
 pub mod text;
 pub mod usage;
 pub mod volume;

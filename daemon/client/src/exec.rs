@@ -1,19 +1,15 @@
 //! `gaggle exec`: a command in a container, on whichever desktop it runs.
 
 use super::Place;
-use super::connection::{Connection, Socket};
+use super::connection::Connection;
 use super::failure::{Killed, Terminated};
 use super::logs::{choose_pod, default_container};
 use super::platform::{self, RawMode};
 use super::target::{NamespaceArgs, Query, check_name};
 use anyhow::{Context, bail};
-use axum::body::Bytes;
-use futures::stream::SplitSink;
-use futures::{SinkExt, StreamExt};
-use serde_json::{Value, json};
-use std::io::{IsTerminal, Read, Write};
-use tokio::sync::mpsc;
-use tokio_tungstenite::tungstenite::Message;
+pub use gaggle_client_base::terminal::{PROTOCOL, talk};
+use serde_json::Value;
+use std::io::IsTerminal;
 
 /// Run a command in a container
 ///
@@ -45,19 +41,6 @@ Examples:
   gaggle exec web-7d4b9 -- ls -l /data
   gaggle exec -it deploy/web -- sh
   tar c results | gaggle exec -i web-7d4b9 -c main -- tar x -C /tmp";
-
-/// What the API and we speak.
-pub const PROTOCOL: &str = "v5.channel.k8s.io";
-const STDIN: u8 = 0;
-const STDOUT: u8 = 1;
-const STDERR: u8 = 2;
-const STATUS: u8 = 3;
-const RESIZE: u8 = 4;
-const CLOSE: u8 = 255;
-
-/// What is read of standard input at once, and how many such pieces wait.
-const PIECE_BYTES: usize = 16 << 10;
-const PIECES_WAITING: usize = 4;
 
 pub async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
@@ -105,90 +88,6 @@ pub async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
     }
 }
 
-/// Passes everything on, and returns what the API says of the end; nothing if it did not.
-pub async fn talk(socket: Socket, stdin: bool, tty: bool) -> anyhow::Result<Vec<u8>> {
-    let (sink, mut stream) = socket.split();
-    let hearing = async {
-        let mut status = Vec::new();
-        while let Some(Ok(message)) = stream.next().await {
-            let Message::Binary(bytes) = message else { continue };
-            match bytes.split_first() {
-                Some((&STDOUT, text)) => print(&mut std::io::stdout(), text)?,
-                Some((&STDERR, text)) => print(&mut std::io::stderr(), text)?,
-                Some((&STATUS, text)) => status.extend_from_slice(text),
-                _ => {}
-            }
-        }
-        anyhow::Ok(status)
-    };
-    tokio::select! {
-        heard = hearing => heard,
-        error = say(sink, stdin, tty) => Err(error),
-    }
-}
-
-fn print(to: &mut impl Write, text: &[u8]) -> std::io::Result<()> {
-    to.write_all(text)?;
-    to.flush()
-}
-
-/// Passes on what is typed and how large the terminal is, for ever: the other side ends it.
-async fn say(mut sink: SplitSink<Socket, Message>, stdin: bool, tty: bool) -> anyhow::Error {
-    let mut typed = stdin.then(read_input);
-    let mut resized = match platform::resizes() {
-        Ok(resized) => Box::pin(resized),
-        Err(error) => return error.into(),
-    };
-    let mut size = if tty { platform::terminal_size() } else { None };
-    loop {
-        let message = match size.take() {
-            Some((width, height)) => {
-                let size = json!({"Width": width, "Height": height}).to_string();
-                [&[RESIZE], size.as_bytes()].concat()
-            }
-            None => tokio::select! {
-                Some(()) = resized.next(), if tty => {
-                    size = platform::terminal_size();
-                    continue;
-                }
-                piece = next(&mut typed) => match piece {
-                    Some(piece) => [&[STDIN], piece.as_slice()].concat(),
-                    None => {
-                        typed = None;
-                        vec![CLOSE, STDIN]
-                    }
-                },
-            },
-        };
-        if sink.send(Message::Binary(Bytes::from(message))).await.is_err() {
-            // Whoever listens finds out what became of it.
-            return std::future::pending().await;
-        }
-    }
-}
-
-async fn next(typed: &mut Option<mpsc::Receiver<Vec<u8>>>) -> Option<Vec<u8>> {
-    match typed {
-        Some(typed) => typed.recv().await,
-        None => std::future::pending().await,
-    }
-}
-
-/// Standard input in pieces. Read by a thread of its own, which nobody waits for: a read that was begun cannot be
-/// broken off.
-fn read_input() -> mpsc::Receiver<Vec<u8>> {
-    let (pieces, typed) = mpsc::channel(PIECES_WAITING);
-    std::thread::spawn(move || {
-        let mut buffer = vec![0; PIECE_BYTES];
-        while let Ok(length @ 1..) = std::io::stdin().read(&mut buffer) {
-            if pieces.blocking_send(buffer[..length].to_vec()).is_err() {
-                return;
-            }
-        }
-    });
-    typed
-}
-
 /// What the end means for us.
 pub fn conclude(status: &Value) -> anyhow::Result<()> {
     if status["status"] == "Success" {
@@ -206,6 +105,7 @@ pub fn conclude(status: &Value) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn the_commands_exit_code_is_ours() {
