@@ -4,7 +4,7 @@
 //! same paths as in a pod of its own, since its result may depend on them.
 
 use super::script::{self, PACKED_DIRECTORY, STORED_DIRECTORY, inline, quoted, section};
-use crate::plan::layout::{INPUTS, OUTPUT, SMALL_BYTES};
+use crate::plan::layout::{INPUTS, MAX_LOG_BYTES, OUTPUT, SMALL_BYTES};
 use crate::plan::{Plan, Reduce, Source, Task};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
@@ -32,14 +32,27 @@ pub(crate) fn script(spec: &Spec, plan: &Plan, tasks: &[(&Task, Option<Vec<u8>>)
     let seconds = spec.policy.timeout.map(|limit| whole_seconds(limit).to_string()).unwrap_or_default();
     let (once, each) = match plan.files.includes {
         Some(_) => (Vec::new(), inline("restore-includes", &[])),
-        None => (section("mirror", &[]), ":".into()),
+        // The image's working directory may lie in that mount, whose files are the user's.
+        None if spec.program.mounts.iter().any(|mount| mount.is_writable) => {
+            (section("mirror", &[]), ":".into())
+        }
+        None => (section("mirror", &[]), "gaggle_tidy".into()),
     };
     let tasks = tasks.iter().flat_map(|(task, packed)| task_lines(spec, plan, task, packed.as_deref()));
     let tasks: Vec<_> = tasks.collect();
-    let small = SMALL_BYTES.to_string();
-    let settings = [("seconds", seconds.as_bytes()), ("small", small.as_bytes()), ("each", each.as_bytes())];
-    let parts = [("runner", &include_bytes!("shell/runner.sh")[..]), ("once", &once), ("tasks", &tasks)];
-    section("batch", &[settings, parts].concat())
+    section(
+        "batch",
+        &[
+            ("checks", &section("checks", &[])),
+            ("runner", include_bytes!("shell/runner.sh")),
+            ("seconds", seconds.as_bytes()),
+            ("small", SMALL_BYTES.to_string().as_bytes()),
+            ("log", MAX_LOG_BYTES.to_string().as_bytes()),
+            ("each", each.as_bytes()),
+            ("once", &once),
+            ("tasks", &tasks),
+        ],
+    )
 }
 
 fn task_lines(spec: &Spec, plan: &Plan, task: &Task, packed: Option<&[u8]>) -> Vec<u8> {

@@ -7,7 +7,7 @@ use crate::plan::{Plan, Pods, Step, Work};
 use crate::spec::Spec;
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use k8s_openapi::api::batch::v1::{self as batch, Job, JobSpec};
-use k8s_openapi::api::core::v1::{self as core, Container, EnvVar, PodSpec, PodTemplateSpec};
+use k8s_openapi::api::core::v1::{self as core, Container, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use std::time::Duration;
 
@@ -71,9 +71,7 @@ pub(crate) fn helper_pod(spec: &Spec, profile: &Profile, node: Option<&str>) -> 
     let mut parts = Parts::default();
     parts.mount(DATA, "/gaggle/volume");
     parts.add_input_volumes(spec, profile.inputs.iter().collect());
-    let serve =
-        EnvVar { name: "GAGGLE_SERVE".into(), value: Some(SERVE.replace('$', "$$")), value_from: None };
-    parts.container.env = Some(vec![serve]);
+    parts.set("GAGGLE_SERVE", &SERVE.replace('$', "$$"));
     parts.container.command =
         Some(vec!["sh".into(), "-c".into(), script::inline("helper", &[]).replace('$', "$$")]);
     let resources = parts.container.resources.get_or_insert_default();
@@ -167,13 +165,8 @@ pub(crate) fn task_pod(
     };
     parts.complete(spec, plan, step, job);
     parts.run(name, &script, Vec::new());
-    let from = |name: &str, field_path: String| {
-        let field_ref = Some(core::ObjectFieldSelector { field_path, api_version: None });
-        let value_from = Some(core::EnvVarSource { field_ref, ..Default::default() });
-        EnvVar { name: name.into(), value: None, value_from }
-    };
-    let attempt = from("GAGGLE_ATTEMPT", format!("metadata.annotations['{FAILURE_COUNT}']"));
-    parts.container.env = Some(vec![from("GAGGLE_POD", "metadata.uid".into()), attempt]);
+    parts.set_from_field("GAGGLE_POD", "metadata.uid");
+    parts.set_from_field("GAGGLE_ATTEMPT", &format!("metadata.annotations['{FAILURE_COUNT}']"));
     pod_template(spec, profile, parts)
 }
 

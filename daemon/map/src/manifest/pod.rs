@@ -1,7 +1,8 @@
 //! What the pods of Workflows and Jobs have in common: mounts, resources and annotations.
 
 use super::script::{
-    self, BATCH_DIRECTORY, IN_PLACE_DIRECTORY, STORED_DIRECTORY, TASK_DIRECTORY, VOLUMES_DIRECTORY,
+    self, BATCH_DIRECTORY, IN_PLACE_DIRECTORY, SCRATCH_DIRECTORY, STORED_DIRECTORY, TASK_DIRECTORY,
+    VOLUMES_DIRECTORY,
 };
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
 use crate::plan::{Plan, Step, quote};
@@ -10,7 +11,9 @@ use gaggle_sched::images::{PINS, Pins};
 use gaggle_sched::required_paths::REQUIRE;
 use gaggle_sched::scheduler::{READS, USER};
 use k8s_openapi::api::core::v1 as core;
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements, Volume, VolumeMount};
+use k8s_openapi::api::core::v1::{
+    Container, EnvVar, Pod, PodSpec, ResourceRequirements, Volume, VolumeMount,
+};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,6 +95,23 @@ impl Parts {
         self.mount(name, path);
     }
 
+    /// Sets a variable.
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
+        let variable = EnvVar { name: name.into(), value: Some(value.into()), value_from: None };
+        self.container.env.get_or_insert_default().push(variable);
+    }
+
+    /// Sets a variable to a field of the pod.
+    pub(crate) fn set_from_field(&mut self, name: &str, path: &str) {
+        let field_ref = Some(core::ObjectFieldSelector { field_path: path.into(), api_version: None });
+        let value_from = Some(core::EnvVarSource { field_ref, ..Default::default() });
+        self.container.env.get_or_insert_default().push(EnvVar {
+            name: name.into(),
+            value: None,
+            value_from,
+        });
+    }
+
     /// Mounts the volumes that hold inputs.
     pub(crate) fn add_input_volumes(&mut self, spec: &Spec, volumes: BTreeSet<&String>) {
         for (index, volume) in volumes.into_iter().enumerate() {
@@ -104,6 +124,8 @@ impl Parts {
     /// Adds what all pods of a run have.
     pub(crate) fn complete(&mut self, spec: &Spec, plan: &Plan, step: Step, owner: &str) {
         self.add_empty("work", "/gaggle/work");
+        self.add_empty("scratch", SCRATCH_DIRECTORY);
+        self.set_from_field("GAGGLE_NODE", "spec.nodeName");
         // The reduce step has the references, but no inputs.
         let tasks = plan.tasks.iter().filter(|_| step == Step::Map).map(Some);
         let files = tasks.chain([None]).flat_map(|task| plan.in_volumes(task));

@@ -1,9 +1,10 @@
 //! The shell scripts around the user's command, and their arguments.
 //!
-//! The text is in `shell/`. A line `#= NAME` begins a section, whose comments and empty lines are dropped. `__NAME__` stands
-//! for a value; alone on a line, for whole lines.
+//! The text is in `shell/`. A line `#= NAME` begins a section, whose comments, indentation and empty lines are dropped.
+//! `__NAME__` stands for a value; alone on a line, for whole lines.
 
-use crate::plan::layout::{INPUTS, LIST, OUTPUT, REDUCED, REFERENCES, TASKS, UNPACK};
+use crate::plan::journal::Cause;
+use crate::plan::layout::{INPUTS, LIST, MAX_LOG_BYTES, OUTPUT, REDUCED, REFERENCES, TASKS, UNPACK};
 use crate::plan::{Input, Placed, Plan, Reduce, Source, Step, Task, escape, quote};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
@@ -14,6 +15,8 @@ use std::sync::LazyLock;
 
 /// Where a task has its own directory of the volume.
 pub(crate) const TASK_DIRECTORY: &str = "/gaggle/task";
+/// Where the scripts keep their own files, on the node.
+pub(crate) const SCRATCH_DIRECTORY: &str = "/gaggle/scratch";
 /// Where the volumes that hold inputs are, by name.
 pub(crate) const VOLUMES_DIRECTORY: &str = "/gaggle/volumes";
 /// Where the inputs are that are read in place.
@@ -28,9 +31,16 @@ pub(crate) const PACKED_DIRECTORY: &str = "/gaggle/packed";
 pub(crate) const SERVE: &str = include_str!("shell/serve.sh");
 
 static SECTIONS: LazyLock<HashMap<&str, Vec<&str>>> = LazyLock::new(|| {
-    let files = [include_str!("shell/task.sh"), include_str!("shell/batch.sh"), include_str!("shell/job.sh")];
+    let files = [
+        include_str!("shell/checks.sh"),
+        include_str!("shell/task.sh"),
+        include_str!("shell/batch.sh"),
+        include_str!("shell/job.sh"),
+    ];
     let sections = files.iter().flat_map(|file| file.split("\n#= ").skip(1));
-    let code = |text: &'static str| text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let code = |text: &'static str| {
+        text.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#'))
+    };
     let named = sections.filter_map(|text| text.split_once('\n'));
     named.map(|(name, text)| (name, code(text).collect())).collect()
 });
@@ -72,7 +82,19 @@ pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String 
     let directory = lines(if plan.files.includes.is_some() { "copy-includes" } else { "mirror" }, &[]);
     let limit = spec.policy.timeout.filter(|_| step == Step::Map);
     let timeout = limit.map(|limit| lines("timeout", &[("seconds", &whole_seconds(limit).to_string())]));
-    lines("task", &[("directory", &directory), ("timeout", &timeout.unwrap_or_default()), ("owner", owner)])
+    lines(
+        "task",
+        &[
+            ("directory", &directory),
+            ("timeout", &timeout.unwrap_or_default()),
+            ("owner", owner),
+            ("checks", &lines("checks", &[])),
+            ("log", &MAX_LOG_BYTES.to_string()),
+            ("memory", &Cause::Memory.message()),
+            ("unfinished", &Cause::Unfinished.message()),
+            ("empty", &Cause::NoOutput.message()),
+        ],
+    )
 }
 
 /// The arguments of [`task`]. `path`, which is the `{output}`, and `words` are escaped.

@@ -222,6 +222,9 @@ fn task_pod(spec: &Spec, plan: &Plan, step: Step, arguments: Vec<String>) -> Par
         pod.add_empty("packed", PACKED_DIRECTORY);
     }
     pod.complete(spec, plan, step, OWNER);
+    if spec.policy.retries > 0 {
+        pod.set("GAGGLE_ATTEMPT", "{{retries}}");
+    }
     pod.run(step.name(), &script::task(spec, plan, step, OWNER), arguments);
     pod
 }

@@ -1,5 +1,6 @@
 //! What happened to the tasks while this process watched them.
 
+use super::journal::{Cause, Outcome};
 use super::layout::batch_key;
 use super::results::Results;
 use super::submission::Submission;
@@ -27,6 +28,11 @@ pub(crate) struct State {
 }
 
 impl State {
+    pub(crate) fn ran_out_of_memory(&self) -> bool {
+        self.phase.is_failure()
+            && (self.message.contains("OOMKilled") || self.message.contains(&Cause::Memory.message()))
+    }
+
     /// Whether the workflow ended before the task had its turn, or cut it off.
     pub(crate) fn was_stopped(&self) -> bool {
         !self.phase.is_finished() || self.message.starts_with("Stopped with strategy")
@@ -69,8 +75,10 @@ impl History {
             let batch = self.states.remove(&batch_key(index));
             for key in keys {
                 let state = match outcomes.and_then(|outcomes| outcomes.get(&key)) {
-                    Some(Ok(_)) => Some(State { phase: Phase::Succeeded, ..State::default() }),
-                    Some(Err(failure)) => Some(State {
+                    Some(Outcome { failure: None, .. }) => {
+                        Some(State { phase: Phase::Succeeded, ..State::default() })
+                    }
+                    Some(Outcome { failure: Some(failure), .. }) => Some(State {
                         phase: Phase::Failed,
                         pod: batch.as_ref().and_then(|batch| batch.pod.clone()),
                         message: failure.cause.message(),
@@ -81,9 +89,8 @@ impl History {
                 self.states.extend(state.map(|state| (key, state)));
             }
         }
-        let outcomes = outcomes.into_iter().flatten();
-        let times =
-            outcomes.filter_map(|(key, outcome)| Some((outcome.as_ref().ok()?, results.plan.task(key)?)));
+        let outcomes = outcomes.into_iter().flatten().filter(|(_, outcome)| outcome.failure.is_none());
+        let times = outcomes.filter_map(|(key, outcome)| Some((outcome.took, results.plan.task(key)?)));
         let longest = times.max_by_key(|(took, _)| *took);
         self.longest = longest.map(|(took, task)| (took.as_secs().cast_signed(), task.item.to_string()));
     }

@@ -1,18 +1,24 @@
 //! The journal of a batch, as `runner.sh` writes it.
 //!
 //! Each task that ends adds the line `>HUNDREDTHS,WHAT,SUFFIX,BASE64:KEY:END:`. A line may be repeated, or cut short.
+//! The line before it is `+FACTS`, which release 0.3.0 neither writes nor reads.
 //!
 //! | `WHAT` | `END` | `BASE64` |
 //! |---|---|---|
 //! | `packed` | `ok` | The result: the file `{output}SUFFIX` |
 //! | `stored` | `ok` | Empty. The result is in the task's directory |
-//! | An exit code, `late` or `empty` | The attempt, from 0 | The end of the log |
+//! | An exit code, `late`, `empty`, `memory` or `unfinished` | The attempt, from 0 | The end of the log |
 
+use super::facts::Facts;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::time::Duration;
 
-/// How a task of a batch ended: its run time, or its last failure.
-pub(crate) type Outcome = Result<Duration, Failure>;
+/// How the last attempt of a task in a batch ended.
+pub(crate) struct Outcome {
+    pub took: Duration,
+    pub facts: Option<Facts>,
+    pub failure: Option<Failure>,
+}
 
 /// A record and where it is from.
 pub(crate) struct Found {
@@ -26,6 +32,7 @@ pub(crate) struct Record {
     pub key: String,
     pub took: Duration,
     pub end: End,
+    pub facts: Option<Facts>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +54,8 @@ pub(crate) enum Cause {
     Exit(u8),
     Timeout,
     NoOutput,
+    Memory,
+    Unfinished,
 }
 
 impl Cause {
@@ -56,13 +65,34 @@ impl Cause {
             Self::Exit(code) => format!("Error (exit code {code})"),
             Self::Timeout => "timed out".into(),
             Self::NoOutput => "the command wrote nothing to its {output}".into(),
+            Self::Memory => "a process ran out of memory and was killed".into(),
+            Self::Unfinished => {
+                "a background process had not finished the output; end the command with wait".into()
+            }
         }
     }
 }
 
+/// Divides a journal into lines, each with the facts before it, and reads their records. It leaves out what is still being
+/// written at the end.
+pub(crate) fn entries(journal: &[u8]) -> impl Iterator<Item = (&[u8], Option<Record>)> {
+    let mut rest = journal;
+    std::iter::from_fn(move || {
+        let mut lines = rest.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
+        let first = lines.next()?;
+        let second = if first.starts_with(b"+") { Some(lines.next()?) } else { None };
+        let Some(second) = second.filter(|line| line.starts_with(b">")) else {
+            return Some((rest.split_off(..first.len())?, Record::parse(first.trim_ascii_end())));
+        };
+        let facts = str::from_utf8(first[1..].trim_ascii_end()).ok().and_then(Facts::parse);
+        let record = Record::parse(second.trim_ascii_end()).map(|record| Record { facts, ..record });
+        Some((rest.split_off(..first.len() + second.len())?, record))
+    })
+}
+
 impl Record {
     /// `None` unless the line is whole.
-    pub(crate) fn parse(line: &[u8]) -> Option<Self> {
+    fn parse(line: &[u8]) -> Option<Self> {
         let line = str::from_utf8(line).ok()?.strip_prefix('>')?.strip_suffix(':')?;
         let [fields, key, end] = line.split(':').collect::<Vec<_>>().try_into().ok()?;
         let [hundredths, what, suffix, digits] = fields.split(',').collect::<Vec<_>>().try_into().ok()?;
@@ -70,6 +100,8 @@ impl Record {
         let cause = match what {
             "late" => Some(Cause::Timeout),
             "empty" => Some(Cause::NoOutput),
+            "memory" => Some(Cause::Memory),
+            "unfinished" => Some(Cause::Unfinished),
             code => code.parse().ok().map(Cause::Exit),
         };
         let is_name = !suffix.contains(['/', '\0']);
@@ -78,7 +110,12 @@ impl Record {
             ("stored", "ok") => End::Stored,
             _ => End::Failed(Failure { cause: cause?, attempt: end.parse().ok()?, log: bytes }),
         };
-        Some(Self { key: key.into(), took: Duration::from_millis(hundredths.parse().ok()?) * 10, end })
+        Some(Self {
+            key: key.into(),
+            took: Duration::from_millis(hundredths.parse().ok()?) * 10,
+            end,
+            facts: None,
+        })
     }
 }
 
@@ -92,12 +129,24 @@ mod tests {
         let end = End::Packed { suffix: ".txt".into(), content: b"hello".into() };
         assert_eq!(
             Record::parse(line),
-            Some(Record { key: "key".into(), took: Duration::from_millis(1500), end })
+            Some(Record { key: "key".into(), took: Duration::from_millis(1500), end, facts: None })
         );
         for cut in 1..line.len() {
             assert_eq!((Record::parse(&line[..cut]), Record::parse(&line[cut..])), (None, None), "{cut}");
         }
         assert_eq!(Record::parse(b">1,packed,/../x,:key:ok:"), None);
+    }
+
+    #[test]
+    fn facts_stay_with_their_record_wherever_a_read_ends() {
+        let journal = b">1,stored,,:old:ok:\n\n+1,0,,,cut\n+1,0,7,e,pc1\n>1,stored,,:new:ok:\n";
+        for end in 0..=journal.len() {
+            let read: usize = entries(&journal[..end]).map(|(bytes, _)| bytes.len()).sum();
+            let records =
+                entries(&journal[..end]).chain(entries(&journal[read..])).filter_map(|(_, record)| record);
+            let nodes: Vec<_> = records.map(|record| Some(record.facts?.node)).collect();
+            assert_eq!(nodes, [None, Some("pc1".into())], "{end}");
+        }
     }
 
     #[test]

@@ -7,8 +7,9 @@
 //! | `references/HASH/NAME` | A file or directory that all tasks read |
 //! | `includes/HASH/` | A working directory, with a link to each reference |
 //! | `tasks/KEY/output/` | What a task wrote |
+//! | `tasks/KEY/log,FACTS` | The end of its log. The name has its [facts](super::Facts), so a listing shows them |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
-//! | `batches/RECIPE/WORKFLOW/` | The keys of each pod, and a Job's task list or each batch's script and journal |
+//! | `batches/RECIPE/WORKFLOW/` | The keys of each pod, and a Job's task list or each batch's script, journal and logs |
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
 //! | `surveys/WORKFLOW.json` | The files that the volumes of its inputs had when it was submitted |
 //! | `partial/`, `tasks/.attempts/` | Unfinished uploads and outputs, in a Kubernetes claim |
@@ -23,6 +24,9 @@ pub(crate) const INCLUDES: &str = "includes";
 pub(crate) const TASKS: &str = "tasks";
 pub(crate) const OUTPUT: &str = "output";
 pub(crate) const DONE: &str = "done-";
+pub(crate) const LOG: &str = "log,";
+/// Of a longer log, the end is kept.
+pub(crate) const MAX_LOG_BYTES: usize = 1 << 20;
 pub(crate) const LIST: &str = "results.txt";
 pub(crate) const UNPACK: &str = "unpack.sh";
 pub(crate) const BATCHES: &str = "batches";

@@ -1,7 +1,9 @@
 //! The results that a run has accepted, and so what is up to date.
 
 use super::digest::digest;
+use super::facts::Facts;
 use super::journal::{End, Found, Outcome};
+use super::links::{Hollow, hollow};
 use super::stored::{Reduce, Stored};
 use super::tasks::{Plan, Task};
 use std::collections::{HashMap, HashSet};
@@ -20,12 +22,21 @@ pub(crate) struct Results<'a> {
     pub outcomes: HashMap<String, HashMap<String, Outcome>>,
     /// Keys of tasks whose input in a volume, or in place, changed before their result was accepted.
     pub outdated: HashSet<String>,
+    /// Why the output of a command that succeeded is no result, by key.
+    pub refused: HashMap<String, String>,
 }
 
 impl<'a> Results<'a> {
     pub(crate) fn new(plan: &'a Plan) -> Self {
         let none = HashMap::new;
-        Self { plan, stored: none(), adopted: none(), outcomes: HashMap::new(), outdated: HashSet::new() }
+        Self {
+            plan,
+            stored: none(),
+            adopted: none(),
+            outcomes: HashMap::new(),
+            outdated: HashSet::new(),
+            refused: HashMap::new(),
+        }
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&Rc<Stored>> {
@@ -41,7 +52,19 @@ impl<'a> Results<'a> {
         self.plan.tasks.iter().filter_map(|task| Some((Some(task), self.of(task)?.clone()))).collect()
     }
 
+    /// `None` for a result of another cluster, or of release 0.3.0 or earlier.
+    pub(crate) fn facts<'s>(&'s self, stored: &'s Stored) -> Option<&'s Facts> {
+        stored
+            .facts
+            .as_ref()
+            .or_else(|| self.outcomes.get(&stored.workflow)?.get(&stored.key)?.facts.as_ref())
+    }
+
     pub(crate) fn insert(&mut self, stored: Stored) {
+        if let Some(Hollow::Output(why)) = hollow(self.plan, &stored) {
+            self.refused.insert(stored.key, why);
+            return;
+        }
         let results = if stored.local.is_some() { &mut self.adopted } else { &mut self.stored };
         results.insert(stored.key.clone(), stored.into());
     }
@@ -54,18 +77,19 @@ impl<'a> Results<'a> {
     /// Takes in a line of a journal. Returns its key if that task has newly succeeded: a journal may repeat a line.
     pub(crate) fn record(&mut self, Found { workflow, mtime_ns, record }: Found) -> Option<String> {
         let task = self.plan.task(&record.key)?;
-        let outcome = match record.end {
+        let failure = match record.end {
             End::Packed { suffix, content } => {
                 let stored = Stored::packed(task, &workflow, mtime_ns, &suffix, content);
                 self.stored.entry(record.key.clone()).or_insert(stored.into());
-                Ok(record.took)
+                None
             }
-            End::Stored => Ok(record.took),
-            End::Failed(failure) => Err(failure),
+            End::Stored => None,
+            End::Failed(failure) => Some(failure),
         };
-        let is_ok = outcome.is_ok();
+        let is_ok = failure.is_none();
+        let outcome = Outcome { took: record.took, facts: record.facts, failure };
         let earlier = self.outcomes.entry(workflow).or_default().insert(record.key.clone(), outcome);
-        (is_ok && !matches!(earlier, Some(Ok(_)))).then_some(record.key)
+        (is_ok && earlier.is_none_or(|earlier| earlier.failure.is_some())).then_some(record.key)
     }
 
     /// The reduce step, if the submission `next` produces the results that are missing. Running a task again may give

@@ -1,7 +1,8 @@
 //! A stored result, its seal, and the local paths of its files.
 
 use super::digest::{digest, of_entry};
-use super::layout::{DONE, INPUTS, OUTPUT, REDUCED};
+use super::facts::Facts;
+use super::layout::{DONE, INPUTS, LOG, OUTPUT, REDUCED};
 use super::tasks::Task;
 use gaggle_base::listing::{Entry, Kind, escape};
 use gaggle_base::platform::{to_bytes, to_path};
@@ -22,6 +23,8 @@ pub(crate) struct Stored {
     pub packed: Option<Vec<u8>>,
     /// Set if it is from another cluster, and only in the output directory: its files there, unless it is packed.
     pub local: Option<Vec<Local>>,
+    /// Set if it had a pod of its own, after release 0.3.0.
+    pub facts: Option<Facts>,
     seal: Option<String>,
 }
 
@@ -65,6 +68,8 @@ impl Stored {
         } else if let Some(workflow) = path.strip_prefix(DONE) {
             self.workflow = workflow.into();
             self.seal = entry.target.clone();
+        } else if let Some(facts) = path.strip_prefix(LOG) {
+            self.facts = Facts::parse(facts);
         }
     }
 

@@ -19,6 +19,8 @@ pub(crate) struct Plan {
     /// In the order of the inputs. Their keys are distinct.
     pub tasks: Vec<Task>,
     pub files: Files,
+    /// Where the containers have directories of their nodes.
+    pub mounts: Vec<String>,
     /// A hash of what all keys have in common.
     pub recipe: String,
     /// The same without the image.
@@ -77,7 +79,8 @@ impl Plan {
         }
         let keys = tasks.iter().zip(0..).flat_map(|(task, at)| task.keys().map(move |key| (key.into(), at)));
         let by_key = keys.collect();
-        Self { by_key, command, image, entrypoint, tasks, files, recipe, portable_recipe }
+        let mounts = program.mounts.iter().map(|mount| mount.path.clone()).collect();
+        Self { by_key, command, image, entrypoint, tasks, files, mounts, recipe, portable_recipe }
     }
 
     /// A key without the image, and so the same on every cluster.

@@ -1,4 +1,6 @@
 //! What the user is told.
 
+mod doubts;
+pub(crate) mod names;
 pub(crate) mod printer;
 pub(crate) mod summary;

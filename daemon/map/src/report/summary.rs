@@ -1,19 +1,16 @@
 //! What a run says when it has submitted tasks, and at its end.
 
+use super::doubts;
+use super::names::some;
 use crate::event::Events;
 use crate::plan::layout::is_batch_key;
-use crate::plan::{
-    History, Kind, LOG_LINES, MAX_LOGS, Plan, Pods, Results, State, Step, Stored, Task, Work, files,
-};
+use crate::plan::{History, Kind, LOG_LINES, MAX_LOGS, Plan, Pods, Results, State, Task, Work};
 use crate::spec::Spec;
 use anyhow::Result;
-use gaggle_base::listing;
 use gaggle_client_base::failure::AlreadyReported;
 use gaggle_client_base::text::span;
 
 const LINE_CHARS: usize = 300;
-/// Tasks that one line names.
-const MAX_NAMED: usize = 3;
 
 /// `missing` tasks were left to run.
 pub(crate) fn submitted(plan: &Plan, kind: Kind, work: &Work<'_>, missing: usize) -> String {
@@ -60,7 +57,7 @@ impl Summary<'_> {
         let output = spec.output.display();
         events.output(format!("{total}: {new} done, {old} up to date, {rest}; results are in {output}"));
         self.report_figures();
-        self.warn_of_results();
+        doubts::report(results, events);
         let mut failures: Vec<_> =
             failed.iter().map(|task| (task.item.to_string(), task.key.clone())).collect();
         match results.reduce_key().filter(|key| results.get(key).is_none()) {
@@ -82,6 +79,7 @@ impl Summary<'_> {
             let state = state(&key).cloned().unwrap_or_default();
             let why = match state.message.trim_start_matches("main: ") {
                 _ if results.outdated.contains(&key) => "its input changed during the run",
+                "" if let Some(why) = results.refused.get(&key) => why,
                 "" => history.stop.as_deref().unwrap_or("its result is missing from the volume"),
                 why => why,
             };
@@ -99,7 +97,7 @@ impl Summary<'_> {
         let Self { spec, events, results, history } = self;
         let History { restarts, longest, peak_bytes, .. } = history;
         let limit = spec.resources.memory.as_ref().map_or("a node had free", |memory| &memory.text);
-        let is_killed = history.states.values().any(|state| state.message.contains("OOMKilled"));
+        let is_killed = history.states.values().any(State::ran_out_of_memory);
         let memory = match peak_bytes {
             _ if is_killed => Some(format!("more than {limit}")),
             Some(0) => longest.as_ref().map(|_| "too short to measure".into()),
@@ -123,30 +121,6 @@ impl Summary<'_> {
             );
         }
     }
-
-    fn warn_of_results(self) {
-        let Self { events, results, .. } = self;
-        let done = results.plan.tasks.iter().filter_map(|task| Some((task, results.of(task)?)));
-        let is_empty = |task, stored: &Stored| {
-            files(task, stored).all(|(entry, _)| entry.kind == listing::Kind::Directory || entry.size == 0)
-        };
-        let advice =
-            ". Standard output is the result; a program that writes a file must write it to {output}";
-        let advice = |step| if results.plan.command.writes_output(step) { "" } else { advice };
-        let empty = done.clone().filter(|(task, stored)| is_empty(Some(task), stored));
-        if let Some(names) = some(empty.map(|(task, _)| &task.item)) {
-            events.warn(format!("an empty result for {names}{}", advice(Step::Map)));
-        }
-        if results.reduced().is_some_and(|stored| is_empty(None, stored)) {
-            events.warn(format!("an empty result for --reduce{}", advice(Step::Reduce)));
-        }
-        let old = done.filter(|(task, stored)| task.directory(&stored.key) != task.directory(&task.key));
-        if let Some(names) = some(old.map(|(task, _)| &task.item)) {
-            events.warn(format!(
-                "release 0.2.0 did not show the command the directory of {names}; if that matters, pass --force"
-            ));
-        }
-    }
 }
 
 fn last_lines(log: &[u8]) -> Vec<String> {
@@ -154,12 +128,4 @@ fn last_lines(log: &[u8]) -> Vec<String> {
     let visible = |line: &str| line.rsplit('\r').next().unwrap_or(line).to_owned();
     let mut lines: Vec<_> = String::from_utf8_lossy(log).lines().map(visible).collect();
     lines.split_off(lines.len().saturating_sub(LOG_LINES))
-}
-
-/// "a, b, c and 7 more". `None` for no names.
-pub(crate) fn some(mut names: impl Iterator<Item = impl ToString>) -> Option<String> {
-    let named =
-        names.by_ref().take(MAX_NAMED).map(|name| name.to_string()).reduce(|all, name| all + ", " + &name)?;
-    let more = names.count();
-    Some(if more == 0 { named } else { format!("{named} and {more} more") })
 }

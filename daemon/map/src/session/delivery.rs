@@ -85,8 +85,8 @@ impl Deliverer<'_> {
         let tracker = &mut *of.tracker.borrow_mut();
         tracker.succeeded.extend(succeeded);
         if let Some(counts) = &mut tracker.batched {
-            counts.done = own().filter(|outcome| outcome.is_ok()).count();
-            let failures = own().filter_map(|outcome| outcome.as_ref().err());
+            counts.done = own().filter(|outcome| outcome.failure.is_none()).count();
+            let failures = own().filter_map(|outcome| outcome.failure.as_ref());
             counts.failed = failures.filter(|failure| failure.attempt >= tracker.retries).count();
         }
     }

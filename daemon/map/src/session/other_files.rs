@@ -3,7 +3,7 @@
 
 use super::cache::Cache;
 use crate::plan::{Survey, Task, Work};
-use crate::report::summary::some;
+use crate::report::names::some;
 use crate::run::Run;
 use crate::store::surveys::{self, MAX_DIRECTORIES, MAX_ENTRIES};
 use anyhow::Result;

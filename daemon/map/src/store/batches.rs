@@ -3,7 +3,7 @@
 use super::interface::{Location, Store};
 use super::volume::Volume;
 use crate::plan::layout::{BATCHES, JOURNAL, KEYS};
-use crate::plan::{Found, Members, Record};
+use crate::plan::{Found, Members, journal};
 use anyhow::{Context, Result};
 use gaggle_base::listing::Entry;
 use std::cell::RefCell;
@@ -47,9 +47,12 @@ impl<'a> Batches<'a> {
                 continue;
             }
             let bytes = self.store.read(&self.root.join(&entry.path), Some(offset..entry.size)).await?;
-            let whole = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
-            for record in bytes[..whole].split(|byte| *byte == b'\n').filter_map(Record::parse) {
-                take(Found { workflow: workflow.into(), mtime_ns: entry.mtime_ns, record });
+            let mut whole = 0;
+            for (lines, record) in journal::entries(&bytes) {
+                whole += lines.len();
+                if let Some(record) = record {
+                    take(Found { workflow: workflow.into(), mtime_ns: entry.mtime_ns, record });
+                }
             }
             self.read.borrow_mut().insert(entry.path.clone(), offset + whole as u64);
         }
@@ -61,11 +64,15 @@ impl<'a> Batches<'a> {
         for entry in self.journals().await? {
             let journal = self.root.join(&entry.path);
             let before = self.store.read(&journal, None).await?;
-            let is_dropped = |record: Record| keys.contains(record.key.as_str());
-            let is_kept = |line: &&[u8]| !Record::parse(line.trim_ascii_end()).is_some_and(is_dropped);
-            let lines: Vec<_> = before.split_inclusive(|byte| *byte == b'\n').filter(is_kept).collect();
-            let after = lines.concat();
-            if after.len() < before.len() {
+            let mut after = Vec::new();
+            let mut whole = 0;
+            for (lines, record) in journal::entries(&before) {
+                whole += lines.len();
+                if record.is_none_or(|record| !keys.contains(record.key.as_str())) {
+                    after.extend(lines);
+                }
+            }
+            if after.len() < whole {
                 self.read.borrow_mut().remove(&entry.path);
                 self.store.write(&journal, after).await?;
             }

@@ -1,10 +1,12 @@
 //! Tests that span modules, and their helpers.
 
+mod differential;
 mod imports;
 mod memory;
 mod model;
 mod pinned;
 mod planning;
+mod sandbox;
 mod shells;
 
 use crate::MapArgs;

@@ -1,4 +1,6 @@
-//! Keys, manifests and stored files must stay what release 0.3.0 made them, which `pinned.jsonl` records.
+//! Keys and the files that several releases share must stay what release 0.3.0 made them, which `pinned.jsonl` records.
+//!
+//! It also has today's manifests and scripts, so that none changes by accident. `GAGGLE_PIN=1` records those anew.
 
 use super::{plan, work};
 use crate::manifest::job::{self, Claim, Profile, User};
@@ -9,6 +11,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+const RELEASED: [&str; 4] = ["task keys", "other keys", "result list", "unpack script"];
 const CASES: [(&str, &str); 3] = [
     ("plain", "@/a/x --reduce {inputs} -- cat {input}"),
     (
@@ -76,13 +79,25 @@ fn made(line: &str) -> BTreeMap<&'static str, Value> {
 }
 
 #[test]
-fn keys_manifests_and_scripts_are_those_of_the_release() {
+fn keys_are_those_of_the_release_and_manifests_are_those_on_record() {
     let all = CASES
         .iter()
         .flat_map(|(case, line)| made(line).into_iter().map(move |(what, it)| json!([case, what, it])));
     let all: Vec<_> = all.collect();
     let pinned: Vec<Value> = include_str!("pinned.jsonl").lines().map(|line| line.parse().unwrap()).collect();
     assert_eq!(all.len(), pinned.len());
+    if std::env::var_os("GAGGLE_PIN").is_some() {
+        let lines =
+            all.iter().zip(include_str!("pinned.jsonl").lines()).zip(&pinned).map(|((now, line), then)| {
+                let stays = now == then || RELEASED.iter().any(|what| then[1] == *what);
+                if stays { format!("{line}\n") } else { format!("{now}\n") }
+            });
+        std::fs::write(
+            concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/pinned.jsonl"),
+            lines.collect::<String>(),
+        )
+        .unwrap();
+    }
     for (now, then) in all.iter().zip(&pinned) {
         assert!(now == then, "{} {}: {}", then[0], then[1], json_patch::diff(then, now));
     }

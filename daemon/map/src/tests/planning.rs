@@ -4,9 +4,11 @@ use super::{plan, work};
 use crate::manifest::job::{self, Profile, SINGLE_NODE};
 use crate::manifest::script::result_patterns;
 use crate::manifest::workflow::{self, Workflow};
-use crate::plan::{Pods, Results, Work, repeated};
+use crate::plan::links::{Hollow, hollow};
+use crate::plan::{Pods, Results, Stored, Work, repeated};
 use crate::runner::workflow::status;
 use crate::spec::BatchSize;
+use gaggle_base::listing::{Entry, Kind};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -204,5 +206,28 @@ fn pods_follow_only_those_that_share_a_single_node_claim() {
         assert_eq!(terms[0]["labelSelector"]["matchLabels"], json!({SINGLE_NODE: "data"}));
         assert_eq!(pod["metadata"]["labels"][SINGLE_NODE], "data");
         assert!(!free.to_string().contains(SINGLE_NODE));
+    }
+}
+
+#[test]
+fn a_link_that_leads_out_of_a_result_is_found() {
+    let (_, plan) = plan("@/a/x --mount /nfs -- ln {input} {output}").unwrap();
+    let judge = |path: &str, target: &str| {
+        let mut stored = Stored::packed(&plan.tasks[0], "w", 0, "", Vec::new());
+        let file = stored.entries.remove(0);
+        stored.entries.push(Entry {
+            path: path.into(),
+            kind: Kind::Symlink,
+            target: Some(target.into()),
+            ..file
+        });
+        hollow(&plan, &stored)
+    };
+    for target in ["/tmp/r", "/gaggle/inputs/1/x", "../../work/r", "a/../../r", "/nfs2"] {
+        assert!(matches!(judge("x.txt", target), Some(Hollow::Output(_))), "{target}");
+    }
+    assert!(matches!(judge("x/in", "/gaggle/inputs/1/x"), Some(Hollow::Inner(_))));
+    for target in ["../x.txt", "other", "/nfs/a", "/usr/bin/python3"] {
+        assert_eq!(judge("x/link", target), None);
     }
 }

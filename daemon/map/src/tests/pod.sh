@@ -4,7 +4,9 @@
 set -eu
 root=$1 workdir=$2
 shift 2
-mkdir "$root/proc" "$root/dev"
+mkdir -p "$root/proc" "$root/dev" "$root/tmp" "$root/sys/fs/cgroup"
+ln -s /proc/self/fd "$root/dev/fd"
+ln -s fd/1 "$root/dev/stdout"
 : > "$root/dev/null"
 mount --bind /dev/null "$root/dev/null"
 mount -t proc proc "$root/proc"

@@ -1,11 +1,13 @@
 #!/bin/sh
 # The functions with which a batch's script runs its tasks, as process 1 of the container. The script sets the variables
-# gaggle_journal, gaggle_attempt, gaggle_workflow, gaggle_timeout and gaggle_small, and defines gaggle_prepare.
+# gaggle_journal, gaggle_attempt, gaggle_workflow, gaggle_timeout, gaggle_small and gaggle_log_bytes, and defines
+# gaggle_prepare and the functions of checks.sh.
 # gaggle_sync is set where closing a file does not make it durable.
-# shellcheck disable=SC2154
+# shellcheck disable=SC2034,SC2086,SC2154,SC3013
 
 gaggle_output=/gaggle/task/output
-gaggle_log=/gaggle/task/log
+# Logs that have yet to be written to the volume.
+gaggle_logs=/gaggle/task/logs
 gaggle_late=/gaggle/task/late
 # Journal lines that have yet to be written, and when that was last done.
 gaggle_pending=
@@ -24,15 +26,12 @@ gaggle_open() {
     [ ! -e "$gaggle_journal" ] || gaggle_ended=$(cut -s -d : -f 2- "$gaggle_journal") || exit
 }
 
-# Sets gaggle_now, in hundredths of a second.
-gaggle_clock() {
-    read -r gaggle_now < /proc/uptime
-    gaggle_now=${gaggle_now%% *}
-    gaggle_now=${gaggle_now%.*}${gaggle_now#*.}
-}
-
 # The first line break ends what a writer that was killed has left.
-gaggle_append() { printf '\n%s' "$gaggle_pending" >> "$gaggle_journal"; }
+gaggle_append() {
+    if [ -s $gaggle_logs ]; then tail -c +1 $gaggle_logs >> "${gaggle_journal%.*}.logs" || return; fi
+    : > $gaggle_logs
+    printf '\n%s' "$gaggle_pending" >> "$gaggle_journal"
+}
 
 gaggle_flush() {
     [ -z "$gaggle_pending" ] || gaggle_append || exit
@@ -42,6 +41,25 @@ gaggle_flush() {
 
 gaggle_remove() { rm -rf "$@" 2> /dev/null || { chmod -R u+rwx "$@" 2> /dev/null; rm -rf "$@"; } || exit; }
 
+# Removes what tasks have added to the working directory.
+gaggle_tidy() {
+    set -- ./* ./.[!.]*
+    [ " $* " = "${gaggle_given= $* }" ] || for gaggle_word do
+        case $gaggle_given in *" $gaggle_word "*) ;; *) gaggle_remove "$gaggle_word" ;; esac
+    done
+}
+
+# Marks a task that finds other files in the usual places than the first one did.
+gaggle_survey() {
+    gaggle_seen=
+    for gaggle_word in ./* /tmp/* /dev/shm/* ~/*; do
+        [ ! -f "$gaggle_word" ] || [ /gaggle/task/script -nt "$gaggle_word" ] || gaggle_word=$gaggle_word/changed
+        gaggle_seen="$gaggle_seen $gaggle_word"
+    done
+    gaggle_marks=
+    [ "$gaggle_seen" = "${gaggle_first=$gaggle_seen}" ] || gaggle_marks=f
+}
+
 # gaggle_begin KEY DIRECTORY...: clears away the last task. Fails if an earlier pod has ended this one.
 gaggle_begin() {
     gaggle_key=$1
@@ -50,32 +68,32 @@ gaggle_begin() {
         *"$gaggle_key:ok:"*) return 1 ;;
         *"$gaggle_key:$gaggle_attempt:"*) gaggle_status=1; return 1 ;;
     esac
-    gaggle_remove $gaggle_output $gaggle_late /gaggle/inputs/*
+    gaggle_remove $gaggle_output $gaggle_late /gaggle/inputs/* $gaggle_tmp/*
     mkdir -p "$@" && gaggle_prepare || exit
+    gaggle_survey
 }
 
 # gaggle_run TITLE OUTPUT STDOUT pack|store NAME=VALUE... -- COMMAND...
 gaggle_run() {
-    gaggle_title=$1 gaggle_file=$2 gaggle_stdout=$3 gaggle_how=$4
+    gaggle_title=$1 gaggle_file=$2 gaggle_dir=${2%/*} gaggle_stdout=$3 gaggle_how=$4
     shift 4
-    gaggle_clock
-    gaggle_began=$gaggle_now
+    gaggle_before
     # Short tasks are recorded together, but do not wait for a long one.
-    if [ "$gaggle_pending" ]; then { sleep 1 && gaggle_append; } & fi
+    { sleep 1 && { [ -z "$gaggle_pending" ] || gaggle_append; gaggle_sample; }; } &
+    gaggle_own=$!
     if [ "$gaggle_timeout" ]; then { sleep "$gaggle_timeout" && : > $gaggle_late && kill -9 -1; } & fi
-    (
-        [ "$gaggle_stdout" = - ] || exec > "$gaggle_stdout"
-        while [ "$1" != -- ]; do export "${1?}"; shift; done
-        shift
-        "$@"
-    ) > $gaggle_log 2>&1 &
+    gaggle_own="$gaggle_own $!" gaggle_log=$gaggle_tmp/log
+    (gaggle_command "$@") >> $gaggle_log 2>> $gaggle_tmp/errors &
     wait $! 2> /dev/null
-    gaggle_code=$?
+    gaggle_after $? 2> /dev/null
     { kill -9 -1; wait; } 2> /dev/null
-    [ ! -e $gaggle_late ] || [ $gaggle_code = 0 ] || gaggle_code=late
-    set -- "${gaggle_file%/*}"/*
-    [ $gaggle_code != 0 ] || [ -e "$1" ] || gaggle_code=empty
-    gaggle_clock
+    [ ! -e $gaggle_late ] || gaggle_code=late
+    gaggle_describe
+    if [ ! -s $gaggle_log ]; then
+        gaggle_log=$gaggle_tmp/errors
+    elif [ -s $gaggle_tmp/errors ]; then
+        tail -c +1 $gaggle_tmp/errors >> $gaggle_log
+    fi
     if [ $gaggle_code = 0 ]; then
         gaggle_keep
         gaggle_end=ok
@@ -86,11 +104,12 @@ gaggle_run() {
     if [ -s $gaggle_log ] || [ $gaggle_code != 0 ]; then
         printf '== %s: %s\n' "$gaggle_title" $gaggle_code
         tail -c +1 $gaggle_log
+        { printf '\n>%s\n' "$gaggle_key $gaggle_attempt"; tail -c $gaggle_log_bytes $gaggle_log | base64; echo '<'; } >> $gaggle_logs
     fi
     # Splitting takes the line breaks out of base64.
-    # shellcheck disable=SC2086
     set -- $gaggle_what
-    gaggle_pending="$gaggle_pending>$((gaggle_now - gaggle_began)),$*:$gaggle_key:$gaggle_end:
+    gaggle_pending="$gaggle_pending+$gaggle_facts
+>$((gaggle_now - gaggle_began)),$*:$gaggle_key:$gaggle_end:
 "
     [ $((gaggle_now - gaggle_written)) -lt 100 ] || gaggle_flush
 }
@@ -116,7 +135,7 @@ gaggle_keep() {
         esac
     fi
     gaggle_task=/gaggle/tasks/$gaggle_key
-    gaggle_remove "$gaggle_task"/done-* "$gaggle_task"/output
+    gaggle_remove "$gaggle_task"/done-* "$gaggle_task"/log,* "$gaggle_task"/output
     mkdir -p "$gaggle_task" && cp -RP $gaggle_output "$gaggle_task"/ || exit
     [ -z "$gaggle_sync" ] || find "$gaggle_task" -type f -exec sync {} + || exit
     : > "$gaggle_task/done-$gaggle_workflow" || exit

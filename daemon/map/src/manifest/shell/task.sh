@@ -1,6 +1,6 @@
 #!/bin/sh
 # The script of a pod that runs one task. script.rs describes the format of this file.
-# shellcheck disable=SC2015,SC2086,SC2163,SC2317
+# shellcheck disable=SC2015,SC2034,SC2086,SC2154,SC2317
 
 #= task
 # As process 1 the script ends the container on SIGTERM, so that a program that is told to stop cannot pass for finished.
@@ -8,17 +8,48 @@
 trap 'exit 143' TERM INT
 for gaggle_word do gaggle_word=$(printf %bx "$gaggle_word"); set -- "$@" "${gaggle_word%x}"; shift; done
 gaggle_stdout=$1 gaggle_dir=${2%/*}; shift 2
-rm -rf /gaggle/task/done-* /gaggle/task/output && mkdir -p "$gaggle_dir" || exit
+rm -rf /gaggle/task/done-* /gaggle/task/log,* /gaggle/task/output && mkdir -p "$gaggle_dir" || exit
 __directory__
+__checks__
 __timeout__
-(
-  [ "$gaggle_stdout" = - ] || exec > "$gaggle_stdout"
-  while [ "$1" != -- ]; do export "$1"; shift; done; shift
-  "$@"
-) &
-wait $! || exit
-set -- "$gaggle_dir"/*
-[ -e "$1" ] || ! echo "the command wrote nothing to its {output}" >&2 || exit
+gaggle_own=$! gaggle_attempt=${GAGGLE_ATTEMPT:-0}
+{ sleep 1 && gaggle_sample; } 2> /dev/null &
+gaggle_own="$gaggle_own $!"
+# The pipes of the log close once the command's processes are gone. If one cannot be killed, the log is given up.
+trap : USR2
+gaggle_run() {
+  (gaggle_command "$@") 3>&- 4>&- 5>&- 6>&-
+  gaggle_after $?; echo $gaggle_code $gaggle_marks > $gaggle_tmp/code; gaggle_word=0
+  while gaggle_orphans; do
+    kill -9 $gaggle_left; gaggle_pause; [ $((gaggle_word += 1)) != 50 ] || kill -USR2 $$
+  done 2> /dev/null
+}
+gaggle_before
+{
+  read -r gaggle_word < /proc/self/stat; gaggle_own="$gaggle_own ${gaggle_word%% *}"
+  if [ $$ = 1 ] && command -v tee && command -v tail; then
+    # Both streams reach the pod's log, and the end of both is kept. 4 is standard output, 5 the log, and 6 standard error.
+    { { { gaggle_run "$@" 2>&1 >&4 | tee /proc/self/fd/5 /proc/self/fd/6 >&2; } 4>&1 | tee /proc/self/fd/5 >&3
+    } 6>&1 | tail -c 1 > $gaggle_tmp/errors; } 5>&1 | tail -c __log__ > $gaggle_tmp/log
+  else gaggle_marks=n; gaggle_run "$@" >&3; fi 3>&1 > /dev/null
+} &
+wait $!
+# The kernel may have killed the subshell too.
+if [ -s $gaggle_tmp/code ]; then read -r gaggle_code gaggle_marks < $gaggle_tmp/code; else gaggle_after 137; fi
+case $gaggle_code in
+  0) ;;
+  memory) echo '__memory__' > /dev/termination-log; exit 137 ;;
+  unfinished) echo '__unfinished__' > /dev/termination-log; exit 1 ;;
+  empty) echo '__empty__' >&2; exit 1 ;;
+  *) exit $gaggle_code ;;
+esac
+# A task that ends before the first sample has not freed much of its cache.
+if [ ! -e $gaggle_tmp/peak ] && [ -r $gaggle_group/$gaggle_most ]; then
+  read -r gaggle_word < $gaggle_group/$gaggle_most; gaggle_count memory.stat active_file inactive_file
+  echo $((gaggle_word - gaggle_sum)) > $gaggle_tmp/peak
+fi
+gaggle_describe
+{ [ ! -s $gaggle_tmp/log ] || tail -c +1 $gaggle_tmp/log; } > "/gaggle/task/log,$(printf %.250s "$gaggle_facts")" || exit
 : > /gaggle/task/done-__owner__
 
 #= copy-includes

@@ -1,0 +1,96 @@
+#!/bin/sh
+# What pods and batches check and measure around a task's command. script.rs describes the format of this file.
+# It is part of every pod's manifest, so it is kept short. A task that leaves no process behind makes it start none.
+#
+# The caller sets gaggle_dir (the directory of {output}), gaggle_stdout, gaggle_attempt, and gaggle_own (the IDs of its
+# helper processes).
+# shellcheck disable=SC2015,SC2034,SC2086,SC2154,SC3013,SC3043
+
+#= checks
+gaggle_tmp=/gaggle/scratch gaggle_group=/sys/fs/cgroup gaggle_events=memory.events gaggle_most=memory.peak
+if [ -d $gaggle_group/memory ]; then
+  gaggle_group=$gaggle_group/memory gaggle_events=memory.oom_control gaggle_most=memory.max_usage_in_bytes
+# Without a cgroup namespace, the container sees the whole tree.
+elif read -r gaggle_word < /proc/self/cgroup && [ -d "$gaggle_group${gaggle_word#0::}" ]; then
+  gaggle_group=$gaggle_group${gaggle_word#0::}
+fi
+
+# Sets gaggle_now, in hundredths of a second.
+gaggle_clock() { local t; read -r t < /proc/uptime; t=${t%% *}; gaggle_now=${t%.*}${t#*.}; }
+
+# Waiting for the subshell also reaps orphans.
+gaggle_pause() { (sleep 0.1 || sleep 1) 2> /dev/null; }
+
+# gaggle_count FILE NAME...: sets gaggle_sum to the sum of these counters of the cgroup.
+gaggle_count() {
+  local k v; gaggle_sum=0
+  [ ! -r $gaggle_group/$1 ] || while read -r k v; do
+    case "$* " in *" $k "*) gaggle_sum=$((gaggle_sum + v)) ;; esac
+  done < $gaggle_group/$1
+}
+
+# The kernel's own peak includes the cache of all files that were read.
+gaggle_sample() {
+  local m=0
+  while gaggle_count memory.stat anon rss shmem; do
+    [ $gaggle_sum -le $m ] || { m=$gaggle_sum; echo $m >> $gaggle_tmp/peak; }
+    sleep 1 || break
+  done
+}
+
+# Sets gaggle_left to the processes that the command has left, which process 1 has adopted. Fails if there are none.
+gaggle_orphans() {
+  local p l; gaggle_left=
+  for p in /proc/[0-9]*; do
+    case " 1 $gaggle_own " in *" ${p##*/} "*) continue ;; esac
+    read -r l < $p/stat && set -- ${l##*)} && [ "$2" = $$ ] && gaggle_left="$gaggle_left ${p##*/}"
+  done 2> /dev/null
+  [ "$gaggle_left" ]
+}
+
+# Whether one of these files is open and unfinished: changed since the command ended, or the only {output} and empty.
+# A server that merely keeps its log open has finished it.
+gaggle_unfinished() {
+  local f d
+  for f do
+    if [ -d "$f" ]; then [ ! -L "$f" ] && gaggle_unfinished "$f"/* '' && return
+    elif [ "$f" -nt $gaggle_tmp/end ] || { [ "$#$gaggle_stdout" = 1- ] && [ ! -s "$f" ]; }; then
+      for d in /proc/[0-9]*/fd/*; do [ $d -ef "$f" ] && return; done
+    fi
+  done
+  return 1
+}
+
+gaggle_before() { gaggle_count $gaggle_events oom_kill; gaggle_kills=$gaggle_sum; gaggle_clock; gaggle_began=$gaggle_now; }
+
+# gaggle_command NAME=VALUE... -- COMMAND..., in a subshell.
+gaggle_command() {
+  [ "$gaggle_stdout" = - ] || exec > "$gaggle_stdout"
+  while [ "$1" != -- ]; do export "${1?}"; shift; done; shift
+  # The echo of dash would interpret backslashes.
+  case $1:$* in echo:*\\*) [ ! -x /bin/echo ] && [ ! -x /usr/bin/echo ] || exec "$@" ;; esac
+  "$@"
+}
+
+# gaggle_after EXIT-CODE: sets gaggle_code to that, or to memory, unfinished or empty. Processes that are left get 2 s, and
+# 10 s while an output is unfinished.
+gaggle_after() {
+  gaggle_code=$1; gaggle_clock; local t=$gaggle_now
+  [ $1 = 0 ] && gaggle_orphans && : > $gaggle_tmp/end && while gaggle_pause; gaggle_clock; gaggle_orphans; do
+    [ $((gaggle_now - t)) -ge 200 ] || continue
+    gaggle_unfinished "$gaggle_dir"/* || { gaggle_marks=${gaggle_marks}p; break; }
+    [ $((gaggle_now - t)) -lt 1000 ] || { gaggle_code=unfinished; break; }
+  done
+  set -- "$gaggle_dir"/*
+  [ $gaggle_code != 0 ] || [ -e "$1" ] || gaggle_code=empty
+  gaggle_count $gaggle_events oom_kill
+  [ $gaggle_sum = $gaggle_kills ] || gaggle_code=memory
+}
+
+# Sets gaggle_facts, which plan/facts.rs reads.
+gaggle_describe() {
+  local p m=
+  [ ! -e $gaggle_tmp/peak ] || while read -r p; do m=$p; done < $gaggle_tmp/peak
+  [ ! -s $gaggle_tmp/errors ] || gaggle_marks=${gaggle_marks}e
+  gaggle_clock; gaggle_facts=$((gaggle_now - gaggle_began)),$gaggle_attempt,$m,$gaggle_marks,$GAGGLE_NODE
+}

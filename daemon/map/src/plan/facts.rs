@@ -1,0 +1,46 @@
+//! What a container records about an attempt of a task: `HUNDREDTHS,ATTEMPT,PEAK,MARKS,NODE`, as `checks.sh` writes it.
+
+use std::time::Duration;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Facts {
+    pub took: Duration,
+    /// In its submission, from 0.
+    pub attempt: u32,
+    /// Without cached files. `None` if it was not measured.
+    pub peak_bytes: Option<u64>,
+    marks: String,
+    pub node: String,
+}
+
+/// What was noticed about an attempt. The value is its letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Mark {
+    WroteErrors = b'e',
+    /// They were killed.
+    LeftProcesses = b'p',
+    /// An earlier task of its batch had left files.
+    FoundFiles = b'f',
+    /// Its container could not keep the log.
+    NoLog = b'n',
+}
+
+impl Facts {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let [hundredths, attempt, peak, marks, node, ..] = text.split(',').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        Some(Self {
+            took: Duration::from_millis(hundredths.parse().ok()?) * 10,
+            attempt: attempt.parse().ok()?,
+            peak_bytes: peak.parse().ok(),
+            marks: marks.into(),
+            node: node.into(),
+        })
+    }
+
+    pub(crate) fn has(&self, mark: Mark) -> bool {
+        self.marks.contains(char::from(mark as u8))
+    }
+}

@@ -1,0 +1,51 @@
+//! Entries of a result that hold no data once it has left its container.
+
+use super::stored::{Stored, files};
+use super::tasks::Plan;
+use gaggle_base::listing::{Entry, Kind};
+use gaggle_client_base::volume::{path_of, printable};
+use std::path::Path;
+
+/// A link into one of these may mean the same on the user's computer.
+const SYSTEM: [&str; 7] = ["/bin", "/cvmfs", "/dev/null", "/lib", "/lib64", "/sbin", "/usr"];
+
+/// Such an entry, with a sentence about it.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Hollow {
+    /// It is the `{output}`, or lies beside that.
+    Output(String),
+    /// It lies in a directory of the result, as a link to the input may.
+    Inner(String),
+}
+
+/// The worst one.
+pub(crate) fn hollow(plan: &Plan, stored: &Stored) -> Option<Hollow> {
+    let task = plan.task(&stored.key);
+    let top = task.map_or(Some(Path::new("")), |task| task.item.result.parent());
+    let has_file = stored.entries.iter().any(|entry| entry.kind == Kind::File);
+    let found = files(task, stored).filter_map(|(entry, path)| {
+        let what = match (entry.kind, &entry.target) {
+            (Kind::Symlink, Some(target)) if leads_out(plan, entry, target) => {
+                format!("a link to {} in the container; copy that file instead", printable(&path_of(target)))
+            }
+            (Kind::Fifo | Kind::Socket, _) if !has_file => "a pipe or a socket; write a file instead".into(),
+            _ => return None,
+        };
+        let sentence = format!("{} is {what}", printable(&path));
+        Some(if path.parent() == top { Hollow::Output(sentence) } else { Hollow::Inner(sentence) })
+    });
+    found.min()
+}
+
+fn leads_out(plan: &Plan, link: &Entry, target: &str) -> bool {
+    if target.starts_with('/') {
+        let mut shared = plan.mounts.iter().map(String::as_str).chain(SYSTEM);
+        return !shared.any(|directory| path_of(target).starts_with(directory));
+    }
+    let step = |depth: usize, name| match name {
+        ".." => depth.checked_sub(1),
+        "" | "." => Some(depth),
+        _ => Some(depth + 1),
+    };
+    target.split('/').try_fold(link.path.matches('/').count(), step).is_none()
+}

@@ -1,0 +1,59 @@
+//! What may be wrong with results whose commands have succeeded. Only the user can know, so each kind is said once.
+
+use super::names::some;
+use crate::event::Events;
+use crate::plan::links::{Hollow, hollow};
+use crate::plan::{Mark, Results, Step, Stored, files};
+use gaggle_base::listing;
+
+/// Also of the results that were up to date.
+pub(super) fn report(results: &Results<'_>, events: &Events) {
+    let plan = results.plan;
+    let all = plan.tasks.iter().filter_map(|task| results.of(task)).chain(results.reduced());
+    let marked = |mark| {
+        let marked = all.clone().filter(|stored| results.facts(stored).is_some_and(|facts| facts.has(mark)));
+        some(marked.map(|stored| plan.describe(&stored.key)))
+    };
+    if let Some(names) = marked(Mark::WroteErrors) {
+        events.note(format!("{names} succeeded, but wrote to standard error; --logs DIR saves the logs"));
+    }
+    if let Some(names) = marked(Mark::LeftProcesses) {
+        events.warn(format!(
+            "{names} left processes running, which were killed; if the result needs them, end the command with wait"
+        ));
+    }
+    if let Some(names) = marked(Mark::FoundFiles) {
+        events.warn(format!(
+            "{names} ran in a batch whose earlier tasks had left files, as in /tmp; if the command reads those, run it \
+             with --force and without --batch"
+        ));
+    }
+    let mut links = all.clone().filter_map(|stored| hollow(plan, stored));
+    if let Some(Hollow::Inner(first)) = links.next() {
+        let more = Some(links.count()).filter(|more| *more > 0);
+        events.warn(first + &more.map(|more| format!(" (and in {more} more results)")).unwrap_or_default());
+    }
+    report_contents(results, events);
+}
+
+fn report_contents(results: &Results<'_>, events: &Events) {
+    let done = results.plan.tasks.iter().filter_map(|task| Some((task, results.of(task)?)));
+    let is_empty = |task, stored: &Stored| {
+        files(task, stored).all(|(entry, _)| entry.kind == listing::Kind::Directory || entry.size == 0)
+    };
+    let advice = ". Standard output is the result; a program that writes a file must write it to {output}";
+    let advice = |step| if results.plan.command.writes_output(step) { "" } else { advice };
+    let empty = done.clone().filter(|(task, stored)| is_empty(Some(task), stored));
+    if let Some(names) = some(empty.map(|(task, _)| &task.item)) {
+        events.warn(format!("an empty result for {names}{}", advice(Step::Map)));
+    }
+    if results.reduced().is_some_and(|stored| is_empty(None, stored)) {
+        events.warn(format!("an empty result for --reduce{}", advice(Step::Reduce)));
+    }
+    let old = done.filter(|(task, stored)| task.directory(&stored.key) != task.directory(&task.key));
+    if let Some(names) = some(old.map(|(task, _)| &task.item)) {
+        events.warn(format!(
+            "release 0.2.0 did not show the command the directory of {names}; if that matters, pass --force"
+        ));
+    }
+}
