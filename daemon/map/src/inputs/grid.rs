@@ -1,9 +1,9 @@
 //! Inputs times table rows times parameter values: what each task is about, and the name of its result.
 
-use super::companions;
 use super::files::{self, Finder};
 use super::rows::{self, INPUT};
 use super::table::{self, Row, Table};
+use super::{companions, hints};
 use crate::event::Events;
 use crate::plan::{Command, Input, Item, Source, digest, repeated};
 use crate::spec::{MAX_TASKS, Spec, Values};
@@ -56,6 +56,7 @@ pub(crate) async fn gather(finder: Finder<'_>) -> Result<(Command, Vec<Item>, Ve
     let mut items = product(axes, events)?;
     companions::add(finder, &mut items).await?;
     items.iter().try_for_each(|item| command.check(item)).map_err(Usage)?;
+    hints::report(spec, &command, &items, events);
     Ok((command, items, references))
 }
 
@@ -75,14 +76,26 @@ fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Resu
         let all = printable(table.columns.join(", ").as_ref());
         return Err(format!("--input-column {name:?} is none of the table's columns ({all})"));
     }
-    let command = Command::parse(spec, &names, has_column || has_files)?;
+    let near = table.columns.iter().find(|column| resembles(column, INPUT) && !has_column && !has_files);
+    let command = Command::parse(spec, &names, has_column || has_files).map_err(|why| match near {
+        Some(column) => {
+            format!("{why}; if the table's column {column:?} has the input files, rename it to {INPUT:?}")
+        }
+        None => why,
+    })?;
     if let Some(name) = params.clone().find(|name| !command.uses(name)) {
         return Err(format!("the command does not use {{{name}}}, so its tasks would all do the same"));
     }
     let (used, unused): (Vec<_>, Vec<_>) =
         columns.partition(|column| command.uses(column) || input_columns.iter().any(|name| name == column));
     let listed = printable(unused.join(", ").as_ref());
-    match command.unknown_placeholder(&names).filter(|_| !names.is_empty()) {
+    // Without parameters, most braces belong to a script, as in awk.
+    let is_suspect = |name: &&str| !names.is_empty() || resembles(name, INPUT) || resembles(name, "output");
+    let unknown = command.unknown_placeholders(&names).find(is_suspect);
+    match unknown {
+        Some(name) if names.is_empty() => {
+            events.warn(format!("{{{name}}} is neither {{input}} nor {{output}}, and is passed on as it is"));
+        }
         Some(name) if unused.is_empty() => {
             events.warn(format!("{{{name}}} is no parameter, and is passed on as it is"));
         }
@@ -98,6 +111,10 @@ fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Resu
         None => events.note(format!("the command does not use these columns: {listed}")),
     }
     Ok(command)
+}
+
+fn resembles(typed: &str, name: &str) -> bool {
+    strsim::osa_distance(&typed.to_lowercase(), name) <= 1
 }
 
 /// All combinations, the last axis varying fastest.

@@ -4,6 +4,7 @@ pub(crate) mod companions;
 pub(crate) mod files;
 pub(crate) mod grid;
 pub(crate) mod hashing;
+mod hints;
 pub(crate) mod includes;
 pub(crate) mod references;
 pub(crate) mod rows;

@@ -58,12 +58,23 @@ fn naming(spec: &Spec, table: &Table, command: &Command) -> Vec<usize> {
     [used, text].into_iter().find(tells_apart).unwrap_or_else(|| columns(&|name| name != INPUT))
 }
 
+fn has_decimal_comma(cell: &str) -> bool {
+    cell.contains(',') && cell.replace(',', ".").parse::<f64>().is_ok()
+}
+
 fn warn_of_cells(Finder { spec, events, .. }: Finder<'_>, table: &Table, command: &Command) {
     let columns = table.columns.iter().enumerate();
     for (index, name) in columns.filter(|(_, name)| !holds_inputs(spec, name) && command.uses(name)) {
         // Such as a row of units or totals.
         if let Some(row) = table.rows.iter().find(|row| row.cells[index].is_empty()) {
             events.warn(format!("{}: the cell of {name:?} is empty", line(spec, row)));
+        }
+        if let Some(row) = table.rows.iter().find(|row| has_decimal_comma(&row.cells[index])) {
+            let cell = &row.cells[index];
+            events.warn(format!(
+                "{}: {name:?} is passed on as {cell}, and most programs need a decimal point",
+                line(spec, row)
+            ));
         }
         if table.rows.iter().all(|row| Path::new(&row.cells[index]).is_file()) {
             events.warn(format!(

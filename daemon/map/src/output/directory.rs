@@ -99,10 +99,12 @@ impl Directory {
         for (task, stored) in &results {
             let name = task.map_or(Path::new(REDUCED), |task| &task.item.result);
             let output = run.volume.output(&stored.key);
+            // An input may be named like the result of the reduce step.
+            let owner = if task.is_some() { name } else { Path::new("--reduce") };
             for (entry, path) in files(*task, stored) {
-                let other = self.owners.borrow_mut().insert(path.clone(), name.into());
-                if let Some(other) = other.filter(|other| other != name) {
-                    let both = format!("{} and {} both", printable(&other), printable(name));
+                let other = self.owners.borrow_mut().insert(path.clone(), owner.into());
+                if let Some(other) = other.filter(|other| other != owner) {
+                    let both = format!("{} and {} both", printable(&other), printable(owner));
                     let advice = "write to {output} or {output}.SUFFIX";
                     bail!("{both} gave a result named {}; {advice}", printable(&path));
                 }

@@ -57,12 +57,8 @@ impl Command {
         parameters.retain(|placeholder| uses(placeholder));
         let all = [INPUT, OUTPUT].into_iter().chain(parameters.iter().map(String::as_str));
         let all: Vec<_> = all.map(|name| (name, "")).collect();
-        let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
         let code = words.iter().enumerate().filter(|(index, word)| {
-            let before = &words[..*index];
-            let is_shell_line = before.iter().any(is_shell)
-                && before.last().is_some_and(|flag| flag.starts_with('-') && flag.ends_with('c'));
-            is_shell_line || !is_plain(&fill(word, &all, str::to_owned))
+            is_shell_line(words, *index) || !is_plain(&fill(word, &all, str::to_owned))
         });
         let in_code = all.iter().filter(|(name, _)| code.clone().any(|(_, word)| has(word, name)));
         let in_code: Vec<_> = in_code.map(|(name, _)| (*name).to_owned()).collect();
@@ -87,14 +83,21 @@ impl Command {
         self.parameters().any(|name| name == parameter)
     }
 
-    /// A `{name}` that looks like a placeholder and is none.
-    pub(crate) fn unknown_placeholder(&self, known: &[&str]) -> Option<&str> {
+    /// Whether a task's shell line has a pipe, and no `pipefail`.
+    pub(crate) fn hides_pipe_failures(&self) -> bool {
+        let mut lines = self.words.iter().enumerate().filter(|(index, _)| is_shell_line(&self.words, *index));
+        lines.any(|(_, line)| has_pipe(line)) && !self.words.iter().any(|word| word.contains("pipefail"))
+    }
+
+    /// Each `{name}` that looks like a placeholder and is none.
+    pub(crate) fn unknown_placeholders(&self, known: &[&str]) -> impl Iterator<Item = &str> {
         let opened =
             self.words.iter().flat_map(|word| word.match_indices('{').map(|(at, _)| word.split_at(at)));
         let opened = opened.filter(|(before, _)| !before.ends_with('$'));
-        let mut names = opened.filter_map(|(_, rest)| Some(rest[1..].split_once('}')?.0));
-        names
-            .find(|name| is_identifier(name) && !matches!(*name, "input" | "output") && !known.contains(name))
+        let names = opened.filter_map(|(_, rest)| Some(rest[1..].split_once('}')?.0));
+        names.filter(|name| {
+            is_identifier(name) && !matches!(*name, "input" | "output") && !known.contains(name)
+        })
     }
 
     fn is_in_code(&self, placeholder: &str) -> bool {
@@ -173,6 +176,24 @@ impl Command {
         let line = line.replace("\"{inputs}\"", INPUTS).replace("'{inputs}'", INPUTS);
         fill(&line, &[(INPUTS, "\"$@\""), (OUTPUT, output)], str::to_owned)
     }
+}
+
+/// Whether the word at this index follows `sh -c`.
+fn is_shell_line(words: &[String], index: usize) -> bool {
+    let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
+    let before = &words[..index];
+    before.iter().any(is_shell)
+        && before.last().is_some_and(|flag| flag.starts_with('-') && flag.ends_with('c'))
+}
+
+fn has_pipe(line: &str) -> bool {
+    let mut quote = None;
+    line.replace("||", "").chars().any(|c| {
+        if quote.take_if(|open| *open == c).is_none() && matches!(c, '"' | '\'') {
+            quote.get_or_insert(c);
+        }
+        c == '|' && quote.is_none()
+    })
 }
 
 pub(crate) fn is_identifier(text: &str) -> bool {
@@ -272,7 +293,7 @@ mod tests {
         let words = command.map_words("{n}", "OUT", &["{input}".into()]);
         let last = r"{input}\0173m\0175$$\0173k\0175";
         assert_eq!(words, ["x", r"\0173\0173{n}\0175\0175", r"$$\0173output\0175 $$(HOME)", last]);
-        assert_eq!(command.unknown_placeholder(&["n"]), Some("m"));
+        assert_eq!(command.unknown_placeholders(&["n"]).next(), Some("m"));
     }
 
     #[test]

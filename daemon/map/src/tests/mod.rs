@@ -1,6 +1,7 @@
 //! Tests that span modules, and their helpers.
 
 mod differential;
+mod hints;
 mod imports;
 mod memory;
 mod model;
@@ -10,14 +11,14 @@ mod sandbox;
 mod shells;
 
 use crate::MapArgs;
-use crate::event::Events;
+use crate::event::{Event, Events};
 use crate::plan::{Image, Plan, Pods, Work};
 use crate::session::start::Gathered;
 use crate::spec::Spec;
 use anyhow::Result;
 use clap::Parser;
 use futures::executor::block_on;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 #[derive(Parser)]
 struct Line {
@@ -31,6 +32,18 @@ thread_local! {
 
 pub(crate) fn silent() -> Events {
     Events(Arc::new(drop))
+}
+
+/// The lines that `act` would print on a terminal.
+fn said(act: impl FnOnce(&Events)) -> String {
+    let lines = Arc::new(Mutex::new(Vec::new()));
+    let shared = lines.clone();
+    act(&Events(Arc::new(move |event| match event {
+        Event::Output(line) | Event::Note(line) | Event::Warning(line) => shared.lock().unwrap().push(line),
+        Event::Hint(line) => shared.lock().unwrap().push(line.into()),
+        _ => {}
+    })));
+    lines.lock().unwrap().join("\n")
 }
 
 /// It touches neither the user's cache nor Docker.

@@ -1,0 +1,54 @@
+//! Warnings about a command line that is valid, but probably not what the user means. Pure.
+
+use crate::event::{Event, Events};
+use crate::plan::layout::REDUCED;
+use crate::plan::{Command, Input, Item};
+use crate::spec::{Spec, Values};
+use gaggle_client_base::volume::printable;
+use std::collections::HashMap;
+
+pub(super) fn report(spec: &Spec, command: &Command, items: &[Item], events: &Events) {
+    if command.hides_pipe_failures() {
+        events.send(Event::Hint(
+            "Only the last command of a pipe can fail a task. To notice the others, use bash -o pipefail -c '…'.",
+        ));
+    }
+    let warnings = [dashed_range(spec), equal_names(command, items), reduced_with_parts(items)];
+    warnings.into_iter().flatten().for_each(|warning| events.warn(warning));
+}
+
+fn dashed_range(spec: &Spec) -> Option<String> {
+    spec.sources.params.iter().find_map(|param| {
+        let Values::Given(values) = &param.values else { return None };
+        let [value] = values.as_slice() else { return None };
+        let (first, last) = value.split_once('-')?;
+        let name = &param.name;
+        let is_range = first.parse::<u64>().ok()? < last.parse::<u64>().ok()?;
+        is_range.then(|| format!("{name}={value} is one value; for a range, write {name}={first}..{last}"))
+    })
+}
+
+/// Other names in the container would outdate stored results.
+fn equal_names(command: &Command, items: &[Item]) -> Option<String> {
+    let mut owners = HashMap::new();
+    items.iter().find_map(|item| {
+        let name = command.path_inside(&item.result);
+        let other = owners.insert(name.clone(), item)?;
+        Some(format!(
+            "the command and --reduce see both {other} and {item} as {}; if they use the name, rename one, or pass \
+             paths as arguments: sh -c 'program \"$1\"' sh {{input}}",
+            printable(&name)
+        ))
+    })
+}
+
+fn reduced_with_parts(items: &[Item]) -> Option<String> {
+    let is_reduced = |input: &&Input| input.name().to_string_lossy().split('.').next() == Some(REDUCED);
+    let mut inputs = items.iter().filter_map(|item| item.input.as_deref());
+    let reduced = inputs.clone().find(is_reduced)?;
+    let directory = reduced.origin.parent()?;
+    let part = inputs.find(|input| !is_reduced(input) && input.origin.starts_with(directory))?;
+    Some(format!(
+        "{reduced} looks like the --reduce of other inputs, such as {part}; leave it out, or they count twice"
+    ))
+}
