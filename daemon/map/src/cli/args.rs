@@ -51,7 +51,8 @@ pub struct MapArgs {
     /// Let tasks read local files where they are: nothing is hashed or uploaded, and only what they read is sent
     #[arg(long, conflicts_with = "dry_run")]
     in_place: bool,
-    /// A shell line that combines all results {inputs} into {output}, which becomes DIR/reduced
+    /// A shell line that combines all results {inputs} into {output}, which becomes DIR/reduced. {inputs-file} lists
+    /// them, and {inputs:.bam} chooses by suffix
     #[arg(long, value_name = "LINE")]
     reduce: Option<String>,
     /// A local script or directory to put into the command's working directory (may be repeated)

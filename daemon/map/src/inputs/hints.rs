@@ -2,6 +2,7 @@
 
 use crate::event::{Event, Events};
 use crate::plan::layout::REDUCED;
+use crate::plan::selection::{BYTES_PER_ARGUMENT, MAX_ARGUMENT_BYTES};
 use crate::plan::{Command, Input, Item};
 use crate::spec::{Spec, Values};
 use gaggle_client_base::volume::printable;
@@ -13,7 +14,12 @@ pub(super) fn report(spec: &Spec, command: &Command, items: &[Item], events: &Ev
             "Only the last command of a pipe can fail a task. To notice the others, use bash -o pipefail -c '…'.",
         ));
     }
-    let warnings = [dashed_range(spec), equal_names(command, items), reduced_with_parts(items)];
+    let warnings = [
+        dashed_range(spec),
+        equal_names(command, items),
+        reduced_with_parts(items),
+        too_many_arguments(command, items),
+    ];
     warnings.into_iter().flatten().for_each(|warning| events.warn(warning));
 }
 
@@ -51,4 +57,17 @@ fn reduced_with_parts(items: &[Item]) -> Option<String> {
     Some(format!(
         "{reduced} looks like the --reduce of other inputs, such as {part}; leave it out, or they count twice"
     ))
+}
+
+/// The shell's own commands, such as `for`, take any number.
+fn too_many_arguments(command: &Command, items: &[Item]) -> Option<String> {
+    let placeholder = command.selections().into_iter().find(|selection| !selection.is_file)?.placeholder;
+    let bytes: usize = items.iter().map(|item| item.result.as_os_str().len() + BYTES_PER_ARGUMENT).sum();
+    (bytes > MAX_ARGUMENT_BYTES).then(|| {
+        format!(
+            "{} results may be too many for a program's arguments; in --reduce, replace {placeholder} by a list, as in \
+             'hadd {{output}} @{{inputs-file}}'",
+            items.len()
+        )
+    })
 }

@@ -5,6 +5,7 @@
 
 use crate::plan::journal::Cause;
 use crate::plan::layout::{INPUTS, LIST, MAX_LOG_BYTES, OUTPUT, REDUCED, REFERENCES, TASKS, UNPACK};
+use crate::plan::selection::Selection;
 use crate::plan::{Input, Placed, Plan, Reduce, Source, Step, Task, escape, quote};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
@@ -115,11 +116,38 @@ pub(crate) fn task_arguments(spec: &Spec, plan: &Plan, task: &Task) -> Vec<Strin
 pub(crate) fn reduce_arguments(spec: &Spec, plan: &Plan, reduce: &Reduce) -> Vec<String> {
     let file = |name: &str| format!("/gaggle/{INPUTS}/{}/{name}", reduce.list);
     let output = output(REDUCED);
-    let mut line = inline("reduce", &[("list", &file(LIST)), ("line", &plan.command.reduce_line(&output))]);
+    let mut line = inline("reduce", &[("list", &file(LIST)), ("line", &reduce_line(plan, &output))]);
     if reduce.packed().next().is_some() {
         line = inline("unpack", &[("script", &file(UNPACK)), ("reduce", &line)]);
     }
     arguments(spec, plan, Step::Reduce, &output, vec!["sh".into(), "-c".into(), escape(line.as_bytes())])
+}
+
+/// The user's line after what its placeholders need, for a shell whose arguments are all results.
+fn reduce_line(plan: &Plan, output: &str) -> String {
+    let mut lists = String::new();
+    let mut choice = String::new();
+    let mut results = Vec::new();
+    for (index, Selection { placeholder, is_file, suffix, is_inverted }) in
+        plan.command.selections().into_iter().enumerate()
+    {
+        let file = format!("{SCRATCH_DIRECTORY}/inputs-{index}.txt");
+        let action = |is_skipped| if is_skipped { "continue" } else { ":" };
+        let values = [
+            ("placeholder", placeholder),
+            ("suffix", suffix),
+            ("matching", action(is_inverted)),
+            ("other", action(!is_inverted)),
+            ("file", &file),
+        ];
+        if is_file {
+            lists += &lines("list-results", &values);
+        } else if !suffix.is_empty() || is_inverted {
+            choice = lines("choose-results", &values);
+        }
+        results.push((placeholder, if is_file { file } else { "\"$@\"".into() }));
+    }
+    lists + &choice + &plan.command.reduce_line(output, &results)
 }
 
 /// The line that tells the reduce step where the results are.

@@ -1,6 +1,7 @@
 //! The user's command with its placeholders, and how text reaches the container unchanged.
 
 use super::item::{Input, Item, Source};
+use super::selection::Selection;
 use crate::spec::Spec;
 use gaggle_base::platform::{to_bytes, to_path};
 use std::ffi::OsStr;
@@ -41,14 +42,20 @@ impl Command {
         let words = &program.command;
         let reduce = program.reduce.as_deref();
         let uses = |placeholder: &str| words.iter().any(|word| has(word, placeholder));
+        let selections = Selection::all_in(reduce.unwrap_or_default());
         if has_inputs && !uses(INPUT) {
             let example = "-- python skim.py {input} {output}";
             return Err(format!("the command must name its file with {INPUT}, as in: {example}"));
         } else if !has_inputs && uses(INPUT) {
             return Err("the command has {input}, but no input file is named".into());
-        } else if reduce.is_some_and(|line| !has(line, INPUTS)) {
+        } else if reduce.is_some() && selections.is_empty() {
             let example = "'hadd {output} {inputs}'";
             return Err(format!("--reduce must name the results with {INPUTS}, as in: {example}"));
+        } else if selections.iter().filter(|selection| !selection.is_file).count() > 1 {
+            return Err(
+                "--reduce takes one choice of results as arguments; use {inputs-file:SUFFIX} for the others"
+                    .into(),
+            );
         }
         let mut parameters: Vec<_> = parameters.iter().map(|name| format!("{{{name}}}")).collect();
         if let Some(name) = parameters.iter().find(|name| reduce.is_some_and(|line| has(line, name))) {
@@ -170,11 +177,22 @@ impl Command {
         self.words.iter().map(|word| fill(word, &all, |text| escape(text.as_bytes()))).collect()
     }
 
-    /// The shell line of the reduce step, for a shell whose arguments are the results.
-    pub(crate) fn reduce_line(&self, output: &str) -> String {
-        let line = self.reduce.as_deref().unwrap_or_default();
-        let line = line.replace("\"{inputs}\"", INPUTS).replace("'{inputs}'", INPUTS);
-        fill(&line, &[(INPUTS, "\"$@\""), (OUTPUT, output)], str::to_owned)
+    pub(crate) fn selections(&self) -> Vec<Selection<'_>> {
+        Selection::all_in(self.reduce.as_deref().unwrap_or_default())
+    }
+
+    /// The shell line of the reduce step. `results` has what each placeholder of its [selections](Self::selections) becomes.
+    pub(crate) fn reduce_line(&self, output: &str, results: &[(&str, String)]) -> String {
+        let mut line = self.reduce.clone().unwrap_or_default();
+        for Selection { placeholder, .. } in
+            self.selections().into_iter().filter(|selection| !selection.is_file)
+        {
+            line = line
+                .replace(&format!("\"{placeholder}\""), placeholder)
+                .replace(&format!("'{placeholder}'"), placeholder);
+        }
+        let values = results.iter().map(|(name, value)| (*name, value.as_str())).chain([(OUTPUT, output)]);
+        fill(&line, &values.collect::<Vec<_>>(), str::to_owned)
     }
 }
 

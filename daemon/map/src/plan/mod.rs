@@ -14,6 +14,7 @@ pub(crate) mod layout;
 pub(crate) mod links;
 mod places;
 mod results;
+pub(crate) mod selection;
 mod stored;
 mod submission;
 mod survey;

@@ -21,6 +21,9 @@ fn near_misses_are_named_and_sound_lines_are_not() {
         ("@/t", "set -o pipefail; sort {input} | wc", ""),
         ("@/TNFα @/TNFβ", "wc {input}", "as TNF__;"),
         ("@/reduced.txt @/t", "wc {input}", "count twice"),
+        ("--param n=1..35000 --reduce {inputs}", "x {n}", "35000 results may be too many"),
+        ("--param n=1..35000 --reduce {inputs-file}", "x {n}", ""),
+        ("@/t --reduce {inputs:.a}{inputs:.b}", "x {input}", "one choice of results"),
         ("@/reduced.txt", "wc {input}", ""),
     ] {
         let options = options.replace('@', dir.path().to_str().unwrap());

@@ -3,10 +3,10 @@
 use super::work;
 use crate::manifest::batch;
 use crate::manifest::job::{self, Profile};
-use crate::manifest::script::reference_links;
+use crate::manifest::script::{reference_links, result_patterns};
 use crate::manifest::workflow::Workflow;
 use crate::plan::journal::{self, End};
-use crate::plan::layout::LOG;
+use crate::plan::layout::{LIST, LOG};
 use crate::plan::{Facts, Kind, Plan, Pods};
 use crate::spec::Spec;
 use gaggle_base::platform::to_path;
@@ -201,4 +201,22 @@ pub(super) fn run_everywhere(image: Image, spec: &Spec, plan: &Plan) -> Vec<Ende
             places.into_iter().map(|place| scope.spawn(move || run(image, spec, plan, place))).collect();
         runs.into_iter().map(|run| run.join().unwrap()).collect()
     })
+}
+
+/// The reduce step in a Job, after each task has written its name with each suffix into a file of that name.
+pub(super) fn reduce(image: Image, spec: &Spec, plan: &Plan, suffixes: &[&str]) -> Outcome {
+    let dir = tempfile::tempdir().unwrap();
+    let volume = &dir.path().join("data");
+    let output = |key: &str| volume.join("tasks").join(key).join("output");
+    for task in &plan.tasks {
+        for name in suffixes.iter().map(|suffix| format!("{}{suffix}", task.name.display())) {
+            write(&output(&task.key).join(&name), name + ";");
+        }
+    }
+    let work = work(plan, Pods::Reduce);
+    let reduce = work.reduce.as_ref().unwrap();
+    write(&volume.join("inputs").join(&reduce.list).join(LIST), result_patterns(reduce));
+    write(&volume.join("batches").join(&plan.recipe).join("name/tasks"), job::task_list(spec, plan, &work));
+    let failure = run_pod(dir.path(), image, container(spec, plan, Kind::Job, Pods::Reduce));
+    failure.map_or_else(|| Ok(contents(&output(&reduce.key))), Err)
 }

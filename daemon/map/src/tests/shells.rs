@@ -1,6 +1,6 @@
 //! The same tasks through the pods of Workflows and Jobs, alone and in a batch, under each shell.
 
-use super::sandbox::{Ended, Image, run_everywhere, write};
+use super::sandbox::{Ended, Image, reduce, run_everywhere, write};
 use super::{plan_of, spec_of};
 
 const ODD: &str = "a 'b' $(c) \\0101 {{d}} %s é";
@@ -115,4 +115,33 @@ fn tasks_end_alike_in_every_pod_under_bash() {
 #[test]
 fn tasks_end_alike_in_every_pod_under_busybox() {
     run_cases("busybox");
+}
+
+#[test]
+fn the_reduce_step_chooses_results_by_suffix() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| format!("{}/{name}", dir.path().display());
+    for (second, line, expected) in [
+        ("$(a) *.t", "cat {inputs:.t}", Ok("b.t;$(a) *.t;")),
+        ("a\n", "cat '{inputs:!.idx}'", Ok("b.t;a\n;")),
+        (
+            "a",
+            "cat {inputs:.t} $(cat {inputs-file:.idx}); wc -l < {inputs-file}",
+            Ok("b.t;b.t.idx;a.idx;4\n"),
+        ),
+        ("a", "cat {inputs:.root}", Err("no result matches {inputs:.root}")),
+        ("a", "cat {inputs-file:.root}", Err("no result matches")),
+        ("a\n", "cat {inputs-file}", Err("line break")),
+    ] {
+        ["b.t", second].iter().for_each(|name| write(at(name).as_ref(), ""));
+        let spec = &spec_of([&at("b.t"), &at(second), "--reduce", line, "-o", "out", "--", "cat", "{input}"]);
+        for shell in ["dash", "bash", "busybox"] {
+            let found =
+                reduce(Image { shell, is_writable: true }, spec, &plan_of(spec).unwrap(), &["", ".idx"]);
+            match expected {
+                Ok(content) => assert_eq!(found, Ok(format!("reduced={content}")), "{line} under {shell}"),
+                Err(why) => assert!(found.unwrap_err().contains(why), "{line} under {shell}"),
+            }
+        }
+    }
 }

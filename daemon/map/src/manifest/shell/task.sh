@@ -1,6 +1,6 @@
 #!/bin/sh
 # The script of a pod that runs one task. script.rs describes the format of this file.
-# shellcheck disable=SC2015,SC2034,SC2086,SC2154,SC2317
+# shellcheck disable=SC2015,SC2016,SC2034,SC2086,SC2154,SC2317
 
 #= task
 # As process 1 the script ends the container on SIGTERM, so that a program that is told to stop cannot pass for finished.
@@ -76,6 +76,26 @@ umask 077; for f in /gaggle/secrets/*; do cat "$f" > "/gaggle/private/${f##*/}" 
 #= reduce
 # The list has a pattern for the results of each task.
 read -r all < __list__ || exit; set -- $all; __line__
+
+#= list-results
+gaggle_break=$(printf '\nx')
+for gaggle_path do
+  case $gaggle_path in *"${gaggle_break%x}"*) echo "a list cannot hold the line break in $gaggle_path; rename its input" >&2; exit 1 ;; esac
+  case $gaggle_path in *__suffix__) __matching__ ;; *) __other__ ;; esac; printf '%s\n' "$gaggle_path"
+done > __file__
+[ -s __file__ ] || ! echo 'no result matches __placeholder__' >&2 || exit
+
+#= choose-results
+# Only the numbers of the arguments are evaluated.
+gaggle_choose() {
+  gaggle_index=0
+  for gaggle_path do
+    gaggle_index=$((gaggle_index + 1))
+    case $gaggle_path in *__suffix__) __matching__ ;; *) __other__ ;; esac; printf ' "${%d}"' $gaggle_index
+  done
+}
+eval "set -- $(gaggle_choose "$@")"
+[ $# != 0 ] || ! echo 'no result matches __placeholder__' >&2 || exit
 
 #= unpack
 sh __script__ || exit; __reduce__
