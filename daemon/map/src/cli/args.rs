@@ -14,6 +14,14 @@ use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
 
+// The groups of --help. The five options that a beginner needs are in none, and so come first.
+const INPUTS: &str = "Inputs";
+const ENVIRONMENT: &str = "Environment";
+const RESOURCES: &str = "Resources";
+const FAILURES: &str = "Failures";
+const RUN: &str = "The run and its results";
+const CLUSTER: &str = "Cluster and storage";
+
 /// Run a command on each of many files or parameter values, one container for each
 ///
 /// Uploads the files, runs them across the cluster and downloads the results. Run again, it does
@@ -27,115 +35,115 @@ pub struct MapArgs {
     /// The input files or directories: local paths, or VOLUME:PATH in a shared volume or a Kubernetes claim
     #[arg(value_name = "FILE", required_unless_present_any = ["from_list", "param", "params"])]
     files: Vec<PathBuf>,
+    /// The command and its arguments, after --
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    command: Vec<String>,
     /// The image; it must contain sh, rm and mkdir, and for --batch also base64, cp, cut, head, ln, sleep and tail
     #[arg(long, value_name = "NAME")]
     image: String,
     /// The local directory for the results
     #[arg(short, long, value_name = "DIR")]
     output: PathBuf,
-    /// A list of inputs, one a line: files, or addresses (root://, https://) that the container reads itself
-    #[arg(long, value_name = "FILE|-")]
-    from_list: Option<PathBuf>,
-    /// Run for each value, as {NAME}: NAME=1..100, NAME=a,b,c or NAME=@FILE. Several make a grid
-    #[arg(long, value_name = "NAME=VALUES", value_parser = params::parse)]
-    param: Vec<Param>,
-    /// Run for each row of a CSV or TSV file, with its columns as {NAME}. The column "input" holds input files
-    #[arg(long, value_name = "TABLE|-")]
-    params: Option<PathBuf>,
-    /// Another column of that table that holds input files, such as the second reads of a pair (may be repeated)
-    #[arg(long, value_name = "NAME", requires = "params")]
-    input_column: Vec<String>,
-    /// Put the file with this suffix beside each input: with .bai, a.bam.bai or a.bai (may be repeated)
-    #[arg(long, value_name = "SUFFIX", value_parser = values::suffix)]
-    companion: Vec<String>,
-    /// Let tasks read local files where they are: nothing is hashed or uploaded, and only what they read is sent
-    #[arg(long, conflicts_with = "dry_run")]
-    in_place: bool,
+    /// A local script or directory to put into the command's working directory (may be repeated)
+    #[arg(long, value_name = "PATH")]
+    include: Vec<PathBuf>,
+    /// Memory to reserve for each container, and its limit, such as 2Gi or 2g
+    #[arg(short, long, value_name = "SIZE", value_parser = values::memory)]
+    memory: Option<Amount>,
     /// A shell line that combines all results {inputs} into {output}, which becomes DIR/reduced. {inputs-file} lists
     /// them, and {inputs:.bam} chooses by suffix
     #[arg(long, value_name = "LINE")]
     reduce: Option<String>,
-    /// A local script or directory to put into the command's working directory (may be repeated)
-    #[arg(long, value_name = "PATH")]
-    include: Vec<PathBuf>,
+    /// A list of inputs, one a line: files, or addresses (root://, https://) that the container reads itself
+    #[arg(help_heading = INPUTS, long, value_name = "FILE|-")]
+    from_list: Option<PathBuf>,
+    /// Run for each value, as {NAME}: NAME=1..100, NAME=a,b,c or NAME=@FILE. Several make a grid
+    #[arg(help_heading = INPUTS, long, value_name = "NAME=VALUES", value_parser = params::parse)]
+    param: Vec<Param>,
+    /// Run for each row of a CSV or TSV file, with its columns as {NAME}. The column "input" holds input files
+    #[arg(help_heading = INPUTS, long, value_name = "TABLE|-")]
+    params: Option<PathBuf>,
+    /// Another column of that table that holds input files, such as the second reads of a pair (may be repeated)
+    #[arg(help_heading = INPUTS, long, value_name = "NAME", requires = "params")]
+    input_column: Vec<String>,
+    /// Put the file with this suffix beside each input: with .bai, a.bam.bai or a.bai (may be repeated)
+    #[arg(help_heading = INPUTS, long, value_name = "SUFFIX", value_parser = values::suffix)]
+    companion: Vec<String>,
     /// A large file or directory, local or VOLUME:PATH, to link read-only into the working directory (may be repeated)
-    #[arg(long, value_name = "PATH")]
+    #[arg(help_heading = INPUTS, long, value_name = "PATH")]
     reference: Vec<PathBuf>,
+    /// Let tasks read local files where they are: nothing is hashed or uploaded, and only what they read is sent
+    #[arg(help_heading = INPUTS, long, conflicts_with = "dry_run")]
+    in_place: bool,
     /// Do not warn when files change in an input's volume that this command does not name
-    #[arg(long)]
+    #[arg(help_heading = INPUTS, long)]
     ignore_other_files: bool,
     /// Run the command through the image's entrypoint, as `docker run` does
-    #[arg(long)]
+    #[arg(help_heading = ENVIRONMENT, long)]
     keep_entrypoint: bool,
     /// Set a variable; without a value, pass on this shell's (may be repeated)
-    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = values::variable)]
+    #[arg(help_heading = ENVIRONMENT, short, long, value_name = "NAME[=VALUE]", value_parser = values::variable)]
     env: Vec<(String, Vec<u8>)>,
     /// Mount a directory of the node, read-only by default, and use only nodes that have it (may be repeated)
-    #[arg(long = "mount", value_name = "HOSTPATH[:PATH][:rw]", value_parser = values::mount)]
+    #[arg(help_heading = ENVIRONMENT, long = "mount", value_name = "HOSTPATH[:PATH][:rw]", value_parser = values::mount)]
     mounts: Vec<Mount>,
     /// Give the command a private copy of a local file, by default in /run/secrets (may be repeated)
-    #[arg(long = "secret", value_name = "FILE[:PATH]", value_parser = values::secret)]
+    #[arg(help_heading = ENVIRONMENT, long = "secret", value_name = "FILE[:PATH]", value_parser = values::secret)]
     secrets: Vec<Secret>,
     /// CPUs to reserve for each container, such as 2 or 500m
-    #[arg(long, alias = "cpus", value_name = "QUANTITY", default_value = "1", value_parser = values::cpu)]
+    #[arg(help_heading = RESOURCES, long, alias = "cpus", value_name = "QUANTITY", default_value = "1", value_parser = values::cpu)]
     cpu: Amount,
-    /// Memory to reserve for each container, and its limit, such as 2Gi or 2g
-    #[arg(short, long, value_name = "SIZE", value_parser = values::memory)]
-    memory: Option<Amount>,
     /// NVIDIA GPUs for each task
-    #[arg(long, value_name = "N", default_value_t = 0)]
+    #[arg(help_heading = RESOURCES, long, value_name = "N", default_value_t = 0)]
     gpus: u16,
     /// Use only nodes with this label (may be repeated)
-    #[arg(long, value_name = "LABEL=VALUE", value_parser = values::label)]
+    #[arg(help_heading = RESOURCES, long, value_name = "LABEL=VALUE", value_parser = values::label)]
     on: Vec<(String, String)>,
-    /// The longest time that a task may run, such as 90s or 2h
-    #[arg(long, value_name = "DURATION", value_parser = values::timeout)]
-    timeout: Option<Duration>,
-    /// How often a failed task is tried again
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    retries: u16,
-    /// Stop the run once this many tasks have failed
-    #[arg(long, value_name = "N", conflicts_with = "detach", value_parser = clap::value_parser!(u32).range(1..))]
-    max_fails: Option<u32>,
     /// The most containers at a time [default: as many as fit; on Kubernetes, at most 100]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(help_heading = RESOURCES, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     parallel: Option<u32>,
     /// Run this many tasks one after another in each container; much faster for short tasks
-    #[arg(long, value_name = "N|auto", conflicts_with = "dry_run", value_parser = values::batch_size)]
+    #[arg(help_heading = RESOURCES, long, value_name = "N|auto", conflicts_with = "dry_run", value_parser = values::batch_size)]
     batch: Option<BatchSize>,
+    /// The longest time that a task may run, such as 90s or 2h
+    #[arg(help_heading = FAILURES, long, value_name = "DURATION", value_parser = values::timeout)]
+    timeout: Option<Duration>,
+    /// How often a failed task is tried again
+    #[arg(help_heading = FAILURES, long, value_name = "N", default_value_t = 0)]
+    retries: u16,
+    /// Stop the run once this many tasks have failed
+    #[arg(help_heading = FAILURES, long, value_name = "N", conflicts_with = "detach", value_parser = clap::value_parser!(u32).range(1..))]
+    max_fails: Option<u32>,
     /// Run all tasks again, even those that are up to date
-    #[arg(long)]
+    #[arg(help_heading = RUN, long)]
     force: bool,
     /// A name for the run, in the dashboard and in the name of its Workflow or Job
-    #[arg(long, value_name = "NAME")]
+    #[arg(help_heading = RUN, long, value_name = "NAME")]
     name: Option<String>,
     /// Return once the tasks are submitted. Repeat the command without this flag for the results
-    #[arg(long)]
+    #[arg(help_heading = RUN, long)]
     detach: bool,
     /// Print the Argo Workflow for all the tasks, and change nothing
-    #[arg(long, conflicts_with = "detach")]
+    #[arg(help_heading = RUN, long, conflicts_with = "detach")]
     dry_run: bool,
     /// The shared volume that keeps inputs and results; created if missing. On Kubernetes, a claim
-    #[arg(long, value_name = "NAME", default_value = "gaggle-map", value_parser = values::volume)]
+    #[arg(help_heading = CLUSTER, long, value_name = "NAME", default_value = "gaggle-map", value_parser = values::volume)]
     volume: String,
+    /// Run on the cluster of this context, from --kubeconfig, $KUBECONFIG or ~/.kube/config
+    #[arg(help_heading = CLUSTER, long, value_name = "NAME")]
+    context: Option<String>,
     /// On Kubernetes: create a missing --volume in this class
-    #[arg(long, value_name = "NAME", requires = "storage_size")]
+    #[arg(help_heading = CLUSTER, long, value_name = "NAME", requires = "storage_size")]
     storage_class: Option<String>,
     /// On Kubernetes: the size of that claim, such as 100Gi
-    #[arg(long, value_name = "SIZE", requires = "storage_class", value_parser = values::memory)]
+    #[arg(help_heading = CLUSTER, long, value_name = "SIZE", requires = "storage_class", value_parser = values::memory)]
     storage_size: Option<Amount>,
     /// On Kubernetes: its access mode. ReadWriteOnce keeps all tasks on one node
-    #[arg(long, value_name = "MODE", requires = "storage_class", default_value = "ReadWriteMany",
+    #[arg(help_heading = CLUSTER, long, value_name = "MODE", requires = "storage_class", default_value = "ReadWriteMany",
           value_parser = ["ReadWriteMany", "ReadWriteOnce"])]
     access_mode: String,
-    /// Run on the cluster of this context, from --kubeconfig, $KUBECONFIG or ~/.kube/config
-    #[arg(long, value_name = "NAME")]
-    context: Option<String>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = CLUSTER)]
     namespace: NamespaceArgs,
-    /// The command and its arguments, after --
-    #[arg(last = true, required = true, value_name = "COMMAND")]
-    command: Vec<String>,
 }
 
 const EXAMPLES: &str = "\
