@@ -58,6 +58,8 @@ pub(crate) struct Program {
 pub(crate) struct Resources {
     /// In thousandths of a CPU.
     pub cpu: Amount,
+    /// The usual libraries are told to start one thread for each CPU.
+    pub limits_threads: bool,
     /// In bytes.
     pub memory: Option<Amount>,
     pub gpus: u16,

@@ -93,6 +93,9 @@ pub struct MapArgs {
     /// CPUs to reserve for each container, such as 2 or 500m
     #[arg(help_heading = RESOURCES, long, alias = "cpus", value_name = "QUANTITY", default_value = "1", value_parser = values::cpu)]
     cpu: Amount,
+    /// Set OMP_NUM_THREADS and its relatives to $GAGGLE_CPUS, which is --cpu rounded up, unless they are set
+    #[arg(help_heading = RESOURCES, long)]
+    limit_threads: bool,
     /// NVIDIA GPUs for each task
     #[arg(help_heading = RESOURCES, long, value_name = "N", default_value_t = 0)]
     gpus: u16,
@@ -208,7 +211,13 @@ impl MapArgs {
                 mounts,
                 secrets,
             },
-            resources: Resources { cpu, memory, gpus, labels: self.on.into_iter().collect() },
+            resources: Resources {
+                cpu,
+                limits_threads: self.limit_threads,
+                memory,
+                gpus,
+                labels: self.on.into_iter().collect(),
+            },
             policy: Policy { mode, force, timeout, retries, max_fails, parallel, batch },
             output: self.output,
             name: self.name,

@@ -43,7 +43,7 @@ pub(crate) fn script(spec: &Spec, plan: &Plan, tasks: &[(&Task, Option<Vec<u8>>)
     section(
         "batch",
         &[
-            ("checks", &section("checks", &[])),
+            ("prelude", script::prelude(spec).as_bytes()),
             ("runner", include_bytes!("shell/runner.sh")),
             ("seconds", seconds.as_bytes()),
             ("small", SMALL_BYTES.to_string().as_bytes()),

@@ -78,6 +78,12 @@ pub(crate) fn quoted<T: AsRef<[u8]>>(words: impl IntoIterator<Item = T>) -> Vec<
     words.into_iter().map(|word| quote(word.as_ref())).collect::<Vec<_>>().join(&b' ')
 }
 
+/// What the scripts of pods and batches share.
+pub(crate) fn prelude(spec: &Spec) -> String {
+    let threads = spec.resources.limits_threads.then(|| lines("limit-threads", &[]));
+    lines("checks", &[]) + &threads.unwrap_or_default()
+}
+
 /// Runs the command in a clean task directory, and marks that done if it succeeds. `owner` names the Workflow or Job.
 pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String {
     let directory = lines(if plan.files.includes.is_some() { "copy-includes" } else { "mirror" }, &[]);
@@ -89,7 +95,7 @@ pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String 
             ("directory", &directory),
             ("timeout", &timeout.unwrap_or_default()),
             ("owner", owner),
-            ("checks", &lines("checks", &[])),
+            ("prelude", &prelude(spec)),
             ("log", &MAX_LOG_BYTES.to_string()),
             ("memory", &Cause::Memory.message()),
             ("unfinished", &Cause::Unfinished.message()),

@@ -13,7 +13,14 @@ type Case = (
     &'static [&'static str],
     Result<&'static str, &'static str>,
 );
-const CASES: [Case; 18] = [
+const CASES: [Case; 19] = [
+    (
+        "f",
+        "",
+        &["--cpu", "1500m", "--limit-threads", "-e", "MKL_NUM_THREADS=7"],
+        &["sh", "-c", ": {input}; echo $GAGGLE_CPUS $ROOT_MAX_THREADS $MKL_NUM_THREADS"],
+        Ok("f=2 2 7\n"),
+    ),
     ("f", "text", &[], &["cat", "{input}"], Ok("f=text")),
     ("f", "", &[], &["cat", "{input}"], Ok("f=")),
     (

@@ -10,7 +10,7 @@ command -v cp > /dev/null || ! echo '--batch needs cp in the image' > /dev/termi
 cp "$1.sh" /gaggle/task/script && . /gaggle/task/script
 
 #= batch
-__checks__
+__prelude__
 __runner__
 gaggle_timeout=__seconds__ gaggle_small=__small__ gaggle_log_bytes=__log__
 gaggle_prepare() { __each__; }

@@ -10,7 +10,7 @@ for gaggle_word do gaggle_word=$(printf %bx "$gaggle_word"); set -- "$@" "${gagg
 gaggle_stdout=$1 gaggle_dir=${2%/*}; shift 2
 rm -rf /gaggle/task/done-* /gaggle/task/log,* /gaggle/task/output && mkdir -p "$gaggle_dir" || exit
 __directory__
-__checks__
+__prelude__
 __timeout__
 gaggle_own=$! gaggle_attempt=${GAGGLE_ATTEMPT:-0}
 { sleep 1 && gaggle_sample; } 2> /dev/null &
@@ -62,6 +62,11 @@ if [ ! -w . ] && command -v ln > /dev/null; then (
   while for f in "$d"/* "$d"/.[!.]*; do [ ! -e "$f" ] || [ -e "/gaggle/work$f" ] || ln -s "$f" "/gaggle/work$f"; done; [ "$d" ]
   do d=${d%/*}; done
 ) && cd "/gaggle/work$PWD" || exit; fi
+
+#= limit-threads
+for gaggle_word in OMP_NUM OPENBLAS_NUM MKL_NUM BLIS_NUM NUMEXPR_NUM NUMBA_NUM JULIA_NUM RAYON_NUM POLARS_MAX ROOT_MAX; do
+  eval "export ${gaggle_word}_THREADS=\"\${${gaggle_word}_THREADS:-\$GAGGLE_CPUS}\""
+done
 
 #= timeout
 # A pod's own deadline would count the time that its image takes to arrive.
