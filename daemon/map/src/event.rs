@@ -9,6 +9,8 @@ pub(crate) enum Event {
     /// A line that scripts may read.
     Output(String),
     Note(String),
+    /// One of many like notes. A terminal is spared it, and a log file gets it.
+    Detail(String),
     Warning(String),
     /// Advice, which is printed only once.
     Hint(&'static str),

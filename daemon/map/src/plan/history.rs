@@ -1,43 +1,18 @@
 //! What happened to the tasks while this process watched them.
 
-use super::journal::{Cause, Outcome};
 use super::layout::batch_key;
 use super::results::Results;
+use super::state::State;
 use super::submission::Submission;
 use crate::spec::Policy;
-use gaggle_workflow::record::Phase;
 use std::collections::{BTreeMap, HashMap};
 
-/// Failed tasks whose logs are shown, and how much of each.
-pub(crate) const MAX_LOGS: usize = 20;
+/// How much of a failed task's log is shown.
 pub(crate) const LOG_LINES: usize = 10;
 /// Up to this run time, a container's start and end take a good part of a task's place.
 const SHORT_SECONDS: i64 = 3;
 /// With fewer short tasks, `--batch` saves nothing to speak of.
 const MIN_SHORT: usize = 10;
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct State {
-    /// Over all attempts.
-    pub phase: Phase,
-    /// These are of the latest attempt.
-    pub pod: Option<String>,
-    pub message: String,
-    /// The end of its log, if it has failed.
-    pub log: Option<Vec<u8>>,
-}
-
-impl State {
-    pub(crate) fn ran_out_of_memory(&self) -> bool {
-        self.phase.is_failure()
-            && (self.message.contains("OOMKilled") || self.message.contains(&Cause::Memory.message()))
-    }
-
-    /// Whether the workflow ended before the task had its turn, or cut it off.
-    pub(crate) fn was_stopped(&self) -> bool {
-        !self.phase.is_finished() || self.message.starts_with("Stopped with strategy")
-    }
-}
 
 #[derive(Default)]
 pub(crate) struct History {
@@ -53,12 +28,23 @@ pub(crate) struct History {
     pub peak_bytes: Option<u64>,
     /// The run time of each task that succeeded in a container of its own.
     pub seconds: Vec<i64>,
+    pub has_shown_failure: bool,
 }
 
 impl History {
     /// Whether a followed submission had this key.
     pub(crate) fn has(&self, key: &str) -> bool {
         self.states.contains_key(key)
+    }
+
+    /// Why a task that has run, or the reduce step, has no result.
+    pub(crate) fn cause<'a>(&'a self, results: &'a Results<'_>, key: &str) -> &'a str {
+        match self.states.get(key).map_or("", |state| state.message.trim_start_matches("main: ")) {
+            _ if results.outdated.contains(key) => "its input changed during the run",
+            "" if let Some(why) = results.refused.get(key) => why,
+            "" => self.stop.as_deref().unwrap_or("its result is missing from the volume"),
+            why => why,
+        }
     }
 
     /// How many more tasks may fail.
@@ -75,14 +61,9 @@ impl History {
             let batch = self.states.remove(&batch_key(index));
             for key in keys {
                 let state = match outcomes.and_then(|outcomes| outcomes.get(&key)) {
-                    Some(Outcome { failure: None, .. }) => {
-                        Some(State { phase: Phase::Succeeded, ..State::default() })
-                    }
-                    Some(Outcome { failure: Some(failure), .. }) => Some(State {
-                        phase: Phase::Failed,
+                    Some(outcome) => Some(State {
                         pod: batch.as_ref().and_then(|batch| batch.pod.clone()),
-                        message: failure.cause.message(),
-                        log: Some(failure.log.clone()),
+                        ..outcome.into()
                     }),
                     None => batch.clone(),
                 };

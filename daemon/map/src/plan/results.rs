@@ -4,6 +4,7 @@ use super::digest::digest;
 use super::facts::Facts;
 use super::journal::{End, Found, Outcome};
 use super::links::{Hollow, hollow};
+use super::state::State;
 use super::stored::{Reduce, Stored};
 use super::tasks::{Plan, Task};
 use std::collections::{HashMap, HashSet};
@@ -20,6 +21,8 @@ pub(crate) struct Results<'a> {
     adopted: HashMap<String, Rc<Stored>>,
     /// Of the tasks of batches, by submission and key.
     pub outcomes: HashMap<String, HashMap<String, Outcome>>,
+    /// The attempts that journals have newly shown to have ended, by submission, until the caller takes them.
+    pub ended: HashMap<String, Vec<(String, State)>>,
     /// Keys of tasks whose input in a volume, or in place, changed before their result was accepted.
     pub outdated: HashSet<String>,
     /// Why the output of a command that succeeded is no result, by key.
@@ -34,6 +37,7 @@ impl<'a> Results<'a> {
             stored: none(),
             adopted: none(),
             outcomes: HashMap::new(),
+            ended: HashMap::new(),
             outdated: HashSet::new(),
             refused: HashMap::new(),
         }
@@ -88,6 +92,7 @@ impl<'a> Results<'a> {
         };
         let is_ok = failure.is_none();
         let outcome = Outcome { took: record.took, facts: record.facts, failure };
+        self.ended.entry(workflow.clone()).or_default().push((record.key.clone(), State::from(&outcome)));
         let earlier = self.outcomes.entry(workflow).or_default().insert(record.key.clone(), outcome);
         (is_ok && earlier.is_none_or(|earlier| earlier.failure.is_some())).then_some(record.key)
     }

@@ -1,6 +1,7 @@
 //! What the user is told.
 
 mod doubts;
+pub(crate) mod failures;
 pub(crate) mod names;
 pub(crate) mod printer;
 pub(crate) mod summary;

@@ -4,7 +4,7 @@ use crate::event::{Activity, Counts, Event, TaskProgress};
 use gaggle_client_base::text::{printable, span};
 use indicatif::{HumanBytes, HumanDuration, MultiProgress, ProgressBar, ProgressStyle};
 use std::collections::HashSet;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 /// A pipe gets a line after this long without one. The time doubles while nothing changes.
@@ -40,6 +40,8 @@ impl Printer {
                 self.failure = self.failure.take().or(written.err());
             }
             Event::Note(line) => self.screen.suspend(|| eprintln!("{}", printable(&line))),
+            Event::Detail(_) if io::stderr().is_terminal() => {}
+            Event::Detail(line) => self.print(Event::Note(line)),
             Event::Warning(line) => self.print(Event::Note(format!("Warning: {line}"))),
             Event::Hint(line) => {
                 if self.hints.insert(line) {

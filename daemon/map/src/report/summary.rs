@@ -1,16 +1,14 @@
 //! What a run says when it has submitted tasks, and at its end.
 
-use super::doubts;
 use super::names::some;
+use super::{doubts, failures};
 use crate::event::Events;
 use crate::plan::layout::is_batch_key;
-use crate::plan::{History, Kind, LOG_LINES, MAX_LOGS, Plan, Pods, Results, State, Task, Work};
+use crate::plan::{History, Kind, Plan, Pods, Results, State, Task, Work};
 use crate::spec::Spec;
 use anyhow::Result;
 use gaggle_client_base::failure::AlreadyReported;
 use gaggle_client_base::text::span;
-
-const LINE_CHARS: usize = 300;
 
 /// `missing` tasks were left to run.
 pub(crate) fn submitted(plan: &Plan, kind: Kind, work: &Work<'_>, missing: usize) -> String {
@@ -55,42 +53,25 @@ impl Summary<'_> {
         let total = plan.count(plan.tasks.len());
         let old = done.len() - new;
         let output = spec.output.display();
-        events.output(format!("{total}: {new} done, {old} up to date, {rest}; results are in {output}"));
         self.report_figures();
         doubts::report(results, events);
-        let mut failures: Vec<_> =
-            failed.iter().map(|task| (task.item.to_string(), task.key.clone())).collect();
-        match results.reduce_key().filter(|key| results.get(key).is_none()) {
-            Some(key) if missing.is_empty() => failures.push(("--reduce".into(), key)),
-            Some(_) => events.note("--reduce was not run, because results are missing"),
-            None => {}
-        }
-        if failures.is_empty() && not_run.is_empty() {
-            return Ok(());
-        }
-        events.note(
-            "Repeat the command to run only what is missing. Earlier results of these were left in place.",
-        );
+        let mut keys: Vec<_> = failed.iter().map(|task| task.key.as_str()).collect();
+        let reduce = results.reduce_key().filter(|key| results.get(key).is_none());
+        keys.extend(reduce.as_deref().filter(|_| missing.is_empty()));
+        failures::report_all(&keys, results, history, events);
         if let Some(names) = some(not_run.iter().map(|task| &task.item)) {
             let why = history.stop.as_deref().unwrap_or("--max-fails is reached");
             events.note(format!("NOT RUN {names}: {why}"));
         }
-        for (index, (name, key)) in failures.into_iter().enumerate() {
-            let state = state(&key).cloned().unwrap_or_default();
-            let why = match state.message.trim_start_matches("main: ") {
-                _ if results.outdated.contains(&key) => "its input changed during the run",
-                "" if let Some(why) = results.refused.get(&key) => why,
-                "" => history.stop.as_deref().unwrap_or("its result is missing from the volume"),
-                why => why,
-            };
-            let pod = state.pod.as_ref().map(|pod| format!(" [pod {pod}]")).unwrap_or_default();
-            events.note(format!("FAILED {name}: {why}{pod}"));
-            let log = state.log.filter(|_| index < MAX_LOGS && state.pod.is_some()).unwrap_or_default();
-            for line in last_lines(&log) {
-                events.note(format!("    {line:.LINE_CHARS$}"));
-            }
+        if reduce.is_some() && !missing.is_empty() {
+            events.note("--reduce was not run, because results are missing");
         }
-        Err(AlreadyReported.into())
+        let is_complete = missing.is_empty() && reduce.is_none();
+        if !is_complete {
+            events.note("Repeat the command to run only what is missing. Earlier results of these were left in place.");
+        }
+        events.output(format!("{total}: {new} done, {old} up to date, {rest}; results are in {output}"));
+        if is_complete { Ok(()) } else { Err(AlreadyReported.into()) }
     }
 
     fn report_figures(self) {
@@ -121,11 +102,4 @@ impl Summary<'_> {
             );
         }
     }
-}
-
-fn last_lines(log: &[u8]) -> Vec<String> {
-    // Of a line that a progress bar has redrawn, the last state.
-    let visible = |line: &str| line.rsplit('\r').next().unwrap_or(line).to_owned();
-    let mut lines: Vec<_> = String::from_utf8_lossy(log).lines().map(visible).collect();
-    lines.split_off(lines.len().saturating_sub(LOG_LINES))
 }

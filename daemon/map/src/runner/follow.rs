@@ -3,10 +3,7 @@
 use super::tracker::Followed;
 use super::waiting::Waiting;
 use crate::cluster::{Api, is_transient};
-use crate::plan::{History, LOG_LINES, MAX_LOGS};
 use anyhow::{Context, Result};
-use axum::http::Method;
-use futures::TryStreamExt;
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::follow::{self, Seen};
 use gaggle_client_base::json::items;
@@ -88,25 +85,5 @@ impl Follower<'_> {
             _ = watched.await;
             sleep(EXPLAIN_EVERY).await;
         }
-    }
-
-    /// Reads the logs of the first pods that have failed.
-    pub(crate) async fn add_logs(&self, history: &mut History) {
-        let states =
-            self.followed.submission.pod_keys().filter_map(|key| Some((key, history.states.get(key)?)));
-        let failed = states.filter(|(_, state)| state.phase.is_failure() && !state.was_stopped());
-        let pods: Vec<_> =
-            failed.filter_map(|(key, state)| Some((key, state.pod.clone()?))).take(MAX_LOGS).collect();
-        for (key, pod) in pods {
-            let log = self.log(&pod).await.unwrap_or_else(|error| format!("(no log: {error})").into());
-            history.states.entry(key.clone()).or_default().log = Some(log);
-        }
-    }
-
-    async fn log(&self, pod: &str) -> Result<Vec<u8>> {
-        let query = Query::default().with("tailLines", LOG_LINES.to_string()).with("limitBytes", "1048576");
-        let path = query.on(&format!("{}/{pod}/log", self.api.collection::<Pod>()));
-        let log = self.api.client.connection.stream(Method::GET, &path, "*/*").await?;
-        Ok(log.map_ok(Vec::from).try_concat().await?)
     }
 }

@@ -49,6 +49,9 @@ pub(crate) trait Namespace {
     /// Also after a [`Self::lock`] that was interrupted.
     async fn unlock(&self);
 
+    /// The last lines of a pod's log.
+    async fn log(&self, pod: &str, lines: usize) -> Result<Vec<u8>>;
+
     /// The Secret has the name of its submission, whose pods wait for it, and is deleted with that at the latest.
     async fn create_secret(&self, owner: &Submission, files: &BTreeMap<String, ByteString>) -> Result<()>;
 

@@ -2,7 +2,7 @@
 
 use super::follow::Follower;
 use super::interface::Runner;
-use super::tracker::{Followed, attempt_of, index_of};
+use super::tracker::{Followed, attempt_of, ending, index_of};
 use crate::cluster::{Api, Helper, JOB_NAME, status};
 use crate::manifest::job::{self, Profile, WORK};
 use crate::manifest::pod::{LABEL, RECIPE, SECRETS};
@@ -149,14 +149,14 @@ impl Runner for Jobs<'_> {
         let pods = self.api.pods_of(name).await?;
         let last_attempts = pods.iter().filter(|pod| attempt_of(pod) >= submission.retries);
         let mut failures: HashMap<_, _> = last_attempts
-            .filter_map(|pod| Some((index_of(pod)?, (pod.metadata.name.clone(), status::failure(pod)?))))
+            .filter_map(|pod| Some((index_of(pod)?, ending(pod).filter(State::has_failed)?)))
             .collect();
         let completed = status::completed_indexes(&job);
         for (index, key) in submission.pod_keys().enumerate() {
             let state = if completed.contains(&index) {
                 State { phase: Phase::Succeeded, ..State::default() }
-            } else if let Some((pod, message)) = failures.remove(&index) {
-                State { phase: Phase::Failed, pod, message, log: None }
+            } else if let Some(state) = failures.remove(&index) {
+                state
             } else if history.stop.is_some() {
                 State::default()
             } else if self.gives_up(submission, index, key) {
@@ -168,7 +168,6 @@ impl Runner for Jobs<'_> {
             };
             history.states.insert(key.clone(), state);
         }
-        follower.add_logs(&mut history).await;
         Ok(history)
     }
 

@@ -1,14 +1,18 @@
-//! The lock, which is a Lease, and the Secrets of submissions.
+//! The lock, which is a Lease, and the Secrets, served claims and logs of submissions.
 
 use super::interface::Namespace;
 use crate::cluster::{Api, reason, unique_name};
+use crate::manifest::job::CONTAINER;
 use crate::plan::Submission;
 use anyhow::{Context, Result};
 use async_trait::async_trait;
+use axum::http::Method;
+use futures::TryStreamExt;
+use gaggle_client_base::query::Query;
 use gaggle_client_base::volume::serve::{Link, NamedFile, NamedFiles};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, Preconditions};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -20,6 +24,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const EXPLAIN_AFTER: Duration = Duration::from_secs(2);
 /// A holder makes only a few requests. Timed on the waiter's clock, since the clocks of two computers may differ.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
+const MAX_BYTES_PER_LINE: usize = 100 << 10;
+/// The node that has a log may be off.
+const LOG_WITHIN: Duration = Duration::from_secs(20);
 
 pub(crate) struct ApiNamespace<'a> {
     api: Api<'a>,
@@ -99,6 +106,17 @@ impl Namespace for ApiNamespace<'_> {
             Ok(()) => self.may_hold.set(false),
             Err(error) => self.api.events.warn(format!("the next gaggle map waits {seconds} s: {error:#}")),
         }
+    }
+
+    async fn log(&self, pod: &str, lines: usize) -> Result<Vec<u8>> {
+        let query = Query::default().with("container", CONTAINER).with("tailLines", lines.to_string());
+        let query = query.with("limitBytes", (lines * MAX_BYTES_PER_LINE).to_string());
+        let path = query.on(&format!("{}/{pod}/log", self.api.collection::<Pod>()));
+        let read = async {
+            let log = self.api.client.connection.stream(Method::GET, &path, "*/*").await?;
+            Ok(log.map_ok(Vec::from).try_concat().await?)
+        };
+        tokio::time::timeout(LOG_WITHIN, read).await.context("its node does not answer")?
     }
 
     async fn create_secret(&self, owner: &Submission, files: &BTreeMap<String, ByteString>) -> Result<()> {

@@ -2,14 +2,16 @@
 //!
 //! Pods tell more than the Workflow does, and sooner: a large one is published only every few seconds.
 
+use crate::cluster::status::failure;
 use crate::event::{Counts, TaskProgress};
 use crate::manifest::job::FAILURE_COUNT;
 use crate::manifest::script::TASK_DIRECTORY;
 use crate::manifest::workflow::BATCH;
 use crate::plan::layout::{TASKS, is_batch_key};
-use crate::plan::{History, Plan, Submission};
+use crate::plan::{History, Plan, State, Submission};
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use gaggle_workflow::names::NODE_NAME;
+use gaggle_workflow::record::Phase;
 use indicatif::ProgressBar;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use k8s_openapi::jiff::Timestamp;
@@ -61,6 +63,8 @@ pub(crate) struct Tracker {
     pub attempts: HashMap<String, Attempt>,
     /// Keys that have succeeded, until the caller takes them.
     pub succeeded: Vec<String>,
+    /// The attempts that have ended, until the caller takes them. One may appear more than once.
+    pub ended: Vec<(String, State)>,
     /// The key and the reason of each pod that was lost with work done, by uid.
     pub lost: HashMap<String, (String, String)>,
 }
@@ -149,6 +153,7 @@ impl Tracker {
         if let Some(why) = disruption.filter(|_| !has_succeeded && !node.is_empty()) {
             self.lost.insert(uid.clone(), (key.into(), format!("on {node}: {why}")));
         }
+        self.ended.extend(ending(pod).filter(|_| disruption.is_none()).map(|state| (key.into(), state)));
         let unscheduled = || condition("PodScheduled").and_then(|it| it.message.clone()).unwrap_or_default();
         let stage = match status.phase.as_deref() {
             _ if disruption.is_some() => None,
@@ -171,6 +176,22 @@ impl Tracker {
         }
         let pod = pod.metadata.name.clone().unwrap_or_default();
         self.attempts.insert(key.into(), Attempt { pod, node, stage, since, uid });
+    }
+}
+
+/// `None` unless the pod has ended by itself. A deadline is how a Workflow stops its pods.
+pub(crate) fn ending(pod: &Pod) -> Option<State> {
+    let status = pod.status.as_ref().filter(|status| status.reason.as_deref() != Some("DeadlineExceeded"))?;
+    let state = State {
+        phase: Phase::Succeeded,
+        pod: pod.metadata.name.clone(),
+        node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        attempt: attempt_of(pod),
+        ..State::default()
+    };
+    match status.phase.as_deref()? {
+        "Succeeded" => Some(state),
+        _ => Some(State { phase: Phase::Failed, message: failure(pod)?, ..state }),
     }
 }
 

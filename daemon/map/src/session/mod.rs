@@ -10,4 +10,5 @@ pub(crate) mod room;
 pub(crate) mod setting;
 pub(crate) mod start;
 pub(crate) mod steps;
+mod supervisor;
 pub(crate) mod upload;

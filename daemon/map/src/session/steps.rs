@@ -4,8 +4,9 @@ use super::cache::Cache;
 use super::delivery::Deliverer;
 use super::in_place::Supplier;
 use super::other_files::OtherFiles;
+use super::supervisor::Supervisor;
 use super::upload::Upload;
-use crate::cluster::{is_transient, reason, unique_name};
+use crate::cluster::{reason, unique_name};
 use crate::event::{Activity, Counts, Event};
 use crate::manifest::{job, workflow};
 use crate::output::{moving, origins};
@@ -17,7 +18,6 @@ use crate::runner::interface::{Namespace, Runner};
 use crate::runner::tracker::{Followed, Tracker};
 use crate::spec::Mode;
 use anyhow::Result;
-use gaggle_client_base::workflow::POLL;
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
 use std::cell::{Cell, RefCell};
@@ -262,6 +262,14 @@ impl<'a> Session<'a> {
         });
         let tracker = &RefCell::new(Tracker { batched, retries: submission.retries, ..Tracker::default() });
         let followed = Followed { plan, submission, tracker };
+        let supervisor = Supervisor {
+            run,
+            runner,
+            namespace,
+            results: &self.cache.results,
+            history: &self.history,
+            followed,
+        };
         let uploading = async {
             if let Some(rest) = rest {
                 tracker.borrow_mut().upload = Some(rest.progress.bar.clone());
@@ -283,7 +291,7 @@ impl<'a> Session<'a> {
                     Err(error)
                 }
                 ended = self.runner.follow(followed) => ended,
-                Err(error) = self.supervise(followed) => Err(error),
+                Err(error) = supervisor.supervise() => Err(error),
             }
         };
         let downloading = async {
@@ -294,6 +302,7 @@ impl<'a> Session<'a> {
         };
         let mut history = tokio::join!(following, downloading).0?;
         events.send(Event::Tasks(followed.progress(Timestamp::now())));
+        supervisor.add_logs(&mut history).await;
         self.clean_up(submission).await?;
         self.cache.refresh().await?;
         history.open_batches(&self.cache.results.borrow(), submission);
@@ -302,25 +311,5 @@ impl<'a> Session<'a> {
             self.history.borrow_mut().merge(history);
         }
         Ok(())
-    }
-
-    /// Reports progress, and stops the submission when `--max-fails` is reached.
-    async fn supervise(&self, followed: Followed<'_>) -> Result<Infallible> {
-        let Run { spec, events, .. } = self.run;
-        let submission = followed.submission;
-        let mut limit = self.history.borrow().failures_left(&spec.policy);
-        limit.take_if(|_| submission.stage != Lifecycle::Running);
-        loop {
-            tokio::time::sleep(POLL).await;
-            let progress = followed.progress(Timestamp::now());
-            if limit.is_some_and(|limit| progress.counts.failed >= limit) {
-                match self.runner.stop(submission.name()).await {
-                    Err(error) if is_transient(&error) => continue,
-                    stopped => limit = stopped.map(|()| None)?,
-                }
-                events.note(format!("stopping {}: --max-fails is reached", submission.name()));
-            }
-            events.send(Event::Tasks(progress));
-        }
     }
 }

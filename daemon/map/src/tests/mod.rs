@@ -1,6 +1,7 @@
 //! Tests that span modules, and their helpers.
 
 mod differential;
+mod failures;
 mod hints;
 mod imports;
 mod memory;

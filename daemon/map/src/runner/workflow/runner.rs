@@ -131,7 +131,6 @@ impl Runner for Workflows<'_> {
         self.used.replace(Some(plan.image.clone()));
         let mut history = tracker.borrow().history(plan);
         status::add_end(&mut history, submission, &ended);
-        follower.add_logs(&mut history).await;
         let totals = usage::of_owner(&client.connection, &ended).await.items;
         history.peak_bytes = Some(totals.iter().map(|item| item.total.peak_bytes).max().unwrap_or_default());
         Ok(history)

@@ -67,6 +67,8 @@ pub(crate) fn states(workflow: &Value) -> HashMap<String, State> {
         let state = states.entry(key.into()).or_default();
         state.phase = Phase::deserialize(&node["phase"]).unwrap_or_default();
         if node["type"] != "Retry" {
+            state.attempt += u32::from(state.pod.is_some());
+            state.node = node["hostNodeName"].as_str().map(Into::into);
             state.pod = node["podName"].as_str().map(Into::into);
             state.message = text(&node["message"]).into();
         }

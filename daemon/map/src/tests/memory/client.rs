@@ -364,6 +364,10 @@ impl Namespace for Client<'_> {
         self.request(|mut cluster| cluster.is_locked = false).await;
     }
 
+    async fn log(&self, pod: &str, _: usize) -> Result<Vec<u8>> {
+        self.request(|_| Ok(format!("the log of {pod}").into())).await
+    }
+
     async fn create_secret(&self, owner: &Submission, _: &BTreeMap<String, ByteString>) -> Result<()> {
         ensure!(self.request(|mut cluster| cluster.secrets.insert(owner.name().into())).await, "it exists");
         Ok(())
