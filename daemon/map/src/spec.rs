@@ -64,6 +64,8 @@ pub(crate) struct Resources {
     pub memory: Option<Amount>,
     pub gpus: u16,
     pub labels: BTreeMap<String, String>,
+    /// The labels that it must not have.
+    pub excluded: Vec<(String, String)>,
 }
 
 /// How tasks are run. No key depends on it.

@@ -99,9 +99,9 @@ pub struct MapArgs {
     /// NVIDIA GPUs for each task
     #[arg(help_heading = RESOURCES, long, value_name = "N", default_value_t = 0)]
     gpus: u16,
-    /// Use only nodes with this label (may be repeated)
+    /// Use only nodes with this label, or with LABEL!=VALUE only the others (may be repeated)
     #[arg(help_heading = RESOURCES, long, value_name = "LABEL=VALUE", value_parser = values::label)]
-    on: Vec<(String, String)>,
+    on: Vec<values::Label>,
     /// The most containers at a time [default: as many as fit; on Kubernetes, at most 100]
     #[arg(help_heading = RESOURCES, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     parallel: Option<u32>,
@@ -173,7 +173,9 @@ impl MapArgs {
             let advice = "add :PATH to put one of them elsewhere";
             bail!(Usage(format!("--mount or --secret names {path} twice; {advice}")));
         }
-        if let Some(label) = repeated(self.on.iter().map(|(label, _)| label)) {
+        let on = |is_excluded| self.on.iter().filter(move |label| label.is_excluded == is_excluded);
+        let pair = |label: &values::Label| (label.name.clone(), label.value.clone());
+        if let Some(label) = repeated(on(false).map(|label| &label.name)) {
             bail!(Usage(format!("--on names {label} twice, but a node has one value for each label")));
         }
         if self.in_place && self.detach {
@@ -216,7 +218,8 @@ impl MapArgs {
                 limits_threads: self.limit_threads,
                 memory,
                 gpus,
-                labels: self.on.into_iter().collect(),
+                labels: on(false).map(pair).collect(),
+                excluded: on(true).map(pair).collect(),
             },
             policy: Policy { mode, force, timeout, retries, max_fails, parallel, batch },
             output: self.output,

@@ -75,12 +75,20 @@ fn in_container(text: &str) -> Result<String> {
     Ok(path)
 }
 
-pub(crate) fn label(text: &str) -> Result<(String, String)> {
+/// A value of `--on`.
+#[derive(Clone, Debug)]
+pub(crate) struct Label {
+    pub name: String,
+    pub value: String,
+    pub is_excluded: bool,
+}
+
+pub(crate) fn label(text: &str) -> Result<Label> {
     let is_valid = |part: &str| part.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
-    let label =
-        text.split_once('=').filter(|(name, value)| !name.is_empty() && is_valid(name) && is_valid(value));
-    let (name, value) = label.context("write one label, as in site=lab or kubernetes.io/hostname=pc1")?;
-    Ok((name.into(), value.into()))
+    let label = text.split_once("!=").or(text.split_once('='));
+    let label = label.filter(|(name, value)| !name.is_empty() && is_valid(name) && is_valid(value));
+    let (name, value) = label.context("write one label, as in site=lab or kubernetes.io/hostname!=pc1")?;
+    Ok(Label { name: name.into(), value: value.into(), is_excluded: text.contains("!=") })
 }
 
 pub(crate) fn suffix(text: &str) -> Result<String> {

@@ -110,13 +110,26 @@ impl Api<'_> {
         Ok(events.into_iter().max_by_key(|event| event.last_timestamp.clone()))
     }
 
-    /// Those with the run's labels and the `extra` one are selected. `None` from release 0.2.0, and on Kubernetes, where
-    /// the role `edit` cannot list nodes.
+    /// Those that `--on` allows and that have the `extra` label are selected. `None` from release 0.2.0, and on Kubernetes,
+    /// where the role `edit` cannot list nodes.
     pub(crate) async fn nodes(&self, extra: Option<String>) -> Result<Option<Vec<NodeCapacity>>> {
+        let needs = &self.spec.resources;
+        let mut nodes =
+            self.nodes_with(Vec::from_iter(needs.selectors().into_iter().chain(extra)).join(",")).await?;
+        for (name, value) in &needs.excluded {
+            let excluded = self.nodes_with(format!("{name}={value}")).await?.unwrap_or_default();
+            for node in nodes.iter_mut().flatten() {
+                node.selected &= !excluded.iter().any(|other| other.selected && other.name == node.name);
+            }
+        }
+        Ok(nodes)
+    }
+
+    /// Those with all these labels are selected.
+    pub(crate) async fn nodes_with(&self, labels: String) -> Result<Option<Vec<NodeCapacity>>> {
         if self.kind == Kind::Job {
             return Ok(None);
         }
-        let labels = Vec::from_iter(self.spec.resources.selectors().into_iter().chain(extra)).join(",");
         let path = format!("/gaggle/v1/namespaces/{}/capacity", self.client.namespace);
         match self.client.connection.get(&Query::default().with("labels", labels).on(&path), JSON).await {
             Err(RequestError::Refused(status)) if matches!(status.code, 403 | 404) => Ok(None),

@@ -1,5 +1,6 @@
 //! The Jobs of a run on Kubernetes, and the task list that they read.
 
+use super::affinity;
 use super::pod::{self, DATA, GPU, KEPT_SECONDS, Parts, RECIPE, quantities};
 use super::script::{self, BATCH_DIRECTORY, SERVE, quoted};
 use crate::plan::layout::{BATCHES, INPUTS, TASKS};
@@ -79,13 +80,7 @@ pub(crate) fn helper_pod(spec: &Spec, profile: &Profile, node: Option<&str>) -> 
     resources.limits = Some(quantities([("cpu", "1"), ("memory", "256Mi")]));
     let mut template = pod_template(spec, profile, parts);
     if let Some(node) = node {
-        let values = Some(vec![node.into()]);
-        let field =
-            core::NodeSelectorRequirement { key: "metadata.name".into(), operator: "In".into(), values };
-        let term = core::NodeSelectorTerm { match_fields: Some(vec![field]), match_expressions: None };
-        let affinity = template.spec.get_or_insert_default().affinity.get_or_insert_default();
-        affinity.node_affinity.get_or_insert_default().required_during_scheduling_ignored_during_execution =
-            Some(core::NodeSelector { node_selector_terms: vec![term] });
+        affinity::require_name(&mut template.spec.get_or_insert_default().affinity, "In", node);
     }
     template
 }
@@ -209,6 +204,7 @@ fn pod_template(spec: &Spec, profile: &Profile, parts: Parts) -> PodTemplateSpec
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         security_context: Some(security),
+        affinity: affinity::of(spec),
         node_selector: Some(spec.resources.labels.clone()),
         volumes: Some(volumes),
         init_containers: Some(init.map(complete).into_iter().collect()),

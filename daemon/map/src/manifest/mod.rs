@@ -1,5 +1,6 @@
 //! What is sent to a cluster: Workflows, Jobs, pods and scripts. Pure.
 
+mod affinity;
 pub(crate) mod batch;
 pub(crate) mod job;
 pub(crate) mod pod;

@@ -1,5 +1,6 @@
 //! What the pods of Workflows and Jobs have in common: mounts, resources and annotations.
 
+use super::affinity;
 use super::script::{
     self, BATCH_DIRECTORY, IN_PLACE_DIRECTORY, SCRATCH_DIRECTORY, STORED_DIRECTORY, TASK_DIRECTORY,
     VOLUMES_DIRECTORY,
@@ -250,6 +251,7 @@ pub(crate) fn trial(spec: &Spec, name: &str) -> Pod {
         restart_policy: Some("Never".into()),
         containers: vec![Container { name: "pull".into(), command, ..container }],
         volumes: Some(volumes),
+        affinity: affinity::of(spec),
         node_selector: Some(spec.resources.labels.clone()),
         ..PodSpec::default()
     };

@@ -1,5 +1,6 @@
 //! The Argo Workflow of a submission.
 
+use super::affinity;
 use super::batch::stored_inputs;
 use super::pod::{self, DATA, KEPT_SECONDS, Parts, RECIPE};
 use super::script::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, TASK_DIRECTORY};
@@ -10,7 +11,7 @@ use gaggle_base::platform::to_bytes;
 use gaggle_sched::scheduler::{AWAIT_READS, READS};
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
 use gaggle_workflow::names::{API_VERSION, DISPLAY_NAME};
-use k8s_openapi::api::core::v1::{Container, Toleration, Volume};
+use k8s_openapi::api::core::v1::{Affinity, Container, Toleration, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -56,6 +57,7 @@ struct Template {
     container: Option<Container>,
     init_containers: Option<[Container; 1]>,
     volumes: Option<Vec<Volume>>,
+    affinity: Option<Affinity>,
     node_selector: Option<Strings>,
     tolerations: Option<[Toleration; 1]>,
     retry_strategy: Option<RetryStrategy>,
@@ -250,6 +252,7 @@ fn template(spec: &Spec, step: Step, pod: Parts, fields: &Strings) -> Template {
         container: Some(pod.container),
         init_containers: pod.init.map(|init| [init]),
         volumes: Some(pod.volumes),
+        affinity: affinity::of(spec),
         node_selector: Some(spec.resources.labels.clone()).filter(|labels| !labels.is_empty()),
         retry_strategy: (retries > 0)
             .then(|| RetryStrategy { limit: retries.to_string(), retry_policy: "Always" }),

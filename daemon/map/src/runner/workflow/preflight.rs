@@ -38,6 +38,14 @@ impl<'a> Preflight<'a> {
         self.api.require_quorum().await?;
         let nodes = self.api.nodes(None).await?;
         fits(&self.api.spec.resources, nodes.as_deref().unwrap_or_default())?;
+        for (name, value) in &self.api.spec.resources.excluded {
+            let excluded = self.api.nodes_with(format!("{name}={value}")).await?;
+            if excluded.is_some_and(|nodes| nodes.iter().all(|node| !node.selected)) {
+                self.api.events.warn(format!(
+                    "--on {name}!={value} excludes no node; see `gaggle get nodes --show-labels`"
+                ));
+            }
+        }
         if self.api.spec.program.mounts.is_empty() {
             return Ok(());
         }
@@ -117,7 +125,8 @@ fn nodes_that(message: &str, reason: &str) -> usize {
 /// Whether some node, on or off, has the labels and is large enough.
 fn fits(needs: &Resources, nodes: &[NodeCapacity]) -> Result<()> {
     let selected: Vec<_> = nodes.iter().filter(|node| node.selected).collect();
-    let on = needs.selectors().join(" and ");
+    let excluded = needs.excluded.iter().map(|(name, value)| format!("{name}!={value}"));
+    let on = Vec::from_iter(needs.selectors().into_iter().chain(excluded)).join(" and ");
     ensure!(
         nodes.is_empty() || !selected.is_empty(),
         "no node has the label {on}; see `gaggle get nodes --show-labels`, and set one with `gaggle up --label`"
