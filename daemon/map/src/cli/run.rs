@@ -4,7 +4,7 @@ use super::args::MapArgs;
 use crate::cluster::{Api, Helper};
 use crate::event::Events;
 use crate::manifest::workflow::{self, Workflow};
-use crate::plan::{Kind, Pods, Results, Work};
+use crate::plan::{Kind, Placement, Pods, Results, Work};
 use crate::report::printer::Printer;
 use crate::runner::interface::Runner;
 use crate::runner::job::Jobs;
@@ -138,7 +138,14 @@ async fn dry_run(api: Result<Api<'_>>, mut gathered: Gathered<'_>) -> Result<()>
         plan.count(groups.len())
     );
     let reduce = Results::new(plan).reduce("");
-    let work = Work { name: String::new(), pods: Pods::Tasks, groups, reduce, awaits_inputs: false };
+    let work = Work {
+        name: String::new(),
+        pods: Pods::Tasks,
+        groups,
+        reduce,
+        awaits_inputs: false,
+        placement: Placement::default(),
+    };
     let mut workflow = Workflow::new(spec, plan, &work);
     workflow.metadata.name = None;
     workflow.metadata.generate_name = Some(format!("{}-", workflow::prefix(spec)));

@@ -122,6 +122,9 @@ pub(crate) fn job(spec: &Spec, plan: &Plan, profile: &Profile, work: &Work<'_>) 
     let on_pod_conditions = Some(vec![disrupted]);
     let rule =
         batch::PodFailurePolicyRule { action: "Ignore".into(), on_pod_conditions, on_exit_codes: None };
+    let mut template = task_pod(spec, plan, profile, &work.name, work.pods);
+    let pod = template.spec.get_or_insert_default();
+    work.placement.avoided.iter().for_each(|node| affinity::require_name(&mut pod.affinity, "NotIn", node));
     let job = JobSpec {
         completion_mode: Some("Indexed".into()),
         completions: count.try_into().ok(),
@@ -129,7 +132,7 @@ pub(crate) fn job(spec: &Spec, plan: &Plan, profile: &Profile, work: &Work<'_>) 
         backoff_limit_per_index: Some(spec.policy.retries.into()),
         ttl_seconds_after_finished: Some(KEPT_SECONDS),
         pod_failure_policy: Some(batch::PodFailurePolicy { rules: vec![rule] }),
-        template: task_pod(spec, plan, profile, &work.name, work.pods),
+        template,
         ..JobSpec::default()
     };
     Job { metadata, spec: Some(job), status: None }

@@ -8,14 +8,14 @@ use crate::plan::layout::{INPUTS, SCRIPT, TASKS, batch_key};
 use crate::plan::{Plan, Pods, Step, Task, Work, escape};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
-use gaggle_sched::scheduler::{AWAIT_READS, READS};
+use gaggle_sched::scheduler::{AVOID_NODES, AWAIT_READS, READS};
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
 use gaggle_workflow::names::{API_VERSION, DISPLAY_NAME};
 use k8s_openapi::api::core::v1::{Affinity, Container, Toleration, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The annotation of a batch's pod with the batch's key.
 pub(crate) const BATCH: &str = "gaggle.dev/map-batch";
@@ -112,7 +112,8 @@ impl Workflow {
         let mut metadata = pod::labelled(spec, Some(&work.name));
         metadata.namespace.clone_from(&spec.namespace);
         let recipe = (work.pods == Pods::Batches).then(|| (RECIPE.into(), plan.recipe.clone()));
-        metadata.annotations.insert(pod::annotations(spec)).extend(recipe);
+        let avoided = Some(&work.placement.avoided).filter(|nodes| !nodes.is_empty()).map(avoiding);
+        metadata.annotations.insert(pod::annotations(spec)).extend(recipe.into_iter().chain(avoided));
         let spec = WorkflowSpec {
             entrypoint: "main",
             templates,
@@ -136,6 +137,11 @@ impl Workflow {
         prune(&mut value);
         value
     }
+}
+
+/// The annotation of a Workflow whose pods avoid these nodes.
+pub(crate) fn avoiding(nodes: &BTreeSet<String>) -> (String, String) {
+    (AVOID_NODES.into(), Vec::from_iter(nodes.iter().cloned()).join(","))
 }
 
 /// What the name of a Workflow or Job begins with: `--name` as far as an object's name allows.
@@ -242,7 +248,9 @@ fn batch_pod(spec: &Spec, plan: &Plan) -> Parts {
 }
 
 /// Its parameters are the names of `fields`.
-fn template(spec: &Spec, step: Step, pod: Parts, fields: &Strings) -> Template {
+fn template(spec: &Spec, step: Step, mut pod: Parts, fields: &Strings) -> Template {
+    // With this, a pod avoids the nodes on which its task has failed, and those that the Workflow names.
+    pod.annotations.insert(AVOID_NODES.into(), String::new());
     let parameters = fields.keys().map(|name| Parameter { name: name.clone(), value: None }).collect();
     let retries = spec.policy.retries;
     Template {

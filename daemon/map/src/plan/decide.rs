@@ -4,7 +4,7 @@ use super::history::History;
 
 use super::results::Results;
 use super::stored::{Reduce, Seal};
-use super::submission::{Kind, Lifecycle, Pods, Submission, Work};
+use super::submission::{Kind, Lifecycle, Placement, Pods, Submission, Work};
 use super::tasks::Task;
 use crate::spec::{Mode, Policy};
 use gaggle_workflow::record::Phase;
@@ -50,6 +50,7 @@ pub(crate) fn related(results: &Results<'_>, mut submissions: Vec<Submission>) -
 pub(crate) struct Missing<'a> {
     pub tasks: Vec<&'a Task>,
     reduce: Option<Reduce>,
+    placement: Placement,
 }
 
 /// What a submission of this name should run. `None` if the run is over.
@@ -66,7 +67,8 @@ pub(crate) fn missing<'a>(
     let (failed, tasks): (Vec<_>, Vec<_>) = tasks.partition(|task| history.has(&task.key));
     let reduce = results.reduce(name).filter(|_| failed.is_empty());
     let reduce = reduce.filter(|reduce| results.get(&reduce.key).is_none() && !history.has(&reduce.key));
-    (!tasks.is_empty() || reduce.is_some()).then_some(Missing { tasks, reduce })
+    let placement = Placement { avoided: history.nodes.avoided() };
+    (!tasks.is_empty() || reduce.is_some()).then_some(Missing { tasks, reduce, placement })
 }
 
 /// How a runner would take the first of the missing tasks.
@@ -93,7 +95,7 @@ pub(crate) fn work<'a>(name: String, left: Missing<'a>, division: Division<'a>, 
     let reads_volume =
         groups.iter().flatten().flat_map(|task| task.item.inputs()).any(|input| input.in_volume().is_some());
     let awaits_inputs = can_await_inputs && policy.mode != Mode::Detach && !reads_volume;
-    Work { name, pods, groups, reduce, awaits_inputs }
+    Work { name, pods, groups, reduce, awaits_inputs, placement: left.placement }
 }
 
 /// What a submission may still wait for, since its own command can have ended before it had uploaded everything.
@@ -105,5 +107,12 @@ pub(crate) fn awaited<'a>(results: &Results<'a>, submission: &Submission) -> Opt
         None => vec![tasks(&submission.keys).into_iter().filter(|task| results.of(task).is_none()).collect()],
     };
     let name = submission.name().into();
-    Some(Work { name, pods: submission.pods, groups, reduce: None, awaits_inputs: true })
+    Some(Work {
+        name,
+        pods: submission.pods,
+        groups,
+        reduce: None,
+        awaits_inputs: true,
+        placement: Placement::default(),
+    })
 }

@@ -1,10 +1,12 @@
 //! What happened to the tasks while this process watched them.
 
 use super::layout::batch_key;
+use super::nodes::Nodes;
 use super::results::Results;
 use super::state::State;
 use super::submission::Submission;
-use crate::spec::Policy;
+use super::tasks::Plan;
+use crate::spec::{Policy, Spec};
 use std::collections::{BTreeMap, HashMap};
 
 /// How much of a failed task's log is shown.
@@ -29,6 +31,9 @@ pub(crate) struct History {
     /// The run time of each task that succeeded in a container of its own.
     pub seconds: Vec<i64>,
     pub has_shown_failure: bool,
+    pub nodes: Nodes,
+    /// The attempts of each task in the submissions before its last.
+    pub earlier_attempts: HashMap<String, u32>,
 }
 
 impl History {
@@ -51,6 +56,33 @@ impl History {
     pub(crate) fn failures_left(&self, policy: &Policy) -> Option<usize> {
         let failed = self.states.values().filter(|state| state.phase.is_failure()).count();
         policy.max_fails.map(|limit| (limit as usize).saturating_sub(failed))
+    }
+
+    /// Takes in attempts that have ended. A task that exceeds its own memory says nothing about its node.
+    pub(crate) fn note_ended(&mut self, spec: &Spec, ended: &[(String, State)]) {
+        let telling =
+            ended.iter().filter(|(_, state)| spec.resources.memory.is_none() || !state.ran_out_of_memory());
+        telling.for_each(|(key, state)| self.nodes.note(key, state));
+        if !ended.is_empty() {
+            self.nodes.judge();
+        }
+    }
+
+    /// Whether a task without retries left gets a further submission.
+    pub(crate) fn will_repeat(&self, key: &str, state: &State) -> bool {
+        state.has_failed() && self.nodes.blamed_for(key).is_some()
+    }
+
+    /// Forgets the failures of those tasks, so that they are missing again.
+    pub(crate) fn reopen(&mut self, plan: &Plan) {
+        let states =
+            self.states.iter().filter(|(key, state)| self.stop.is_none() && self.will_repeat(key, state));
+        for key in Vec::from_iter(states.map(|(key, _)| key.clone())) {
+            let Some(state) = self.states.remove(&key) else { continue };
+            let why = format!("after failing on {}", self.nodes.move_task(&key).unwrap_or_default());
+            self.restarts.entry(why).or_default().push(plan.describe(&key));
+            *self.earlier_attempts.entry(key).or_default() += state.attempt + 1;
+        }
     }
 
     /// Replaces the state of each batch by those of its tasks.
@@ -89,6 +121,7 @@ impl History {
         }
         self.longest = self.longest.take().max(later.longest);
         self.peak_bytes = self.peak_bytes.max(later.peak_bytes);
+        self.earlier_attempts.extend(later.earlier_attempts);
         self.seconds.extend(later.seconds);
     }
 }

@@ -5,6 +5,7 @@ use super::stored::Reduce;
 use super::tasks::Task;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::jiff::Timestamp;
+use std::collections::BTreeSet;
 
 /// What a cluster runs tasks in: gaggle in Workflows, and Kubernetes in Indexed Jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +43,13 @@ pub(crate) struct Work<'a> {
     pub reduce: Option<Reduce>,
     /// Its pods wait for inputs that have yet to be uploaded.
     pub awaits_inputs: bool,
+    pub placement: Placement,
+}
+
+/// What a submission has learnt from the earlier ones of its run.
+#[derive(Default)]
+pub(crate) struct Placement {
+    pub avoided: BTreeSet<String>,
 }
 
 #[derive(Clone, Default)]

@@ -81,6 +81,21 @@ pub(super) fn report_all(keys: &[&str], results: &Results<'_>, history: &History
     }
 }
 
+/// Names the nodes that somebody should look at. `failed` tasks have no result.
+pub(super) fn report_nodes(failed: usize, results: &Results<'_>, history: &History, events: &Events) {
+    let remedy = |node: &str| format!("--on 'kubernetes.io/hostname!={node}' leaves it out");
+    for (node, count) in history.nodes.suspects().filter(|(_, count)| *count > 0) {
+        events.warn(format!(
+            "{node} failed {} that other nodes finished; {}",
+            results.plan.count(count),
+            remedy(node)
+        ));
+    }
+    if let Some(node) = history.nodes.only_failing().filter(|_| failed > 1) {
+        events.note(format!("All failures were on {node}; {}.", remedy(node)));
+    }
+}
+
 fn show_group(group: &[Failure<'_>], count: &str, events: &Events) {
     let first = &group[0];
     if group.len() > 1 {

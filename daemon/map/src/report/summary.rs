@@ -59,6 +59,7 @@ impl Summary<'_> {
         let reduce = results.reduce_key().filter(|key| results.get(key).is_none());
         keys.extend(reduce.as_deref().filter(|_| missing.is_empty()));
         failures::report_all(&keys, results, history, events);
+        failures::report_nodes(failed.len(), results, history, events);
         if let Some(names) = some(not_run.iter().map(|task| &task.item)) {
             let why = history.stop.as_deref().unwrap_or("--max-fails is reached");
             events.note(format!("NOT RUN {names}: {why}"));

@@ -7,7 +7,7 @@ use anyhow::Result;
 use async_trait::async_trait;
 use gaggle_client_base::volume::serve::NamedFile;
 use k8s_openapi::ByteString;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
 
 #[async_trait(?Send)]
@@ -31,6 +31,11 @@ pub(crate) trait Runner {
 
     /// Shows its pods to the tracker until it has ended. Tasks that get no state are submitted again.
     async fn follow(&self, followed: Followed<'_>) -> Result<History>;
+
+    /// Keeps the pods of a running submission off these nodes. Returns whether it can, which a Job cannot.
+    async fn avoid(&self, _name: &str, _nodes: &BTreeSet<String>) -> Result<bool> {
+        Ok(false)
+    }
 
     async fn stop(&self, name: &str) -> Result<()>;
 

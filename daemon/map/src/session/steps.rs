@@ -308,7 +308,7 @@ impl<'a> Session<'a> {
         history.open_batches(&self.cache.results.borrow(), submission);
         // What a submission leaves undone that was being stopped already, or had lost its inputs, is for this run to do.
         if submission.stage == Lifecycle::Running && !has_stopped.get() {
-            self.history.borrow_mut().merge(history);
+            supervisor.conclude(history);
         }
         Ok(())
     }

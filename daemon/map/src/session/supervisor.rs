@@ -1,4 +1,4 @@
-//! Watches the tasks of a submission: their progress, and their failures.
+//! Watches the tasks of a submission: their progress, their failures, and the nodes on which they fail.
 
 use crate::cluster::is_transient;
 use crate::event::Event;
@@ -13,6 +13,7 @@ use gaggle_client_base::volume::PARALLEL;
 use gaggle_client_base::workflow::POLL;
 use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::mem::take;
 use std::time::Duration;
@@ -37,10 +38,18 @@ impl Supervisor<'_, '_> {
         let submission = self.followed.submission;
         let mut limit = self.history.borrow().failures_left(&spec.policy);
         limit.take_if(|_| submission.stage != Lifecycle::Running);
+        let mut avoided = self.history.borrow().nodes.avoided();
+        let mut exhausted = HashMap::new();
         loop {
             tokio::time::sleep(POLL).await;
             let ended = self.take_ended();
-            let progress = self.followed.progress(Timestamp::now());
+            let last =
+                ended.iter().filter(|(_, state)| state.has_failed() && state.attempt >= submission.retries);
+            exhausted.extend(last.cloned());
+            let repeated =
+                exhausted.iter().filter(|(key, state)| self.history.borrow().will_repeat(key, state)).count();
+            let mut progress = self.followed.progress(Timestamp::now());
+            progress.counts.failed = progress.counts.failed.saturating_sub(repeated);
             if limit.is_some_and(|limit| progress.counts.failed >= limit) {
                 match self.runner.stop(submission.name()).await {
                     Err(error) if is_transient(&error) => continue,
@@ -50,15 +59,49 @@ impl Supervisor<'_, '_> {
             }
             events.send(Event::Tasks(progress));
             self.show_first_failure(ended).await;
+            self.steer(&mut avoided).await;
         }
     }
 
-    /// The attempts of tasks that have ended since the last call.
+    /// Has the submission avoid the nodes that fail. `avoided` are those that it does already.
+    async fn steer(&self, avoided: &mut BTreeSet<String>) {
+        let events = self.run.events;
+        let nodes = self.history.borrow().nodes.avoided();
+        if nodes == *avoided {
+            return;
+        }
+        match self.runner.avoid(self.followed.submission.name(), &nodes).await {
+            Err(error) if is_transient(&error) => return,
+            Err(error) => events.warn(format!("cannot keep tasks off the nodes that fail: {error:#}")),
+            Ok(false) => {}
+            Ok(true) => {
+                for node in nodes.difference(avoided) {
+                    events.note(format!(
+                        "{node} gets no more tasks: it fails them, while other nodes finish theirs"
+                    ));
+                }
+                avoided.difference(&nodes).for_each(|node| events.note(format!("{node} gets tasks again")));
+            }
+        }
+        *avoided = nodes;
+    }
+
+    /// Adds the history of the finished submission to the run's. Its pods may have ended before the watch showed that.
+    pub(super) fn conclude(&self, own: History) {
+        self.followed.tracker.borrow_mut().ended.extend(own.states.clone());
+        self.take_ended();
+        let history = &mut *self.history.borrow_mut();
+        history.merge(own);
+        history.reopen(self.run.plan);
+    }
+
+    /// The attempts of tasks that have ended since the last call. They are noted in the history.
     fn take_ended(&self) -> Vec<(String, State)> {
         let Followed { plan, submission, tracker } = self.followed;
         let mut ended = take(&mut tracker.borrow_mut().ended);
         ended.extend(self.results.borrow_mut().ended.remove(submission.name()).unwrap_or_default());
         ended.retain(|(key, _)| plan.task(key).is_some());
+        self.history.borrow_mut().note_ended(self.run.spec, &ended);
         ended
     }
 

@@ -95,5 +95,5 @@ fn work(plan: &Plan, pods: Pods) -> Work<'_> {
         Pods::Reduce => Vec::new(),
     };
     let reduce = crate::plan::Results::new(plan).reduce("w").filter(|_| pods == Pods::Reduce);
-    Work { name: "name".into(), pods, groups, reduce, awaits_inputs: false }
+    Work { name: "name".into(), pods, groups, reduce, awaits_inputs: false, placement: Default::default() }
 }

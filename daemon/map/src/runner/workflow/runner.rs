@@ -136,6 +136,12 @@ impl Runner for Workflows<'_> {
         Ok(history)
     }
 
+    async fn avoid(&self, name: &str, nodes: &BTreeSet<String>) -> Result<bool> {
+        let (annotation, value) = workflow::avoiding(nodes);
+        let patch = serde_json::json!({"metadata": {"annotations": {annotation: value}}});
+        self.api.client.patch(WORKFLOWS, name, &patch).await.map(|_| true)
+    }
+
     async fn stop(&self, name: &str) -> Result<()> {
         let patch = Change::default().patch("terminate").map_err(anyhow::Error::msg)?;
         self.api.client.patch(WORKFLOWS, name, &patch).await.map(drop)

@@ -1,0 +1,160 @@
+//! Which nodes fail tasks that others finish.
+//!
+//! A node is a suspect if it fails far more often than the nodes that work. Bad inputs can make it so, since a failure frees
+//! its place for the next input at once. So its failed tasks only run once more, elsewhere, which may clear it.
+
+use super::state::State;
+use gaggle_workflow::record::Phase;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+/// Fewer failures say nothing about a node.
+const MIN_FAILURES: usize = 3;
+/// How many times the others' rate of failures a suspect has.
+const RATE_FACTOR: usize = 4;
+
+#[derive(Default)]
+pub(crate) struct Nodes {
+    /// The nodes on which each task has failed, by key.
+    failed_on: HashMap<String, BTreeSet<String>>,
+    finished: HashSet<String>,
+    /// How many of those each node has finished.
+    finished_by: BTreeMap<String, usize>,
+    /// The tasks that have had their further run, and the nodes that were the reason.
+    moved: HashSet<String>,
+    left: BTreeSet<String>,
+    /// As of [`Self::judge`].
+    suspects: BTreeMap<String, Tally>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Tally {
+    finished: usize,
+    failed: usize,
+    /// The failed tasks that have succeeded since.
+    recovered: usize,
+}
+
+impl Nodes {
+    /// Takes in the end of an attempt. Repeating one changes nothing.
+    pub(crate) fn note(&mut self, key: &str, state: &State) {
+        let Some(node) = state.node.clone().filter(|node| !node.is_empty()) else { return };
+        if state.has_failed() {
+            self.failed_on.entry(key.into()).or_default().insert(node);
+        } else if state.phase == Phase::Succeeded && self.finished.insert(key.into()) {
+            *self.finished_by.entry(node).or_default() += 1;
+        }
+    }
+
+    /// Finds the suspects.
+    pub(crate) fn judge(&mut self) {
+        let tallies = self.tallies();
+        let is_suspect = |name: &str, own: &Tally| {
+            let working =
+                tallies.iter().filter(|(other, tally)| **other != name && tally.finished >= tally.failed);
+            let failed: usize = working.clone().map(|(_, tally)| tally.failed).sum();
+            let all: usize = working.map(|(_, tally)| tally.failed + tally.finished).sum();
+            let is_worse =
+                own.finished == 0 || own.failed * all >= RATE_FACTOR * failed * (own.failed + own.finished);
+            own.failed >= MIN_FAILURES && all > 0 && is_worse
+        };
+        let suspects = tallies.iter().filter(|(name, tally)| is_suspect(name, tally));
+        self.suspects = suspects.map(|(name, tally)| ((*name).to_owned(), *tally)).collect();
+    }
+
+    /// A task that has failed on several nodes, of which one works, counts against none.
+    fn tallies(&self) -> BTreeMap<&str, Tally> {
+        let mut tallies = BTreeMap::<&str, Tally>::new();
+        self.finished_by.iter().for_each(|(node, count)| tallies.entry(node).or_default().finished = *count);
+        for (key, nodes) in &self.failed_on {
+            let has_recovered = self.finished.contains(key);
+            let is_bad = !has_recovered
+                && nodes.len() > 1
+                && nodes.iter().any(|node| self.finished_by.contains_key(node));
+            for node in nodes.iter().filter(|_| !is_bad) {
+                let tally = tallies.entry(node).or_default();
+                tally.failed += 1;
+                tally.recovered += usize::from(has_recovered);
+            }
+        }
+        tallies
+    }
+
+    /// The suspects that get no more tasks. One that has finished some keeps its place until others finish what it failed.
+    pub(crate) fn avoided(&self) -> BTreeSet<String> {
+        let avoided = self.suspects.iter().filter(|(name, tally)| {
+            tally.finished == 0 || tally.recovered >= MIN_FAILURES || self.left.contains(*name)
+        });
+        avoided.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The suspect because of which a failed task gets its further run.
+    pub(crate) fn blamed_for(&self, key: &str) -> Option<&String> {
+        let nodes = self.failed_on.get(key).filter(|_| !self.moved.contains(key))?;
+        nodes.iter().find(|node| self.suspects.contains_key(*node))
+    }
+
+    /// As [`Self::blamed_for`], and uses that run up.
+    pub(crate) fn move_task(&mut self, key: &str) -> Option<String> {
+        let node = self.blamed_for(key)?.clone();
+        self.moved.insert(key.into());
+        self.left.insert(node.clone());
+        Some(node)
+    }
+
+    /// The suspects, each with the number of its failed tasks that have succeeded since.
+    pub(crate) fn suspects(&self) -> impl Iterator<Item = (&String, usize)> {
+        self.suspects.iter().map(|(name, tally)| (name, tally.recovered))
+    }
+
+    /// The node that has had all failures, if others have finished tasks.
+    pub(crate) fn only_failing(&self) -> Option<&String> {
+        let mut nodes = self.failed_on.values().flatten();
+        let first = nodes.next()?;
+        (nodes.all(|node| node == first) && self.finished_by.keys().any(|node| node != first))
+            .then_some(first)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a node, `+` for finished or `-` for failed, and a character for each task.
+    fn after(attempts: &str) -> Nodes {
+        let mut nodes = Nodes::default();
+        for word in attempts.split(' ') {
+            let phase = if &word[1..2] == "+" { Phase::Succeeded } else { Phase::Failed };
+            let state = State { phase, node: Some(word[..1].into()), ..State::default() };
+            word[2..].chars().for_each(|key| nodes.note(&key.to_string(), &state));
+        }
+        nodes.judge();
+        nodes
+    }
+
+    #[test]
+    fn a_node_is_blamed_only_for_what_others_do_not_fail() {
+        for (attempts, suspects, avoided) in [
+            ("A+a C-123", "C", "C"),
+            ("A+a C-1212", "", ""),
+            ("A-123 B-456", "", ""),
+            ("A+a A-123", "", ""),
+            ("A+abc A-123 B+def B-456", "", ""),
+            ("A+ab C+cd C-123", "C", ""),
+            ("A+ab C+cd C-123 A+123", "C", "C"),
+            ("A+ab C-123 A-123", "", ""),
+            ("A+a B-123 C-123", "BC", "BC"),
+            ("A+a C-12345 A-45", "C", "C"),
+        ] {
+            let nodes = after(attempts);
+            assert_eq!(nodes.suspects.keys().cloned().collect::<String>(), suspects, "{attempts}");
+            assert_eq!(String::from_iter(nodes.avoided()), avoided, "{attempts}");
+        }
+    }
+
+    #[test]
+    fn a_task_leaves_a_suspect_once() {
+        let mut nodes = after("A+abcdefgh A-9 C+x C-123");
+        assert_eq!(["1", "1", "9"].map(|key| nodes.move_task(key)), [Some("C".into()), None, None]);
+        assert_eq!(String::from_iter(nodes.avoided()), "C");
+    }
+}
