@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// Tasks of one run. A cluster's volumes could not hold the results of more.
 pub(crate) const MAX_TASKS: usize = 100_000;
+/// The least memory that `--memory auto` gives a task.
+pub(crate) const MIN_AUTO_BYTES: u64 = 128 << 20;
 
 pub(crate) struct Spec {
     pub sources: Sources,
@@ -62,6 +64,8 @@ pub(crate) struct Resources {
     pub limits_threads: bool,
     /// In bytes.
     pub memory: Option<Amount>,
+    /// The run chooses the memory of each submission, and `memory` is only the least.
+    pub sizes_memory: bool,
     pub gpus: u16,
     pub labels: BTreeMap<String, String>,
     /// The labels that it must not have.

@@ -47,9 +47,9 @@ pub struct MapArgs {
     /// A local script or directory to put into the command's working directory (may be repeated)
     #[arg(long, value_name = "PATH")]
     include: Vec<PathBuf>,
-    /// Memory to reserve for each container, and its limit, such as 2Gi or 2g
-    #[arg(short, long, value_name = "SIZE", value_parser = values::memory)]
-    memory: Option<Amount>,
+    /// Memory to reserve for each container, and its limit, such as 2Gi or 2g; auto learns it from the tasks
+    #[arg(short, long, value_name = "SIZE|auto", value_parser = values::task_memory)]
+    memory: Option<values::TaskMemory>,
     /// A shell line that combines all results {inputs} into {output}, which becomes DIR/reduced. {inputs-file} lists
     /// them, and {inputs:.bam} chooses by suffix
     #[arg(long, value_name = "LINE")]
@@ -184,6 +184,10 @@ impl MapArgs {
                 "with --in-place this command serves the files, so it must keep running; {advice}"
             )));
         }
+        let sizes_memory = memory.as_ref().is_some_and(|memory| memory.is_auto);
+        if sizes_memory && (self.detach || self.dry_run) {
+            bail!(Usage("with --memory auto this command sizes the tasks as they run; for --detach or --dry-run, give a size".into()));
+        }
         let variables = self.env.into_iter().collect();
         let mode = if self.detach { Mode::Detach } else { Mode::Follow };
         let mode = if self.dry_run { Mode::DryRun } else { mode };
@@ -216,7 +220,8 @@ impl MapArgs {
             resources: Resources {
                 cpu,
                 limits_threads: self.limit_threads,
-                memory,
+                memory: memory.map(|memory| memory.least),
+                sizes_memory,
                 gpus,
                 labels: on(false).map(pair).collect(),
                 excluded: on(true).map(pair).collect(),

@@ -1,7 +1,7 @@
 //! The values of options.
 
-use crate::plan::is_identifier;
-use crate::spec::{Amount, BatchSize, Mount, Secret};
+use crate::plan::{is_identifier, sizing};
+use crate::spec::{Amount, BatchSize, MIN_AUTO_BYTES, Mount, Secret};
 use anyhow::{Context, Result, bail, ensure};
 use gaggle_client_base::duration;
 use gaggle_client_base::flags::{parse_cpu, parse_memory};
@@ -19,6 +19,19 @@ pub(crate) fn cpu(text: &str) -> Result<Amount> {
 pub(crate) fn memory(text: &str) -> Result<Amount> {
     let text = parse_memory(text).map_err(anyhow::Error::msg)?;
     Ok(Amount { value: quantity::units(&text)?, text })
+}
+
+/// A value of `--memory`.
+#[derive(Clone, Debug)]
+pub(crate) struct TaskMemory {
+    pub least: Amount,
+    pub is_auto: bool,
+}
+
+pub(crate) fn task_memory(text: &str) -> Result<TaskMemory> {
+    let is_auto = text == "auto";
+    let least = if is_auto { memory(&sizing::quantity(MIN_AUTO_BYTES)) } else { memory(text) }?;
+    Ok(TaskMemory { least, is_auto })
 }
 
 pub(crate) fn batch_size(text: &str) -> Result<BatchSize> {

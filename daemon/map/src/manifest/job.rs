@@ -124,6 +124,7 @@ pub(crate) fn job(spec: &Spec, plan: &Plan, profile: &Profile, work: &Work<'_>) 
         batch::PodFailurePolicyRule { action: "Ignore".into(), on_pod_conditions, on_exit_codes: None };
     let mut template = task_pod(spec, plan, profile, &work.name, work.pods);
     let pod = template.spec.get_or_insert_default();
+    pod::resize(&mut pod.containers[0], pod.volumes.get_or_insert_default(), &work.placement);
     work.placement.avoided.iter().for_each(|node| affinity::require_name(&mut pod.affinity, "NotIn", node));
     let job = JobSpec {
         completion_mode: Some("Indexed".into()),

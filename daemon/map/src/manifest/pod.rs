@@ -6,7 +6,7 @@ use super::script::{
     VOLUMES_DIRECTORY,
 };
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
-use crate::plan::{Plan, Step, quote};
+use crate::plan::{Placement, Plan, Step, quote, sizing};
 use crate::spec::Spec;
 use gaggle_sched::images::{PINS, Pins};
 use gaggle_sched::required_paths::REQUIRE;
@@ -215,6 +215,21 @@ pub(crate) fn quantities<'a>(
 pub(crate) fn set_limit(container: &mut Container, name: &str, amount: &str) {
     let resources = container.resources.get_or_insert_default();
     resources.limits.get_or_insert_default().extend(quantities([(name, amount)]));
+}
+
+/// Gives a pod the memory that `--memory auto` has chosen.
+pub(crate) fn resize(container: &mut Container, volumes: &mut [Volume], placement: &Placement) {
+    let Some(size) = placement.memory.map(sizing::quantity) else { return };
+    set_limit(container, "memory", &size);
+    container
+        .resources
+        .get_or_insert_default()
+        .requests
+        .get_or_insert_default()
+        .extend(quantities([("memory", &*size)]));
+    if let Some(shm) = volumes.iter_mut().find(|volume| volume.name == SHM) {
+        shm.empty_dir.get_or_insert_default().size_limit = Some(Quantity(size));
+    }
 }
 
 pub(crate) fn toleration(key: &str, effect: &str, toleration_seconds: Option<i64>) -> core::Toleration {

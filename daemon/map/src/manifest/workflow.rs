@@ -104,7 +104,7 @@ impl Workflow {
         if let Some(reduce) = &work.reduce {
             let pod = task_pod(spec, plan, Step::Reduce, script::reduce_arguments(spec, plan, reduce));
             let values = Strings::from([("key".into(), reduce.key.clone())]);
-            let template = template(spec, Step::Reduce, pod, &values);
+            let template = template(spec, work, Step::Reduce, pod, &values);
             steps.push([call(&template, values)]);
             templates.push(template);
         }
@@ -218,7 +218,11 @@ fn map_template(spec: &Spec, plan: &Plan, work: &Work<'_>, fields: &Strings) -> 
     // A pod waits for a silent node according to its run time, but a batch loses only its current task.
     let tolerations =
         is_batch.then(|| [pod::toleration("node.kubernetes.io/unreachable", "NoExecute", Some(0))]);
-    Template { annotations: Some([title].into()), tolerations, ..template(spec, Step::Map, pod, fields) }
+    Template {
+        annotations: Some([title].into()),
+        tolerations,
+        ..template(spec, work, Step::Map, pod, fields)
+    }
 }
 
 fn task_pod(spec: &Spec, plan: &Plan, step: Step, arguments: Vec<String>) -> Parts {
@@ -248,7 +252,8 @@ fn batch_pod(spec: &Spec, plan: &Plan) -> Parts {
 }
 
 /// Its parameters are the names of `fields`.
-fn template(spec: &Spec, step: Step, mut pod: Parts, fields: &Strings) -> Template {
+fn template(spec: &Spec, work: &Work<'_>, step: Step, mut pod: Parts, fields: &Strings) -> Template {
+    pod::resize(&mut pod.container, &mut pod.volumes, &work.placement);
     // With this, a pod avoids the nodes on which its task has failed, and those that the Workflow names.
     pod.annotations.insert(AVOID_NODES.into(), String::new());
     let parameters = fields.keys().map(|name| Parameter { name: name.clone(), value: None }).collect();

@@ -2,5 +2,6 @@
 
 pub(crate) mod directory;
 pub(crate) mod moving;
+pub(crate) mod notes;
 pub(crate) mod origins;
 pub(crate) mod receipts;

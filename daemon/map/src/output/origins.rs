@@ -2,8 +2,8 @@
 //!
 //! The record of which input each result is from is kept in the volume, so that `--output` holds only results.
 
-use crate::plan::layout::ORIGINS;
-use crate::plan::{Results, Stored, Task, digest, files};
+use super::notes;
+use crate::plan::{Results, Stored, Task, files};
 use crate::run::Run;
 use anyhow::Result;
 use gaggle_base::listing::{Kind, escape};
@@ -15,12 +15,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use tokio::time::timeout;
 
 /// Replaced results that are named one by one.
 const MAX_NAMED: usize = 3;
-const READ_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Origin {
@@ -33,13 +30,9 @@ type Record = BTreeMap<String, Origin>;
 
 /// Warns, and records the plan's inputs if the volume can be changed.
 pub(crate) async fn check(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Result<()> {
-    let Run { spec, plan, events, volume, .. } = run;
-    let place = [spec.host.name.clone(), spec.output.canonicalize()?.into()];
-    let file =
-        volume.root.join(ORIGINS).join(digest(place.iter().map(|part| part.as_encoded_bytes())) + ".json");
-    // Without the record there are only more warnings, so a node that is off must not hold the run up.
-    let bytes = timeout(READ_WITHIN, volume.store.read(&file, None)).await.ok().and_then(Result::ok);
-    let before: Record = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+    let Run { spec, plan, events, .. } = run;
+    let file = notes::of_output(run, ".json")?;
+    let before: Record = notes::read(run, &file).await.unwrap_or_default();
     let mut after = before.clone();
     let mut listings = Listings::default();
     let mut warnings = Vec::new();
@@ -65,8 +58,8 @@ pub(crate) async fn check(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Resu
     if !warnings.is_empty() {
         events.note("To keep both, name all inputs in one run, or choose another --output.");
     }
-    if after != before && volume.store.is_writable().await? {
-        volume.store.write(&file, serde_json::to_vec(&after)?).await?;
+    if after != before {
+        notes::write(run, &file, &after).await?;
     }
     Ok(())
 }

@@ -50,7 +50,7 @@ pub(crate) fn related(results: &Results<'_>, mut submissions: Vec<Submission>) -
 pub(crate) struct Missing<'a> {
     pub tasks: Vec<&'a Task>,
     reduce: Option<Reduce>,
-    placement: Placement,
+    pub placement: Placement,
 }
 
 /// What a submission of this name should run. `None` if the run is over.
@@ -64,10 +64,17 @@ pub(crate) fn missing<'a>(
         return None;
     }
     let tasks = results.plan.tasks.iter().filter(|task| results.of(task).is_none());
-    let (failed, tasks): (Vec<_>, Vec<_>) = tasks.partition(|task| history.has(&task.key));
+    let (failed, mut tasks): (Vec<_>, Vec<_>) = tasks.partition(|task| history.has(&task.key));
     let reduce = results.reduce(name).filter(|_| failed.is_empty());
-    let reduce = reduce.filter(|reduce| results.get(&reduce.key).is_none() && !history.has(&reduce.key));
-    let placement = Placement { avoided: history.nodes.avoided() };
+    let mut reduce = reduce.filter(|reduce| results.get(&reduce.key).is_none() && !history.has(&reduce.key));
+    let memory = history.sizer.as_ref().map(|sizer| {
+        // All pods of a submission have one size.
+        reduce.take_if(|_| !tasks.is_empty());
+        reduce
+            .as_ref()
+            .map_or_else(|| sizer.choose(results, &mut tasks), |reduce| sizer.for_reduce(&reduce.key))
+    });
+    let placement = Placement { avoided: history.nodes.avoided(), memory };
     (!tasks.is_empty() || reduce.is_some()).then_some(Missing { tasks, reduce, placement })
 }
 

@@ -3,6 +3,7 @@
 use super::layout::batch_key;
 use super::nodes::Nodes;
 use super::results::Results;
+use super::sizing::Sizer;
 use super::state::State;
 use super::submission::Submission;
 use super::tasks::Plan;
@@ -32,6 +33,8 @@ pub(crate) struct History {
     pub seconds: Vec<i64>,
     pub has_shown_failure: bool,
     pub nodes: Nodes,
+    /// Set with `--memory auto`.
+    pub sizer: Option<Sizer>,
     /// The attempts of each task in the submissions before its last.
     pub earlier_attempts: HashMap<String, u32>,
 }
@@ -70,7 +73,12 @@ impl History {
 
     /// Whether a task without retries left gets a further submission.
     pub(crate) fn will_repeat(&self, key: &str, state: &State) -> bool {
-        state.has_failed() && self.nodes.blamed_for(key).is_some()
+        self.will_grow(key, state) || state.has_failed() && self.nodes.blamed_for(key).is_some()
+    }
+
+    /// Whether that is one with more memory.
+    pub(crate) fn will_grow(&self, key: &str, state: &State) -> bool {
+        state.ran_out_of_memory() && self.sizer.as_ref().is_some_and(|sizer| sizer.can_grow(key))
     }
 
     /// Forgets the failures of those tasks, so that they are missing again.
@@ -79,7 +87,13 @@ impl History {
             self.states.iter().filter(|(key, state)| self.stop.is_none() && self.will_repeat(key, state));
         for key in Vec::from_iter(states.map(|(key, _)| key.clone())) {
             let Some(state) = self.states.remove(&key) else { continue };
-            let why = format!("after failing on {}", self.nodes.move_task(&key).unwrap_or_default());
+            let why = match (self.will_grow(&key, &state), &mut self.sizer) {
+                (true, Some(sizer)) => {
+                    sizer.grow(&key);
+                    "with more memory".into()
+                }
+                _ => format!("after failing on {}", self.nodes.move_task(&key).unwrap_or_default()),
+            };
             self.restarts.entry(why).or_default().push(plan.describe(&key));
             *self.earlier_attempts.entry(key).or_default() += state.attempt + 1;
         }

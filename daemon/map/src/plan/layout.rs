@@ -11,6 +11,7 @@
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
 //! | `batches/RECIPE/WORKFLOW/` | The keys of each pod, and a Job's task list or each batch's script, journal and logs |
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
+//! | `origins/HASH.memory` | The size that `--memory auto` has learnt for that directory |
 //! | `surveys/WORKFLOW.json` | The files that the volumes of its inputs had when it was submitted |
 //! | `partial/`, `tasks/.attempts/` | Unfinished uploads and outputs, in a Kubernetes claim |
 //!

@@ -16,6 +16,7 @@ mod nodes;
 mod places;
 mod results;
 pub(crate) mod selection;
+pub(crate) mod sizing;
 mod state;
 mod stored;
 mod submission;

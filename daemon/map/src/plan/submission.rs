@@ -50,6 +50,8 @@ pub(crate) struct Work<'a> {
 #[derive(Default)]
 pub(crate) struct Placement {
     pub avoided: BTreeSet<String>,
+    /// Set with `--memory auto`, in bytes.
+    pub memory: Option<u64>,
 }
 
 #[derive(Clone, Default)]

@@ -4,11 +4,12 @@ use super::names::some;
 use super::{doubts, failures};
 use crate::event::Events;
 use crate::plan::layout::is_batch_key;
-use crate::plan::{History, Kind, Plan, Pods, Results, State, Task, Work};
+use crate::plan::{History, Kind, Plan, Pods, Results, State, Task, Work, sizing};
 use crate::spec::Spec;
 use anyhow::Result;
 use gaggle_client_base::failure::AlreadyReported;
 use gaggle_client_base::text::span;
+use std::collections::BTreeSet;
 
 /// `missing` tasks were left to run.
 pub(crate) fn submitted(plan: &Plan, kind: Kind, work: &Work<'_>, missing: usize) -> String {
@@ -23,7 +24,12 @@ pub(crate) fn submitted(plan: &Plan, kind: Kind, work: &Work<'_>, missing: usize
         (Pods::Batches, count) => format!(" in {count} batches"),
         _ => String::new(),
     };
-    format!("{noun} {}: {}{batches}{then}", work.name, plan.count(count))
+    let memory = work
+        .placement
+        .memory
+        .map(|size| format!(", with {} of memory", sizing::quantity(size)))
+        .unwrap_or_default();
+    format!("{noun} {}: {}{batches}{then}{memory}", work.name, plan.count(count))
 }
 
 #[derive(Clone, Copy)]
@@ -79,8 +85,12 @@ impl Summary<'_> {
         let Self { spec, events, results, history } = self;
         let History { restarts, longest, peak_bytes, .. } = history;
         let limit = spec.resources.memory.as_ref().map_or("a node had free", |memory| &memory.text);
+        let limit =
+            history.sizer.as_ref().and_then(|sizer| sizer.largest()).map_or(limit.into(), sizing::quantity);
+        let measured =
+            history.states.keys().filter_map(|key| results.facts(results.get(key)?)?.peak_bytes).max();
         let is_killed = history.states.values().any(State::ran_out_of_memory);
-        let memory = match peak_bytes {
+        let memory = match measured.max(*peak_bytes) {
             _ if is_killed => Some(format!("more than {limit}")),
             Some(0) => longest.as_ref().map(|_| "too short to measure".into()),
             bytes => bytes.map(|bytes| format!("{} MiB", bytes.div_ceil(1 << 20))),
@@ -93,6 +103,7 @@ impl Summary<'_> {
             events.note(figures.join("; "));
         }
         for (why, names) in restarts {
+            let names = BTreeSet::from_iter(names);
             let are_batches = names.iter().all(|name| is_batch_key(name));
             let what = if are_batches { "unfinished tasks".into() } else { results.plan.count(names.len()) };
             events.note(format!("{what} started again ({why}): {}", some(names.iter()).unwrap_or_default()));

@@ -5,6 +5,7 @@ use crate::plan::decide::Division;
 use crate::plan::{History, Image, Plan, State, Submission, Task, Work};
 use anyhow::Result;
 use async_trait::async_trait;
+use gaggle_base::capacity::NodeCapacity;
 use gaggle_client_base::volume::serve::NamedFile;
 use k8s_openapi::ByteString;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -18,6 +19,11 @@ pub(crate) trait Runner {
     /// Refuses a run that could never start, and waits until it is the only writer of its results. `reduce` is the key
     /// of its reduce step.
     async fn check(&self, plan: &Plan, reduce: Option<&str>) -> Result<()>;
+
+    /// Empty if the cluster does not show them.
+    async fn nodes(&self) -> Result<Vec<NodeCapacity>> {
+        Ok(Vec::new())
+    }
 
     /// The submissions that use the volume.
     async fn list(&self) -> Result<Vec<Submission>>;

@@ -57,7 +57,7 @@ impl HeadStart<'_> {
         let is_plain = matches!(
             spec.policy,
             Policy { mode: Mode::Follow, force: false, parallel: None, max_fails: None, .. }
-        );
+        ) && !spec.resources.sizes_memory;
         backend
             .head_start_bytes
             .filter(|_| is_plain && !spec.sources.in_place && receipts.foreign.borrow().is_empty())

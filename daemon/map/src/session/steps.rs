@@ -9,8 +9,9 @@ use super::upload::Upload;
 use crate::cluster::{reason, unique_name};
 use crate::event::{Activity, Counts, Event};
 use crate::manifest::{job, workflow};
-use crate::output::{moving, origins};
+use crate::output::{moving, notes, origins};
 use crate::plan::layout::TASK_LIST;
+use crate::plan::sizing::Sizer;
 use crate::plan::{History, Kind, Lifecycle, Pods, Submission, Task, Work, decide};
 use crate::report::summary::{self, Summary};
 use crate::run::Run;
@@ -50,7 +51,8 @@ impl<'a> Session<'a> {
     pub(crate) async fn run(&self) -> Result<()> {
         let Run { spec, events, .. } = self.run;
         self.begin().await?;
-        let is_submitted = self.run_tasks().await?.is_break();
+        let flow = if spec.resources.sizes_memory { self.run_sized().await } else { self.run_tasks().await };
+        let is_submitted = flow?.is_break();
         if spec.policy.mode == Mode::Detach {
             if !is_submitted {
                 events.output("all is done; repeat the command without --detach to download the results");
@@ -77,6 +79,20 @@ impl<'a> Session<'a> {
     /// Breaks if it has left a submission running, which only `--detach` does.
     pub(crate) async fn run_tasks(&self) -> Result<ControlFlow<()>> {
         if self.attach().await?.is_break() { Ok(ControlFlow::Break(())) } else { self.submit_missing().await }
+    }
+
+    /// As [`Self::run_tasks`], with `--memory auto`.
+    async fn run_sized(&self) -> Result<ControlFlow<()>> {
+        let note = &notes::of_output(self.run, notes::MEMORY)?;
+        let remembered = notes::read(self.run, note).await;
+        let sizer = Sizer::new(&self.run.spec.resources, &self.runner.nodes().await?, remembered);
+        self.history.borrow_mut().sizer = Some(sizer);
+        let flow = self.run_tasks().await?;
+        let learnt = Sizer::learnt(&self.cache.results.borrow());
+        if learnt.is_some() && learnt != remembered {
+            notes::write(self.run, note, &learnt).await?;
+        }
+        Ok(flow)
     }
 
     /// Whether another command's submission is at work on these tasks.
@@ -193,6 +209,9 @@ impl<'a> Session<'a> {
                 is_checked = false;
                 continue;
             };
+            if let Some((sizer, size)) = self.history.borrow_mut().sizer.as_mut().zip(work.placement.memory) {
+                sizer.submitted(work.members().concat(), size);
+            }
             events.note(summary::submitted(plan, kind, &work, count));
             if policy.mode == Mode::Detach {
                 let flags = if policy.force { "--detach and --force" } else { "--detach" };

@@ -106,7 +106,10 @@ impl Supervisor<'_, '_> {
     }
 
     async fn show_first_failure(&self, ended: Vec<(String, State)>) {
-        let Some((key, mut state)) = ended.into_iter().find(|(_, state)| state.has_failed()) else { return };
+        let is_news = |(key, state): &(String, State)| {
+            state.has_failed() && !self.history.borrow().will_grow(key, state)
+        };
+        let Some((key, mut state)) = ended.into_iter().find(is_news) else { return };
         if !std::mem::replace(&mut self.history.borrow_mut().has_shown_failure, true) {
             self.add_log(&mut state).await;
             failures::report_first(self.run.events, &self.run.plan.describe(&key), &state);

@@ -1,8 +1,10 @@
 //! What a run makes of failed tasks.
 
 use super::{plan, said};
-use crate::plan::{History, Results, State};
+use crate::plan::sizing::Sizer;
+use crate::plan::{Facts, History, Results, State, Stored, decide};
 use crate::report::summary::Summary;
+use gaggle_base::capacity::NodeCapacity;
 use gaggle_workflow::record::Phase;
 
 fn failed(node: &str, message: &str) -> State {
@@ -26,4 +28,47 @@ fn equal_failures_are_grouped_and_the_summary_comes_last() {
     assert!(text.contains("199 tasks failed in this way") && text.matches("no wcc").count() == 1, "{text}");
     assert!(text.contains("FAILED n=151: Error [node pc1]\n    corrupt"), "{text}");
     assert!(text.lines().count() < 15 && text.ends_with("200 failed; results are in out"), "{text}");
+}
+
+/// The number of tasks and the MiB of each submission of 20 tasks, on a node with 4 CPUs and 4 GiB.
+fn sized(remembered_mib: Option<u64>, needed_mib: impl Fn(u32) -> u64) -> Vec<(usize, u64)> {
+    let (spec, plan) = &plan("--param n=1..20 -m auto -- x {n}").unwrap();
+    let node = NodeCapacity {
+        ready: true,
+        selected: true,
+        cpu_millis: 4000,
+        memory_bytes: 4 << 30,
+        ..Default::default()
+    };
+    let sizer = Some(Sizer::new(&spec.resources, &[node], remembered_mib.map(|mib| mib << 20)));
+    let mut history = History { sizer, ..History::default() };
+    let mut results = Results::new(plan);
+    let mut rounds = Vec::new();
+    while let Some(missing) = decide::missing(&results, &history, &spec.policy, "w") {
+        let size = missing.placement.memory.unwrap();
+        rounds.push((missing.tasks.len(), size >> 20));
+        for task in missing.tasks {
+            history.sizer.as_mut().unwrap().submitted(vec![task.key.clone()], size);
+            let needed = needed_mib(task.item.value("n").parse().unwrap()) << 20;
+            let mut stored = Stored::new(&task.key, "w", Vec::new());
+            stored.facts = Facts::parse(&format!("1,0,{needed},,pc1"));
+            match needed <= size {
+                true => results.insert(stored),
+                false => drop(history.states.insert(task.key.clone(), failed("pc1", "OOMKilled"))),
+            }
+        }
+        history.reopen(plan);
+    }
+    rounds
+}
+
+#[test]
+fn memory_is_learnt_from_the_first_tasks_and_raised_for_those_that_are_killed() {
+    assert_eq!(sized(None, |n| if n % 10 == 0 { 800 } else { 200 }), [(4, 1024), (16, 320), (2, 1024)]);
+    assert_eq!(sized(None, |_| 1200), [(4, 1024), (4, 2048), (16, 1824)]);
+    assert_eq!(sized(Some(320), |_| 200), [(20, 320)]);
+    assert_eq!(
+        sized(Some(320), |n| if n == 7 { 9000 } else { 1 }),
+        [(20, 320), (1, 1024), (1, 2048), (1, 4096)]
+    );
 }

@@ -15,6 +15,7 @@ use crate::store::{Location, SharedVolumes};
 use anyhow::{Context, Result};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_base::capacity::NodeCapacity;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::usage;
 use gaggle_client_base::workflow::{WORKFLOWS, is_finished};
@@ -66,6 +67,10 @@ impl Runner for Workflows<'_> {
     async fn check(&self, plan: &Plan, reduce: Option<&str>) -> Result<()> {
         self.preflight.check().await?;
         stopping::wait(self.api, plan, reduce).await
+    }
+
+    async fn nodes(&self) -> Result<Vec<NodeCapacity>> {
+        Ok(self.api.nodes(None).await?.unwrap_or_default())
     }
 
     async fn list(&self) -> Result<Vec<Submission>> {

@@ -1,0 +1,33 @@
+//! What the volume remembers about the runs into one output directory. No result depends on it.
+
+use crate::plan::digest;
+use crate::plan::layout::ORIGINS;
+use crate::run::Run;
+use crate::store::Location;
+use anyhow::Result;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A node that is off must not hold the run up.
+const READ_WITHIN: Duration = Duration::from_secs(5);
+
+/// The suffix of the note with the size that `--memory auto` has learnt.
+pub(crate) const MEMORY: &str = ".memory";
+
+/// The note with this suffix.
+pub(crate) fn of_output(Run { spec, volume, .. }: &Run<'_>, suffix: &str) -> Result<Location> {
+    let place = [spec.host.name.clone(), spec.output.canonicalize()?.into()];
+    Ok(volume.root.join(ORIGINS).join(digest(place.iter().map(|part| part.as_encoded_bytes())) + suffix))
+}
+
+pub(crate) async fn read<T: DeserializeOwned>(run: &Run<'_>, note: &Location) -> Option<T> {
+    serde_json::from_slice(&timeout(READ_WITHIN, run.volume.store.read(note, None)).await.ok()?.ok()?).ok()
+}
+
+/// Does nothing if the volume cannot be changed.
+pub(crate) async fn write(run: &Run<'_>, note: &Location, value: &impl Serialize) -> Result<()> {
+    let store = run.volume.store;
+    if store.is_writable().await? { store.write(note, serde_json::to_vec(value)?).await } else { Ok(()) }
+}

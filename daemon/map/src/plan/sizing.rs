@@ -1,0 +1,119 @@
+//! `--memory auto`: how much memory the tasks of each submission get.
+
+use super::results::Results;
+use super::tasks::Task;
+use crate::spec::{MIN_AUTO_BYTES, Resources};
+use gaggle_base::capacity::NodeCapacity;
+use std::collections::{HashMap, HashSet};
+
+const MIB: u64 = 1 << 20;
+/// Sizes are multiples of this.
+const STEP_BYTES: u64 = 32 * MIB;
+/// On Kubernetes the role `edit` cannot see the nodes. These stand in for them.
+const ASSUMED_BYTES_PER_CPU: u64 = 2 << 30;
+const ASSUMED_MAX_BYTES: u64 = 32 << 30;
+const ASSUMED_PLACES: usize = 10;
+
+pub(crate) struct Sizer {
+    /// The most that a task can get without leaving CPUs of some node idle.
+    share: u64,
+    /// The memory of the largest node.
+    most: u64,
+    /// How many tasks run at a time.
+    places: usize,
+    /// What an earlier run has learnt.
+    remembered: Option<u64>,
+    /// The size of each task's last submission, by key.
+    given: HashMap<String, u64>,
+    /// The tasks that wait for a larger size.
+    killed: HashSet<String>,
+}
+
+impl Sizer {
+    pub(crate) fn new(needs: &Resources, nodes: &[NodeCapacity], remembered: Option<u64>) -> Self {
+        let cpu = u64::try_from(needs.cpu.value).unwrap_or(u64::MAX).max(1);
+        let usable =
+            nodes.iter().filter(|node| node.selected && node.ready && node.gpus >= needs.gpus.into());
+        let usable =
+            usable.map(|node| (node.cpu_millis.unsigned_abs() / cpu, node.memory_bytes.unsigned_abs()));
+        let usable = usable.filter(|(places, bytes)| *places > 0 && *bytes > 0);
+        let share = usable.clone().map(|(places, bytes)| bytes / places).min();
+        let most = usable.clone().map(|(_, bytes)| bytes).max().unwrap_or(ASSUMED_MAX_BYTES);
+        let share = share.unwrap_or(ASSUMED_BYTES_PER_CPU.saturating_mul(cpu) / 1000);
+        let whole = |bytes: u64| (bytes - bytes % STEP_BYTES).max(MIN_AUTO_BYTES);
+        Self {
+            share: whole(share),
+            most: whole(most),
+            places: usable
+                .map(|(places, _)| places as usize)
+                .reduce(usize::saturating_add)
+                .unwrap_or(ASSUMED_PLACES),
+            remembered,
+            given: HashMap::new(),
+            killed: HashSet::new(),
+        }
+    }
+
+    /// Half as much again as nine in ten of the results needed. `None` if none was measured.
+    pub(crate) fn learnt(results: &Results<'_>) -> Option<u64> {
+        let peaks = results.plan.tasks.iter().filter_map(|task| results.facts(results.of(task)?)?.peak_bytes);
+        let mut peaks: Vec<_> = peaks.collect();
+        peaks.sort_unstable();
+        let peak = *peaks.get(peaks.len() * 9 / 10)?;
+        Some((peak.saturating_mul(3) / 2).next_multiple_of(STEP_BYTES).max(MIN_AUTO_BYTES))
+    }
+
+    /// Narrows the missing tasks to those of the next submission, and returns their size. While nothing is known, that
+    /// has one task for each place, and is repeated until one of them fits. Otherwise the killed tasks come last.
+    pub(crate) fn choose(&self, results: &Results<'_>, tasks: &mut Vec<&Task>) -> u64 {
+        let known = Self::learnt(results).or(self.remembered);
+        let sufficient =
+            self.given.iter().filter(|(key, _)| results.get(key).is_some()).map(|(_, size)| *size).min();
+        let (killed, fresh): (Vec<&Task>, Vec<&Task>) =
+            tasks.iter().partition(|task| self.killed.contains(&task.key));
+        let larger = killed.iter().map(|task| self.larger(&task.key)).max();
+        if let Some(size) = larger.filter(|_| fresh.is_empty() || known.or(sufficient).is_none()) {
+            *tasks = killed;
+            return size;
+        }
+        *tasks = fresh;
+        if known.is_none() && self.given.is_empty() && tasks.len() > 2 * self.places {
+            tasks.truncate(self.places);
+        }
+        known.or(sufficient).unwrap_or(self.share).min(self.most)
+    }
+
+    /// The size of the reduce step, which may need more than any task.
+    pub(crate) fn for_reduce(&self, key: &str) -> u64 {
+        self.given.values().copied().fold(self.larger(key), u64::max)
+    }
+
+    fn larger(&self, key: &str) -> u64 {
+        self.given.get(key).map_or(0, |size| 2 * size).max(self.share).min(self.most)
+    }
+
+    pub(crate) fn submitted(&mut self, keys: Vec<String>, size: u64) {
+        for key in keys {
+            self.killed.remove(&key);
+            self.given.insert(key, size);
+        }
+    }
+
+    /// The largest size so far.
+    pub(crate) fn largest(&self) -> Option<u64> {
+        self.given.values().copied().max()
+    }
+
+    pub(crate) fn can_grow(&self, key: &str) -> bool {
+        self.given.get(key).is_none_or(|size| *size < self.most)
+    }
+
+    pub(crate) fn grow(&mut self, key: &str) {
+        self.killed.insert(key.into());
+    }
+}
+
+/// A size as a Kubernetes quantity.
+pub(crate) fn quantity(bytes: u64) -> String {
+    format!("{}Mi", bytes / MIB)
+}
