@@ -9,6 +9,11 @@ use std::process::ExitCode;
 #[error("the command failed")]
 pub struct AlreadyReported;
 
+/// The command did as much as the user asked for at least, and has printed what is missing.
+#[derive(Debug, thiserror::Error)]
+#[error("some results are missing")]
+pub struct Incomplete;
+
 /// The command line asks for something that makes no sense; exit code 2, as for every usage error.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -38,11 +43,15 @@ pub enum Signal {
 const FAILED: u8 = 1;
 /// The exit code of a usage error.
 pub const MISUSED: u8 = 2;
+const INCOMPLETE: u8 = 3;
 
 /// Prints an error the way kubectl users know it.
 pub fn report(error: &anyhow::Error) -> ExitCode {
     if error.is::<AlreadyReported>() {
         return ExitCode::from(FAILED);
+    }
+    if error.is::<Incomplete>() {
+        return ExitCode::from(INCOMPLETE);
     }
     // The reader of a pipe has seen enough (`gaggle get pods | head`): not an error of ours.
     let closed = |io: &std::io::Error| io.kind() == ErrorKind::BrokenPipe;

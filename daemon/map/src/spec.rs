@@ -78,6 +78,7 @@ pub(crate) struct Policy {
     pub force: bool,
     pub timeout: Option<Duration>,
     pub retries: u16,
+    pub allow_fails: u32,
     pub max_fails: Option<u32>,
     pub parallel: Option<u32>,
     pub batch: Option<BatchSize>,

@@ -114,6 +114,9 @@ pub struct MapArgs {
     /// How often a failed task is tried again
     #[arg(help_heading = FAILURES, long, value_name = "N", default_value_t = 0)]
     retries: u16,
+    /// If at most this many tasks fail, reduce the other results and exit with code 3
+    #[arg(help_heading = FAILURES, long, value_name = "N", default_value_t = 0)]
+    allow_fails: u32,
     /// Stop the run once this many tasks have failed
     #[arg(help_heading = FAILURES, long, value_name = "N", conflicts_with = "detach", value_parser = clap::value_parser!(u32).range(1..))]
     max_fails: Option<u32>,
@@ -184,6 +187,11 @@ impl MapArgs {
                 "with --in-place this command serves the files, so it must keep running; {advice}"
             )));
         }
+        if max_fails.is_some_and(|limit| limit <= self.allow_fails) {
+            bail!(Usage(
+                "--max-fails would stop the run at failures that --allow-fails allows; make it larger".into()
+            ));
+        }
         let sizes_memory = memory.as_ref().is_some_and(|memory| memory.is_auto);
         if sizes_memory && (self.detach || self.dry_run) {
             bail!(Usage("with --memory auto this command sizes the tasks as they run; for --detach or --dry-run, give a size".into()));
@@ -226,7 +234,16 @@ impl MapArgs {
                 labels: on(false).map(pair).collect(),
                 excluded: on(true).map(pair).collect(),
             },
-            policy: Policy { mode, force, timeout, retries, max_fails, parallel, batch },
+            policy: Policy {
+                allow_fails: self.allow_fails,
+                mode,
+                force,
+                timeout,
+                retries,
+                max_fails,
+                parallel,
+                batch,
+            },
             output: self.output,
             name: self.name,
             volume: self.volume,

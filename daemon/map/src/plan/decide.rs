@@ -8,6 +8,7 @@ use super::submission::{Kind, Lifecycle, Placement, Pods, Submission, Work};
 use super::tasks::Task;
 use crate::spec::{Mode, Policy};
 use gaggle_workflow::record::Phase;
+use std::collections::HashSet;
 
 /// What to do with a task directory that has a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +47,17 @@ pub(crate) fn related(results: &Results<'_>, mut submissions: Vec<Submission>) -
     submissions
 }
 
+/// The keys of the tasks that the run does without. Empty until every task has had its turn, and unless one has a result.
+pub(crate) fn excused(results: &Results<'_>, history: &History, policy: &Policy) -> HashSet<String> {
+    let tasks = &results.plan.tasks;
+    let missing: Vec<_> =
+        tasks.iter().filter(|task| results.of(task).is_none()).map(|task| &task.key).collect();
+    let have_run =
+        missing.iter().all(|key| history.states.get(*key).is_some_and(|state| !state.was_stopped()));
+    let are_few = missing.len() <= policy.allow_fails as usize && missing.len() < tasks.len();
+    missing.into_iter().filter(|_| have_run && are_few).cloned().collect()
+}
+
 /// What is left to run.
 pub(crate) struct Missing<'a> {
     pub tasks: Vec<&'a Task>,
@@ -65,7 +77,8 @@ pub(crate) fn missing<'a>(
     }
     let tasks = results.plan.tasks.iter().filter(|task| results.of(task).is_none());
     let (failed, mut tasks): (Vec<_>, Vec<_>) = tasks.partition(|task| history.has(&task.key));
-    let reduce = results.reduce(name).filter(|_| failed.is_empty());
+    let reduce =
+        results.reduce(name).filter(|_| failed.iter().all(|task| results.excused.contains(&task.key)));
     let mut reduce = reduce.filter(|reduce| results.get(&reduce.key).is_none() && !history.has(&reduce.key));
     let memory = history.sizer.as_ref().map(|sizer| {
         // All pods of a submission have one size.

@@ -25,6 +25,8 @@ pub(crate) struct Results<'a> {
     pub ended: HashMap<String, Vec<(String, State)>>,
     /// Keys of tasks whose input in a volume, or in place, changed before their result was accepted.
     pub outdated: HashSet<String>,
+    /// Keys of the failed tasks that `--allow-fails` leaves out of the reduce step.
+    pub excused: HashSet<String>,
     /// Why the output of a command that succeeded is no result, by key.
     pub refused: HashMap<String, String>,
 }
@@ -39,6 +41,7 @@ impl<'a> Results<'a> {
             outcomes: HashMap::new(),
             ended: HashMap::new(),
             outdated: HashSet::new(),
+            excused: HashSet::new(),
             refused: HashMap::new(),
         }
     }
@@ -101,7 +104,7 @@ impl<'a> Results<'a> {
     /// another result under the same key, so the submissions are part of this step's key.
     pub(crate) fn reduce(&self, next: &str) -> Option<Reduce> {
         let line = self.plan.command.reduce.as_deref()?;
-        let tasks = &self.plan.tasks;
+        let tasks = Vec::from_iter(self.plan.tasks.iter().filter(|task| !self.excused.contains(&task.key)));
         let sources = tasks.iter().map(|task| match self.of(task) {
             Some(stored) => (stored.key.as_str(), stored.workflow.as_str()),
             None => (task.key.as_str(), next),

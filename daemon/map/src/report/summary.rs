@@ -3,11 +3,12 @@
 use super::names::some;
 use super::{doubts, failures};
 use crate::event::Events;
+use crate::output::missing;
 use crate::plan::layout::is_batch_key;
 use crate::plan::{History, Kind, Plan, Pods, Results, State, Task, Work, sizing};
 use crate::spec::Spec;
-use anyhow::Result;
-use gaggle_client_base::failure::AlreadyReported;
+use anyhow::{Result, ensure};
+use gaggle_client_base::failure::{AlreadyReported, Incomplete};
 use gaggle_client_base::text::span;
 use std::collections::BTreeSet;
 
@@ -63,22 +64,34 @@ impl Summary<'_> {
         doubts::report(results, events);
         let mut keys: Vec<_> = failed.iter().map(|task| task.key.as_str()).collect();
         let reduce = results.reduce_key().filter(|key| results.get(key).is_none());
-        keys.extend(reduce.as_deref().filter(|_| missing.is_empty()));
+        let has_enough = missing.iter().all(|task| results.excused.contains(&task.key));
+        keys.extend(reduce.as_deref().filter(|_| has_enough));
         failures::report_all(&keys, results, history, events);
         failures::report_nodes(failed.len(), results, history, events);
         if let Some(names) = some(not_run.iter().map(|task| &task.item)) {
             let why = history.stop.as_deref().unwrap_or("--max-fails is reached");
             events.note(format!("NOT RUN {names}: {why}"));
         }
-        if reduce.is_some() && !missing.is_empty() {
-            events.note("--reduce was not run, because results are missing");
+        if reduce.is_some() && !has_enough {
+            events.note(
+                "--reduce was not run, because results are missing; --allow-fails N runs it without them",
+            );
+        } else if results.reduced().is_some() && !results.excused.is_empty() {
+            let list = spec.output.join(missing::NAME);
+            events.warn(format!(
+                "the reduced result lacks {}; see {}",
+                plan.count(results.excused.len()),
+                list.display()
+            ));
         }
-        let is_complete = missing.is_empty() && reduce.is_none();
+        let is_complete = missing.is_empty() && results.excused.is_empty() && reduce.is_none();
         if !is_complete {
             events.note("Repeat the command to run only what is missing. Earlier results of these were left in place.");
         }
         events.output(format!("{total}: {new} done, {old} up to date, {rest}; results are in {output}"));
-        if is_complete { Ok(()) } else { Err(AlreadyReported.into()) }
+        ensure!(has_enough && reduce.is_none(), AlreadyReported);
+        ensure!(is_complete, Incomplete);
+        Ok(())
     }
 
     fn report_figures(self) {

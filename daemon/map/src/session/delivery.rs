@@ -3,8 +3,8 @@
 use super::cache::Cache;
 use crate::event::Activity;
 use crate::output::directory::Directory;
-use crate::output::moving;
 use crate::output::receipts::Receipts;
+use crate::output::{missing, moving};
 use crate::plan::Delivery;
 use crate::run::Run;
 use crate::runner::tracker::Followed;
@@ -37,7 +37,10 @@ impl Deliverer<'_> {
         let mut results = self.cache.results.borrow().deliveries();
         results.extend(self.cache.results.borrow().reduced().map(|stored| (None, stored.clone())));
         let _shown = self.run.events.begin(Activity::Transfer(self.progress.bar.clone()));
-        self.download(&results).await
+        let output = &self.run.spec.output;
+        missing::write(output, &self.cache.results.borrow())?;
+        self.download(&results).await?;
+        missing::remove_if_complete(output, &self.cache.results.borrow())
     }
 
     /// Downloads the results of a submission as its tasks succeed.

@@ -185,6 +185,14 @@ impl<'a> Session<'a> {
             self.cache.discard(keys.collect()).await?;
         }
         loop {
+            let excused = decide::excused(&self.cache.results.borrow(), &self.history.borrow(), policy);
+            if excused != self.cache.results.borrow().excused {
+                // That changes the key of the reduce step, which an earlier run may have done or begun.
+                self.cache.results.borrow_mut().excused = excused;
+                if self.attach().await?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
             let name = unique_name(&workflow::prefix(spec));
             let missing =
                 decide::missing(&self.cache.results.borrow(), &self.history.borrow(), policy, &name);

@@ -72,3 +72,22 @@ fn memory_is_learnt_from_the_first_tasks_and_raised_for_those_that_are_killed() 
         [(20, 320), (1, 1024), (1, 2048), (1, 4096)]
     );
 }
+
+#[test]
+fn failures_are_excused_only_if_they_are_few_and_all_tasks_have_run() {
+    let (spec, plan) = &plan("--param n=1..4 --allow-fails 2 --reduce {inputs} -- x {n}").unwrap();
+    for (ends, reduced) in [("++++", Some(4)), ("+-+-", Some(2)), ("+---", None), ("++-?", None)] {
+        let mut results = Results::new(plan);
+        let mut history = History::default();
+        for (task, end) in plan.tasks.iter().zip(ends.chars()) {
+            match end {
+                '+' => results.insert(Stored::new(&task.key, "w", Vec::new())),
+                '-' => drop(history.states.insert(task.key.clone(), failed("pc1", "Error"))),
+                _ => drop(history.states.insert(task.key.clone(), State::default())),
+            }
+        }
+        results.excused = decide::excused(&results, &history, &spec.policy);
+        let reduce = decide::missing(&results, &history, &spec.policy, "w").and(results.reduce("w"));
+        assert_eq!(reduce.map(|reduce| reduce.parts.len()), reduced, "{ends}");
+    }
+}

@@ -1,0 +1,46 @@
+//! `reduced.missing`: the tasks that the reduced result beside it lacks.
+
+use crate::plan::Results;
+use anyhow::{Context, Result, ensure};
+use gaggle_base::files::{self, Flush};
+use gaggle_client_base::platform;
+use gaggle_client_base::volume::printable;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::Path;
+
+pub(crate) const NAME: &str = "reduced.missing";
+/// Tells the list from a result of that name.
+const HEADER: &str = "# gaggle map --allow-fails: these tasks failed, and are not in the reduced result\n";
+
+/// Comes before the download, so that a partial result is never without its list.
+pub(crate) fn write(output: &Path, results: &Results<'_>) -> Result<()> {
+    if results.excused.is_empty() || results.reduced().is_none() {
+        return Ok(());
+    }
+    let path = output.join(NAME);
+    ensure!(
+        !path.exists() || is_list(&path),
+        "--allow-fails would replace {}; move it away",
+        printable(&path)
+    );
+    let tasks = results.plan.tasks.iter().filter(|task| results.excused.contains(&task.key));
+    let lines: String = tasks.map(|task| format!("{}\n", task.item)).collect();
+    files::replace(&path, [HEADER, &lines].concat().as_bytes(), Flush::Nothing)
+        .and_then(|()| platform::give_to_invoker(output, [NAME.as_ref()]))
+        .with_context(|| format!("cannot write {}", printable(&path)))
+}
+
+/// Comes after the download.
+pub(crate) fn remove_if_complete(output: &Path, results: &Results<'_>) -> Result<()> {
+    let path = output.join(NAME);
+    if results.excused.is_empty() && is_list(&path) && results.reduced().is_some() {
+        fs::remove_file(&path).with_context(|| format!("cannot remove the outdated {}", printable(&path)))?;
+    }
+    Ok(())
+}
+
+fn is_list(path: &Path) -> bool {
+    let mut start = [0; HEADER.len()];
+    File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == HEADER.as_bytes()
+}
