@@ -30,6 +30,8 @@ pub(crate) struct Spec {
 pub(crate) struct Sources {
     pub files: Vec<PathBuf>,
     pub list: Option<PathBuf>,
+    /// The directory below which the paths of inputs name their results.
+    pub base: Option<PathBuf>,
     pub table: Option<PathBuf>,
     pub params: Vec<Param>,
     /// The table's columns that name further inputs.
@@ -76,6 +78,7 @@ pub(crate) struct Resources {
 pub(crate) struct Policy {
     pub mode: Mode,
     pub force: bool,
+    pub prune: bool,
     pub timeout: Option<Duration>,
     pub retries: u16,
     pub allow_fails: u32,

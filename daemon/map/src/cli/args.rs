@@ -57,6 +57,9 @@ pub struct MapArgs {
     /// A list of inputs, one a line: files, or addresses (root://, https://) that the container reads itself
     #[arg(help_heading = INPUTS, long, value_name = "FILE|-")]
     from_list: Option<PathBuf>,
+    /// Name results by the inputs' paths below this directory [default: the one that all inputs share]
+    #[arg(help_heading = INPUTS, long, value_name = "DIR")]
+    relative_to: Option<PathBuf>,
     /// Run for each value, as {NAME}: NAME=1..100, NAME=a,b,c or NAME=@FILE. Several make a grid
     #[arg(help_heading = INPUTS, long, value_name = "NAME=VALUES", value_parser = params::parse)]
     param: Vec<Param>,
@@ -123,6 +126,9 @@ pub struct MapArgs {
     /// Run all tasks again, even those that are up to date
     #[arg(help_heading = RUN, long)]
     force: bool,
+    /// Remove earlier results from --output that belong to no task of this run
+    #[arg(help_heading = RUN, long)]
+    prune: bool,
     /// A name for the run, in the dashboard and in the name of its Workflow or Job
     #[arg(help_heading = RUN, long, value_name = "NAME")]
     name: Option<String>,
@@ -207,6 +213,7 @@ impl MapArgs {
             sources: Sources {
                 files,
                 list: from_list,
+                base: self.relative_to,
                 table: params,
                 params: param,
                 input_columns: self.input_column,
@@ -236,6 +243,7 @@ impl MapArgs {
             },
             policy: Policy {
                 allow_fails: self.allow_fails,
+                prune: self.prune,
                 mode,
                 force,
                 timeout,

@@ -201,8 +201,7 @@ fn path_of_address(address: &str) -> Option<PathBuf> {
     (is_scheme && is_whole && path.file_name().is_some()).then_some(path)
 }
 
-/// Drops the directories that all inputs of one kind share. Addresses that are then equal, such as those that differ in
-/// their query, get a hash before their name.
+/// Drops the directories that all inputs of one kind share.
 fn shorten(mut inputs: Vec<&mut Input>) {
     for kind in inputs.iter().map(|input| discriminant(&input.source)).collect::<HashSet<_>>() {
         let mut group: Vec<_> =
@@ -215,6 +214,11 @@ fn shorten(mut inputs: Vec<&mut Input>) {
             input.relative = input.relative.components().skip(shared.components().count()).collect();
         }
     }
+    tell_addresses_apart(inputs);
+}
+
+/// Addresses with equal relative paths, such as those that differ in their query, get a hash before their name.
+pub(super) fn tell_addresses_apart(inputs: Vec<&mut Input>) {
     let mut uses = HashMap::<PathBuf, HashSet<Source>>::new();
     for input in &inputs {
         uses.entry(input.relative.clone()).or_default().insert(input.identity());

@@ -1,5 +1,6 @@
 //! Inputs times table rows times parameter values: what each task is about, and the name of its result.
 
+use super::base::{self, Outside};
 use super::files::{self, Finder};
 use super::rows::{self, INPUT};
 use super::table::{self, Row, Table};
@@ -37,12 +38,15 @@ pub(crate) async fn gather(finder: Finder<'_>) -> Result<(Command, Vec<Item>, Ve
         spec.program.references.iter().map(|path| files::locate(path)).collect::<Result<Vec<_>>>()?;
     let has_inputs = !files.is_empty() || !columns.is_empty();
     ensure!(has_inputs || sources.companions.is_empty(), Usage("--companion needs input files".into()));
+    ensure!(has_inputs || sources.base.is_none(), Usage("--relative-to needs input files".into()));
     finder.mount(files.iter().chain(&references).chain(columns.iter().flat_map(|(_, named)| named))).await?;
     let references = finder.resolve(references).await?.into_iter().map(|(_, input)| input.into()).collect();
     let mut axes = vec![rows::items(finder, &table, &command, columns).await?];
     if !files.is_empty() {
         let item = |(_, input): (_, Input)| Item { input: Some(input.into()), ..Item::default() };
-        axes.insert(0, finder.resolve(files).await?.into_iter().map(item).collect());
+        let mut inputs = finder.resolve(files).await?;
+        base::apply(sources.base.as_deref(), &mut inputs, Outside::Refused)?;
+        axes.insert(0, inputs.into_iter().map(item).collect());
     }
     for param in &sources.params {
         let name = Arc::<str>::from(param.name.as_str());

@@ -1,5 +1,6 @@
 //! Reading what the user has named.
 
+mod base;
 pub(crate) mod companions;
 pub(crate) mod files;
 pub(crate) mod grid;

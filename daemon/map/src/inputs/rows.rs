@@ -1,5 +1,6 @@
 //! The rows of `--params` as tasks.
 
+use super::base::{self, Outside};
 use super::files::{self, Finder, Named};
 use super::table::{Row, Table};
 use crate::plan::{Command, Further, Item};
@@ -102,8 +103,10 @@ pub(crate) async fn items(
     let mut items: Vec<_> = table.rows.iter().map(item).collect();
     let mut main = None;
     for (index, named) in columns {
-        let inputs = finder.resolve(named).await?;
+        let mut inputs = finder.resolve(named).await?;
         let name = name_of(index);
+        let outside = if &*name == INPUT { Outside::Refused } else { Outside::Bare };
+        base::apply(finder.spec.sources.base.as_deref(), &mut inputs, outside)?;
         if &*name == INPUT {
             main = Some(inputs);
             continue;

@@ -82,6 +82,11 @@ impl Directory {
         Ok(())
     }
 
+    /// Whether this path below the directory is an input, or a result that this run has delivered.
+    pub(crate) fn is_in_use(&self, relative: &Path) -> bool {
+        self.owners.borrow().contains_key(relative) || self.is_input(&self.root.join(relative))
+    }
+
     pub(crate) fn has_delivered(&self, stored: &Stored) -> bool {
         self.delivered.borrow().get(&stored.key) == Some(&stored.workflow)
     }

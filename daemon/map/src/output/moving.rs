@@ -139,7 +139,8 @@ fn verify(mut stored: Stored, paths: Vec<PathBuf>, packs: bool) -> Option<Stored
     Some(stored)
 }
 
-fn local_copy(entry: &Entry, source: PathBuf) -> Option<Local> {
+/// `None` unless the file is what the entry says.
+pub(super) fn local_copy(entry: &Entry, source: PathBuf) -> Option<Local> {
     let metadata = fs::symlink_metadata(&source).ok()?;
     let is_intact = match entry.kind {
         Kind::Directory => metadata.is_dir(),

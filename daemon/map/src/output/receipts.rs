@@ -50,6 +50,8 @@ pub(crate) struct Receipts {
     pub producer: Producer,
     /// The fingerprints of this producer's receipts in the file.
     recorded: HashSet<String>,
+    /// The names that had a receipt before this run.
+    names: Vec<String>,
     /// Those of other clusters.
     pub foreign: RefCell<Vec<Group>>,
 }
@@ -76,8 +78,21 @@ impl Receipts {
         groups.iter().for_each(|group| producer.image.add_digests_from(&group.producer.image));
         let own = groups.iter().filter(|group| group.producer == producer).flat_map(|group| &group.receipts);
         let recorded = own.map(|(name, receipt)| fingerprint(name, receipt)).collect();
+        let names = groups.iter().flat_map(|group| group.receipts.keys().cloned()).collect();
         groups.retain(|group| group.producer.cluster != producer.cluster);
-        Ok(Self { path, producer, recorded, foreign: groups.into() })
+        Ok(Self { path, producer, recorded, names, foreign: groups.into() })
+    }
+
+    /// The receipts of tasks that have none of these names.
+    pub(crate) fn except(&self, names: &HashSet<String>) -> BTreeMap<String, Receipt> {
+        let is_other = |name: &String| !name.is_empty() && !names.contains(name);
+        let groups = self.path.as_deref().filter(|_| self.names.iter().any(is_other)).map(read);
+        groups
+            .into_iter()
+            .flatten()
+            .flat_map(|group| group.receipts)
+            .filter(|(name, _)| is_other(name))
+            .collect()
     }
 
     /// Without a receipt, another cluster only warns of an unknown file and runs its task, so errors are ignored.

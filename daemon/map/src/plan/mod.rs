@@ -34,7 +34,7 @@ pub(crate) use journal::Found;
 pub(crate) use places::Placed;
 pub(crate) use results::{Delivery, Results};
 pub(crate) use state::State;
-pub(crate) use stored::{Reduce, Seal, Stored, files};
+pub(crate) use stored::{Reduce, Seal, Stored, file_of, files};
 pub(crate) use submission::{Kind, Lifecycle, Members, Placement, Pods, Submission, Work};
 pub(crate) use survey::{Entries, Survey};
 pub(crate) use tasks::{Plan, Task};

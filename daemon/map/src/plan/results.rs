@@ -54,6 +54,11 @@ impl<'a> Results<'a> {
         task.keys().find_map(|key| self.get(key))
     }
 
+    /// Whether each task has a result, or is excused.
+    pub(crate) fn are_enough(&self) -> bool {
+        self.plan.tasks.iter().all(|task| self.of(task).is_some() || self.excused.contains(&task.key))
+    }
+
     /// Those of all tasks that have one.
     pub(crate) fn deliveries(&self) -> Vec<Delivery<'a>> {
         self.plan.tasks.iter().filter_map(|task| Some((Some(task), self.of(task)?.clone()))).collect()

@@ -125,6 +125,19 @@ pub(crate) fn files<'a>(
     })
 }
 
+/// As [`files`], for a task of which only the name of its result is known. In the container, any byte of that may have been `_`.
+pub(crate) fn file_of(name: &Path, entry: &Entry) -> PathBuf {
+    let written: PathBuf = path_of(&entry.path).iter().skip(name.iter().count().saturating_sub(1)).collect();
+    let own = to_bytes(name.file_name().unwrap_or_default());
+    let mut inside = own.to_vec();
+    inside
+        .iter_mut()
+        .zip(&*to_bytes(&written))
+        .filter(|(_, seen)| **seen == b'_')
+        .for_each(|(byte, _)| *byte = b'_');
+    local_path(&written, to_path(&inside).as_os_str(), name)
+}
+
 /// Where a file goes that a task wrote. The name `inside` that its `{output}` had becomes the input's own again.
 fn local_path(written: &Path, inside: &OsStr, relative: &Path) -> PathBuf {
     match to_bytes(written).strip_prefix(&*to_bytes(inside)) {

@@ -64,7 +64,7 @@ impl Summary<'_> {
         doubts::report(results, events);
         let mut keys: Vec<_> = failed.iter().map(|task| task.key.as_str()).collect();
         let reduce = results.reduce_key().filter(|key| results.get(key).is_none());
-        let has_enough = missing.iter().all(|task| results.excused.contains(&task.key));
+        let has_enough = results.are_enough();
         keys.extend(reduce.as_deref().filter(|_| has_enough));
         failures::report_all(&keys, results, history, events);
         failures::report_nodes(failed.len(), results, history, events);

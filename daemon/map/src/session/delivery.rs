@@ -4,14 +4,16 @@ use super::cache::Cache;
 use crate::event::Activity;
 use crate::output::directory::Directory;
 use crate::output::receipts::Receipts;
+use crate::output::strays::Strays;
 use crate::output::{missing, moving};
 use crate::plan::Delivery;
+use crate::report::names::some;
 use crate::run::Run;
 use crate::runner::tracker::Followed;
 use anyhow::Result;
 use gaggle_client_base::volume::Progress;
 use gaggle_client_base::workflow::POLL;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -21,6 +23,8 @@ pub(crate) struct Deliverer<'a> {
     pub directory: &'a Directory,
     pub receipts: &'a Receipts,
     pub progress: &'a Progress,
+    /// See [`Setting::names`](super::setting::Setting::names).
+    pub names: &'a HashSet<String>,
 }
 
 impl Deliverer<'_> {
@@ -41,6 +45,28 @@ impl Deliverer<'_> {
         missing::write(output, &self.cache.results.borrow())?;
         self.download(&results).await?;
         missing::remove_if_complete(output, &self.cache.results.borrow())
+    }
+
+    /// Names the earlier results that belong to no task, and with `--prune` removes them. That waits for a run that has
+    /// its results, since one of them may be all that a renamed task has.
+    pub(crate) async fn tend_strays(&self) -> Result<()> {
+        let Run { spec, plan, events, .. } = self.run;
+        let mut strays = Strays::find(&spec.output, self.names, self.receipts, self.directory);
+        let has_all = plan.tasks.len() == self.names.len() && self.cache.results.borrow().are_enough();
+        let advice = match (spec.policy.prune, has_all) {
+            (false, _) => "--prune removes them",
+            (true, false) => "--prune removes them once all tasks have succeeded",
+            (true, true) => {
+                if let Some(names) = some(strays.remove(events).await?.iter()) {
+                    events.note(format!("pruned {names}"));
+                }
+                "they have been changed, so --prune leaves them to you"
+            }
+        };
+        if let Some(names) = some(strays.files()) {
+            events.warn(format!("earlier results belong to no task of this run: {names}; {advice}"));
+        }
+        Ok(())
     }
 
     /// Downloads the results of a submission as its tasks succeed.

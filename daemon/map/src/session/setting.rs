@@ -15,7 +15,7 @@ use crate::store::{Batches, Location, Store, Volume};
 use gaggle_client_base::volume::Progress;
 use k8s_openapi::ByteString;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 /// A cluster.
 #[derive(Clone, Copy)]
@@ -32,6 +32,8 @@ pub(crate) struct Setting<'a> {
     pub backend: Backend<'a>,
     pub directory: Directory,
     pub receipts: Receipts,
+    /// Of the receipts of all tasks that the command line names.
+    pub names: HashSet<String>,
     pub secrets: BTreeMap<String, ByteString>,
     /// Of the downloads.
     pub progress: Progress,
@@ -45,7 +47,7 @@ impl Setting<'_> {
         events: &Events,
         act: impl AsyncFnOnce(&Session<'_>) -> T,
     ) -> T {
-        let Self { spec, directory, receipts, secrets, progress, .. } = self;
+        let Self { spec, directory, receipts, secrets, progress, names, .. } = self;
         let Backend { store, runner, namespace, .. } = self.backend;
         let volume = Volume { store, root: Location::root(&spec.volume) };
         let run = &Run { spec, plan, events, batches: Batches::new(&volume, &plan.recipe), volume };
@@ -55,7 +57,7 @@ impl Setting<'_> {
             runner,
             namespace,
             cache,
-            deliverer: Deliverer { run, cache, directory, receipts, progress },
+            deliverer: Deliverer { run, cache, directory, receipts, progress, names },
             other_files: OtherFiles::new(run, cache),
             secrets,
             own: RefCell::default(),

@@ -17,7 +17,7 @@ use anyhow::Result;
 use gaggle_client_base::failure::{Killed, Signal};
 use gaggle_client_base::volume::Local;
 use k8s_openapi::ByteString;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::mem::take;
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ pub(crate) struct Gathered<'a> {
     pub hasher: Hasher,
     command: Command,
     items: Vec<Item>,
+    /// See [`Setting::names`].
+    names: HashSet<String>,
     included: Vec<Local>,
     references: Vec<Arc<Input>>,
     directory: Directory,
@@ -40,6 +42,7 @@ impl<'a> Gathered<'a> {
     pub(crate) async fn read(spec: &'a Spec, volumes: Volumes<'_>, events: &'a Events) -> Result<Self> {
         let (command, items, references) = grid::gather(Finder { spec, volumes, events }).await?;
         let directory = Directory::new(&spec.output, &items, &references)?;
+        let names = items.iter().map(moving::name_of).collect();
         let secrets = secrets::read(spec, &directory)?;
         let mut included = includes::list(spec, events)?;
         references::make_room(&references, &mut included, events)?;
@@ -50,6 +53,7 @@ impl<'a> Gathered<'a> {
             hasher: hashing::on_all_cores,
             command,
             items,
+            names,
             included,
             references,
             directory,
@@ -81,13 +85,14 @@ impl<'a> Gathered<'a> {
         allow(interrupt, room::check(spec, backend.store, sizes, events)).await?;
         let (image, cluster) = allow(interrupt, backend.runner.open()).await?;
         let mut hashing = allow(interrupt, self.start_hashing()).await?;
-        let Self { command, items, directory, secrets, .. } = self;
+        let Self { command, items, names, directory, secrets, .. } = self;
         let producer = Producer { cluster, image: image.identity.clone() };
         let forced = items.iter().filter(|_| spec.policy.force).map(moving::name_of);
         let name = cache_name(&spec.output.canonicalize()?);
         let file = spec.host.cache.as_ref().map(|cache| cache.join("receipts").join(name));
         let receipts = Receipts::open(file, producer, &forced.collect())?;
-        let setting = &Setting { spec, backend, directory, receipts, secrets, progress: events.transfer() };
+        let setting =
+            &Setting { spec, backend, directory, receipts, names, secrets, progress: events.transfer() };
         let head_start =
             HeadStart { setting, events, command: &command, image: &image, items: &items, bytes: sizes.all };
         let earlier = head_start.run(&mut hashing, interrupt).await?;

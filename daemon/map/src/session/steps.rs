@@ -19,6 +19,7 @@ use crate::runner::interface::{Namespace, Runner};
 use crate::runner::tracker::{Followed, Tracker};
 use crate::spec::Mode;
 use anyhow::Result;
+use futures::{TryFutureExt, future};
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
 use std::cell::{Cell, RefCell};
@@ -63,9 +64,14 @@ impl<'a> Session<'a> {
         let downloaded = self.deliverer.download_rest().await;
         self.cache.note_outdated().await?;
         self.other_files.warn().await;
+        let downloaded = future::ready(downloaded).and_then(|()| self.after_download()).await;
         let summary =
             Summary { spec, events, results: &self.cache.results.borrow(), history: &self.history.borrow() };
         downloaded.and(summary.report())
+    }
+
+    async fn after_download(&self) -> Result<()> {
+        self.deliverer.tend_strays().await
     }
 
     /// Finds what is up to date.
@@ -312,7 +318,7 @@ impl<'a> Session<'a> {
             let _end = end.drop_guard_ref();
             tokio::select! {
                 biased;
-                Err(error) = futures::future::try_join(uploading, supplying) => {
+                Err(error) = future::try_join(uploading, supplying) => {
                     // Its remaining tasks would wait for ever. This error is the one to act on.
                     _ = self.stop().await.inspect_err(|error| events.warn(format!("cannot stop {name}: {error:#}")));
                     Err(error)

@@ -231,3 +231,17 @@ fn a_link_that_leads_out_of_a_result_is_found() {
         assert_eq!(judge("x/link", target), None);
     }
 }
+
+#[test]
+fn with_a_fixed_directory_new_inputs_rename_nothing() {
+    let key = |line: &str| keys(&format!("{line} -- cat {{input}}")).remove(0);
+    assert_eq!(key("@/a/x --relative-to @"), key("@/a/x @/b/x"));
+    assert_eq!(key("@/a/x @/b/x --relative-to @/b/../"), key("@/a/x @/b/x"));
+    assert_eq!(key("root://h//d/1/x --relative-to root://h//d/"), key("root://h//d/1/x root://h//d/2/x"));
+    super::DIR.with(|dir| symlink("../a", dir.path().join("b/a")).unwrap());
+    assert_eq!(key("@/b/a/x --relative-to @/b"), key("@/a/x @/b/x"));
+    for line in ["@/a/x --relative-to @/b", "@/b/../a/x --relative-to @/b", "@/a --relative-to @/a"] {
+        let told = plan(&format!("{line} -- cat {{input}}")).err().unwrap().to_string();
+        assert!(told.contains("does not lie below"), "{line}: {told}");
+    }
+}
