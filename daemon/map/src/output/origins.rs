@@ -20,16 +20,19 @@ use std::path::{Path, PathBuf};
 const MAX_NAMED: usize = 3;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Origin {
-    input: String,
+pub(crate) struct Origin {
+    pub input: String,
     key: String,
+    /// The parts of the key. Release 0.3.0 does not write them.
+    pub recipe: Option<String>,
+    pub content: Option<String>,
 }
 
 /// By the escaped name of the result.
-type Record = BTreeMap<String, Origin>;
+pub(crate) type Record = BTreeMap<String, Origin>;
 
-/// Warns, and records the plan's inputs if the volume can be changed.
-pub(crate) async fn check(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Result<()> {
+/// Warns, and records the plan's inputs if the volume can be changed. Returns the record as it was.
+pub(crate) async fn check(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Result<Record> {
     let Run { spec, plan, events, .. } = run;
     let file = notes::of_output(run, ".json")?;
     let before: Record = notes::read(run, &file).await.unwrap_or_default();
@@ -39,7 +42,12 @@ pub(crate) async fn check(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Resu
     for task in &plan.tasks {
         let input = task.item.input.as_ref().map(|input| printable(&input.origin)).unwrap_or_default();
         let path = spec.output.join(&task.item.result);
-        let own = Origin { input, key: task.key.clone() };
+        let own = Origin {
+            input,
+            key: task.key.clone(),
+            recipe: Some(plan.recipe.clone()),
+            content: Some(task.content.clone()),
+        };
         let stored = results.borrow().of(task).cloned();
         let was = match after.insert(escape(&to_bytes(&task.item.result)), own.clone()) {
             Some(other) if other.input == own.input || other.key == own.key => continue,
@@ -61,7 +69,7 @@ pub(crate) async fn check(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Resu
     if after != before {
         notes::write(run, &file, &after).await?;
     }
-    Ok(())
+    Ok(before)
 }
 
 /// Whether no local file differs from the result.

@@ -10,6 +10,7 @@
 //! | `tasks/KEY/log,FACTS` | The end of its log. The name has its [facts](super::Facts), so a listing shows them |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
 //! | `batches/RECIPE/WORKFLOW/` | The keys of each pod, and a Job's task list or each batch's script, journal and logs |
+//! | `batches/RECIPE/parts` | What that recipe is [made of](super::parts) |
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
 //! | `origins/HASH.memory` | The size that `--memory auto` has learnt for that directory |
 //! | `surveys/WORKFLOW.json` | The files that the volumes of its inputs had when it was submitted |
@@ -31,6 +32,7 @@ pub(crate) const MAX_LOG_BYTES: usize = 1 << 20;
 pub(crate) const LIST: &str = "results.txt";
 pub(crate) const UNPACK: &str = "unpack.sh";
 pub(crate) const BATCHES: &str = "batches";
+pub(crate) const PARTS: &str = "parts";
 pub(crate) const KEYS: &str = "keys";
 pub(crate) const TASK_LIST: &str = "tasks";
 pub(crate) const SCRIPT: &str = ".sh";

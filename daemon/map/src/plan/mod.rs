@@ -13,6 +13,7 @@ pub(crate) mod journal;
 pub(crate) mod layout;
 pub(crate) mod links;
 mod nodes;
+pub(crate) mod parts;
 mod places;
 mod results;
 pub(crate) mod selection;

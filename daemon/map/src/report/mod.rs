@@ -3,5 +3,6 @@
 mod doubts;
 pub(crate) mod failures;
 pub(crate) mod names;
+pub(crate) mod outdated;
 pub(crate) mod printer;
 pub(crate) mod summary;

@@ -13,6 +13,7 @@ use crate::output::{moving, notes, origins};
 use crate::plan::layout::TASK_LIST;
 use crate::plan::sizing::Sizer;
 use crate::plan::{History, Kind, Lifecycle, Pods, Submission, Task, Work, decide};
+use crate::report::outdated;
 use crate::report::summary::{self, Summary};
 use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
@@ -79,7 +80,8 @@ impl<'a> Session<'a> {
         self.cache.refresh().await?;
         moving::adopt(self.run, &self.cache.results, self.deliverer.receipts).await?;
         self.other_files.note_finished();
-        origins::check(self.run, &self.cache.results).await
+        let before = origins::check(self.run, &self.cache.results).await?;
+        outdated::explain(self.run, &self.cache.results, &before).await
     }
 
     /// Breaks if it has left a submission running, which only `--detach` does.
