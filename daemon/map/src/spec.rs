@@ -16,6 +16,10 @@ pub(crate) struct Spec {
     pub resources: Resources,
     pub policy: Policy,
     pub output: PathBuf,
+    /// The directory for the logs of the tasks.
+    pub logs: Option<PathBuf>,
+    /// The file for the record of the run.
+    pub report: Option<PathBuf>,
     pub name: Option<String>,
     /// The volume or claim that keeps inputs and results.
     pub volume: String,
@@ -146,6 +150,13 @@ pub(crate) struct Mount {
 pub(crate) struct Secret {
     pub file: PathBuf,
     pub path: String,
+}
+
+impl Spec {
+    /// The local paths that the run writes to. As inputs, they would outdate its results.
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.output].into_iter().chain(&self.logs).chain(&self.report)
+    }
 }
 
 impl Resources {

@@ -129,6 +129,12 @@ pub struct MapArgs {
     /// Remove earlier results from --output that belong to no task of this run
     #[arg(help_heading = RUN, long)]
     prune: bool,
+    /// Save the log of each task as DIR/NAME.log, also if the task is up to date
+    #[arg(help_heading = RUN, long, value_name = "DIR")]
+    logs: Option<PathBuf>,
+    /// Write a JSON record of the run: the image, and each task's inputs, results, hashes, node, time and memory
+    #[arg(help_heading = RUN, long, value_name = "FILE")]
+    report: Option<PathBuf>,
     /// A name for the run, in the dashboard and in the name of its Workflow or Job
     #[arg(help_heading = RUN, long, value_name = "NAME")]
     name: Option<String>,
@@ -253,6 +259,8 @@ impl MapArgs {
                 batch,
             },
             output: self.output,
+            logs: self.logs,
+            report: self.report,
             name: self.name,
             volume: self.volume,
             new_claim: storage.map(|(class, size)| NewClaim { class, size, access_mode }),

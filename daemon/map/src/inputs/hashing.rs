@@ -183,7 +183,7 @@ pub(crate) fn on_all_cores(paths: Vec<PathBuf>, cache: Option<PathBuf>) -> Readi
 }
 
 /// Takes the files in their order, on threads that the process does not wait for after Ctrl-C. They end with the stream.
-fn read_each<T: Send + 'static>(
+pub(crate) fn read_each<T: Send + 'static>(
     paths: Vec<PathBuf>,
     read: impl Fn(&Path) -> io::Result<T> + Send + Sync + 'static,
 ) -> Readings<T> {

@@ -24,12 +24,12 @@ pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
     let are_distinct = repeated(tops.iter().map(|(name, _)| name)).is_none();
     ensure!(are_distinct, "two --include paths have the same name; include their directory");
     let secrets: Vec<_> = spec.program.secrets.iter().filter_map(|secret| file_id(&secret.file)).collect();
-    let output = file_id(&spec.output);
+    let written: Vec<_> = spec.destinations().filter_map(|path| file_id(path)).collect();
     let mounts = spec.program.mounts.iter().map(|mount| mount.path.as_str());
     let mut walker = Walker {
         events,
         tops: &tops,
-        excluded: secrets.iter().copied().chain(output).collect(),
+        excluded: [&secrets[..], &written].concat(),
         in_container: mounts.chain(SYSTEM).collect(),
         keeps_links: true,
         ancestors: Vec::new(),
@@ -43,8 +43,8 @@ pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
         let id = file_id(path);
         let is_secret = id.is_some_and(|id| secrets.contains(&id));
         ensure!(!is_secret, "{} is a --secret; do not --include it", printable(path));
-        if id == output {
-            events.warn("--output is itself included, so each run's results make them outdated; choose a directory below it");
+        if id.is_some_and(|id| written.contains(&id)) {
+            events.warn(format!("{} is itself included, so what each run writes there outdates the results; choose a directory below it", printable(path)));
         }
         walker.follow(name, path)?;
     }
@@ -54,10 +54,13 @@ pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
 /// A directory that is an input, without the output directory and the secrets. Links are followed, since only files and
 /// directories can be read in place.
 pub(crate) fn tree(spec: &Spec, path: &Path, events: &Events) -> Result<Vec<Local>> {
-    let own = spec.program.secrets.iter().map(|secret| &secret.file).chain([&spec.output]);
+    let own = spec.program.secrets.iter().map(|secret| &secret.file).chain(spec.destinations());
     let excluded: Vec<_> = own.filter_map(|path| file_id(path)).collect();
     let is_output = file_id(path).is_some_and(|id| excluded.contains(&id));
-    ensure!(!is_output, Usage(format!("{} is an input, so it cannot be --output", printable(path))));
+    ensure!(
+        !is_output,
+        Usage(format!("{} is an input, so it cannot be --output or --logs", printable(path)))
+    );
     let mut walker = Walker {
         events,
         tops: &[],

@@ -3,6 +3,7 @@
 use crate::plan::layout::REDUCED;
 use crate::plan::{Delivery, Input, Item, Stored, files};
 use crate::run::Run;
+use crate::spec::Spec;
 use crate::store::{Location, Store};
 use anyhow::{Context, Result, bail, ensure};
 use gaggle_base::listing::{Entry, Kind};
@@ -13,7 +14,8 @@ use gaggle_client_base::volume::{self, Progress, below, download_into, path_of, 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::io::Write;
+use std::fs::File;
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -28,7 +30,7 @@ pub(crate) struct Directory {
     names: RefCell<DistinctNames>,
 }
 
-enum Content<'a> {
+pub(crate) enum Content<'a> {
     File(&'a dyn Store, Location, &'a Entry),
     Packed(&'a [u8]),
 }
@@ -65,9 +67,29 @@ impl Directory {
         Ok(directory)
     }
 
-    pub(crate) fn create(&self) -> Result<()> {
-        platform::create_dir_all(&self.root)
-            .with_context(|| format!("cannot use {} as a directory", self.root.display()))
+    /// Also the directories of `--logs` and `--report`, so that a mistake in those shows before the run.
+    pub(crate) fn create(&self, spec: &Spec) -> Result<()> {
+        let of_report =
+            spec.report.as_deref().and_then(Path::parent).filter(|parent| parent.file_name().is_some());
+        for path in [&*self.root].into_iter().chain(spec.logs.as_deref()).chain(of_report) {
+            platform::create_dir_all(path)
+                .with_context(|| format!("cannot use {} as a directory", path.display()))?;
+        }
+        spec.report.iter().try_for_each(|path| self.check_report(path))
+    }
+
+    /// A report replaces only an earlier one, or an empty file. So `--report *.root` costs no input.
+    pub(crate) fn check_report(&self, path: &Path) -> Result<()> {
+        let Ok(file) = path.symlink_metadata() else { return Ok(()) };
+        let mut start = Vec::new();
+        let is_read =
+            file.is_file() && File::open(path).and_then(|file| file.take(64).read_to_end(&mut start)).is_ok();
+        let is_report =
+            is_read && (start.is_empty() || String::from_utf8_lossy(&start).contains("\"gaggleVersion\""));
+        let refusal =
+            || Usage(format!("{} is not an earlier report; choose another --report", printable(path)));
+        ensure!(is_report && !self.is_input(path), refusal());
+        Ok(())
     }
 
     pub(crate) fn is_input(&self, path: &Path) -> bool {

@@ -8,6 +8,7 @@ use super::state::State;
 use super::submission::Submission;
 use super::tasks::Plan;
 use crate::spec::{Policy, Spec};
+use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 
 /// How much of a failed task's log is shown.
@@ -16,6 +17,16 @@ pub(crate) const LOG_LINES: usize = 10;
 const SHORT_SECONDS: i64 = 3;
 /// With fewer short tasks, `--batch` saves nothing to speak of.
 const MIN_SHORT: usize = 10;
+
+/// What has become of a task, or of the reduce step.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Standing {
+    Done,
+    UpToDate,
+    Failed,
+    NotRun,
+}
 
 #[derive(Default)]
 pub(crate) struct History {
@@ -43,6 +54,15 @@ impl History {
     /// Whether a followed submission had this key.
     pub(crate) fn has(&self, key: &str) -> bool {
         self.states.contains_key(key)
+    }
+
+    pub(crate) fn standing(&self, results: &Results<'_>, key: &str) -> Standing {
+        match results.by_key(key) {
+            Some(stored) if self.has(&stored.key) => Standing::Done,
+            Some(_) => Standing::UpToDate,
+            None if self.states.get(key).is_none_or(State::was_stopped) => Standing::NotRun,
+            None => Standing::Failed,
+        }
     }
 
     /// Why a task that has run, or the reduce step, has no result.
@@ -109,6 +129,7 @@ impl History {
                 let state = match outcomes.and_then(|outcomes| outcomes.get(&key)) {
                     Some(outcome) => Some(State {
                         pod: batch.as_ref().and_then(|batch| batch.pod.clone()),
+                        batch_of: Some(submission.name().into()),
                         ..outcome.into()
                     }),
                     None => batch.clone(),

@@ -90,6 +90,16 @@ pub(crate) fn entries(journal: &[u8]) -> impl Iterator<Item = (&[u8], Option<Rec
     })
 }
 
+/// The key, the attempt and the text of each log in a batch's file of logs. Each is a line `>KEY ATTEMPT`, base64, and `<`.
+/// An empty log may be left out, and one may be repeated or cut short.
+pub(crate) fn logs(file: &[u8]) -> impl Iterator<Item = (&str, u32, Vec<u8>)> {
+    file.split(|byte| *byte == b'>').filter_map(|entry| {
+        let (head, digits) = str::from_utf8(entry).ok()?.trim_end().strip_suffix('<')?.split_once('\n')?;
+        let (key, attempt) = head.split_once(' ')?;
+        Some((key, attempt.parse().ok()?, BASE64_STANDARD.decode(digits.replace('\n', "")).ok()?))
+    })
+}
+
 impl Record {
     /// `None` unless the line is whole.
     fn parse(line: &[u8]) -> Option<Self> {

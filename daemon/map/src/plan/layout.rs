@@ -37,6 +37,7 @@ pub(crate) const KEYS: &str = "keys";
 pub(crate) const TASK_LIST: &str = "tasks";
 pub(crate) const SCRIPT: &str = ".sh";
 pub(crate) const JOURNAL: &str = ".journal";
+pub(crate) const LOGS: &str = ".logs";
 pub(crate) const ORIGINS: &str = "origins";
 /// All that a run writes at the top of its volume.
 pub(crate) const OWN: [&str; 8] = [INPUTS, REFERENCES, INCLUDES, TASKS, BATCHES, ORIGINS, SURVEYS, "partial"];

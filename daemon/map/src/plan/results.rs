@@ -54,6 +54,11 @@ impl<'a> Results<'a> {
         task.keys().find_map(|key| self.get(key))
     }
 
+    /// Of the task or reduce step with this key, also if it is stored under the task's old one.
+    pub(crate) fn by_key(&self, key: &str) -> Option<&Rc<Stored>> {
+        self.plan.task(key).map_or(self.get(key), |task| self.of(task))
+    }
+
     /// Whether each task has a result, or is excused.
     pub(crate) fn are_enough(&self) -> bool {
         self.plan.tasks.iter().all(|task| self.of(task).is_some() || self.excused.contains(&task.key))

@@ -10,6 +10,8 @@ pub(crate) struct State {
     /// These are of the latest attempt.
     pub pod: Option<String>,
     pub node: Option<String>,
+    /// Set if it ran in a batch: the submission whose files have its log.
+    pub batch_of: Option<String>,
     /// In its submission, from 0.
     pub attempt: u32,
     pub message: String,
@@ -39,6 +41,7 @@ impl From<&Outcome> for State {
         Self {
             phase: if failure.is_some() { Phase::Failed } else { Phase::Succeeded },
             pod: None,
+            batch_of: None,
             node: facts.as_ref().map(|facts| facts.node.clone()),
             attempt: failure
                 .as_ref()

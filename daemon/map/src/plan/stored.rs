@@ -25,6 +25,8 @@ pub(crate) struct Stored {
     pub local: Option<Vec<Local>>,
     /// Set if it had a pod of its own, after release 0.3.0.
     pub facts: Option<Facts>,
+    /// Set with `facts`. Its path is below the task's directory.
+    pub log: Option<Entry>,
     seal: Option<String>,
 }
 
@@ -43,16 +45,7 @@ impl Stored {
 
     /// The result of a task that a journal holds. `suffix` follows its `{output}`.
     pub(crate) fn packed(task: &Task, workflow: &str, mtime_ns: i64, suffix: &str, content: Vec<u8>) -> Self {
-        let size = content.len() as u64;
-        let entry = Entry {
-            path: escape(&to_bytes(&task.name)) + suffix,
-            kind: Kind::File,
-            size,
-            mode: 0o644,
-            mtime_ns,
-            target: None,
-            parts: vec![(size, Some(blake3::hash(&content).to_string()))],
-        };
+        let entry = entry_of(escape(&to_bytes(&task.name)) + suffix, mtime_ns, &content);
         Self { packed: Some(content), ..Self::new(&task.key, workflow, vec![entry]) }
     }
 
@@ -70,6 +63,7 @@ impl Stored {
             self.seal = entry.target.clone();
         } else if let Some(facts) = path.strip_prefix(LOG) {
             self.facts = Facts::parse(facts);
+            self.log = Some(Entry { path: path.into(), ..entry.clone() });
         }
     }
 
@@ -91,6 +85,13 @@ impl Stored {
             Some(_) => Seal::Broken,
         }
     }
+}
+
+/// A file whose content is at hand.
+pub(crate) fn entry_of(path: String, mtime_ns: i64, content: &[u8]) -> Entry {
+    let size = content.len() as u64;
+    let parts = vec![(size, Some(blake3::hash(content).to_string()))];
+    Entry { path, kind: Kind::File, size, mode: 0o644, mtime_ns, target: None, parts }
 }
 
 /// The step that combines the results.

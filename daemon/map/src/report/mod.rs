@@ -5,4 +5,5 @@ pub(crate) mod failures;
 pub(crate) mod names;
 pub(crate) mod outdated;
 pub(crate) mod printer;
+pub(crate) mod record;
 pub(crate) mod summary;

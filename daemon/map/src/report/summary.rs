@@ -5,7 +5,7 @@ use super::{doubts, failures};
 use crate::event::Events;
 use crate::output::missing;
 use crate::plan::layout::is_batch_key;
-use crate::plan::{History, Kind, Plan, Pods, Results, State, Task, Work, sizing};
+use crate::plan::{History, Kind, Plan, Pods, Results, Standing, State, Work, sizing};
 use crate::spec::Spec;
 use anyhow::{Result, ensure};
 use gaggle_client_base::failure::{AlreadyReported, Incomplete};
@@ -46,19 +46,21 @@ impl Summary<'_> {
     pub(crate) fn report(self) -> Result<()> {
         let Self { spec, events, results, history } = self;
         let plan = results.plan;
-        let state = |key: &str| history.states.get(key);
-        let (done, missing): (Vec<_>, Vec<_>) =
-            plan.tasks.iter().partition(|task| results.of(task).is_some());
-        let (not_run, failed): (Vec<_>, Vec<&Task>) =
-            missing.iter().partition(|task| state(&task.key).is_none_or(State::was_stopped));
-        let new = done.iter().filter(|task| task.keys().any(|key| state(key).is_some())).count();
+        let [done, old, failed, not_run] =
+            [Standing::Done, Standing::UpToDate, Standing::Failed, Standing::NotRun].map(|wanted| {
+                Vec::from_iter(
+                    plan.tasks.iter().filter(|task| history.standing(results, &task.key) == wanted),
+                )
+            });
+        let missing = failed.len() + not_run.len();
         // Scripts for release 0.2.0 rely on "0 failed" meaning that nothing is missing.
         let rest = match spec.policy.max_fails {
             Some(_) if !not_run.is_empty() => format!("{} failed, {} not run", failed.len(), not_run.len()),
-            _ => format!("{} failed", missing.len()),
+            _ => format!("{missing} failed"),
         };
         let total = plan.count(plan.tasks.len());
-        let old = done.len() - new;
+        let new = done.len();
+        let old = old.len();
         let output = spec.output.display();
         self.report_figures();
         doubts::report(results, events);
@@ -84,7 +86,7 @@ impl Summary<'_> {
                 list.display()
             ));
         }
-        let is_complete = missing.is_empty() && results.excused.is_empty() && reduce.is_none();
+        let is_complete = missing == 0 && results.excused.is_empty() && reduce.is_none();
         if !is_complete {
             events.note("Repeat the command to run only what is missing. Earlier results of these were left in place.");
         }

@@ -5,6 +5,7 @@ pub(crate) mod cache;
 pub(crate) mod delivery;
 pub(crate) mod head_start;
 pub(crate) mod in_place;
+mod logs;
 pub(crate) mod other_files;
 pub(crate) mod room;
 pub(crate) mod setting;

@@ -81,7 +81,7 @@ impl<'a> Gathered<'a> {
 
     async fn open_and_run(mut self, backend: Backend<'_>, interrupt: &mut impl AsyncFnMut()) -> Result<()> {
         let Self { spec, events, sizes, .. } = self;
-        self.directory.create()?;
+        self.directory.create(spec)?;
         allow(interrupt, room::check(spec, backend.store, sizes, events)).await?;
         let (image, cluster) = allow(interrupt, backend.runner.open()).await?;
         let mut hashing = allow(interrupt, self.start_hashing()).await?;

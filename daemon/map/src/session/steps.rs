@@ -3,6 +3,7 @@
 use super::cache::Cache;
 use super::delivery::Deliverer;
 use super::in_place::Supplier;
+use super::logs::Logs;
 use super::other_files::OtherFiles;
 use super::supervisor::Supervisor;
 use super::upload::Upload;
@@ -14,6 +15,7 @@ use crate::plan::layout::TASK_LIST;
 use crate::plan::sizing::Sizer;
 use crate::plan::{History, Kind, Lifecycle, Pods, Submission, Task, Work, decide};
 use crate::report::outdated;
+use crate::report::record::Record;
 use crate::report::summary::{self, Summary};
 use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
@@ -72,7 +74,16 @@ impl<'a> Session<'a> {
     }
 
     async fn after_download(&self) -> Result<()> {
-        self.deliverer.tend_strays().await
+        let Run { spec, events, .. } = self.run;
+        self.deliverer.tend_strays().await?;
+        let directory = self.deliverer.directory;
+        if let Some(path) = &spec.report {
+            directory.check_report(path)?;
+            let record = Record::new(spec, &self.cache.results.borrow(), &self.history.borrow());
+            record.write(path, events).await?;
+        }
+        let Some(root) = &spec.logs else { return Ok(()) };
+        Logs::new(self.run, root, directory).save(self.cache, &self.history, self.namespace).await
     }
 
     /// Finds what is up to date.

@@ -14,7 +14,7 @@ pub(crate) struct Volume<'a> {
 }
 
 impl Volume<'_> {
-    fn task(&self, key: &str) -> Location {
+    pub(crate) fn task(&self, key: &str) -> Location {
         self.root.join(TASKS).join(key)
     }
 
