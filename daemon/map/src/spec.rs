@@ -42,7 +42,10 @@ pub(crate) struct Sources {
     pub input_columns: Vec<String>,
     /// The suffixes of files that go with an input.
     pub companions: Vec<String>,
-
+    /// Only so many tasks run.
+    pub first: Option<u32>,
+    /// No task runs, and the user gets a shell in this one.
+    pub shell: Option<String>,
     /// Tasks read local files from this process, and not from an uploaded copy.
     pub in_place: bool,
     /// Tasks read no file in a volume but those that the run names.

@@ -18,7 +18,7 @@ use std::time::Duration;
 const INPUTS: &str = "Inputs";
 const ENVIRONMENT: &str = "Environment";
 const RESOURCES: &str = "Resources";
-const FAILURES: &str = "Failures";
+const FAILURES: &str = "Trying out, and failures";
 const RUN: &str = "The run and its results";
 const CLUSTER: &str = "Cluster and storage";
 
@@ -111,6 +111,12 @@ pub struct MapArgs {
     /// Run this many tasks one after another in each container; much faster for short tasks
     #[arg(help_heading = RESOURCES, long, value_name = "N|auto", conflicts_with = "dry_run", value_parser = values::batch_size)]
     batch: Option<BatchSize>,
+    /// Try only the first N tasks. Their results count for the whole run
+    #[arg(help_heading = FAILURES, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    first: Option<u32>,
+    /// Open a shell in the environment of one task, named as in a FAILED line, and run nothing
+    #[arg(help_heading = FAILURES, long, value_name = "INPUT", conflicts_with_all = ["detach", "dry_run"])]
+    shell: Option<String>,
     /// The longest time that a task may run, such as 90s or 2h
     #[arg(help_heading = FAILURES, long, value_name = "DURATION", value_parser = values::timeout)]
     timeout: Option<Duration>,
@@ -219,6 +225,8 @@ impl MapArgs {
             sources: Sources {
                 files,
                 list: from_list,
+                first: self.first,
+                shell: self.shell,
                 base: self.relative_to,
                 table: params,
                 params: param,

@@ -12,6 +12,7 @@ use crate::runner::namespace::ApiNamespace;
 use crate::runner::workflow::image;
 use crate::runner::workflow::runner::Workflows;
 use crate::session::setting::Backend;
+use crate::session::shell;
 use crate::session::start::Gathered;
 use crate::spec::{Mode, Spec};
 use crate::store::{Claims, SharedVolumes, Store};
@@ -74,6 +75,9 @@ async fn run_on(api: Api<'_>, store: &dyn Store, runner: &dyn Runner) -> Result<
     let namespace = &ApiNamespace::new(api);
     let head_start_bytes = (api.kind == Kind::Workflow).then_some(HEAD_START_BYTES);
     let backend = Backend { store, runner, namespace, head_start_bytes };
+    if api.spec.sources.shell.is_some() {
+        return shell::open(api, backend, gathered).await;
+    }
     // Not earlier, since a read from standard input would not notice it.
     let mut signal = platform::ctrl_c()?;
     gathered.run(backend, async || _ = signal.recv().await).await

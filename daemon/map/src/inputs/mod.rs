@@ -10,4 +10,5 @@ pub(crate) mod includes;
 pub(crate) mod references;
 pub(crate) mod rows;
 pub(crate) mod secrets;
+pub(crate) mod subset;
 pub(crate) mod table;

@@ -170,7 +170,7 @@ pub(crate) fn task_pod(
 }
 
 /// Fits a pod to what the namespace admits.
-fn pod_template(spec: &Spec, profile: &Profile, parts: Parts) -> PodTemplateSpec {
+pub(super) fn pod_template(spec: &Spec, profile: &Profile, parts: Parts) -> PodTemplateSpec {
     let Parts { container, init, mut volumes, .. } = parts;
     let is_restricted = profile.user != User::Any;
     let complete = |mut container: Container| {

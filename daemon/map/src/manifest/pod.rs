@@ -243,14 +243,19 @@ pub(crate) fn labelled(spec: &Spec, name: Option<&str>) -> ObjectMeta {
     ObjectMeta { name: name.map(Into::into), labels, ..ObjectMeta::default() }
 }
 
-/// What the dashboard shows of a Workflow or Job.
-pub(crate) fn annotations(spec: &Spec) -> BTreeMap<String, String> {
+/// As a user would type it.
+pub(crate) fn command_line(words: &[String]) -> String {
     let is_plain = |word: &str| word.chars().all(|c| c.is_alphanumeric() || "{}._-+/:=,@%".contains(c));
-    let words = spec.program.command.iter().map(|word| match !word.is_empty() && is_plain(word) {
+    let words = words.iter().map(|word| match !word.is_empty() && is_plain(word) {
         true => word.clone(),
         false => String::from_utf8_lossy(&quote(word.as_bytes())).into(),
     });
-    let command = ("gaggle.dev/command", Some(words.collect::<Vec<_>>().join(" ")));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// What the dashboard shows of a Workflow or Job.
+pub(crate) fn annotations(spec: &Spec) -> BTreeMap<String, String> {
+    let command = ("gaggle.dev/command", Some(command_line(&spec.program.command)));
     // The API replaces the user with the name in a token. Those who share the administrator's differ by their login.
     let given =
         [command, ("workflows.argoproj.io/title", spec.name.clone()), (USER, spec.host.login.clone())];
@@ -260,11 +265,18 @@ pub(crate) fn annotations(spec: &Spec) -> BTreeMap<String, String> {
 
 /// A pod that does nothing, on a node that could run a task.
 pub(crate) fn trial(spec: &Spec, name: &str) -> Pod {
-    let Parts { container, volumes, annotations, .. } = Parts::new(spec);
-    let command = Some(["sh", "-c", ":"].map(String::from).into());
+    let mut parts = Parts::new(spec);
+    parts.container.name = "pull".into();
+    parts.container.command = Some(["sh", "-c", ":"].map(String::from).into());
+    single(spec, name, parts)
+}
+
+/// A pod without a Workflow, on gaggle.
+pub(crate) fn single(spec: &Spec, name: &str, Parts { container, init, volumes, annotations }: Parts) -> Pod {
     let pod = PodSpec {
         restart_policy: Some("Never".into()),
-        containers: vec![Container { name: "pull".into(), command, ..container }],
+        init_containers: init.map(|init| vec![init]),
+        containers: vec![container],
         volumes: Some(volumes),
         affinity: affinity::of(spec),
         node_selector: Some(spec.resources.labels.clone()),

@@ -84,18 +84,22 @@ pub(crate) fn prelude(spec: &Spec) -> String {
     lines("checks", &[]) + &threads.unwrap_or_default()
 }
 
+/// Reads the [`arguments`], and prepares the directories.
+pub(crate) fn start(spec: &Spec, plan: &Plan) -> String {
+    let directory = lines(if plan.files.includes.is_some() { "copy-includes" } else { "mirror" }, &[]);
+    lines("start", &[("directory", &directory), ("prelude", &prelude(spec))])
+}
+
 /// Runs the command in a clean task directory, and marks that done if it succeeds. `owner` names the Workflow or Job.
 pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String {
-    let directory = lines(if plan.files.includes.is_some() { "copy-includes" } else { "mirror" }, &[]);
     let limit = spec.policy.timeout.filter(|_| step == Step::Map);
     let timeout = limit.map(|limit| lines("timeout", &[("seconds", &whole_seconds(limit).to_string())]));
     lines(
         "task",
         &[
-            ("directory", &directory),
+            ("start", &start(spec, plan)),
             ("timeout", &timeout.unwrap_or_default()),
             ("owner", owner),
-            ("prelude", &prelude(spec)),
             ("log", &MAX_LOG_BYTES.to_string()),
             ("memory", &Cause::Memory.message()),
             ("unfinished", &Cause::Unfinished.message()),

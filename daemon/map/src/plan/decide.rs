@@ -85,7 +85,7 @@ pub(crate) fn missing<'a>(
         reduce.take_if(|_| !tasks.is_empty());
         reduce
             .as_ref()
-            .map_or_else(|| sizer.choose(results, &mut tasks), |reduce| sizer.for_reduce(&reduce.key))
+            .map_or_else(|| sizer.choose(results, &mut tasks), |reduce| sizer.for_single(&reduce.key))
     });
     let placement = Placement { avoided: history.nodes.avoided(), memory };
     (!tasks.is_empty() || reduce.is_some()).then_some(Missing { tasks, reduce, placement })

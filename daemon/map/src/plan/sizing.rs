@@ -83,8 +83,8 @@ impl Sizer {
         known.or(sufficient).unwrap_or(self.share).min(self.most)
     }
 
-    /// The size of the reduce step, which may need more than any task.
-    pub(crate) fn for_reduce(&self, key: &str) -> u64 {
+    /// The size of the reduce step or of a shell, which may need more than any task.
+    pub(crate) fn for_single(&self, key: &str) -> u64 {
         self.given.values().copied().fold(self.larger(key), u64::max)
     }
 

@@ -1,6 +1,7 @@
 //! What a run needs from whatever runs its tasks.
 
 use super::tracker::Followed;
+use crate::manifest::job::Profile;
 use crate::plan::decide::Division;
 use crate::plan::{History, Image, Plan, State, Submission, Task, Work};
 use anyhow::Result;
@@ -23,6 +24,11 @@ pub(crate) trait Runner {
     /// Empty if the cluster does not show them.
     async fn nodes(&self) -> Result<Vec<NodeCapacity>> {
         Ok(Vec::new())
+    }
+
+    /// What pods must be fitted to on Kubernetes, after [`Self::check`].
+    fn pod_profile(&self) -> Option<Profile> {
+        None
     }
 
     /// The submissions that use the volume.

@@ -104,6 +104,10 @@ impl Runner for Jobs<'_> {
         bail!("the cluster refuses the tasks' pods: {}{advice}", printable(&why))
     }
 
+    fn pod_profile(&self) -> Option<Profile> {
+        Some(self.profile())
+    }
+
     async fn list(&self) -> Result<Vec<Submission>> {
         let jobs = self.api.list(&format!("{LABEL}={}", self.api.spec.volume), "").await?;
         Ok(jobs.into_iter().map(|job| self.submission(job)).collect())

@@ -9,6 +9,7 @@ mod logs;
 pub(crate) mod other_files;
 pub(crate) mod room;
 pub(crate) mod setting;
+pub(crate) mod shell;
 pub(crate) mod start;
 pub(crate) mod steps;
 mod supervisor;

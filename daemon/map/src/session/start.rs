@@ -7,7 +7,7 @@ use super::steps::{INTERRUPTED, Session};
 use crate::event::Events;
 use crate::inputs::files::{Finder, Volumes};
 use crate::inputs::hashing::{self, Hasher, Hashing, Sizes};
-use crate::inputs::{grid, includes, references, secrets};
+use crate::inputs::{grid, includes, references, secrets, subset};
 use crate::output::directory::Directory;
 use crate::output::moving;
 use crate::output::receipts::{Producer, Receipts};
@@ -33,16 +33,17 @@ pub(crate) struct Gathered<'a> {
     included: Vec<Local>,
     references: Vec<Arc<Input>>,
     directory: Directory,
-    secrets: BTreeMap<String, ByteString>,
+    pub secrets: BTreeMap<String, ByteString>,
     /// Of the local inputs and references that are uploaded.
     sizes: Sizes,
 }
 
 impl<'a> Gathered<'a> {
     pub(crate) async fn read(spec: &'a Spec, volumes: Volumes<'_>, events: &'a Events) -> Result<Self> {
-        let (command, items, references) = grid::gather(Finder { spec, volumes, events }).await?;
+        let (mut command, mut items, references) = grid::gather(Finder { spec, volumes, events }).await?;
         let directory = Directory::new(&spec.output, &items, &references)?;
         let names = items.iter().map(moving::name_of).collect();
+        subset::narrow(&spec.sources, &mut command, &mut items, events)?;
         let secrets = secrets::read(spec, &directory)?;
         let mut included = includes::list(spec, events)?;
         references::make_room(&references, &mut included, events)?;

@@ -245,3 +245,14 @@ fn with_a_fixed_directory_new_inputs_rename_nothing() {
         assert!(told.contains("does not lie below"), "{line}: {told}");
     }
 }
+
+#[test]
+fn some_tasks_have_the_keys_that_they_have_among_all() {
+    let some = |options: &str| keys(&format!("@/a/x @/b/x {options} -- cat {{input}}"));
+    let all = some("--first 3");
+    assert_eq!(some("--first 1"), all[..1]);
+    for name in ["@/b/x", "b/x", "@/a/../b/x"] {
+        assert_eq!(some(&format!("--shell {name}")), all[1..]);
+    }
+    assert!(plan("@/a/x --shell @/b/x -- cat {input}").err().unwrap().to_string().contains("names no task"));
+}

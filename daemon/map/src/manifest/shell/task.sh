@@ -6,11 +6,7 @@
 # As process 1 the script ends the container on SIGTERM, so that a program that is told to stop cannot pass for finished.
 # Its arguments are escaped: the file for standard output or -, {output}, variables, --, and the command.
 trap 'exit 143' TERM INT
-for gaggle_word do gaggle_word=$(printf %bx "$gaggle_word"); set -- "$@" "${gaggle_word%x}"; shift; done
-gaggle_stdout=$1 gaggle_dir=${2%/*}; shift 2
-rm -rf /gaggle/task/done-* /gaggle/task/log,* /gaggle/task/output && mkdir -p "$gaggle_dir" || exit
-__directory__
-__prelude__
+__start__
 __timeout__
 gaggle_own=$! gaggle_attempt=${GAGGLE_ATTEMPT:-0}
 { sleep 1 && gaggle_sample; } 2> /dev/null &
@@ -51,6 +47,22 @@ fi
 gaggle_describe
 { [ ! -s $gaggle_tmp/log ] || tail -c +1 $gaggle_tmp/log; } > "/gaggle/task/log,$(printf %.250s "$gaggle_facts")" || exit
 : > /gaggle/task/done-__owner__
+
+#= start
+for gaggle_word do gaggle_word=$(printf %bx "$gaggle_word"); set -- "$@" "${gaggle_word%x}"; shift; done
+gaggle_stdout=$1 gaggle_dir=${2%/*}; shift 2
+rm -rf /gaggle/task/done-* /gaggle/task/log,* /gaggle/task/output && mkdir -p "$gaggle_dir" || exit
+__directory__
+__prelude__
+
+#= enter
+# For --shell, with a task's arguments. The client sends a line once it is attached, so that it misses no output.
+read -r gaggle_word || exit
+__start__
+gaggle_stdout=-; gaggle_command "$@"
+
+#= interact
+export input="$1" output="$2"; ! command -v bash > /dev/null || exec bash; exec sh
 
 #= copy-includes
 if command -v cp > /dev/null; then cp -R /gaggle/include/. .; else cd /gaggle/include; fi || exit
