@@ -7,7 +7,7 @@
 //! | `references/HASH/NAME` | A file or directory that all tasks read |
 //! | `includes/HASH/` | A working directory, with a link to each reference |
 //! | `tasks/KEY/output/` | What a task wrote |
-//! | `tasks/KEY/log,FACTS` | The end of its log. The name has its [facts](super::Facts), so a listing shows them |
+//! | `tasks/KEY/log,FACTS` | The end of its log. The name has its [facts](super::facts), so a listing shows them |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
 //! | `batches/RECIPE/WORKFLOW/` | The keys of each pod, and a Job's task list or each batch's script, journal and logs |
 //! | `batches/RECIPE/parts` | What that recipe is [made of](super::parts) |

@@ -4,7 +4,7 @@ mod command;
 pub(crate) mod decide;
 mod digest;
 mod division;
-mod facts;
+pub(crate) mod facts;
 mod files;
 mod history;
 mod image;
@@ -26,7 +26,7 @@ mod tasks;
 
 pub(crate) use command::{Command, Step, escape, is_identifier, quote, repeated};
 pub(crate) use digest::{cache_name, digest, of_entry};
-pub(crate) use facts::{Facts, Mark};
+pub(crate) use facts::Mark;
 pub(crate) use files::{Files, Version};
 pub(crate) use history::{History, LOG_LINES, Standing};
 pub(crate) use image::{Identity, Image};

@@ -1,8 +1,8 @@
 //! Command lines give the same result directly, in a pod and in a batch. Otherwise the task fails with the cause, or is marked.
 
-use super::sandbox::{Ended, Image, contents, install, run_everywhere, write};
+use super::sandbox::{Ended, Image, contents, install, run_in, write};
 use super::{plan_of, spec_of};
-use crate::plan::{Mark, Pods};
+use crate::plan::{Kind, Mark, Pods};
 use std::fs::{self, File};
 use std::process::Command;
 
@@ -54,7 +54,9 @@ fn in_pods(shell: &'static str, inputs: &[&str], command: &[&str]) -> Vec<Ended>
     let paths: Vec<_> = inputs.iter().map(|name| format!("{}/{name}", dir.path().display())).collect();
     let spec =
         &spec_of(paths.iter().map(String::as_str).chain(["-o", "out", "--"]).chain(command.iter().copied()));
-    run_everywhere(Image { shell, is_writable: true }, spec, &plan_of(spec).unwrap())
+    // Workflows and Jobs share these scripts, so each shell takes one kind.
+    let kind = if shell == "dash" { Kind::Job } else { Kind::Workflow };
+    run_in(&[kind], Image { shell, is_writable: true }, spec, &plan_of(spec).unwrap())
 }
 
 /// It waits until every process has closed standard error.

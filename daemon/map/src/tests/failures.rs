@@ -1,8 +1,9 @@
 //! What a run makes of failed tasks.
 
 use super::{plan, said};
+use crate::plan::facts::Facts;
 use crate::plan::sizing::Sizer;
-use crate::plan::{Facts, History, Results, State, Stored, decide};
+use crate::plan::{History, Results, State, Stored, decide};
 use crate::report::summary::Summary;
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_workflow::record::Phase;

@@ -5,9 +5,10 @@ use crate::manifest::batch;
 use crate::manifest::job::{self, Profile};
 use crate::manifest::script::{reference_links, result_patterns};
 use crate::manifest::workflow::Workflow;
+use crate::plan::facts::Facts;
 use crate::plan::journal::{self, End};
 use crate::plan::layout::{LIST, LOG};
-use crate::plan::{Facts, Kind, Plan, Pods};
+use crate::plan::{Kind, Plan, Pods};
 use crate::spec::Spec;
 use gaggle_base::platform::to_path;
 use gaggle_client_base::volume::{Local, below, walk};
@@ -192,13 +193,11 @@ fn run(image: Image, spec: &Spec, plan: &Plan, place @ (kind, pods): (Kind, Pods
     Ended { place, outcome, facts }
 }
 
-/// In the pods of a Workflow and of a Job, alone and in a batch. They run at once, since some wait.
-pub(super) fn run_everywhere(image: Image, spec: &Spec, plan: &Plan) -> Vec<Ended> {
-    let places =
-        [Kind::Workflow, Kind::Job].map(|kind| [(kind, Pods::Tasks), (kind, Pods::Batches)]).concat();
+/// In the pods of these kinds, alone and in a batch. They run at once, since some wait.
+pub(super) fn run_in(kinds: &[Kind], image: Image, spec: &Spec, plan: &Plan) -> Vec<Ended> {
+    let places = kinds.iter().flat_map(|kind| [(*kind, Pods::Tasks), (*kind, Pods::Batches)]);
     std::thread::scope(|scope| {
-        let runs: Vec<_> =
-            places.into_iter().map(|place| scope.spawn(move || run(image, spec, plan, place))).collect();
+        let runs: Vec<_> = places.map(|place| scope.spawn(move || run(image, spec, plan, place))).collect();
         runs.into_iter().map(|run| run.join().unwrap()).collect()
     })
 }

@@ -1,7 +1,8 @@
 //! The same tasks through the pods of Workflows and Jobs, alone and in a batch, under each shell.
 
-use super::sandbox::{Ended, Image, reduce, run_everywhere, write};
+use super::sandbox::{Ended, Image, reduce, run_in, write};
 use super::{plan_of, spec_of};
+use crate::plan::Kind;
 
 const ODD: &str = "a 'b' $(c) \\0101 {{d}} %s é";
 /// The input's name and content, options, the command, and the outcome. `@` is the directory of the input, which
@@ -97,7 +98,7 @@ fn run_cases(shell: &'static str) {
         );
         let plan = &plan_of(spec).unwrap();
         for Ended { place, outcome: found, .. } in
-            run_everywhere(Image { shell, is_writable: false }, spec, plan)
+            run_in(&[Kind::Workflow, Kind::Job], Image { shell, is_writable: false }, spec, plan)
         {
             let is_right = match (&found, expected) {
                 (Ok(found), Ok(expected)) => *found == large(expected),

@@ -2,8 +2,8 @@
 # What pods and batches check and measure around a task's command. script.rs describes the format of this file.
 # It is part of every pod's manifest, so it is kept short. A task that leaves no process behind makes it start none.
 #
-# The caller sets gaggle_dir (the directory of {output}), gaggle_stdout, gaggle_attempt, and gaggle_own (the IDs of its
-# helper processes).
+# The caller sets gaggle_dir (the directory of {output}), gaggle_stdout, gaggle_attempt, gaggle_began, and gaggle_own
+# (the IDs of its helper processes).
 # shellcheck disable=SC2015,SC2034,SC2086,SC2154,SC3013,SC3043
 
 #= checks
@@ -29,22 +29,17 @@ gaggle_count() {
   done < $gaggle_group/$1
 }
 
-# The kernel's own peak includes the cache of all files that were read.
+# Measures the memory after a second. The kernel's own peak includes the cache of all files that were read.
 gaggle_sample() {
-  local m=0
-  while gaggle_count memory.stat anon rss shmem; do
-    [ $gaggle_sum -le $m ] || { m=$gaggle_sum; echo $m >> $gaggle_tmp/peak; }
-    sleep 1 || break
-  done
+  sleep 1 || return; gaggle_count memory.stat anon rss shmem
+  [ $gaggle_sum -le ${gaggle_peak:-0} ] || { gaggle_peak=$gaggle_sum; echo $gaggle_sum >> $gaggle_tmp/peak; }
 }
 
 # Sets gaggle_left to the processes that the command has left, which process 1 has adopted. Fails if there are none.
 gaggle_orphans() {
-  local p l; gaggle_left=
-  for p in /proc/[0-9]*; do
-    case " 1 $gaggle_own " in *" ${p##*/} "*) continue ;; esac
-    read -r l < $p/stat && set -- ${l##*)} && [ "$2" = $$ ] && gaggle_left="$gaggle_left ${p##*/}"
-  done 2> /dev/null
+  local p l=; gaggle_left=
+  [ ! -e /proc/$$/task/$$/children ] || read -r l < /proc/$$/task/$$/children
+  for p in $l; do case " $gaggle_own " in *" $p "*) ;; *) gaggle_left="$gaggle_left $p" ;; esac; done
   [ "$gaggle_left" ]
 }
 
@@ -61,7 +56,7 @@ gaggle_unfinished() {
   return 1
 }
 
-gaggle_before() { gaggle_count $gaggle_events oom_kill; gaggle_kills=$gaggle_sum; gaggle_clock; gaggle_began=$gaggle_now; }
+gaggle_count $gaggle_events oom_kill; gaggle_kills=$gaggle_sum
 
 # gaggle_command NAME=VALUE... -- COMMAND..., in a subshell.
 gaggle_command() {
@@ -84,7 +79,7 @@ gaggle_after() {
   set -- "$gaggle_dir"/*
   [ $gaggle_code != 0 ] || [ -e "$1" ] || gaggle_code=empty
   gaggle_count $gaggle_events oom_kill
-  [ $gaggle_sum = $gaggle_kills ] || gaggle_code=memory
+  [ $gaggle_sum = $gaggle_kills ] || gaggle_code=memory gaggle_kills=$gaggle_sum
 }
 
 # Sets gaggle_facts, which plan/facts.rs reads.
@@ -92,5 +87,5 @@ gaggle_describe() {
   local p m=
   [ ! -e $gaggle_tmp/peak ] || while read -r p; do m=$p; done < $gaggle_tmp/peak
   [ ! -s $gaggle_tmp/errors ] || gaggle_marks=${gaggle_marks}e
-  gaggle_clock; gaggle_facts=$((gaggle_now - gaggle_began)),$gaggle_attempt,$m,$gaggle_marks,$GAGGLE_NODE
+  gaggle_facts=$((gaggle_now - gaggle_began)),$gaggle_attempt,$m,$gaggle_marks,$GAGGLE_NODE
 }

@@ -3,15 +3,16 @@
 # gaggle_journal, gaggle_attempt, gaggle_workflow, gaggle_timeout, gaggle_small and gaggle_log_bytes, and defines
 # gaggle_prepare and the functions of checks.sh.
 # gaggle_sync is set where closing a file does not make it durable.
-# shellcheck disable=SC2034,SC2086,SC2154,SC3013
+# shellcheck disable=SC2015,SC2034,SC2086,SC2154,SC3013
 
 gaggle_output=/gaggle/task/output
-# Logs that have yet to be written to the volume.
-gaggle_logs=/gaggle/task/logs
 gaggle_late=/gaggle/task/late
-# Journal lines that have yet to be written, and when that was last done.
-gaggle_pending=
+# The journal lines and the logs that have yet to be written to the volume, and when that was last done.
+gaggle_pending=/gaggle/task/pending
+gaggle_logs=/gaggle/task/logs
 gaggle_written=0
+# The process that watches over the tasks since then. One for each task would slow short ones down.
+gaggle_watcher=
 gaggle_status=0
 
 gaggle_refuse() { echo "$1" > /dev/termination-log; exit 1; }
@@ -29,13 +30,17 @@ gaggle_open() {
 # The first line break ends what a writer that was killed has left.
 gaggle_append() {
     if [ -s $gaggle_logs ]; then tail -c +1 $gaggle_logs >> "${gaggle_journal%.*}.logs" || return; fi
-    : > $gaggle_logs
-    printf '\n%s' "$gaggle_pending" >> "$gaggle_journal"
+    if [ -s $gaggle_pending ]; then { echo; tail -c +1 $gaggle_pending; } >> "$gaggle_journal"; fi
 }
 
+# Short tasks are recorded together, but do not wait for a long one.
+gaggle_watch() { gaggle_sample && gaggle_sample && gaggle_append; while gaggle_sample; do :; done; }
+
+gaggle_kill() { { kill -9 -1; wait; } 2> /dev/null; gaggle_watcher=; }
+
 gaggle_flush() {
-    [ -z "$gaggle_pending" ] || gaggle_append || exit
-    gaggle_pending=
+    gaggle_kill
+    gaggle_append && : > $gaggle_pending && : > $gaggle_logs || exit
     gaggle_written=$gaggle_now
 }
 
@@ -68,7 +73,7 @@ gaggle_begin() {
         *"$gaggle_key:ok:"*) return 1 ;;
         *"$gaggle_key:$gaggle_attempt:"*) gaggle_status=1; return 1 ;;
     esac
-    gaggle_remove $gaggle_output $gaggle_late /gaggle/inputs/* $gaggle_tmp/*
+    gaggle_remove $gaggle_output $gaggle_late /gaggle/inputs/* $gaggle_tmp/peak
     mkdir -p "$@" && gaggle_prepare || exit
     gaggle_survey
 }
@@ -77,16 +82,17 @@ gaggle_begin() {
 gaggle_run() {
     gaggle_title=$1 gaggle_file=$2 gaggle_dir=${2%/*} gaggle_stdout=$3 gaggle_how=$4
     shift 4
-    gaggle_before
-    # Short tasks are recorded together, but do not wait for a long one.
-    { sleep 1 && { [ -z "$gaggle_pending" ] || gaggle_append; gaggle_sample; }; } &
-    gaggle_own=$!
+    gaggle_clock
+    gaggle_began=$gaggle_now
+    if [ -z "$gaggle_watcher" ]; then gaggle_watch & gaggle_watcher=$!; fi
     if [ "$gaggle_timeout" ]; then { sleep "$gaggle_timeout" && : > $gaggle_late && kill -9 -1; } & fi
-    gaggle_own="$gaggle_own $!" gaggle_log=$gaggle_tmp/log
-    (gaggle_command "$@") >> $gaggle_log 2>> $gaggle_tmp/errors &
+    gaggle_own="$gaggle_watcher $!" gaggle_log=$gaggle_tmp/log
+    (gaggle_command "$@") > $gaggle_log 2> $gaggle_tmp/errors &
     wait $! 2> /dev/null
     gaggle_after $? 2> /dev/null
-    { kill -9 -1; wait; } 2> /dev/null
+    [ "$gaggle_code$gaggle_left$gaggle_timeout" = 0 ] && [ -e /proc/1/task/1/children ] || gaggle_kill
+    # The sample of a shorter task may be from before it had started.
+    [ $((gaggle_now - gaggle_began)) -ge 100 ] || [ ! -e $gaggle_tmp/peak ] || : > $gaggle_tmp/peak
     [ ! -e $gaggle_late ] || gaggle_code=late
     gaggle_describe
     if [ ! -s $gaggle_log ]; then
@@ -108,9 +114,7 @@ gaggle_run() {
     fi
     # Splitting takes the line breaks out of base64.
     set -- $gaggle_what
-    gaggle_pending="$gaggle_pending+$gaggle_facts
->$((gaggle_now - gaggle_began)),$*:$gaggle_key:$gaggle_end:
-"
+    printf '+%s\n>%s\n' "$gaggle_facts" "$((gaggle_now - gaggle_began)),$*:$gaggle_key:$gaggle_end:" >> $gaggle_pending || exit
     [ $((gaggle_now - gaggle_written)) -lt 100 ] || gaggle_flush
 }
 

@@ -9,7 +9,7 @@ trap 'exit 143' TERM INT
 __start__
 __timeout__
 gaggle_own=$! gaggle_attempt=${GAGGLE_ATTEMPT:-0}
-{ sleep 1 && gaggle_sample; } 2> /dev/null &
+while gaggle_sample; do :; done 2> /dev/null &
 gaggle_own="$gaggle_own $!"
 # The pipes of the log close once the command's processes are gone. If one cannot be killed, the log is given up.
 trap : USR2
@@ -20,10 +20,10 @@ gaggle_run() {
     kill -9 $gaggle_left; gaggle_pause; [ $((gaggle_word += 1)) != 50 ] || kill -USR2 $$
   done 2> /dev/null
 }
-gaggle_before
+gaggle_clock; gaggle_began=$gaggle_now
 {
   read -r gaggle_word < /proc/self/stat; gaggle_own="$gaggle_own ${gaggle_word%% *}"
-  if [ $$ = 1 ] && command -v tee && command -v tail; then
+  if [ $$ = 1 ] && [ -e /proc/1/task/1/children ] && command -v tee && command -v tail; then
     # Both streams reach the pod's log, and the end of both is kept. 4 is standard output, 5 the log, and 6 standard error.
     { { { gaggle_run "$@" 2>&1 >&4 | tee /proc/self/fd/5 /proc/self/fd/6 >&2; } 4>&1 | tee /proc/self/fd/5 >&3
     } 6>&1 | tail -c 1 > $gaggle_tmp/errors; } 5>&1 | tail -c __log__ > $gaggle_tmp/log
@@ -44,7 +44,7 @@ if [ ! -e $gaggle_tmp/peak ] && [ -r $gaggle_group/$gaggle_most ]; then
   read -r gaggle_word < $gaggle_group/$gaggle_most; gaggle_count memory.stat active_file inactive_file
   echo $((gaggle_word - gaggle_sum)) > $gaggle_tmp/peak
 fi
-gaggle_describe
+gaggle_clock; gaggle_describe
 { [ ! -s $gaggle_tmp/log ] || tail -c +1 $gaggle_tmp/log; } > "/gaggle/task/log,$(printf %.250s "$gaggle_facts")" || exit
 : > /gaggle/task/done-__owner__
 
