@@ -1,6 +1,7 @@
 //! Prints events: on a terminal with bars, and in a pipe with a line for each tenth of the tasks and whenever they stall.
 
 use crate::event::{Activity, Counts, Event, TaskProgress};
+use console::{Term, measure_text_width};
 use gaggle_client_base::text::{printable, span};
 use indicatif::{HumanBytes, HumanDuration, MultiProgress, ProgressBar, ProgressStyle};
 use std::collections::HashSet;
@@ -9,6 +10,8 @@ use std::time::{Duration, Instant};
 
 /// A pipe gets a line after this long without one. The time doubles while nothing changes.
 const FIRST_REMINDER: Duration = Duration::from_secs(5);
+/// The columns that the bar and the time take before the text of the progress.
+const BAR_COLUMNS: usize = 30;
 
 #[derive(Default)]
 pub(crate) struct Printer {
@@ -71,7 +74,7 @@ impl Printer {
             }
             Activity::Following(head_start) => {
                 self.following = Some(Following::new(bar.clone(), head_start));
-                "{bar:20} {elapsed_precise} {wide_msg}".into()
+                "{bar:20} {elapsed_precise} {msg}".into()
             }
         };
         bar.with_style(ProgressStyle::with_template(&template).expect("the templates are valid"))
@@ -90,25 +93,58 @@ impl Following {
             let each = (self.head_start + self.bar.elapsed()).div_f64(ended as f64);
             self.estimate = Some((ended, Instant::now(), each.mul_f64(total.saturating_sub(ended) as f64)));
         }
-        let mut line = format!("{done}/{total} done, {running} running");
+        let mut line = vec![format!("{done}/{total} done"), format!(", {running} running")];
         line.extend((failed > 0).then(|| format!(", {failed} failed")));
         let upload = upload.map(|(sent, all)| (HumanBytes(sent), HumanBytes(all)));
         line.extend(upload.map(|(sent, all)| format!(", {sent} of {all} uploaded")));
         let left = self.estimate.map(|(_, at, left)| left.saturating_sub(at.elapsed()));
         let left = left.filter(|left| left.as_secs() > 0);
         line.extend(left.map(|left| format!(", about {} left", HumanDuration(left))));
-        let names: Vec<_> =
-            slowest.iter().map(|(name, seconds)| format!("{name} ({})", span(*seconds))).collect();
-        line.extend((!names.is_empty()).then(|| format!("; slowest: {}", names.join(", "))));
+        let names = slowest.iter().zip(["; slowest: "].into_iter().chain(std::iter::repeat(", ")));
+        line.extend(names.map(|((name, seconds), before)| format!("{before}{name} ({})", span(*seconds))));
         let tenths = ended * 10 / total.max(1);
         if self.bar.is_hidden() && (tenths > self.tenths || self.printed.elapsed() > self.reminder) {
             self.reminder = if tenths > self.tenths { FIRST_REMINDER } else { self.reminder * 2 };
             self.tenths = tenths;
             self.printed = Instant::now();
-            eprintln!("{line}");
+            eprintln!("{}", line.concat());
         }
         self.bar.set_length(total as u64);
         self.bar.set_position(ended as u64);
-        self.bar.set_message(line);
+        self.bar.set_message(fit(&line, Term::stderr().size().1.into()));
+    }
+}
+
+/// Lays the parts out on two lines at most. One that does not fit is left out with those after it, and none is cut.
+fn fit(parts: &[String], columns: usize) -> String {
+    let mut text = String::new();
+    let mut used = BAR_COLUMNS;
+    for part in parts {
+        let first = part.trim_start_matches([',', ';', ' ']);
+        if used + measure_text_width(part) < columns {
+            used += measure_text_width(part);
+            text += part;
+        } else if !text.contains('\n') && measure_text_width(first) < columns {
+            used = measure_text_width(first);
+            text = format!("{text}\n{first}");
+        } else {
+            break;
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_wrapped_between_its_parts() {
+        let long = format!("; slowest: {} (3s)", "x".repeat(50));
+        let parts = ["10/200 done, 2 running", ", about 5 minutes left", &long, ", another.root (3s)"]
+            .map(String::from);
+        assert_eq!(fit(&parts, 200), parts.concat());
+        assert_eq!(fit(&parts, 80), format!("{}\n{}", parts[..2].concat(), &long[2..]));
+        assert_eq!(fit(&parts, 60), "10/200 done, 2 running\nabout 5 minutes left");
     }
 }
