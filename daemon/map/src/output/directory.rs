@@ -1,7 +1,8 @@
 //! Downloads into `--output`.
 
+use crate::event::Events;
 use crate::plan::layout::REDUCED;
-use crate::plan::{Delivery, Input, Item, Stored, files};
+use crate::plan::{Delivery, Input, Item, Stored, entry_of, files};
 use crate::run::Run;
 use crate::spec::Spec;
 use crate::store::{Location, Store};
@@ -11,6 +12,7 @@ use gaggle_base::platform::DistinctNames;
 use gaggle_client_base::failure::Usage;
 use gaggle_client_base::platform::{self, FileId, file_id};
 use gaggle_client_base::volume::{self, Progress, below, download_into, path_of, printable, walk};
+use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -160,4 +162,11 @@ impl Directory {
         }
         Ok(())
     }
+}
+
+/// Writes a file as a result is written: in one step, readable by others, and under `sudo` for the invoker.
+pub(crate) async fn write_file(path: &Path, content: &[u8], events: &Events) -> Result<()> {
+    let entry = entry_of(String::new(), Timestamp::now().as_nanosecond().try_into()?, content);
+    let copy = (Content::Packed(content), &entry, path.file_name().unwrap_or_default().into());
+    download_into(path.parent().unwrap_or(path), &[copy], &events.transfer()).await
 }

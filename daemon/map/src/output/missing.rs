@@ -1,10 +1,11 @@
 //! `reduced.missing`: the tasks that the reduced result beside it lacks.
 
+use super::directory::write_file;
 use crate::plan::Results;
+use crate::run::Run;
 use anyhow::{Context, Result, ensure};
-use gaggle_base::files::{self, Flush};
-use gaggle_client_base::platform;
 use gaggle_client_base::volume::printable;
+use std::cell::RefCell;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
@@ -14,21 +15,20 @@ pub(crate) const NAME: &str = "reduced.missing";
 const HEADER: &str = "# gaggle map --allow-fails: these tasks failed, and are not in the reduced result\n";
 
 /// Comes before the download, so that a partial result is never without its list.
-pub(crate) fn write(output: &Path, results: &Results<'_>) -> Result<()> {
-    if results.excused.is_empty() || results.reduced().is_none() {
+pub(crate) async fn write(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Result<()> {
+    let excused = results.borrow().excused.clone();
+    if excused.is_empty() || results.borrow().reduced().is_none() {
         return Ok(());
     }
-    let path = output.join(NAME);
+    let path = run.spec.output.join(NAME);
     ensure!(
         !path.exists() || is_list(&path),
         "--allow-fails would replace {}; move it away",
         printable(&path)
     );
-    let tasks = results.plan.tasks.iter().filter(|task| results.excused.contains(&task.key));
+    let tasks = run.plan.tasks.iter().filter(|task| excused.contains(&task.key));
     let lines: String = tasks.map(|task| format!("{}\n", task.item)).collect();
-    files::replace(&path, [HEADER, &lines].concat().as_bytes(), Flush::Nothing)
-        .and_then(|()| platform::give_to_invoker(output, [NAME.as_ref()]))
-        .with_context(|| format!("cannot write {}", printable(&path)))
+    write_file(&path, [HEADER, &lines].concat().as_bytes(), run.events).await
 }
 
 /// Comes after the download.

@@ -2,15 +2,13 @@
 
 use crate::event::{Activity, Event, Events};
 use crate::inputs::hashing::read_each;
+use crate::output::directory::write_file;
 use crate::plan::{History, Input, Plan, Results, Source, Standing, files};
 use crate::spec::Spec;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use futures::{StreamExt, TryStreamExt};
-use gaggle_base::files::{Flush, replace};
 use gaggle_base::listing::Kind;
-use gaggle_client_base::platform;
 use gaggle_client_base::volume::content::sha256;
-use gaggle_client_base::volume::printable;
 use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -104,12 +102,7 @@ impl<'a> Record<'a> {
         let mut hashes: HashMap<_, _> =
             hashes.inspect(|_| events.send(Event::Counted(1))).try_collect().await?;
         results.into_iter().for_each(|file| file.sha256 = hashes.remove(&file.source));
-        let whole = Path::new(".").join(path);
-        replace(&whole, (serde_json::to_string_pretty(&self)? + "\n").as_bytes(), Flush::Nothing)
-            .and_then(|()| {
-                platform::give_to_invoker(whole.parent().unwrap_or(&whole), whole.file_name().map(Path::new))
-            })
-            .with_context(|| format!("cannot write {}", printable(path)))
+        write_file(path, (serde_json::to_string_pretty(&self)? + "\n").as_bytes(), events).await
     }
 }
 

@@ -41,10 +41,9 @@ impl Deliverer<'_> {
         let mut results = self.cache.results.borrow().deliveries();
         results.extend(self.cache.results.borrow().reduced().map(|stored| (None, stored.clone())));
         let _shown = self.run.events.begin(Activity::Transfer(self.progress.bar.clone()));
-        let output = &self.run.spec.output;
-        missing::write(output, &self.cache.results.borrow())?;
+        missing::write(self.run, &self.cache.results).await?;
         self.download(&results).await?;
-        missing::remove_if_complete(output, &self.cache.results.borrow())
+        missing::remove_if_complete(&self.run.spec.output, &self.cache.results.borrow())
     }
 
     /// Names the earlier results that belong to no task, and with `--prune` removes them. That waits for a run that has
