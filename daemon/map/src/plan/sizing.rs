@@ -2,7 +2,7 @@
 
 use super::results::Results;
 use super::tasks::Task;
-use crate::spec::{MIN_AUTO_BYTES, Resources};
+use crate::spec::{BatchSize, MIN_AUTO_BYTES, Spec};
 use gaggle_base::capacity::NodeCapacity;
 use std::collections::{HashMap, HashSet};
 
@@ -17,10 +17,10 @@ const ASSUMED_PLACES: usize = 10;
 pub(crate) struct Sizer {
     /// The most that a task can get without leaving CPUs of some node idle.
     share: u64,
-    /// The memory of the largest node.
+    /// What the largest node has for tasks. A quarter of its memory is left to its other pods and to its owner.
     most: u64,
-    /// How many tasks run at a time.
-    places: usize,
+    /// The tasks that give each place one pod.
+    first_round: usize,
     /// What an earlier run has learnt.
     remembered: Option<u64>,
     /// The size of each task's last submission, by key.
@@ -30,24 +30,25 @@ pub(crate) struct Sizer {
 }
 
 impl Sizer {
-    pub(crate) fn new(needs: &Resources, nodes: &[NodeCapacity], remembered: Option<u64>) -> Self {
+    pub(crate) fn new(spec: &Spec, nodes: &[NodeCapacity], remembered: Option<u64>) -> Self {
+        let needs = &spec.resources;
         let cpu = u64::try_from(needs.cpu.value).unwrap_or(u64::MAX).max(1);
         let usable =
             nodes.iter().filter(|node| node.selected && node.ready && node.gpus >= needs.gpus.into());
-        let usable =
-            usable.map(|node| (node.cpu_millis.unsigned_abs() / cpu, node.memory_bytes.unsigned_abs()));
+        let usable = usable
+            .map(|node| (node.cpu_millis.unsigned_abs() / cpu, node.memory_bytes.unsigned_abs() / 4 * 3));
         let usable = usable.filter(|(places, bytes)| *places > 0 && *bytes > 0);
         let share = usable.clone().map(|(places, bytes)| bytes / places).min();
         let most = usable.clone().map(|(_, bytes)| bytes).max().unwrap_or(ASSUMED_MAX_BYTES);
         let share = share.unwrap_or(ASSUMED_BYTES_PER_CPU.saturating_mul(cpu) / 1000);
+        let places =
+            usable.map(|(places, _)| places as usize).reduce(usize::saturating_add).unwrap_or(ASSUMED_PLACES);
+        let per_pod = if let Some(BatchSize::Tasks(count)) = spec.policy.batch { count } else { 1 };
         let whole = |bytes: u64| (bytes - bytes % STEP_BYTES).max(MIN_AUTO_BYTES);
         Self {
             share: whole(share),
             most: whole(most),
-            places: usable
-                .map(|(places, _)| places as usize)
-                .reduce(usize::saturating_add)
-                .unwrap_or(ASSUMED_PLACES),
+            first_round: places.saturating_mul(per_pod),
             remembered,
             given: HashMap::new(),
             killed: HashSet::new(),
@@ -64,7 +65,7 @@ impl Sizer {
     }
 
     /// Narrows the missing tasks to those of the next submission, and returns their size. While nothing is known, that
-    /// has one task for each place, and is repeated until one of them fits. Otherwise the killed tasks come last.
+    /// has one pod for each place, and is repeated until one of them fits. Otherwise the killed tasks come last.
     pub(crate) fn choose(&self, results: &Results<'_>, tasks: &mut Vec<&Task>) -> u64 {
         let known = Self::learnt(results).or(self.remembered);
         let sufficient =
@@ -77,8 +78,8 @@ impl Sizer {
             return size;
         }
         *tasks = fresh;
-        if known.is_none() && self.given.is_empty() && tasks.len() > 2 * self.places {
-            tasks.truncate(self.places);
+        if known.is_none() && self.given.is_empty() && tasks.len() > 2 * self.first_round {
+            tasks.truncate(self.first_round);
         }
         known.or(sufficient).unwrap_or(self.share).min(self.most)
     }

@@ -50,8 +50,7 @@ async fn enter(api: Api<'_>, backend: Backend<'_>, mut gathered: Gathered<'_>, n
     runner.check(plan, None).await?;
     let task = &plan.tasks[0];
     let nodes = runner.nodes().await?;
-    let memory =
-        spec.resources.sizes_memory.then(|| Sizer::new(&spec.resources, &nodes, None).for_single(&task.key));
+    let memory = spec.resources.sizes_memory.then(|| Sizer::new(spec, &nodes, None).for_single(&task.key));
     let placement = Placement { memory, ..Placement::default() };
     let work = Work {
         name: name.into(),

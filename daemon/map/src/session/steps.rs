@@ -104,7 +104,7 @@ impl<'a> Session<'a> {
     async fn run_sized(&self) -> Result<ControlFlow<()>> {
         let note = &notes::of_output(self.run, notes::MEMORY)?;
         let remembered = notes::read(self.run, note).await;
-        let sizer = Sizer::new(&self.run.spec.resources, &self.runner.nodes().await?, remembered);
+        let sizer = Sizer::new(self.run.spec, &self.runner.nodes().await?, remembered);
         self.history.borrow_mut().sizer = Some(sizer);
         let flow = self.run_tasks().await?;
         let learnt = Sizer::learnt(&self.cache.results.borrow());

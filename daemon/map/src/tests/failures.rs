@@ -31,17 +31,17 @@ fn equal_failures_are_grouped_and_the_summary_comes_last() {
     assert!(text.lines().count() < 15 && text.ends_with("200 failed; results are in out"), "{text}");
 }
 
-/// The number of tasks and the MiB of each submission of 20 tasks, on a node with 4 CPUs and 4 GiB.
+/// The number of tasks and the MiB of each submission of 20 tasks, on a node with 4 CPUs and 4 GiB for tasks.
 fn sized(remembered_mib: Option<u64>, needed_mib: impl Fn(u32) -> u64) -> Vec<(usize, u64)> {
     let (spec, plan) = &plan("--param n=1..20 -m auto -- x {n}").unwrap();
     let node = NodeCapacity {
         ready: true,
         selected: true,
         cpu_millis: 4000,
-        memory_bytes: 4 << 30,
+        memory_bytes: 5462 << 20,
         ..Default::default()
     };
-    let sizer = Some(Sizer::new(&spec.resources, &[node], remembered_mib.map(|mib| mib << 20)));
+    let sizer = Some(Sizer::new(spec, &[node], remembered_mib.map(|mib| mib << 20)));
     let mut history = History { sizer, ..History::default() };
     let mut results = Results::new(plan);
     let mut rounds = Vec::new();
