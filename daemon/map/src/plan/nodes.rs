@@ -106,9 +106,10 @@ impl Nodes {
         self.suspects.iter().map(|(name, tally)| (name, tally.recovered))
     }
 
-    /// The node that has had all failures, if others have finished tasks.
-    pub(crate) fn only_failing(&self) -> Option<&String> {
-        let mut nodes = self.failed_on.values().flatten();
+    /// The only node on which all these tasks have failed, if others have finished tasks.
+    pub(crate) fn only_failing(&self, keys: &[&str]) -> Option<&String> {
+        let nodes: Option<Vec<_>> = keys.iter().map(|key| self.failed_on.get(*key)).collect();
+        let mut nodes = nodes?.into_iter().flatten();
         let first = nodes.next()?;
         (nodes.all(|node| node == first) && self.finished_by.keys().any(|node| node != first))
             .then_some(first)
@@ -154,6 +155,10 @@ mod tests {
     #[test]
     fn a_task_leaves_a_suspect_once() {
         let mut nodes = after("A+abcdefgh A-9 C+x C-123");
+        assert_eq!(
+            [["1", "2"], ["1", "9"]].map(|keys| nodes.only_failing(&keys).cloned()),
+            [Some("C".into()), None]
+        );
         assert_eq!(["1", "1", "9"].map(|key| nodes.move_task(key)), [Some("C".into()), None, None]);
         assert_eq!(String::from_iter(nodes.avoided()), "C");
     }

@@ -38,7 +38,7 @@ impl Failure<'_> {
         let log = self.log();
         let last = general(log.iter().rfind(|line| !line.trim().is_empty()).map_or("", String::as_str));
         let words = last.split(' ').filter(|word| !word.contains("/gaggle/"));
-        (self.why.into(), words.flat_map(str::chars).filter(|c| !c.is_ascii_digit()).collect())
+        (general(self.why), words.flat_map(str::chars).filter(|c| !c.is_ascii_digit()).collect())
     }
 }
 
@@ -81,8 +81,8 @@ pub(super) fn report_all(keys: &[&str], results: &Results<'_>, history: &History
     }
 }
 
-/// Names the nodes that somebody should look at. `failed` tasks have no result.
-pub(super) fn report_nodes(failed: usize, results: &Results<'_>, history: &History, events: &Events) {
+/// Names the nodes that somebody should look at. `failed` has the keys of the failed tasks.
+pub(super) fn report_nodes(failed: &[&str], results: &Results<'_>, history: &History, events: &Events) {
     let remedy = |node: &str| format!("--on 'kubernetes.io/hostname!={node}' leaves it out");
     for (node, count) in history.nodes.suspects().filter(|(_, count)| *count > 0) {
         events.warn(format!(
@@ -91,7 +91,7 @@ pub(super) fn report_nodes(failed: usize, results: &Results<'_>, history: &Histo
             remedy(node)
         ));
     }
-    if let Some(node) = history.nodes.only_failing().filter(|_| failed > 1) {
+    if let Some(node) = history.nodes.only_failing(failed).filter(|_| failed.len() > 1) {
         events.note(format!("All failures were on {node}; {}.", remedy(node)));
     }
 }

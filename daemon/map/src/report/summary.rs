@@ -69,7 +69,7 @@ impl Summary<'_> {
         let has_enough = results.are_enough();
         keys.extend(reduce.as_deref().filter(|_| has_enough));
         failures::report_all(&keys, results, history, events);
-        failures::report_nodes(failed.len(), results, history, events);
+        failures::report_nodes(&keys, results, history, events);
         if let Some(names) = some(not_run.iter().map(|task| &task.item)) {
             let why = history.stop.as_deref().unwrap_or("--max-fails is reached");
             events.note(format!("NOT RUN {names}: {why}"));
