@@ -81,7 +81,14 @@ impl Runner for Workflows<'_> {
 
     async fn states(&self, name: &str) -> Result<HashMap<String, State>> {
         let found = self.api.ride_out(async || self.api.client.get(WORKFLOWS, name).await).await;
-        Ok(if reason(&found) == Some("NotFound") { HashMap::new() } else { status::states(&found?) })
+        if reason(&found) != Some("NotFound") {
+            return Ok(status::states(&found?));
+        }
+        self.api.events.warn(format!(
+            "{name} was deleted before its results were collected, so a failure to store one would go unnoticed; \
+             --force runs the tasks again"
+        ));
+        Ok(HashMap::new())
     }
 
     async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
