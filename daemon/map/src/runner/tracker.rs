@@ -45,6 +45,8 @@ pub(crate) struct Attempt {
     pub pod: String,
     pub node: String,
     pub stage: Stage,
+    /// For the owner of its node.
+    pub is_frozen: bool,
     /// When it was first seen in this kind of stage.
     pub since: Instant,
     uid: String,
@@ -175,7 +177,8 @@ impl Tracker {
             self.succeeded.push(key.into());
         }
         let pod = pod.metadata.name.clone().unwrap_or_default();
-        self.attempts.insert(key.into(), Attempt { pod, node, stage, since, uid });
+        let is_frozen = condition("Frozen").is_some_and(|condition| condition.status == "True");
+        self.attempts.insert(key.into(), Attempt { pod, node, stage, is_frozen, since, uid });
     }
 }
 

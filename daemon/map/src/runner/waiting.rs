@@ -77,6 +77,12 @@ impl<'a> Waiting<'a> {
                 reasons.insert(format!("node {node}"), why);
             }
         }
+        for (_, Attempt { node, .. }) in placed().filter(|(_, attempt)| attempt.is_frozen) {
+            reasons.insert(
+                format!("frozen on {node}"),
+                format!("waiting for node {node}, which has frozen its tasks for its owner"),
+            );
+        }
         let is_due = self.asked_for_reads.is_some_and(|at| at.elapsed() > INQUIRE_EVERY);
         if nodes.iter().any(|node| !node.ready) || is_due {
             self.asked_for_reads = self.asked_for_reads.map(|_| Instant::now());

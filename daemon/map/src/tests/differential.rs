@@ -116,6 +116,10 @@ fn check_failures(shell: &'static str) {
 fn check_marks(shell: &'static str) {
     for (line, expected) in [
         ("echo progress; cat {input} > {output}", None),
+        (
+            "sleep 1; kill $(grep -lsx tail /proc/[0-9]*/comm | cut -d/ -f3) 2> /dev/null; seq 99999 && cat {input} > {output}",
+            None,
+        ),
         ("cat absent {input} | wc -c", Some(Mark::WroteErrors)),
         ("sleep 60 > {output}.log & cat {input} > {output}; sleep 0.3", Some(Mark::LeftProcesses)),
         ("cat {input} >> /tmp/hits; wc -l < /tmp/hits", Some(Mark::FoundFiles)),

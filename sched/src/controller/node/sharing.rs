@@ -146,10 +146,12 @@ pub(super) fn move_pods(store: &Store, node: &Loaded<Node>, now: &Time) -> Plan 
     plan
 }
 
-/// For a task that has started, how long it had run when it was frozen.
+/// For a task that has started, how long it had run when it was frozen. `None` if it has a deadline, which a long
+/// wait would use up.
 fn work_at_stake(pod: &Pod, frozen_at: &Time) -> Option<Duration> {
     let started = pod.status.as_ref()?.start_time.as_ref()?;
-    (pods::is_batch(pod) && !has_not_started(pod)).then(|| instant::elapsed(frozen_at, started))
+    let can_wait = pod.spec.as_ref()?.active_deadline_seconds.is_none();
+    (can_wait && pods::is_batch(pod) && !has_not_started(pod)).then(|| instant::elapsed(frozen_at, started))
 }
 
 /// Whether moving the pod loses no work. An init container may be at work in a pending pod.
@@ -231,10 +233,15 @@ mod tests {
         };
         task(world, "first", Some("ada"));
         task(world, "second", Some("ada"));
+        let urgent = task(world, "urgent", Some("ada"));
+        world.edit(&urgent, |pod| pod["spec"]["activeDeadlineSeconds"] = 86_400.into());
         world.advance(7 * 3600);
         let ada = node(world, "ada", "False");
         node(world, "bob", "True");
-        world.advance(7 * 3600 - 1);
+        world.advance(600);
+        assert_eq!(moved(world, &ada), ["urgent"]);
+        world.edit(&urgent, |pod| pod["status"]["phase"] = "Failed".into());
+        world.advance(7 * 3600 - 601);
         assert_eq!(moved(world, &ada), [""; 0]);
         world.advance(1);
         for (name, node) in [("running", Some("bob")), ("queued", None)] {

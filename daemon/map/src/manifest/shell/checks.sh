@@ -18,6 +18,9 @@ fi
 # Sets gaggle_now, in hundredths of a second.
 gaggle_clock() { local t; read -r t < /proc/uptime; t=${t%% *}; gaggle_now=${t%.*}${t#*.}; }
 
+# Sleeps for so many seconds, in steps, so that the time in which the container is frozen hardly counts.
+gaggle_sleep() { local n=$1; while [ $n -gt 10 ]; do sleep 10 || return; n=$((n - 10)); done; sleep $n; }
+
 # Waiting for the subshell also reaps orphans.
 gaggle_pause() { (sleep 0.1 || sleep 1) 2> /dev/null; }
 

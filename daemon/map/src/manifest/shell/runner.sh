@@ -85,7 +85,7 @@ gaggle_run() {
     gaggle_clock
     gaggle_began=$gaggle_now
     if [ -z "$gaggle_watcher" ]; then gaggle_watch & gaggle_watcher=$!; fi
-    if [ "$gaggle_timeout" ]; then { sleep "$gaggle_timeout" && : > $gaggle_late && kill -9 -1; } & fi
+    if [ "$gaggle_timeout" ]; then { gaggle_sleep "$gaggle_timeout" && : > $gaggle_late && kill -9 -1; } & fi
     gaggle_own="$gaggle_watcher $!" gaggle_log=$gaggle_tmp/log
     (gaggle_command "$@") > $gaggle_log 2> $gaggle_tmp/errors &
     wait $! 2> /dev/null

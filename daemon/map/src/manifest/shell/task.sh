@@ -1,6 +1,6 @@
 #!/bin/sh
 # The script of a pod that runs one task. script.rs describes the format of this file.
-# shellcheck disable=SC2015,SC2016,SC2034,SC2086,SC2154,SC2317
+# shellcheck disable=SC2015,SC2016,SC2034,SC2086,SC2093,SC2154,SC2317
 
 #= task
 # As process 1 the script ends the container on SIGTERM, so that a program that is told to stop cannot pass for finished.
@@ -20,13 +20,15 @@ gaggle_run() {
     kill -9 $gaggle_left; gaggle_pause; [ $((gaggle_word += 1)) != 50 ] || kill -USR2 $$
   done 2> /dev/null
 }
+# A command's `pkill tail` must not break its own pipes.
+gaggle_pipe() { trap '' TERM; exec "$@"; }
 gaggle_clock; gaggle_began=$gaggle_now
 {
   read -r gaggle_word < /proc/self/stat; gaggle_own="$gaggle_own ${gaggle_word%% *}"
   if [ $$ = 1 ] && [ -e /proc/1/task/1/children ] && command -v tee && command -v tail; then
     # Both streams reach the pod's log, and the end of both is kept. 4 is standard output, 5 the log, and 6 standard error.
-    { { { gaggle_run "$@" 2>&1 >&4 | tee /proc/self/fd/5 /proc/self/fd/6 >&2; } 4>&1 | tee /proc/self/fd/5 >&3
-    } 6>&1 | tail -c 1 > $gaggle_tmp/errors; } 5>&1 | tail -c __log__ > $gaggle_tmp/log
+    { { { gaggle_run "$@" 2>&1 >&4 | gaggle_pipe tee /proc/self/fd/5 /proc/self/fd/6 >&2; } 4>&1 | gaggle_pipe tee /proc/self/fd/5 >&3
+    } 6>&1 | gaggle_pipe tail -c 1 > $gaggle_tmp/errors; } 5>&1 | gaggle_pipe tail -c __log__ > $gaggle_tmp/log
   else gaggle_marks=n; gaggle_run "$@" >&3; fi 3>&1 > /dev/null
 } &
 wait $!
@@ -84,7 +86,7 @@ done
 # A pod's own deadline would count the time that its image takes to arrive.
 command -v sleep > /dev/null || ! echo '--timeout needs sleep in the image' >&2 || exit
 trap 'echo timed out after __seconds__ s > /dev/termination-log; exit 124' USR1
-(sleep __seconds__ && kill -USR1 $$) &
+(gaggle_sleep __seconds__ && kill -USR1 $$) &
 
 #= copy-secrets
 # A Secret's files belong to root. Copies belong to the image's user, whoever that is.
