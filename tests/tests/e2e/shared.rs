@@ -58,6 +58,11 @@ fn map_environment_and_control() {
 }
 
 #[test]
+fn map_failures_and_records() {
+    share(2, scenarios![commands::map::overnight::runs_get_through_and_account_for_their_tasks]);
+}
+
+#[test]
 fn map_in_batches() {
     share(1, scenarios![commands::map::batch::batches_give_each_task_its_own_result]);
 }

@@ -7,6 +7,7 @@ mod in_place;
 mod inputs;
 mod kubernetes;
 pub mod model;
+pub mod overnight;
 mod pipeline;
 mod root;
 

@@ -2,7 +2,7 @@
 
 mod cases;
 
-use super::{inputs, model};
+use super::{inputs, model, overnight};
 use crate::skim::{self, finish, root};
 use anyhow::Result;
 use gaggle_tests::bench::{Bench, Up, on_bench, poll};
@@ -86,6 +86,24 @@ fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
         ("refusals", cases::REFUSALS),
         ("users", cases::USERS),
     ])
+}
+
+#[test]
+fn full_failures_and_records_are_as_on_gaggle() -> Result<()> {
+    let faulty =
+        format!("faulty=d3; put_input() {{ cp $1 $state/disks/$space/inputs; }}{}", overnight::FAULTY);
+    let [whole, dataset, faulty, memory] = [overnight::WHOLE, overnight::DATASET, &faulty, overnight::MEMORY]
+        .map(|script| format!("claim{}", overnight::with_and_without_batches(script)));
+    let shell = format!("claim{}", overnight::SHELL);
+    on_clusters(3, |_, run| {
+        run(&[
+            ("whole", &whole),
+            ("dataset", &dataset),
+            ("shell", &shell),
+            ("faulty", &faulty),
+            ("memory", &memory),
+        ])
+    })
 }
 
 const STOCK: &str = r#"
