@@ -80,6 +80,12 @@ pub(crate) fn missing<'a>(
     let reduce =
         results.reduce(name).filter(|_| failed.iter().all(|task| results.excused.contains(&task.key)));
     let mut reduce = reduce.filter(|reduce| results.get(&reduce.key).is_none() && !history.has(&reduce.key));
+    // The tasks of a submission avoid the same nodes.
+    let own = tasks.first().and_then(|task| history.nodes.avoided_by(&task.key));
+    let all = tasks.len();
+    tasks.retain(|task| history.nodes.avoided_by(&task.key) == own);
+    reduce.take_if(|_| tasks.len() < all);
+    let avoided = history.nodes.avoided().into_iter().chain(own.cloned()).collect();
     let memory = history.sizer.as_ref().map(|sizer| {
         // All pods of a submission have one size.
         reduce.take_if(|_| !tasks.is_empty());
@@ -87,7 +93,7 @@ pub(crate) fn missing<'a>(
             .as_ref()
             .map_or_else(|| sizer.choose(results, &mut tasks), |reduce| sizer.for_single(&reduce.key))
     });
-    let placement = Placement { avoided: history.nodes.avoided(), memory };
+    let placement = Placement { avoided, memory };
     (!tasks.is_empty() || reduce.is_some()).then_some(Missing { tasks, reduce, placement })
 }
 

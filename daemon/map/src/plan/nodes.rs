@@ -19,8 +19,11 @@ pub(crate) struct Nodes {
     finished: HashSet<String>,
     /// How many of those each node has finished.
     finished_by: BTreeMap<String, usize>,
-    /// The tasks that have had their further run, and the nodes that were the reason.
-    moved: HashSet<String>,
+    /// The tasks that have failed in a retry too.
+    retried: HashSet<String>,
+    /// The tasks that have got their further run, each with the node that was the reason.
+    moved: HashMap<String, String>,
+    /// Those nodes.
     left: BTreeSet<String>,
     /// As of [`Self::judge`].
     suspects: BTreeMap<String, Tally>,
@@ -40,6 +43,7 @@ impl Nodes {
         let Some(node) = state.node.clone().filter(|node| !node.is_empty()) else { return };
         if state.has_failed() {
             self.failed_on.entry(key.into()).or_default().insert(node);
+            self.retried.extend((state.attempt > 0).then(|| key.into()));
         } else if state.phase == Phase::Succeeded && self.finished.insert(key.into()) {
             *self.finished_by.entry(node).or_default() += 1;
         }
@@ -87,16 +91,27 @@ impl Nodes {
         avoided.map(|(name, _)| name.clone()).collect()
     }
 
-    /// The suspect because of which a failed task gets its further run.
+    /// The node because of which a failed task gets its further run: a suspect, or the one that had all its retries, as
+    /// happens in a Job.
     pub(crate) fn blamed_for(&self, key: &str) -> Option<&String> {
-        let nodes = self.failed_on.get(key).filter(|_| !self.moved.contains(key))?;
-        nodes.iter().find(|node| self.suspects.contains_key(*node))
+        let nodes = self.failed_on.get(key).filter(|_| !self.moved.contains_key(key))?;
+        let has_stayed = nodes.len() == 1 && self.retried.contains(key);
+        nodes.iter().find(|node| self.suspects.contains_key(*node) || has_stayed && self.has_other_than(node))
+    }
+
+    fn has_other_than(&self, node: &str) -> bool {
+        self.finished_by.keys().any(|other| other != node && !self.suspects.contains_key(other))
+    }
+
+    /// The node that only this task avoids.
+    pub(crate) fn avoided_by(&self, key: &str) -> Option<&String> {
+        self.moved.get(key).filter(|node| !self.suspects.contains_key(*node) && self.has_other_than(node))
     }
 
     /// As [`Self::blamed_for`], and uses that run up.
     pub(crate) fn move_task(&mut self, key: &str) -> Option<String> {
         let node = self.blamed_for(key)?.clone();
-        self.moved.insert(key.into());
+        self.moved.insert(key.into(), node.clone());
         self.left.insert(node.clone());
         Some(node)
     }

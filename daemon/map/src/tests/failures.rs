@@ -92,3 +92,27 @@ fn failures_are_excused_only_if_they_are_few_and_all_tasks_have_run() {
         assert_eq!(reduce.map(|reduce| reduce.parts.len()), reduced, "{ends}");
     }
 }
+
+#[test]
+fn a_task_whose_retries_stayed_on_one_node_runs_once_on_another() {
+    let (spec, plan) = &plan("--param n=1..4 --retries 1 -- x {n}").unwrap();
+    let mut results = Results::new(plan);
+    let mut history = History::default();
+    let end = |history: &mut History, key: &String, phase, node| {
+        let ended = [(key.clone(), State { phase, attempt: 1, ..failed(node, "") })];
+        history.note_ended(spec, &ended);
+        history.states.extend(ended);
+        history.reopen(plan);
+    };
+    for (tasks, node) in plan.tasks.chunks(2).zip(["a", "b"]) {
+        results.insert(Stored::new(&tasks[0].key, "w", Vec::new()));
+        end(&mut history, &tasks[0].key, Phase::Succeeded, node);
+        end(&mut history, &tasks[1].key, Phase::Failed, node);
+    }
+    for (avoided, other) in [("a", "b"), ("b", "a")] {
+        let missing = decide::missing(&results, &history, &spec.policy, "w").unwrap();
+        assert_eq!((missing.tasks.len(), missing.placement.avoided), (1, [avoided.into()].into()));
+        end(&mut history, &missing.tasks[0].key, Phase::Failed, other);
+    }
+    assert!(decide::missing(&results, &history, &spec.policy, "w").is_none());
+}

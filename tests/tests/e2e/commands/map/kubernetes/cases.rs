@@ -207,3 +207,12 @@ cluster=(); ok skim desktops; diff -r institute desktops
 mkdir direct; for file in "$data"/*.root; do $scratch/venv/bin/python steps.py select $file direct/${file##*/}.json; done
 $scratch/venv/bin/python steps.py merge direct/reduced $(printf 'direct/%s.json ' $(cd "$data"; echo *.root)); diff -r institute direct
 "#;
+
+/// d1 holds one task, so both attempts of the other fail on d3.
+pub const RETRIED: &str = r#"
+claim; cpus=$(kubectl get node d3 -o 'jsonpath={.status.allocatable.cpu}')
+start -o out --retries 1 --cpu $((cpus * 600))m --param n=1,2 \
+    -- sh -c '[ $GAGGLE_NODE = d1 ] && until [ -e /gaggle/inputs/go ]; do sleep 0.2; done && echo {n}'
+soon says 'first failure'; soon says '1 failed'; touch $state/disks/$space/inputs/go
+ends 0; says '2 done' '1 task started again (after failing on d3)'
+"#;

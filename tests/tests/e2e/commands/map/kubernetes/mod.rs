@@ -101,6 +101,7 @@ fn full_failures_and_records_are_as_on_gaggle() -> Result<()> {
             ("dataset", &dataset),
             ("shell", &shell),
             ("faulty", &faulty),
+            ("retried", cases::RETRIED),
             ("memory", &memory),
         ])
     })
