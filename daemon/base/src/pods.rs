@@ -5,6 +5,10 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
+/// With this annotation `"true"`, only a pod's memory limits its `/dev/shm`. A memory `emptyDir` would do that too, but
+/// needs a Docker volume, which makes a short pod cost half as much again.
+pub const LARGE_SHM: &str = "gaggle.dev/large-shm";
+
 /// The most that goes as one piece to or from a process.
 pub const PIECE_BYTES: usize = 32 << 10;
 

@@ -20,6 +20,8 @@ pub(crate) struct Options {
     pub strict_groups: bool,
     /// The group that owns its memory volumes.
     pub memory_group: Option<i64>,
+    /// The size of `/dev/shm`, for the container that holds the IPC namespace.
+    pub shm_bytes: Option<i64>,
     /// By the target of a read-only bind mount: whether the mounts below it are read-only too.
     pub recursive_read_only: Vec<(String, bool)>,
     /// Words before its command, also where that is the image's.

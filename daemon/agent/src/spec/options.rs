@@ -4,6 +4,7 @@ use super::quantity::scaled;
 use super::volumes::{absolute, memory_volumes};
 use super::{Context, SpecError, is_ephemeral};
 use crate::engine::Options;
+use gaggle_base::pods::LARGE_SHM;
 use gaggle_sched::admission::fields::{self, APPARMOR_ANNOTATION};
 use gaggle_sched::admission::runtime_class;
 use gaggle_sched::controller::node::GPU_RESOURCE;
@@ -22,6 +23,12 @@ pub(crate) fn refusal(pod: &Pod, container: &str) -> Option<String> {
     let findings = fields::findings(&serde_json::json!(pod));
     let blocking = findings.iter().find(|finding| finding.blocks).map(ToString::to_string);
     blocking.or_else(|| super::sandbox::hostname_refusal(&pod))
+}
+
+/// `None` for the engine's default. What is written there counts as the writer's memory.
+pub(super) fn shm_bytes(context: &Context) -> Option<i64> {
+    let is_large = context.pod.metadata.annotations.as_ref()?.get(LARGE_SHM)? == "true";
+    context.desktop.memory_bytes.try_into().ok().filter(|_| is_large)
 }
 
 /// The group that owns the pod's memory volumes.
@@ -65,6 +72,7 @@ pub(super) fn options(
     let gpus =
         container.resources.as_ref().and_then(|resources| resources.limits.as_ref()?.get(GPU_RESOURCE));
     Ok(Options {
+        shm_bytes: None,
         runtime: runtime_class(context.store, spec)
             .map_err(SpecError::Invalid)?
             .map(|class| class.handler.clone()),

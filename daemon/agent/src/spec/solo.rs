@@ -47,7 +47,8 @@ pub fn absorb(container: &mut ContainerSpec, sandbox: &ContainerSpec, gate: &Pat
     let is_message = |mount: &&Mount| matches!(mount, Mount::Bind { source, .. } if message_file == source);
     let message = container.mounts.iter().find(is_message).map(|mount| mount.target().to_string_lossy());
     let command_prefix = vec![GATE.to_owned(), message.unwrap_or_default().into_owned()];
-    Options { command_prefix, ..Options::of(container) }.add_to(container);
+    Options { command_prefix, shm_bytes: Options::of(sandbox).shm_bytes, ..Options::of(container) }
+        .add_to(container);
     container.mounts.push(Mount::Bind {
         source: gate.to_string_lossy().into_owned(),
         target: GATE.to_owned(),

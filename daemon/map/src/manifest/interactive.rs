@@ -19,7 +19,7 @@ pub(crate) fn pod(spec: &Spec, plan: &Plan, work: &Work<'_>, profile: Option<Pro
     parts.add_empty("task", TASK_DIRECTORY);
     parts.mount_data(&format!("/gaggle/{INPUTS}"), INPUTS).read_only = Some(true);
     parts.complete(spec, plan, Step::Map, &work.name);
-    pod::resize(&mut parts.container, &mut parts.volumes, &work.placement);
+    pod::resize(&mut parts.container, &work.placement);
     let [input, output] = paths(plan, work.groups[0][0]);
     let shell = escape(script::inline("interact", &[]).as_bytes());
     let words = vec!["sh".into(), "-c".into(), shell, "sh".into(), input, output.clone()];

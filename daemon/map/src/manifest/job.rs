@@ -6,10 +6,12 @@ use super::script::{self, BATCH_DIRECTORY, SERVE, quoted};
 use crate::plan::layout::{BATCHES, INPUTS, TASKS};
 use crate::plan::{Plan, Pods, Step, Work};
 use crate::spec::Spec;
+use gaggle_base::pods::LARGE_SHM;
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use k8s_openapi::api::batch::v1::{self as batch, Job, JobSpec};
 use k8s_openapi::api::core::v1::{self as core, Container, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use std::path::Path;
 use std::time::Duration;
 
 pub(crate) const CONTAINER: &str = "main";
@@ -23,6 +25,7 @@ pub(crate) const SINGLE_NODE: &str = "gaggle.dev/map-single-node";
 pub(crate) const SUBSTITUTE_ID: i64 = 1000;
 /// Pods at a time without `--parallel`. A Job creates that many at once, whether they fit or not.
 const DEFAULT_PARALLEL: u32 = 100;
+const SHM_DIRECTORY: &str = "/dev/shm";
 const HELPER_MEMORY: &str = "64Mi";
 
 /// What pods must know of the claim.
@@ -124,7 +127,7 @@ pub(crate) fn job(spec: &Spec, plan: &Plan, profile: &Profile, work: &Work<'_>) 
         batch::PodFailurePolicyRule { action: "Ignore".into(), on_pod_conditions, on_exit_codes: None };
     let mut template = task_pod(spec, plan, profile, &work.name, work.pods);
     let pod = template.spec.get_or_insert_default();
-    pod::resize(&mut pod.containers[0], pod.volumes.get_or_insert_default(), &work.placement);
+    pod::resize(&mut pod.containers[0], &work.placement);
     work.placement.avoided.iter().for_each(|node| affinity::require_name(&mut pod.affinity, "NotIn", node));
     let job = JobSpec {
         completion_mode: Some("Indexed".into()),
@@ -169,8 +172,19 @@ pub(crate) fn task_pod(
     pod_template(spec, profile, parts)
 }
 
+/// Stands in for gaggle's [`LARGE_SHM`]. The kubelet sizes the volume by the pod's memory.
+fn add_shared_memory(spec: &Spec, parts: &mut Parts) {
+    let is_taken = spec.program.mounts.iter().any(|mount| Path::new(SHM_DIRECTORY).starts_with(&mount.path));
+    if parts.annotations.contains_key(LARGE_SHM) && !is_taken {
+        let empty_dir = Some(core::EmptyDirVolumeSource { medium: Some("Memory".into()), size_limit: None });
+        parts.volumes.push(core::Volume { name: "shm".into(), empty_dir, ..Default::default() });
+        parts.mount("shm", SHM_DIRECTORY);
+    }
+}
+
 /// Fits a pod to what the namespace admits.
-pub(super) fn pod_template(spec: &Spec, profile: &Profile, parts: Parts) -> PodTemplateSpec {
+pub(super) fn pod_template(spec: &Spec, profile: &Profile, mut parts: Parts) -> PodTemplateSpec {
+    add_shared_memory(spec, &mut parts);
     let Parts { container, init, mut volumes, .. } = parts;
     let is_restricted = profile.user != User::Any;
     let complete = |mut container: Container| {

@@ -8,6 +8,7 @@ use super::script::{
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
 use crate::plan::{Placement, Plan, Step, quote, sizing};
 use crate::spec::Spec;
+use gaggle_base::pods::LARGE_SHM;
 use gaggle_sched::images::{PINS, Pins};
 use gaggle_sched::required_paths::REQUIRE;
 use gaggle_sched::scheduler::{READS, USER};
@@ -18,7 +19,6 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 /// The label of Workflows, Jobs and claims with the volume's name.
 pub(crate) const LABEL: &str = "gaggle.dev/map";
@@ -33,8 +33,6 @@ pub(crate) const IN_PLACE: &str = "in-place";
 pub(crate) const GPU: &str = "nvidia.com/gpu";
 /// Finished Workflows and Jobs are kept for their logs. Results outlive them.
 pub(crate) const KEPT_SECONDS: i32 = 7 * 86_400;
-const SHM: &str = "shm";
-const SHM_DIRECTORY: &str = "/dev/shm";
 const MAX_SHOWN_CHARS: usize = 1000;
 
 /// A pod, without the volume [`DATA`].
@@ -125,24 +123,13 @@ impl Parts {
         }
     }
 
-    /// A container's own has 64 MiB. What is written there counts as the task's memory.
-    fn add_shared_memory(&mut self, spec: &Spec) {
-        if spec.program.mounts.iter().any(|mount| Path::new(SHM_DIRECTORY).starts_with(&mount.path)) {
-            return;
-        }
-        let size_limit = spec.resources.memory.as_ref().map(|memory| Quantity(memory.text.clone()));
-        let empty_dir = Some(core::EmptyDirVolumeSource { medium: Some("Memory".into()), size_limit });
-        self.volumes.push(Volume { name: SHM.into(), empty_dir, ..Volume::default() });
-        self.mount(SHM, SHM_DIRECTORY);
-    }
-
     /// Adds what all pods of a run have.
     pub(crate) fn complete(&mut self, spec: &Spec, plan: &Plan, step: Step, owner: &str) {
         self.add_empty("work", "/gaggle/work");
         self.add_empty("scratch", SCRATCH_DIRECTORY);
         self.set_from_field("GAGGLE_NODE", "spec.nodeName");
         self.set("GAGGLE_CPUS", &spec.resources.cpu.value.unsigned_abs().div_ceil(1000).max(1).to_string());
-        self.add_shared_memory(spec);
+        self.annotations.insert(LARGE_SHM.into(), "true".into());
         // The reduce step has the references, but no inputs.
         let tasks = plan.tasks.iter().filter(|_| step == Step::Map).map(Some);
         let files = tasks.chain([None]).flat_map(|task| plan.in_volumes(task));
@@ -218,7 +205,7 @@ pub(crate) fn set_limit(container: &mut Container, name: &str, amount: &str) {
 }
 
 /// Gives a pod the memory that `--memory auto` has chosen.
-pub(crate) fn resize(container: &mut Container, volumes: &mut [Volume], placement: &Placement) {
+pub(crate) fn resize(container: &mut Container, placement: &Placement) {
     let Some(size) = placement.memory.map(sizing::quantity) else { return };
     set_limit(container, "memory", &size);
     container
@@ -227,9 +214,6 @@ pub(crate) fn resize(container: &mut Container, volumes: &mut [Volume], placemen
         .requests
         .get_or_insert_default()
         .extend(quantities([("memory", &*size)]));
-    if let Some(shm) = volumes.iter_mut().find(|volume| volume.name == SHM) {
-        shm.empty_dir.get_or_insert_default().size_limit = Some(Quantity(size));
-    }
 }
 
 pub(crate) fn toleration(key: &str, effect: &str, toleration_seconds: Option<i64>) -> core::Toleration {

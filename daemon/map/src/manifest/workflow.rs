@@ -253,7 +253,7 @@ fn batch_pod(spec: &Spec, plan: &Plan) -> Parts {
 
 /// Its parameters are the names of `fields`.
 fn template(spec: &Spec, work: &Work<'_>, step: Step, mut pod: Parts, fields: &Strings) -> Template {
-    pod::resize(&mut pod.container, &mut pod.volumes, &work.placement);
+    pod::resize(&mut pod.container, &work.placement);
     // With this, a pod avoids the nodes on which its task has failed, and those that the Workflow names.
     pod.annotations.insert(AVOID_NODES.into(), String::new());
     let parameters = fields.keys().map(|name| Parameter { name: name.clone(), value: None }).collect();

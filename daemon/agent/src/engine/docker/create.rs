@@ -114,6 +114,7 @@ impl Docker {
 
 fn apply(options: &Options, api_version: (usize, usize), host: &mut HostConfig) -> Result<(), EngineError> {
     host.runtime.clone_from(&options.runtime);
+    host.shm_size = options.shm_bytes;
     if let Some(log) = host.log_config.as_mut().filter(|_| options.exact_log) {
         // `json-file` replaces a character that spans two entries. `local` is not the default, because older engines
         // then hold back the newline of a long line until the next entry.

@@ -53,7 +53,8 @@ gaggle_clock; gaggle_describe
 #= start
 for gaggle_word do gaggle_word=$(printf %bx "$gaggle_word"); set -- "$@" "${gaggle_word%x}"; shift; done
 gaggle_stdout=$1 gaggle_dir=${2%/*}; shift 2
-rm -rf /gaggle/task/done-* /gaggle/task/log,* /gaggle/task/output && mkdir -p "$gaggle_dir" || exit
+# In the order of the names, so the marker goes first.
+rm -rf /gaggle/task/* && mkdir -p "$gaggle_dir" || exit
 __directory__
 __prelude__
 
