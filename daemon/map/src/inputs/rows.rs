@@ -59,8 +59,10 @@ fn naming(spec: &Spec, table: &Table, command: &Command) -> Vec<usize> {
     [used, text].into_iter().find(tells_apart).unwrap_or_else(|| columns(&|name| name != INPUT))
 }
 
-fn has_decimal_comma(cell: &str) -> bool {
-    cell.contains(',') && cell.replace(',', ".").parse::<f64>().is_ok()
+/// Whether it is a number only without a decimal comma or separators of thousands.
+fn is_local_number(cell: &str) -> bool {
+    let separators = [',', '\u{a0}', '\u{202f}'];
+    cell.contains(separators) && cell.replace(separators, "").replace(' ', "").parse::<f64>().is_ok()
 }
 
 fn warn_of_cells(Finder { spec, events, .. }: Finder<'_>, table: &Table, command: &Command) {
@@ -70,10 +72,10 @@ fn warn_of_cells(Finder { spec, events, .. }: Finder<'_>, table: &Table, command
         if let Some(row) = table.rows.iter().find(|row| row.cells[index].is_empty()) {
             events.warn(format!("{}: the cell of {name:?} is empty", line(spec, row)));
         }
-        if let Some(row) = table.rows.iter().find(|row| has_decimal_comma(&row.cells[index])) {
+        if let Some(row) = table.rows.iter().find(|row| is_local_number(&row.cells[index])) {
             let cell = &row.cells[index];
             events.warn(format!(
-                "{}: {name:?} is passed on as {cell}, and most programs need a decimal point",
+                "{}: {name:?} is passed on as {cell}, and most programs need a number such as 1234.5",
                 line(spec, row)
             ));
         }

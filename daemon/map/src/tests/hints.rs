@@ -8,13 +8,14 @@ use futures::executor::block_on;
 fn near_misses_are_named_and_sound_lines_are_not() {
     let dir = tempfile::tempdir().unwrap();
     for name in ["TNFα", "TNFβ", "reduced.txt", "t"] {
-        std::fs::write(dir.path().join(name), "Input;xs\nf;6077,22\n").unwrap();
+        std::fs::write(dir.path().join(name), "Input;xs;n\nf;6077,22;1,000.5\n").unwrap();
     }
     for (options, line, expected) in [
         ("--param seed=1-100", "x {seed}", "write seed=1..100"),
         ("--param month=2024-01", "x {month}", ""),
         ("--params @/t", "x {input}", "column \"Input\" has the input files, rename it"),
         ("--params @/t", "x {xs}", "line 2: \"xs\" is passed on as 6077,22"),
+        ("--params @/t", "x {n}", "passed on as 1,000.5"),
         ("@/t", "awk '{print}' {input} > {ouput}", "{ouput} is neither"),
         ("@/t", "awk '/a|b/ {print}' {input} || true", ""),
         ("@/t", "grep \"it's\" {input} | wc", "pipefail"),
