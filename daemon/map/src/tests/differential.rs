@@ -139,6 +139,7 @@ fn check_marks(shell: &'static str) {
     }
 }
 
+/// The failures and the marks mostly wait.
 fn under(shell: &'static str) {
     std::thread::scope(|scope| {
         scope.spawn(|| check_failures(shell));

@@ -193,13 +193,10 @@ fn run(image: Image, spec: &Spec, plan: &Plan, place @ (kind, pods): (Kind, Pods
     Ended { place, outcome, facts }
 }
 
-/// In the pods of these kinds, alone and in a batch. They run at once, since some wait.
+/// In the pods of these kinds, alone and in a batch. One runs at a time, since test clusters share the CPUs.
 pub(super) fn run_in(kinds: &[Kind], image: Image, spec: &Spec, plan: &Plan) -> Vec<Ended> {
     let places = kinds.iter().flat_map(|kind| [(*kind, Pods::Tasks), (*kind, Pods::Batches)]);
-    std::thread::scope(|scope| {
-        let runs: Vec<_> = places.map(|place| scope.spawn(move || run(image, spec, plan, place))).collect();
-        runs.into_iter().map(|run| run.join().unwrap()).collect()
-    })
+    places.map(|place| run(image, spec, plan, place)).collect()
 }
 
 /// The reduce step in a Job, after each task has written its name with each suffix into a file of that name.
