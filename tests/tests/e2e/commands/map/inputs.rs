@@ -12,9 +12,9 @@ echo 3 > bam/b.bai; ok run --batch 2; says '1 done, 1 up to date'; grep -x 3 out
 rm bam/b.bai; exits 1 run; says 'bam/b.bam has no companion b.bam.bai or b.bai'
 
 echo one > fq/a_R1.fq; echo two > 'fq/a R2.fq'; printf 'input,r2\nfq/a_R1.fq,fq/a R2.fq\n' > pairs.csv
-run() { map $how -o out --params pairs.csv "$@" -- sh -c 'cat {input} {r2}; [ $(dirname {input}) = $(dirname {r2}) ]'; }
-ok run --input-column r2; never_says Warning; [ "$(xargs < out/a_R1.fq)" = 'one two' ]
-echo fixed > 'fq/a R2.fq'; ok run --input-column r2; says '1 done'; grep fixed out/a_R1.fq
+run() { map $how -o paired --params pairs.csv "$@" -- sh -c 'cat {input} {r2}; [ $(dirname {input}) = $(dirname {r2}) ]'; }
+ok run --input-column r2; never_says Warning; [ "$(xargs < paired/a_R1.fq)" = 'one two' ]
+echo fixed > 'fq/a R2.fq'; ok run --input-column r2; says '1 done'; grep fixed paired/a_R1.fq
 
 echo 1 > 'scan1/sub/x y'; ln -s ../fq/a_R1.fq scan1/link; ln -s nowhere scan1/gone; head -c 2MiB /dev/urandom | tee ref.fa > index/big
 echo 'cd "$1"; find . | sort | xargs; cat link; cd /gaggle/work; cat ref.fa index/big | md5sum; du -sk . | cut -f 1; ! echo >> ref.fa' > run.sh
@@ -50,8 +50,8 @@ start -o out --cpu 100m first huge -- cat {input}; soon is 1 out/first; interrup
 says 'With --in-place' 'while the remaining files are hashed' 'repeat the command to continue'
 ok map -o out first -- cat {input}; says '1 up to date'
 gaggle volume create small --size 3Mi; head -c 2MiB /dev/urandom > a; head -c 2MiB /dev/urandom > b
-ok map -o out --volume small a -- wc -c {input}; never_says Warning
-exits 1 map -o out --volume small b -- wc -c {input}; says '2.00 MiB of the inputs look new, and the volume small has 10'
+ok map -o fitted --volume small a -- wc -c {input}; never_says Warning
+exits 1 map -o fitted --volume small b -- wc -c {input}; says '2.00 MiB of the inputs look new, and the volume small has 10'
 "#;
 
 const STOCK: &str = "gaggle volume create stock; store() { gaggle volume put files/ stock:; }";

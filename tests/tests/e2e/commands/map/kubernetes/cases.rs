@@ -10,7 +10,7 @@ line='cat "$1" > "$2.x"; echo "$1 $2 $V $(cat code/link; ls code; stat -c "%a %u
     case $1 in *tree) mkdir "$2.d"; ln -s nowhere "$2.d/link"; chmod +x "$2.x";; esac'
 run() { map --include code --secret key -e "V='{{v}}\$\$" --reduce 'cat {inputs} 2> /dev/null | md5sum' "$@" in/a/* in/[!a]* -- sh -c "$line" sh {input} {output}; }
 ok run -o out --storage-class $space --storage-size 1Gi --access-mode ReadWriteOnce
-says '4 files: 4 done, 0 up to date, 0 failed' 'all tasks run on that node' 'longest time'; never_says Warning 'peak memory'; [ $(pods) = 5 ]
+says '4 files: 4 done, 0 up to date, 0 failed' 'all tasks run on that node' 'longest time' 'peak memory'; never_says Warning; [ $(pods) = 5 ]
 kubectl get jobs -o yaml > jobs; grep 'image: .*@sha256:' jobs; grep podAffinity jobs; no lists secrets map-; no lists jobs helper
 no grep -r proxy $state/disks/$space
 same() { diff -r --no-dereference out $1; [ -x $1/a/tree.x ]; }
