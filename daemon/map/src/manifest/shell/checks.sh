@@ -65,8 +65,8 @@ gaggle_count $gaggle_events oom_kill; gaggle_kills=$gaggle_sum
 gaggle_command() {
   [ "$gaggle_stdout" = - ] || exec > "$gaggle_stdout"
   while [ "$1" != -- ]; do export "${1?}"; shift; done; shift
-  # The echo of dash would interpret backslashes.
-  case $1:$* in echo:*\\*) [ ! -x /bin/echo ] && [ ! -x /usr/bin/echo ] || exec "$@" ;; esac
+  # This saves a fork, and prefers a program to a builtin: the echo of dash would interpret backslashes.
+  local p=$PATH:; while [ "$p" ]; do [ -d "${p%%:*}/$1" ] || [ ! -x "${p%%:*}/$1" ] || exec "$@"; p=${p#*:}; done
   "$@"
 }
 

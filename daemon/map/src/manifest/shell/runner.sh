@@ -7,6 +7,8 @@
 
 gaggle_output=/gaggle/task/output
 gaggle_late=/gaggle/task/late
+# The start of a result. A pipe in its place would need three more forks to report errors.
+gaggle_head=/gaggle/task/head
 # The journal lines and the logs that have yet to be written to the volume, and when that was last done.
 gaggle_pending=/gaggle/task/pending
 gaggle_logs=/gaggle/task/logs
@@ -73,7 +75,7 @@ gaggle_begin() {
         *"$gaggle_key:ok:"*) return 1 ;;
         *"$gaggle_key:$gaggle_attempt:"*) gaggle_status=1; return 1 ;;
     esac
-    gaggle_remove $gaggle_output $gaggle_late /gaggle/inputs/* $gaggle_tmp/peak
+    gaggle_remove $gaggle_output $gaggle_late $gaggle_head /gaggle/inputs/* $gaggle_tmp/peak
     mkdir -p "$@" && gaggle_prepare || exit
     gaggle_survey
 }
@@ -129,14 +131,12 @@ gaggle_keep() {
     gaggle_suffix=${gaggle_only#"$gaggle_file"}
     case $gaggle_suffix in *[!A-Za-z0-9._-]*) gaggle_how=store ;; esac
     if [ "$gaggle_how" = pack ] && [ -f "$gaggle_only" ] && [ ! -L "$gaggle_only" ] && [ ! -x "$gaggle_only" ] && [ -r "$gaggle_only" ]; then
-        # A dot is no digit of base64.
-        gaggle_content=$({ { head -c $((gaggle_small + 1)) "$gaggle_only" || echo . >&3; } | base64 || echo .; } 3>&1)
-        gaggle_what="packed,$gaggle_suffix,$gaggle_content"
-        case $gaggle_content in
-            *.*) ;;
-            # Shorter than the digits of gaggle_small bytes, so head has cut nothing off.
-            *) [ ${#gaggle_content} -ge $((gaggle_small * 4 / 3)) ] || return 0 ;;
-        esac
+        # If it is shorter than the digits of gaggle_small bytes, head has cut nothing off.
+        if head -c $((gaggle_small + 1)) "$gaggle_only" > $gaggle_head && gaggle_content=$(base64 $gaggle_head) \
+            && [ ${#gaggle_content} -lt $((gaggle_small * 4 / 3)) ]; then
+            gaggle_what="packed,$gaggle_suffix,$gaggle_content"
+            return
+        fi
     fi
     gaggle_task=/gaggle/tasks/$gaggle_key
     gaggle_remove "$gaggle_task"/done-* "$gaggle_task"/log,* "$gaggle_task"/output
