@@ -92,6 +92,8 @@ pub(crate) struct Policy {
     pub max_fails: Option<u32>,
     pub parallel: Option<u32>,
     pub batch: Option<BatchSize>,
+    /// A batch removes what each task has added to the working directory.
+    pub cleans_workdir: bool,
 }
 
 /// The computer that the command runs on.

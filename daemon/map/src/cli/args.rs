@@ -111,6 +111,9 @@ pub struct MapArgs {
     /// Run this many tasks one after another in each container; much faster for short tasks
     #[arg(help_heading = RESOURCES, long, value_name = "N|auto", conflicts_with = "dry_run", value_parser = values::batch_size)]
     batch: Option<BatchSize>,
+    /// In a batch, remove what each task adds to the working directory
+    #[arg(help_heading = RESOURCES, long)]
+    clean_workdir: bool,
     /// Try only the first N tasks. Their results count for the whole run
     #[arg(help_heading = FAILURES, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     first: Option<u32>,
@@ -210,6 +213,10 @@ impl MapArgs {
                 "--max-fails would stop the run at failures that --allow-fails allows; make it larger".into()
             ));
         }
+        if self.clean_workdir && mounts.iter().any(|mount| mount.is_writable) {
+            let advice = "use --include, which gives each task a working directory of its own";
+            bail!(Usage(format!("--clean-workdir could remove files of a writable --mount; {advice}")));
+        }
         let sizes_memory = memory.as_ref().is_some_and(|memory| memory.is_auto);
         if sizes_memory && (self.detach || self.dry_run) {
             bail!(Usage("with --memory auto this command sizes the tasks as they run; for --detach or --dry-run, give a size".into()));
@@ -265,6 +272,7 @@ impl MapArgs {
                 max_fails,
                 parallel,
                 batch,
+                cleans_workdir: self.clean_workdir,
             },
             output: self.output,
             logs: self.logs,

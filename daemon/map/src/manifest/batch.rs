@@ -32,11 +32,8 @@ pub(crate) fn script(spec: &Spec, plan: &Plan, tasks: &[(&Task, Option<Vec<u8>>)
     let seconds = spec.policy.timeout.map(|limit| whole_seconds(limit).to_string()).unwrap_or_default();
     let (once, each) = match plan.files.includes {
         Some(_) => (Vec::new(), inline("restore-includes", &[])),
-        // The image's working directory may lie in that mount, whose files are the user's.
-        None if spec.program.mounts.iter().any(|mount| mount.is_writable) => {
-            (section("mirror", &[]), ":".into())
-        }
-        None => (section("mirror", &[]), "gaggle_tidy".into()),
+        None if spec.policy.cleans_workdir => (section("mirror", &[]), "gaggle_tidy".into()),
+        None => (section("mirror", &[]), ":".into()),
     };
     let tasks = tasks.iter().flat_map(|(task, packed)| task_lines(spec, plan, task, packed.as_deref()));
     let tasks: Vec<_> = tasks.collect();

@@ -9,7 +9,7 @@ use std::process::Command;
 const INPUT: &str = "pear,3\napple,10\npear,3\nfig\\t,7\nno line end";
 
 /// For `sh -c`.
-const LINES: [&str; 34] = [
+const LINES: [&str; 29] = [
     "wc -l < {input}",
     "sort {input} | uniq -c | sort -rn",
     "sort -t, -k2n -o {output} {input}",
@@ -27,7 +27,7 @@ const LINES: [&str; 34] = [
     "cat {input} > {output}; ln {output} {output}.same",
     "dd if={input} of={output} bs=1 seek=5000",
     "mkdir -p {output}/a/b; cat {input} | tee {output}/.hidden > {output}/a/b/c",
-    "mkdir d {output}; cat {input} > d/x; tar -c d | tar -xC {output}",
+    "mkdir d {output}; cat {input} > d/x; tar -c d | tar -xC {output}; rm -r d",
     "t=$(mktemp); trap 'cat $t; rm $t' EXIT; cat {input} > $t",
     "yes | head -n 3 | cat - {input}",
     "seq 30000; cat {input}",
@@ -35,25 +35,29 @@ const LINES: [&str; 34] = [
     "exec 3> {output} 4< {input}; cat <&4 >&3",
     "exec > {output} 2>&1; cat {input}; echo error >&2",
     "cat absent {input} | wc -c",
-    "cat {input} >> hits; wc -l < hits",
-    "cat {input} >> .hits; ls -A; cat .hits given",
-    "mkdir work && cd work && cat {input} > x && chmod 500 . && cat x; chmod 700 .",
-    "[ -e cache ] || sort {input} > cache; cat cache",
-    "set -C; cat {input} > new && cat new",
     "sort {input} > {output}.a & wc -c < {input} > {output}.b & wait",
     "(sleep 0.3; cat {input}) &",
     "echo early > {output}; (sleep 0.3; cat {input} > {output}.late) &",
     "(sleep 2.5; cat {input}) | gzip -n > {output}.gz &",
 ];
 
+/// These leave files in the working directory, so in a batch they need `--clean-workdir`.
+const LITTERING: [&str; 5] = [
+    "cat {input} >> hits; wc -l < hits",
+    "cat {input} >> .hits; ls -A; cat .hits given",
+    "mkdir work && cd work && cat {input} > x && chmod 500 . && cat x; chmod 700 .",
+    "[ -e cache ] || sort {input} > cache; cat cache",
+    "set -C; cat {input} > new && cat new",
+];
+
 /// The task of the input `f`, which a batch runs after that of `earlier`.
-fn in_pods(shell: &'static str, inputs: &[&str], command: &[&str]) -> Vec<Ended> {
+fn in_pods(shell: &'static str, inputs: &[&str], options: &[&str], command: &[&str]) -> Vec<Ended> {
     let dir = tempfile::tempdir().unwrap();
     write(&dir.path().join("f"), INPUT);
     write(&dir.path().join("earlier"), "other,1\n");
     let paths: Vec<_> = inputs.iter().map(|name| format!("{}/{name}", dir.path().display())).collect();
-    let spec =
-        &spec_of(paths.iter().map(String::as_str).chain(["-o", "out", "--"]).chain(command.iter().copied()));
+    let words = [options, &["-o", "out", "--"], command].concat();
+    let spec = &spec_of(paths.iter().map(String::as_str).chain(words));
     // Workflows and Jobs share these scripts, so each shell takes one kind.
     let kind = if shell == "dash" { Kind::Job } else { Kind::Workflow };
     run_in(&[kind], Image { shell, is_writable: true }, spec, &plan_of(spec).unwrap())
@@ -82,9 +86,11 @@ fn directly(shell: &str, words: &[&str]) -> String {
 fn compare(shell: &'static str) {
     let substitution =
         (shell != "dash").then_some("tee >(sleep 0.3; wc -c > {output}.size) < {input} > {output}");
-    for line in LINES.into_iter().chain(substitution) {
+    let plain = LINES.into_iter().chain(substitution).map(|line| (line, &[][..]));
+    for (line, options) in plain.chain(LITTERING.map(|line| (line, &["--clean-workdir"][..]))) {
         let expected = directly(shell, &["sh", "-c", line]);
-        for Ended { place, outcome, facts } in in_pods(shell, &["f", "earlier"], &["sh", "-c", line]) {
+        for Ended { place, outcome, facts } in in_pods(shell, &["f", "earlier"], options, &["sh", "-c", line])
+        {
             assert!(
                 outcome.as_ref() == Ok(&expected),
                 "{line} in {place:?}: {outcome:.300?}, not {expected:.300}"
@@ -95,7 +101,7 @@ fn compare(shell: &'static str) {
             );
         }
     }
-    for ended in in_pods(shell, &["f"], &["echo", r"a\nb", "{input}"]) {
+    for ended in in_pods(shell, &["f"], &[], &["echo", r"a\nb", "{input}"]) {
         assert!(ended.outcome.unwrap().starts_with(r"f=a\nb /"));
     }
 }
@@ -107,7 +113,7 @@ fn check_failures(shell: &'static str) {
         ("while cat {input}; do sleep 0.5; done > {output} &", "had not finished the output"),
         ("cat {input}; kill -9 $$", "exit code 137"),
     ] {
-        for ended in in_pods(shell, &["f"], &["sh", "-c", line]) {
+        for ended in in_pods(shell, &["f"], &[], &["sh", "-c", line]) {
             assert!(ended.outcome.as_ref().is_err_and(|why| why.contains(cause)), "{line}: {ended:?}");
         }
     }
@@ -123,9 +129,13 @@ fn check_marks(shell: &'static str) {
         ("cat absent {input} | wc -c", Some(Mark::WroteErrors)),
         ("sleep 60 > {output}.log & cat {input} > {output}; sleep 0.3", Some(Mark::LeftProcesses)),
         ("cat {input} >> /tmp/hits; wc -l < /tmp/hits", Some(Mark::FoundFiles)),
+        ("cat {input} >> hits; wc -l < hits", Some(Mark::FoundFiles)),
+        ("cat {input} >> .hits; wc -l < .hits", Some(Mark::FoundFiles)),
+        // Release 0.3.0 documents that a batch shares both directories.
+        ("[ -e /tmp/ready ] || { echo 1 > tool; : > /tmp/ready; }; cat tool {input}", Some(Mark::FoundFiles)),
         ("cat {input} >> given; cat given", Some(Mark::FoundFiles)),
     ] {
-        for Ended { place, outcome, facts } in in_pods(shell, &["f", "earlier"], &["sh", "-c", line]) {
+        for Ended { place, outcome, facts } in in_pods(shell, &["f", "earlier"], &[], &["sh", "-c", line]) {
             assert!(outcome.is_ok(), "{line} in {place:?}: {outcome:?}");
             let expected = expected.filter(|mark| *mark != Mark::FoundFiles || place.1 == Pods::Batches);
             for mark in [Mark::WroteErrors, Mark::LeftProcesses, Mark::FoundFiles, Mark::NoLog] {

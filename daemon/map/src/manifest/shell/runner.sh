@@ -59,7 +59,7 @@ gaggle_tidy() {
 # Marks a task that finds other files in the usual places than the first one did.
 gaggle_survey() {
     gaggle_seen=
-    for gaggle_word in ./* /tmp/* /dev/shm/* ~/*; do
+    for gaggle_word in ./* ./.[!.]* /tmp/* /dev/shm/* ~/*; do
         [ ! -f "$gaggle_word" ] || [ /gaggle/task/script -nt "$gaggle_word" ] || gaggle_word=$gaggle_word/changed
         gaggle_seen="$gaggle_seen $gaggle_word"
     done
