@@ -89,6 +89,8 @@ pub(crate) struct Policy {
     pub timeout: Option<Duration>,
     pub retries: u16,
     pub allow_fails: u32,
+    /// A command that exits with 0 is done even if the kernel has killed one of its processes.
+    pub allows_oom_kills: bool,
     pub max_fails: Option<u32>,
     pub parallel: Option<u32>,
     pub batch: Option<BatchSize>,

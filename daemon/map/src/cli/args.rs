@@ -129,6 +129,9 @@ pub struct MapArgs {
     /// If at most this many tasks fail, reduce the other results and exit with code 3
     #[arg(help_heading = FAILURES, long, value_name = "N", default_value_t = 0)]
     allow_fails: u32,
+    /// Only warn if a command succeeds although one of its processes was killed for lack of memory
+    #[arg(help_heading = FAILURES, long)]
+    allow_oom_kills: bool,
     /// Stop the run once this many tasks have failed
     #[arg(help_heading = FAILURES, long, value_name = "N", conflicts_with = "detach", value_parser = clap::value_parser!(u32).range(1..))]
     max_fails: Option<u32>,
@@ -264,6 +267,7 @@ impl MapArgs {
             },
             policy: Policy {
                 allow_fails: self.allow_fails,
+                allows_oom_kills: self.allow_oom_kills,
                 prune: self.prune,
                 mode,
                 force,

@@ -81,7 +81,8 @@ pub(crate) fn quoted<T: AsRef<[u8]>>(words: impl IntoIterator<Item = T>) -> Vec<
 /// What the scripts of pods and batches share.
 pub(crate) fn prelude(spec: &Spec) -> String {
     let threads = spec.resources.limits_threads.then(|| lines("limit-threads", &[]));
-    lines("checks", &[]) + &threads.unwrap_or_default()
+    let killed = inline(if spec.policy.allows_oom_kills { "mark-killed" } else { "fail-killed" }, &[]);
+    lines("checks", &[("killed", &killed)]) + &threads.unwrap_or_default()
 }
 
 /// Reads the [`arguments`], and prepares the directories.

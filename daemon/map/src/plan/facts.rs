@@ -22,6 +22,8 @@ pub(crate) enum Mark {
     LeftProcesses = b'p',
     /// An earlier task of its batch had left files.
     FoundFiles = b'f',
+    /// The kernel killed one of its processes for lack of memory, and `--allow-oom-kills` was given.
+    LostProcess = b'm',
     /// Its container could not keep the log.
     NoLog = b'n',
 }

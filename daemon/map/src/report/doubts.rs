@@ -17,6 +17,11 @@ pub(super) fn report(results: &Results<'_>, events: &Events) {
     if let Some(names) = marked(Mark::WroteErrors) {
         events.note(format!("{names} succeeded, but wrote to standard error; --logs DIR saves the logs"));
     }
+    if let Some(names) = marked(Mark::LostProcess) {
+        events.warn(format!(
+            "{names} succeeded, but lost a process for lack of memory; if the result needs it, pass --force and more --memory"
+        ));
+    }
     if let Some(names) = marked(Mark::LeftProcesses) {
         events.warn(format!(
             "{names} left processes running, which were killed; if the result needs them, end the command with wait"

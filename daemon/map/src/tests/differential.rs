@@ -119,6 +119,17 @@ fn check_failures(shell: &'static str) {
     }
 }
 
+fn check_allowed_kills(shell: &'static str) {
+    let killed = "echo oom_kill 1 > /sys/fs/cgroup/memory.events; cat {input}";
+    let run = |line: &str| in_pods(shell, &["f"], &["--allow-oom-kills"], &["sh", "-c", line]);
+    for ended in run(killed) {
+        assert!(ended.outcome.is_ok() && ended.facts.as_ref().unwrap().has(Mark::LostProcess), "{ended:?}");
+    }
+    for ended in run(&format!("{killed}; exit 1")) {
+        assert!(ended.outcome.as_ref().is_err_and(|why| why.contains("ran out of memory")), "{ended:?}");
+    }
+}
+
 fn check_marks(shell: &'static str) {
     for (line, expected) in [
         ("echo progress; cat {input} > {output}", None),
@@ -154,6 +165,7 @@ fn under(shell: &'static str) {
     std::thread::scope(|scope| {
         scope.spawn(|| check_failures(shell));
         scope.spawn(|| check_marks(shell));
+        check_allowed_kills(shell);
         compare(shell);
     });
 }

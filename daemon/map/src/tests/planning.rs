@@ -20,7 +20,7 @@ fn keys(line: &str) -> Vec<String> {
 #[test]
 fn a_key_covers_what_a_result_depends_on_and_nothing_else() {
     let key = |options: &str| keys(&format!("@/a/x {options} -- cat {{input}}")).remove(0);
-    let neutral = "--cpu 2 --limit-threads -m 1g --gpus 1 --on a=b --on a!=c --timeout 5 --retries 2 --name n --batch 2 --clean-workdir --secret @/t.csv --force --ignore-other-files";
+    let neutral = "--cpu 2 --limit-threads -m 1g --gpus 1 --on a=b --on a!=c --timeout 5 --retries 2 --name n --allow-oom-kills --batch 2 --clean-workdir --secret @/t.csv --force --ignore-other-files";
     assert_eq!(key(neutral), key(""));
     assert_eq!(key("-e A=0 -e B=2 -e A=1"), key("-e B=2 -e A=1"));
     let changes = [

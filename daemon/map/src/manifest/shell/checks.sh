@@ -82,7 +82,7 @@ gaggle_after() {
   set -- "$gaggle_dir"/*
   [ $gaggle_code != 0 ] || [ -e "$1" ] || gaggle_code=empty
   gaggle_count $gaggle_events oom_kill
-  [ $gaggle_sum = $gaggle_kills ] || gaggle_code=memory gaggle_kills=$gaggle_sum
+  if [ $gaggle_sum != $gaggle_kills ]; then gaggle_kills=$gaggle_sum; __killed__; fi
 }
 
 # Sets gaggle_facts, which plan/facts.rs reads.
@@ -92,3 +92,9 @@ gaggle_describe() {
   [ ! -s $gaggle_tmp/errors ] || gaggle_marks=${gaggle_marks}e
   gaggle_facts=$((gaggle_now - gaggle_began)),$gaggle_attempt,$m,$gaggle_marks,$GAGGLE_NODE
 }
+
+#= fail-killed
+gaggle_code=memory
+
+#= mark-killed
+[ $gaggle_code = 0 ] && gaggle_marks=${gaggle_marks}m || gaggle_code=memory

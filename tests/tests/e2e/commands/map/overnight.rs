@@ -28,6 +28,12 @@ for name in n=1 --reduce; do grep "FAILED $name: .*\(out of memory\|OOMKilled\).
 [ "$(ls out)" = n-3 ]; is 1 out/n-3
 "#;
 
+/// With cgroup v2, Kubernetes would kill the whole container.
+const SURVIVED: &str = r#"
+ok map -o out $batch -m 128m --allow-oom-kills --param n=1 -- sh -c 'tail /dev/zero || echo {n}'
+says 'n=1 succeeded, but lost a process'; is 1 out/n-1
+"#;
+
 /// A dataset gains a day with a corrupt file.
 pub const DATASET: &str = r#"
 mkdir -p data/day1 data/day2; echo 1 > 'data/day1/a b'; echo 2 > data/day1/c
@@ -108,11 +114,12 @@ report "[x['attempts'] for x in t] == [1, 2] and 150 <= t[1]['peakMemoryBytes'] 
 /// On two nodes.
 pub fn runs_get_through_and_account_for_their_tasks(bench: &Bench) -> Result<()> {
     let faulty = format!("faulty=d2; put_input() {{ gaggle volume put $1 gaggle-map:inputs/$1; }}{FAULTY}");
-    let [whole, dataset, faulty, memory] = [WHOLE, DATASET, &faulty, MEMORY].map(with_and_without_batches);
+    let [whole, survived, dataset, faulty, memory] = [WHOLE, SURVIVED, DATASET, &faulty, MEMORY].map(with_and_without_batches);
     run(
         bench.desktop(1),
         &[
             ("whole", &whole),
+            ("survived", &survived),
             ("dataset", &dataset),
             ("shell", SHELL),
             ("faulty", &faulty),
