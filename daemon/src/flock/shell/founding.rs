@@ -153,14 +153,9 @@ impl Shell {
             }
             Step::Ask { why } => {
                 if self.founding.attempts.is_due(millis(self.started)) {
-                    let voters = match self.voters.len() {
-                        0 => "no voter has answered".to_owned(),
-                        count if can_elect => format!(
-                            "{voting} of {count} voters are reachable, but none has led for {} s",
-                            unled_ms / 1000
-                        ),
-                        count => format!("only {voting} of {count} voters are reachable"),
-                    };
+                    let reachable = self.voters.iter().filter(|voter| there(voter)).count();
+                    let voters =
+                        describe_voters(Count { there: reachable, of: self.voters.len() }, voting, unled_ms);
                     self.preview(known, format!("{why}; {voters}"), members).await;
                 }
             }
@@ -470,6 +465,19 @@ impl Shell {
     }
 }
 
+/// Why the voters elect no leader. Of the reachable ones, `running` run Raft: a voter stops it when it promises an epoch.
+fn describe_voters(Count { there, of }: Count, running: usize, unled_ms: u64) -> String {
+    if of == 0 {
+        "no voter has answered".into()
+    } else if there * 2 <= of {
+        format!("only {there} of {of} voters are reachable")
+    } else if running * 2 <= of {
+        format!("{there} of {of} voters are reachable, but Raft runs on only {running}")
+    } else {
+        format!("{there} of {of} voters are reachable, but none has led for {} s", unled_ms / 1000)
+    }
+}
+
 pub(super) fn name_of(members: &[Member], peer: &str) -> String {
     let member = members.iter().find(|member| peer_text(member.peer) == peer);
     let named = member.and_then(|member| Some(member.node.as_ref()?.name.clone()));
@@ -513,4 +521,20 @@ async fn collect(
         }
     }
     Answers { tally, refused }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_that_has_promised_an_epoch_still_counts_as_reachable() {
+        for (there, running, expected) in [
+            (1, 0, "only 1 of 3 voters are reachable"),
+            (2, 1, "2 of 3 voters are reachable, but Raft runs on only 1"),
+            (3, 2, "3 of 3 voters are reachable, but none has led for 120 s"),
+        ] {
+            assert_eq!(describe_voters(Count { there, of: 3 }, running, 120_000), expected);
+        }
+    }
 }
