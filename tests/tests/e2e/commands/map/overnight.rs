@@ -3,6 +3,7 @@
 use super::cases::run;
 use anyhow::Result;
 use gaggle_tests::bench::{Bench, on_bench};
+use std::time::Duration;
 
 /// Runs a script in two directories, with `$batch` empty and set. It is in the keys, so the two share no result.
 /// `report EXPRESSION` asserts something about the tasks `t` of the report `r`.
@@ -55,6 +56,13 @@ exits 2 run --report count.sh; says 'not an earlier report'
 echo 'case $1 in *c) sleep 1000;; esac; wcc' > count.sh
 start -o out $batch --cpu 100m --include count.sh data/*/* -- sh -c 'sh count.sh {input} {output}'
 soon says '3 files outdated: count.sh changed' 'first failure: data/day' 'wcc: not found'; interrupt
+"#;
+
+/// The result of an input would have the name of the reduced one.
+const SAME_NAME: &str = r#"
+echo own > reduced
+exits 1 map -o out --reduce 'wc -l < {inputs}' reduced -- cat {input}; says 'and --reduce both gave a result named reduced'
+ok map -o out --reduce 'wc -l < {inputs} > {output}.n' reduced -- cat {input}; says '1 up to date'; is own out/reduced; is 1 out/reduced.n
 "#;
 
 pub const SHELL: &str = r#"
@@ -114,13 +122,15 @@ report "[x['attempts'] for x in t] == [1, 2] and 150 <= t[1]['peakMemoryBytes'] 
 /// On two nodes.
 pub fn runs_get_through_and_account_for_their_tasks(bench: &Bench) -> Result<()> {
     let faulty = format!("faulty=d2; put_input() {{ gaggle volume put $1 gaggle-map:inputs/$1; }}{FAULTY}");
-    let [whole, survived, dataset, faulty, memory] = [WHOLE, SURVIVED, DATASET, &faulty, MEMORY].map(with_and_without_batches);
+    let [whole, survived, dataset, faulty, memory] =
+        [WHOLE, SURVIVED, DATASET, &faulty, MEMORY].map(with_and_without_batches);
     run(
         bench.desktop(1),
         &[
             ("whole", &whole),
             ("survived", &survived),
             ("dataset", &dataset),
+            ("name", SAME_NAME),
             ("shell", SHELL),
             ("faulty", &faulty),
             ("retried", RETRIED),
@@ -167,4 +177,27 @@ fn full_200_tasks_get_through_a_bad_night_in_pods() {
 #[test]
 fn full_200_tasks_get_through_a_bad_night_in_batches() {
     night("--batch=5");
+}
+
+/// The most tasks that a run may have. Their paths would be five times the limit on a program's arguments.
+const MANY: &str = r#"
+mkdir in; seq 100000 | split -l 1 -a 5 -d --additional-suffix .txt - in/DYJetsToLL_M-50_TuneCP5_13TeV-madgraphMLM-pythia8_
+find in -type f | sort > list
+setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o out --batch auto --memory 256Mi --from-list list \
+    --reduce 'xargs cat < {inputs-file:.txt}' -- cat {input} > log 2>&1
+"#;
+const MANY_WITHIN: Duration = Duration::from_mins(50);
+
+#[test]
+fn full_reduce_takes_100_000_results() {
+    on_bench(2, |bench| {
+        bench.up()?;
+        let node = bench.desktop(1);
+        run(node, &[("many", MANY)])?;
+        node.start("until [ -s ~/many/code ]; do sleep 2; done")?.wait(MANY_WITHIN)?;
+        run(
+            node,
+            &[("many", "cat log; is 0 code; grep -q '100000 done' log; seq 100000 | cmp - out/reduced")],
+        )
+    });
 }
