@@ -24,17 +24,18 @@ gaggle_sleep() { local n=$1; while [ $n -gt 10 ]; do sleep 10 || return; n=$((n 
 # Waiting for the subshell also reaps orphans.
 gaggle_pause() { (sleep 0.1 || sleep 1) 2> /dev/null; }
 
-# gaggle_count FILE NAME...: sets gaggle_sum to the sum of these counters of the cgroup.
+# gaggle_count FILE N NAME...: sets gaggle_sum to the sum of these counters of the cgroup. It stops after N of them, since
+# a shell reads byte by byte.
 gaggle_count() {
-  local k v; gaggle_sum=0
+  local k v n=$2; gaggle_sum=0
   [ ! -r $gaggle_group/$1 ] || while read -r k v; do
-    case "$* " in *" $k "*) gaggle_sum=$((gaggle_sum + v)) ;; esac
+    case "$* " in *" $k "*) gaggle_sum=$((gaggle_sum + v)); [ $((n -= 1)) != 0 ] || break ;; esac
   done < $gaggle_group/$1
 }
 
 # Measures the memory after a second. The kernel's own peak includes the cache of all files that were read.
 gaggle_sample() {
-  sleep 1 || return; gaggle_count memory.stat anon rss shmem
+  sleep 1 || return; gaggle_count memory.stat 2 anon rss shmem
   [ $gaggle_sum -le ${gaggle_peak:-0} ] || { gaggle_peak=$gaggle_sum; echo $gaggle_sum >> $gaggle_tmp/peak; }
 }
 
@@ -59,7 +60,7 @@ gaggle_unfinished() {
   return 1
 }
 
-gaggle_count $gaggle_events oom_kill; gaggle_kills=$gaggle_sum
+gaggle_count $gaggle_events 1 oom_kill; gaggle_kills=$gaggle_sum
 
 # gaggle_command NAME=VALUE... -- COMMAND..., in a subshell.
 gaggle_command() {
@@ -81,7 +82,7 @@ gaggle_after() {
   done
   set -- "$gaggle_dir"/*
   [ $gaggle_code != 0 ] || [ -e "$1" ] || gaggle_code=empty
-  gaggle_count $gaggle_events oom_kill
+  gaggle_count $gaggle_events 1 oom_kill
   if [ $gaggle_sum != $gaggle_kills ]; then gaggle_kills=$gaggle_sum; __killed__; fi
 }
 

@@ -22,14 +22,19 @@ gaggle_run() {
 }
 # A command's `pkill tail` must not break its own pipes.
 gaggle_pipe() { trap '' TERM; exec "$@"; }
-gaggle_clock; gaggle_began=$gaggle_now
+gaggle_clock; gaggle_began=$gaggle_now gaggle_log=$gaggle_tmp/log
+[ "$gaggle_stdout" = - ] || gaggle_log=$gaggle_tmp/errors
 {
   read -r gaggle_word < /proc/self/stat; gaggle_own="$gaggle_own ${gaggle_word%% *}"
-  if [ $$ = 1 ] && [ -e /proc/1/task/1/children ] && command -v tee && command -v tail; then
+  if ! { [ $$ = 1 ] && [ -e /proc/1/task/1/children ] && command -v tee && command -v tail; }; then gaggle_marks=n; gaggle_run "$@" >&3
+  elif [ "$gaggle_stdout" = - ]; then
     # Both streams reach the pod's log, and the end of both is kept. 4 is standard output, 5 the log, and 6 standard error.
     { { { gaggle_run "$@" 2>&1 >&4 | gaggle_pipe tee /proc/self/fd/5 /proc/self/fd/6 >&2; } 4>&1 | gaggle_pipe tee /proc/self/fd/5 >&3
-    } 6>&1 | gaggle_pipe tail -c 1 > $gaggle_tmp/errors; } 5>&1 | gaggle_pipe tail -c __log__ > $gaggle_tmp/log
-  else gaggle_marks=n; gaggle_run "$@" >&3; fi 3>&1 > /dev/null
+    } 6>&1 | gaggle_pipe tail -c 1 > $gaggle_tmp/errors; } 5>&1 | gaggle_pipe tail -c __log__ > $gaggle_log
+  else
+    # Standard output is the result, so half as many processes suffice.
+    { gaggle_run "$@" 2>&1 | gaggle_pipe tee /proc/self/fd/5 >&2; } 5>&1 | gaggle_pipe tail -c __log__ > $gaggle_log
+  fi 3>&1 > /dev/null
 } &
 wait $!
 # The kernel may have killed the subshell too.
@@ -43,15 +48,19 @@ case $gaggle_code in
 esac
 # A task that ends before the first sample has not freed much of its cache.
 if [ ! -e $gaggle_tmp/peak ] && [ -r $gaggle_group/$gaggle_most ]; then
-  read -r gaggle_word < $gaggle_group/$gaggle_most; gaggle_count memory.stat active_file inactive_file
+  read -r gaggle_word < $gaggle_group/$gaggle_most; gaggle_count memory.stat 2 active_file inactive_file
   echo $((gaggle_word - gaggle_sum)) > $gaggle_tmp/peak
 fi
 gaggle_clock; gaggle_describe
-{ [ ! -s $gaggle_tmp/log ] || tail -c +1 $gaggle_tmp/log; } > "/gaggle/task/log,$(printf %.250s "$gaggle_facts")" || exit
+[ ${#gaggle_facts} -le 250 ] || gaggle_facts=$(printf %.250s "$gaggle_facts")
+{ [ ! -s $gaggle_log ] || tail -c +1 $gaggle_log; } > "/gaggle/task/log,$gaggle_facts" || exit
 : > /gaggle/task/done-__owner__
 
 #= start
-for gaggle_word do gaggle_word=$(printf %bx "$gaggle_word"); set -- "$@" "${gaggle_word%x}"; shift; done
+for gaggle_word do
+  case $gaggle_word in *\\*) gaggle_word=$(printf %bx "$gaggle_word"); gaggle_word=${gaggle_word%x} ;; esac
+  set -- "$@" "$gaggle_word"; shift
+done
 gaggle_stdout=$1 gaggle_dir=${2%/*}; shift 2
 # In the order of the names, so the marker goes first.
 rm -rf /gaggle/task/* && mkdir -p "$gaggle_dir" || exit
