@@ -101,6 +101,12 @@ fn compare(shell: &'static str) {
             );
         }
     }
+    let variables = Vec::from_iter(('a'..='z').map(|name| format!("--env={name}={name}")));
+    let variables = Vec::from_iter(variables.iter().map(String::as_str));
+    let line = format!(": {{input}}; echo {}", String::from_iter(('a'..='z').flat_map(|name| ['$', name])));
+    for ended in in_pods(shell, &["f"], &variables, &["sh", "-c", &line]) {
+        assert_eq!(ended.outcome.unwrap(), "f=abcdefghijklmnopqrstuvwxyz\n");
+    }
     for ended in in_pods(shell, &["f"], &[], &["echo", r"a\nb", "{input}"]) {
         assert!(ended.outcome.unwrap().starts_with(r"f=a\nb /"));
     }

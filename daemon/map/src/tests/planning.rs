@@ -8,6 +8,7 @@ use crate::plan::links::{Hollow, hollow};
 use crate::plan::{Pods, Results, Stored, Work, repeated};
 use crate::runner::workflow::status;
 use crate::spec::BatchSize;
+use clap::Parser;
 use gaggle_base::listing::{Entry, Kind};
 use serde_json::{Value, json};
 use std::fs;
@@ -135,6 +136,16 @@ fn a_key_covers_the_names_and_contents_of_all_in_a_directory() {
         key(&|| fs::create_dir(at("scan/out")).and_then(|()| fs::write(at("scan/out/scan"), "result"))),
         keys[6]
     );
+}
+
+#[test]
+fn the_working_directory_is_not_cleaned_beside_a_writable_mount() {
+    let spec = |mount| {
+        let line = format!("map --image i -o out --clean-workdir --mount {mount} x -- cat {{input}}");
+        super::Line::try_parse_from(line.split(' ')).unwrap().args.into_spec()
+    };
+    assert!(spec("/a").is_ok());
+    assert!(spec("/a:rw").is_err_and(|error| error.to_string().contains("could remove files")));
 }
 
 #[test]

@@ -67,7 +67,10 @@ gaggle_command() {
   [ "$gaggle_stdout" = - ] || exec > "$gaggle_stdout"
   while [ "$1" != -- ]; do export "${1?}"; shift; done; shift
   # This saves a fork, and prefers a program to a builtin: the echo of dash would interpret backslashes.
-  local p=$PATH:; while [ "$p" ]; do [ -d "${p%%:*}/$1" ] || [ ! -x "${p%%:*}/$1" ] || exec "$@"; p=${p#*:}; done
+  # A local variable would replace one of that name in the command's environment.
+  gaggle_word=$PATH:; while [ "$gaggle_word" ]; do
+    gaggle_file=${gaggle_word%%:*}/$1 gaggle_word=${gaggle_word#*:}; [ -d "$gaggle_file" ] || [ ! -x "$gaggle_file" ] || exec "$@"
+  done
   "$@"
 }
 

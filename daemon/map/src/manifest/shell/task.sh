@@ -104,7 +104,7 @@ umask 077; for f in /gaggle/secrets/*; do cat "$f" > "/gaggle/private/${f##*/}" 
 
 #= reduce
 # The list has a pattern for the results of each task.
-read -r all < __list__ || exit; set -- $all; __line__
+read -r gaggle_word < __list__ || exit; set -- $gaggle_word; __line__
 
 #= list-results
 gaggle_break=$(printf '\nx')
