@@ -183,7 +183,7 @@ fn full_200_tasks_get_through_a_bad_night_in_batches() {
 const MANY: &str = r#"
 mkdir in; seq 100000 | split -l 1 -a 5 -d --additional-suffix .txt - in/DYJetsToLL_M-50_TuneCP5_13TeV-madgraphMLM-pythia8_
 find in -type f | sort > list
-setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o out --batch auto --memory 256Mi --from-list list \
+setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o out --batch auto --memory 512Mi --from-list list \
     --reduce 'xargs cat < {inputs-file:.txt}' -- cat {input} > log 2>&1
 "#;
 const MANY_WITHIN: Duration = Duration::from_mins(50);
