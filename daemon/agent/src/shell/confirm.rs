@@ -1,6 +1,7 @@
 //! The loop's part of the hold: noticing that identities must stop, and asking the group whether the view is true.
 
 use super::Shell;
+use super::entry::Entry;
 use crate::hold::slept;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -31,12 +32,12 @@ pub async fn answer(confirming: &mut Option<BoxFuture<'static, Confirmed>>) -> C
 impl Shell {
     /// The uids of the identities that are, or should be, here.
     pub fn singles(&self) -> Vec<String> {
-        self.entries.iter().filter(|(_, entry)| entry.is_single()).map(|(uid, _)| uid.clone()).collect()
+        let is_single = |uid: &&String| self.entries.get(*uid).is_some_and(Entry::is_single);
+        self.single_candidates.iter().filter(is_single).cloned().collect()
     }
 
     pub fn longest_wait(&self, idle: Duration) -> Duration {
-        let watchful =
-            !self.inputs.hold.was_confirmed() || self.entries.values().any(|entry| entry.is_single());
+        let watchful = !self.inputs.hold.was_confirmed() || !self.singles().is_empty();
         if watchful { LOOK_EVERY } else { idle }
     }
 

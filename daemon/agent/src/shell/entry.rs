@@ -231,6 +231,7 @@ impl Shell {
                 // Its volumes may tell of its own labels and annotations.
                 let told = |pod: &Pod| (pod.metadata.labels.clone(), pod.metadata.annotations.clone());
                 entry.outdated |= entry.wanted.as_ref().is_none_or(|wanted| told(&wanted.pod) != told(&pod));
+                self.single_candidates.extend(is_single(&pod).then(|| id.uid.clone()));
                 entry.wanted = Some(Wanted { object, pod });
                 self.dirty.insert(id.uid);
             }

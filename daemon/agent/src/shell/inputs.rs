@@ -107,6 +107,7 @@ impl Shell {
             RunState::Exited(_) => entry.memory.ended(&observed),
         }
         self.pod_of.insert(observed.id.clone(), uid.clone());
+        self.single_candidates.extend(observed.single.then(|| uid.clone()));
         entry.containers.insert(observed.id.clone(), observed);
         self.dirty.insert(uid);
     }

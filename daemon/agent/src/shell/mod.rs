@@ -134,6 +134,8 @@ pub struct Shell {
     engine_run: Option<engine_run::EngineRun>,
     /// By pod uid: pods bound here, and those that containers of ours belong to.
     entries: BTreeMap<String, Entry>,
+    /// The entries that are or were at-most-once pods. Each turn of the loop checks these, not all the finished pods.
+    single_candidates: BTreeSet<String>,
     /// Which pod a container belongs to.
     pod_of: BTreeMap<String, String>,
     /// Containers that ran out of memory and have not ended yet.
@@ -271,6 +273,7 @@ impl Shell {
             linked: None,
             engine_run: None,
             entries: BTreeMap::new(),
+            single_candidates: BTreeSet::new(),
             pod_of: BTreeMap::new(),
             out_of_memory: BTreeSet::new(),
             killed: BTreeMap::new(),

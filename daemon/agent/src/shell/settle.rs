@@ -255,6 +255,7 @@ impl Shell {
             return self.act(uid, actions, now);
         }
         self.entries.remove(uid);
+        self.single_candidates.remove(uid);
         let dir = self.pod_dir(uid);
         self.tasks.spawn_blocking(move || {
             if let Err(error) = files::remove(&dir) {
