@@ -53,8 +53,10 @@ if [ ! -e $gaggle_tmp/peak ] && [ -r $gaggle_group/$gaggle_most ]; then
 fi
 gaggle_clock; gaggle_describe
 [ ${#gaggle_facts} -le 250 ] || gaggle_facts=$(printf %.250s "$gaggle_facts")
-{ [ ! -s $gaggle_log ] || tail -c +1 $gaggle_log; } > "/gaggle/task/log,$gaggle_facts" || exit
-: > /gaggle/task/done-__owner__
+gaggle_file=/gaggle/task/log,$gaggle_facts
+if [ -s $gaggle_log ]; then tail -c +1 $gaggle_log > "$gaggle_file" || exit; gaggle_file=/dev/null; fi
+# An empty log is still open when the marker is created, so both share one commit.
+: 3> "$gaggle_file" 4> /gaggle/task/done-__owner__
 
 #= start
 for gaggle_word do
