@@ -216,7 +216,8 @@ impl MapArgs {
                 "--max-fails would stop the run at failures that --allow-fails allows; make it larger".into()
             ));
         }
-        if self.clean_workdir && mounts.iter().any(|mount| mount.is_writable) {
+        let uses_image_workdir = include.is_empty() && self.reference.is_empty();
+        if self.clean_workdir && uses_image_workdir && mounts.iter().any(|mount| mount.is_writable) {
             let advice = "use --include, which gives each task a working directory of its own";
             bail!(Usage(format!("--clean-workdir could remove files of a writable --mount; {advice}")));
         }

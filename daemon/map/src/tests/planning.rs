@@ -1,6 +1,7 @@
 //! From a command line to keys and to manifests.
 
-use super::{plan, work};
+use super::{plan, plan_of, spec_of, work};
+use crate::manifest::batch;
 use crate::manifest::job::{self, Profile, SINGLE_NODE};
 use crate::manifest::script::result_patterns;
 use crate::manifest::workflow::{self, Workflow};
@@ -144,8 +145,17 @@ fn the_working_directory_is_not_cleaned_beside_a_writable_mount() {
         let line = format!("map --image i -o out --clean-workdir --mount {mount} x -- cat {{input}}");
         super::Line::try_parse_from(line.split(' ')).unwrap().args.into_spec()
     };
-    assert!(spec("/a").is_ok());
+    for harmless in ["/a", "/a:rw --include fit.py", "/a:rw --reference table.csv"] {
+        assert!(spec(harmless).is_ok(), "{harmless}");
+    }
     assert!(spec("/a:rw").is_err_and(|error| error.to_string().contains("could remove files")));
+    // A plan without included files, as an empty `--include .` gives.
+    let plan = plan_of(&spec_of(["-o", "out", "--param", "n=1", "--", "echo", "{n}"])).unwrap();
+    let cleans = |mount| {
+        let script = batch::script(&spec(mount).unwrap(), &plan, &[]);
+        String::from_utf8(script).unwrap().contains("{ gaggle_tidy; }")
+    };
+    assert_eq!(["/a --include .", "/a:rw --include ."].map(cleans), [true, false]);
 }
 
 #[test]
