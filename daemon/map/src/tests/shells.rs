@@ -137,12 +137,15 @@ fn the_reduce_step_chooses_results_by_suffix() {
             "cat {inputs:.t} $(cat {inputs-file:.idx}); wc -l < {inputs-file}",
             Ok("b.t;b.t.idx;a.idx;4\n"),
         ),
+        ("a", ": {inputs:.t} {inputs-file}; echo $all $list $path $index", Ok("1 2 3 4\n")),
         ("a", "cat {inputs:.root}", Err("no result matches {inputs:.root}")),
         ("a", "cat {inputs-file:.root}", Err("no result matches")),
         ("a\n", "cat {inputs-file}", Err("line break")),
     ] {
         ["b.t", second].iter().for_each(|name| write(at(name).as_ref(), ""));
-        let spec = &spec_of([&at("b.t"), &at(second), "--reduce", line, "-o", "out", "--", "cat", "{input}"]);
+        let variables = ["-eall=1", "-elist=2", "-epath=3", "-eindex=4"];
+        let words = [&at("b.t"), &at(second), "--reduce", line, "-o", "out", "--", "cat", "{input}"];
+        let spec = &spec_of(variables.into_iter().chain(words));
         for shell in ["dash", "bash", "busybox"] {
             let found =
                 reduce(Image { shell, is_writable: true }, spec, &plan_of(spec).unwrap(), &["", ".idx"]);
