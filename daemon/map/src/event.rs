@@ -46,6 +46,8 @@ pub(crate) struct TaskProgress {
     pub upload: Option<(u64, u64)>,
     /// The tasks that have run longest, with their seconds.
     pub slowest: Vec<(String, i64)>,
+    /// Whether the submission consists of the reduce step alone.
+    pub only_reduces: bool,
 }
 
 /// Where events go.

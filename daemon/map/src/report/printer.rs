@@ -86,7 +86,7 @@ impl Following {
         Self { bar, head_start, estimate: None, tenths: 0, printed: Instant::now(), reminder: FIRST_REMINDER }
     }
 
-    fn show(&mut self, TaskProgress { counts, running, upload, slowest }: &TaskProgress) {
+    fn show(&mut self, TaskProgress { counts, running, upload, slowest, only_reduces }: &TaskProgress) {
         let Counts { total, done, failed } = *counts;
         let ended = done + failed;
         if ended > self.estimate.map_or(0, |(before, ..)| before) {
@@ -102,6 +102,9 @@ impl Following {
         line.extend(left.map(|left| format!(", about {} left", HumanDuration(left))));
         let names = slowest.iter().zip(["; slowest: "].into_iter().chain(std::iter::repeat(", ")));
         line.extend(names.map(|((name, seconds), before)| format!("{before}{name} ({})", span(*seconds))));
+        if *only_reduces {
+            line = vec!["waiting for --reduce".into()];
+        }
         let tenths = ended * 10 / total.max(1);
         if self.bar.is_hidden() && (tenths > self.tenths || self.printed.elapsed() > self.reminder) {
             self.reminder = if tenths > self.tenths { FIRST_REMINDER } else { self.reminder * 2 };
@@ -137,6 +140,13 @@ fn fit(parts: &[String], columns: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reduce_step_alone_shows_no_count_of_tasks() {
+        let mut following = Following::new(ProgressBar::hidden(), Duration::ZERO);
+        following.show(&TaskProgress { only_reduces: true, ..TaskProgress::default() });
+        assert_eq!(following.bar.message(), "waiting for --reduce");
+    }
 
     #[test]
     fn progress_is_wrapped_between_its_parts() {

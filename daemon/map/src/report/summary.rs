@@ -25,12 +25,16 @@ pub(crate) fn submitted(plan: &Plan, kind: Kind, work: &Work<'_>, missing: usize
         (Pods::Batches, count) => format!(" in {count} batches"),
         _ => String::new(),
     };
+    let tasks = match count {
+        0 => "--reduce".into(),
+        _ => format!("{}{batches}{then}", plan.count(count)),
+    };
     let memory = work
         .placement
         .memory
         .map(|size| format!(", with {} of memory", sizing::quantity(size)))
         .unwrap_or_default();
-    format!("{noun} {}: {}{batches}{then}{memory}", work.name, plan.count(count))
+    format!("{noun} {}: {tasks}{memory}", work.name)
 }
 
 #[derive(Clone, Copy)]

@@ -99,7 +99,9 @@ impl Followed<'_> {
         let ages = running.iter().map(|(since, key)| (self.title(key), now.duration_since(*since).as_secs()));
         let slowest = ages.take(MAX_SLOWEST).filter(|(_, seconds)| *seconds >= SLOW_SECONDS).collect();
         let upload = tracker.upload.as_ref().and_then(|bar| Some((bar.position(), bar.length()?)));
-        TaskProgress { counts, running: count(|stage| matches!(stage, Stage::Running(_))), upload, slowest }
+        let running = count(|stage| matches!(stage, Stage::Running(_)));
+        let only_reduces = self.submission.keys.is_empty() && self.submission.reduce.is_some();
+        TaskProgress { counts, running, upload, slowest, only_reduces }
     }
 
     /// What users know a pod's key as.

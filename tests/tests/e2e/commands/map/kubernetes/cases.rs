@@ -174,7 +174,7 @@ desktops ok run; says 'the results of 1 file from' '0 done, 4 up to date'; never
 rm out/a/small.x; rmdir out/a/tree.d/empty; echo edited >> out/b/it*.x; echo 2 > in/b/last
 ok run --batch 2; says '4 done'; never_says 'another cluster'; is_reduced
 # These results are newer than those that the desktops have stored.
-rm out/reduced; keep; desktops ok run; says '0 done, 4 up to date' 'then --reduce'; unchanged -x reduced; is_reduced
+rm out/reduced; keep; desktops ok run; says '0 done, 4 up to date' ': --reduce'; unchanged -x reduced; is_reduced
 desktops ok run --force --detach; never_says 'another cluster'; desktops ok run; never_says 'another cluster'; no unchanged; is_reduced
 "#;
 
