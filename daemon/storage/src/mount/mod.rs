@@ -26,6 +26,8 @@ mod served;
 mod service;
 mod socket;
 mod system;
+#[cfg(test)]
+mod tests;
 mod volume;
 
 pub use pods::PodMounts;

@@ -42,6 +42,9 @@ pub struct Volume {
     pub inodes: Mutex<Inodes>,
     handles: Mutex<HashMap<u64, Handle>>,
     durability: OnceCell<Durability>,
+    /// The file that was last closed without waiting. Archivers go on to set its owner, mode and time by name. Those
+    /// must not wait either, however late they come, or a slow writer would pay three commits for each file.
+    last_deferred: Mutex<Option<Ino>>,
     /// Held while a creation under the lease enters the outbox, which puts it before the lease's end.
     lease: Mutex<Lease>,
 }
@@ -57,6 +60,7 @@ impl Volume {
             inodes: Mutex::default(),
             handles: Mutex::default(),
             durability: OnceCell::new(),
+            last_deferred: Mutex::default(),
             lease: Mutex::default(),
         });
         let weak = Arc::downgrade(&volume);
@@ -223,6 +227,7 @@ impl Volume {
             Durability::Fsync => {
                 // If the outbox holds the file, it reports a failure itself.
                 file.state.try_lock().map_or(Ok(()), |state| state.check_intact())?;
+                *locked(&self.last_deferred) = Some(file.ino);
                 self.outbox.commit_soon(file).await
             }
         }
@@ -295,9 +300,10 @@ impl Volume {
         attributes: Attributes,
     ) -> Result<Stat, Error> {
         let is_through_writer = writer.is_some();
+        let can_defer = *locked(&self.last_deferred) == Some(ino);
         let file = match writer.or_else(|| self.files.get(ino).filter(|_| size.is_none())) {
             Some(file) => file,
-            None if size.is_some() => self.open(ino, false).await?.0,
+            None if size.is_some() || can_defer => self.open(ino, false).await?.0,
             None => {
                 self.commit(FileOp::SetAttributes { ino, attributes }).await?;
                 return self.stat(ino).await;
