@@ -30,11 +30,9 @@ pub(crate) fn stored_inputs(plan: &Plan, task: &Task) -> impl Iterator<Item = St
 /// The script for these tasks, each with the content of its [packed input](Plan::packed_input).
 pub(crate) fn script(spec: &Spec, plan: &Plan, tasks: &[(&Task, Option<Vec<u8>>)]) -> Vec<u8> {
     let seconds = spec.policy.timeout.map(|limit| whole_seconds(limit).to_string()).unwrap_or_default();
-    // The command line allows a writable mount beside `--include .`, which may turn out to be empty.
-    let cleans = spec.policy.cleans_workdir && !spec.program.mounts.iter().any(|mount| mount.is_writable);
     let (once, each) = match plan.files.includes {
         Some(_) => (Vec::new(), inline("restore-includes", &[])),
-        None if cleans => (section("mirror", &[]), "gaggle_tidy".into()),
+        None if spec.policy.cleans_workdir => (section("mirror", &[]), "gaggle_tidy".into()),
         None => (section("mirror", &[]), ":".into()),
     };
     let tasks = tasks.iter().flat_map(|(task, packed)| task_lines(spec, plan, task, packed.as_deref()));

@@ -1,6 +1,6 @@
 //! From a command line to keys and to manifests.
 
-use super::{plan, plan_of, spec_of, work};
+use super::{plan, work};
 use crate::manifest::batch;
 use crate::manifest::job::{self, Profile, SINGLE_NODE};
 use crate::manifest::script::result_patterns;
@@ -141,21 +141,24 @@ fn a_key_covers_the_names_and_contents_of_all_in_a_directory() {
 
 #[test]
 fn the_working_directory_is_not_cleaned_beside_a_writable_mount() {
-    let spec = |mount| {
-        let line = format!("map --image i -o out --clean-workdir --mount {mount} x -- cat {{input}}");
-        super::Line::try_parse_from(line.split(' ')).unwrap().args.into_spec()
+    let line = |mount: &str| format!("--clean-workdir --mount {mount} @/a/x -- cat {{input}}");
+    let refused = format!("map --image i -o out {}", line("/a:rw"));
+    let refused = super::Line::try_parse_from(refused.split(' ')).unwrap().args.into_spec();
+    assert!(refused.is_err_and(|error| error.to_string().contains("could remove files")));
+
+    let cleans = |mount: &str| {
+        let (spec, plan) = plan(&line(mount)).unwrap();
+        String::from_utf8(batch::script(&spec, &plan, &[])).unwrap().contains("{ gaggle_tidy; }")
     };
-    for harmless in ["/a", "/a:rw --include fit.py", "/a:rw --reference table.csv"] {
-        assert!(spec(harmless).is_ok(), "{harmless}");
+    assert!(cleans("/a"));
+    // Like ".", this path stands for its contents: only the log directory, which is left out.
+    let dir = tempfile::tempdir().unwrap();
+    let logs = dir.path().join("logs");
+    fs::create_dir(&logs).unwrap();
+    let empty = format!("--logs {0} --include {0}/..", logs.display());
+    for replacement in ["--include @/t.csv", "--reference @/t.csv", &empty] {
+        assert!(!cleans(&format!("/a:rw {replacement}")), "{replacement}");
     }
-    assert!(spec("/a:rw").is_err_and(|error| error.to_string().contains("could remove files")));
-    // A plan without included files, as an empty `--include .` gives.
-    let plan = plan_of(&spec_of(["-o", "out", "--param", "n=1", "--", "echo", "{n}"])).unwrap();
-    let cleans = |mount| {
-        let script = batch::script(&spec(mount).unwrap(), &plan, &[]);
-        String::from_utf8(script).unwrap().contains("{ gaggle_tidy; }")
-    };
-    assert_eq!(["/a --include .", "/a:rw --include ."].map(cleans), [true, false]);
 }
 
 #[test]
