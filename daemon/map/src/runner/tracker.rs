@@ -269,6 +269,23 @@ mod tests {
     }
 
     #[test]
+    fn the_reduce_step_is_not_counted_as_a_task() {
+        let (_, plan) = crate::tests::plan("@/a/x -- cat {input}").unwrap();
+        let tracker = RefCell::new(Tracker::default());
+        see(&mut tracker.borrow_mut(), "a", 0, json!({"phase": "Succeeded"}));
+        let progress = |task: Option<&str>, reduce: Option<&str>| {
+            let keys = Vec::from_iter(task.map(String::from));
+            let submission = Submission { keys, reduce: reduce.map(String::from), ..Submission::default() };
+            let followed = Followed { plan: &plan, submission: &submission, tracker: &tracker };
+            let TaskProgress { counts, only_reduces, .. } = followed.progress(Timestamp::UNIX_EPOCH);
+            (counts.done, counts.total, only_reduces)
+        };
+        assert_eq!(progress(Some("k"), None), (1, 1, false));
+        assert_eq!(progress(Some("other"), Some("k")), (0, 1, false));
+        assert_eq!(progress(None, Some("k")), (0, 0, true));
+    }
+
+    #[test]
     fn a_disrupted_pod_is_lost_whatever_its_exit_code() {
         let mut tracker = Tracker::default();
         let disrupted = json!({"phase": "Succeeded", "conditions": [{"type": DISRUPTION_TARGET, "status": "True", "message": "gone"}]});

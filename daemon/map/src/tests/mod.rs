@@ -66,7 +66,7 @@ fn plan_of(spec: &Spec) -> Result<Plan> {
 
 /// `@` stands for a directory with the equal files `a/x` and `b/x`, `a/x.i` and `a/y`, and the tables `t.csv`,
 /// `inputs.csv` and `pairs.csv`.
-fn plan(line: &str) -> Result<(Spec, Plan)> {
+pub(crate) fn plan(line: &str) -> Result<(Spec, Plan)> {
     let dir = DIR.with(|dir| dir.path().to_owned());
     let root = dir.to_str().unwrap();
     let inputs = format!("input,first\n{root}/a/x,0\n{root}/a/x,5\n");
