@@ -30,6 +30,32 @@ async fn an_identity_is_killed_when_no_leader_is_heard_and_other_pods_go_on() {
     bench.agent.stop().await;
 }
 
+#[tokio::test]
+async fn either_the_annotation_or_the_container_label_gets_a_pod_fenced() {
+    let mut bench = bench();
+    bench.single("labelled");
+    bench.group.pod("annotated", identity("app:1"));
+    bench.group.until_phase("labelled", "Running").await;
+    bench.group.until_phase("annotated", "Running").await;
+    bench.agent.stop().await;
+    for (name, annotations) in
+        [("labelled", json!({})), ("annotated", json!({"gaggle.dev/at-most-once": "true"}))]
+    {
+        bench.group.change(name, |pod| pod["metadata"]["annotations"] = annotations.clone());
+    }
+    // The new agent would inherit the time at which the leader was last heard.
+    std::fs::write(bench.dir.path().join("heard"), "").unwrap();
+    bench.heard.send_replace(boottime_ms());
+    bench.restart();
+    bench.group.pod("web", one("app:1"));
+    bench.group.until_phase("web", "Running").await;
+    assert!(bench.runs("labelled") && bench.runs("annotated"));
+    bench.heard.send_replace(boottime_ms() - hold_ms());
+    bench.until_engine("both to be killed", |_| !bench.runs("labelled") && !bench.runs("annotated")).await;
+    assert!(bench.runs("web"));
+    bench.agent.stop().await;
+}
+
 /// Its end was not its own doing: it does not wait as one that crashes.
 #[tokio::test]
 async fn an_identity_that_was_killed_again_and_again_does_not_back_off() {
