@@ -108,7 +108,8 @@ fn over_xrootd(bench: &Bench, prefix: &Path) -> Result<(f64, f64)> {
         let names = Vec::from_iter(numbers.map(|number| format!("{number:02}"))).join(" ");
         let url = format!("root://{}:{XROOTD_PORT}//tmp/in", source.address());
         // The image is made of this machine's files, but lacks a library of the client.
-let line = format!( "library=/lib/$(uname -m)-linux-gnu/librt.so.1; docker run --rm --network host -v $library:$library:ro \
+        let line = format!(
+            "library=/lib/$(uname -m)-linux-gnu/librt.so.1; docker run --rm --network host -v $library:$library:ro \
              -v $HOME:/data -v '{prefix}/client:/client' -e PYTHONPATH=/client -w /data \
              --entrypoint sh gaggle-skim:1 -ec 'for name in {names}; do python3 skim.py {url}/$name.root; done' > remote"
         );
