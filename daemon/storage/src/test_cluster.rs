@@ -2,8 +2,9 @@
 
 use crate::{Cluster, Config, Peer, Storage};
 use gaggle_base::pods::Connection;
+use gaggle_sched::claims::SHARED_DRIVER;
 use gaggle_sched::state::{self, Expect, Key, Propose, Refused, Resource, Txn, Unavailable, View, Write};
-use gaggle_sched::storage::{FEATURES_LABEL, NodeId};
+use gaggle_sched::storage::{DURABILITY_ANNOTATION, FEATURES_LABEL, NodeId};
 use serde_json::{Value, json};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -62,6 +63,19 @@ impl Network {
     /// The replica applies this transaction only before the next one, as that of a new leader may.
     pub fn commit_without_applying(&self, txn: Txn) {
         *self.unapplied.lock().unwrap() = Some(txn);
+    }
+
+    /// Adds the shared volume `v`, its claim, and the pod `default/pod` with the UID `u`.
+    pub fn add_volume_and_pod(&self, durability: &str) {
+        let volume = json!({"spec": {
+            "csi": {"driver": SHARED_DRIVER, "volumeHandle": "v"},
+            "capacity": {"storage": "1Mi"},
+            "claimRef": {"namespace": "default", "name": "claim"},
+        }});
+        let claim = json!({"metadata": {"annotations": {DURABILITY_ANNOTATION: durability}}, "spec": {"volumeName": "v"}});
+        self.put("persistentvolumes", "", "v", volume);
+        self.put("persistentvolumeclaims", "default", "claim", claim);
+        self.put("pods", "default", "pod", json!({"metadata": {"uid": "u"}}));
     }
 
     pub fn put(&self, resource: &'static str, namespace: &str, name: &str, value: Value) {

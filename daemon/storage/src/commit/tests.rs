@@ -4,10 +4,8 @@ use super::*;
 use crate::blobs::{Payload, Room};
 use crate::packs::hash_of;
 use crate::test_cluster::{GRACE, Network};
-use gaggle_sched::claims::SHARED_DRIVER;
 use gaggle_sched::state::{Key, Resource};
 use gaggle_sched::storage::{Attributes, Extent, Inode, Kind, Name, ROOT};
-use serde_json::json;
 use tempfile::TempDir;
 
 /// Starts the nodes. The first of them stores a piece on the other two.
@@ -57,9 +55,7 @@ async fn an_operation_does_not_fail_on_a_replica_that_lacks_the_last_commit() {
     let dir = TempDir::new().unwrap();
     let network = Network::start(&dir, "writer");
     let writer = &network.nodes()[0];
-    let spec = json!({"csi": {"driver": SHARED_DRIVER, "volumeHandle": "v"}, "capacity": {"storage": "1Mi"}});
-    network.put("persistentvolumes", "", "v", json!({"spec": spec}));
-    network.put("pods", "default", "pod", json!({"metadata": {"uid": "u"}}));
+    network.add_volume_and_pod("close");
     let session = |number: u64| {
         let pod = Key::new(Resource::fixed("pods"), "default", "pod");
         Some(Session { pod, pod_uid: "u".into(), mount: 1, number, after: number - 1 })

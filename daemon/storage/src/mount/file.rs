@@ -165,12 +165,9 @@ impl OpenFile {
         }
     }
 
-    /// Loads the newest committed state, unless there are local changes.
+    /// Loads the newest committed state, unless the content has local changes. Pending attributes are kept.
     pub async fn reload(&mut self, source: Source) -> Result<(), Error> {
-        if self.change != Change::None
-            || self.attributes != Attributes::default()
-            || self.life == Life::Unlinked
-        {
+        if self.has_changed_content() || self.life == Life::Unlinked {
             return Ok(());
         }
         match self.client.describe(self.committed.inode.ino, source).await {

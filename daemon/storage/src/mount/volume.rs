@@ -42,9 +42,6 @@ pub struct Volume {
     pub inodes: Mutex<Inodes>,
     handles: Mutex<HashMap<u64, Handle>>,
     durability: OnceCell<Durability>,
-    /// The file that was last closed without waiting. Archivers go on to set its owner, mode and time by name. Those
-    /// must not wait either, however late they come, or a slow writer would pay three commits for each file.
-    last_deferred: Mutex<Option<Ino>>,
     /// Held while a creation under the lease enters the outbox, which puts it before the lease's end.
     lease: Mutex<Lease>,
 }
@@ -60,7 +57,6 @@ impl Volume {
             inodes: Mutex::default(),
             handles: Mutex::default(),
             durability: OnceCell::new(),
-            last_deferred: Mutex::default(),
             lease: Mutex::default(),
         });
         let weak = Arc::downgrade(&volume);
@@ -220,14 +216,17 @@ impl Volume {
         Ok(changed)
     }
 
+    async fn durability(&self) -> Result<&Durability, Error> {
+        self.durability.get_or_try_init(|| self.client.ask(Query::Durability)).await
+    }
+
     /// Commits a file as `close` does.
     pub async fn close(&self, file: &Arc<SharedFile>) -> Result<(), Error> {
-        match self.durability.get_or_try_init(|| self.client.ask(Query::Durability)).await? {
+        match self.durability().await? {
             Durability::Close => self.outbox.commit(file).await,
             Durability::Fsync => {
                 // If the outbox holds the file, it reports a failure itself.
                 file.state.try_lock().map_or(Ok(()), |state| state.check_intact())?;
-                *locked(&self.last_deferred) = Some(file.ino);
                 self.outbox.commit_soon(file).await
             }
         }
@@ -300,10 +299,9 @@ impl Volume {
         attributes: Attributes,
     ) -> Result<Stat, Error> {
         let is_through_writer = writer.is_some();
-        let can_defer = *locked(&self.last_deferred) == Some(ino);
         let file = match writer.or_else(|| self.files.get(ino).filter(|_| size.is_none())) {
             Some(file) => file,
-            None if size.is_some() || can_defer => self.open(ino, false).await?.0,
+            None if size.is_some() || self.defers_attributes(ino).await? => self.open(ino, false).await?.0,
             None => {
                 self.commit(FileOp::SetAttributes { ino, attributes }).await?;
                 return self.stat(ino).await;
@@ -331,6 +329,11 @@ impl Volume {
             }
         }
         Ok(stat)
+    }
+
+    /// Archivers set a file's owner, mode and time after closing it. If `close` does not wait for a commit, nor do those.
+    async fn defers_attributes(&self, ino: Ino) -> Result<bool, Error> {
+        Ok(*self.durability().await? == Durability::Fsync && self.stat(ino).await?.inode.kind == Kind::File)
     }
 
     /// A program that sets a new file's time has written all of it, and will soon wait in `close`.
