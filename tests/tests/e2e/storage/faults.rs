@@ -6,6 +6,8 @@ use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
 use gaggle_tests::kube::SOON;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
 
 #[track_caller]
@@ -15,6 +17,15 @@ fn await_copies(bench: &Bench, wanted: usize) -> Result<()> {
         ensure!(found.len() == wanted, "{found:?}");
         Ok(Some(()))
     })
+}
+
+/// The bytes of each piece on a node, by name.
+fn piece_sizes(node: &Desktop) -> Result<BTreeMap<OsString, u64>> {
+    let paths = pieces(node)?;
+    paths
+        .iter()
+        .map(|path| Ok((path.file_name().context("no name")?.into(), path.metadata()?.len())))
+        .collect()
 }
 
 /// Makes a node's copies look as if nothing had touched them for a month.
@@ -78,9 +89,9 @@ fn files_and_logs_survive_corruption_and_a_lost_disk() {
         let log =
             (1..=500).map(|line| format!("{line}\n")).collect::<String>() + &format!("{:040000}\nlast", 1);
         ensure!(first.log_of_succeeded("talker")? == log);
-        poll(SOON, "the log to be stored", || {
-            Ok((first.gaggle("status -o json")?.json()?["storage"]["logs"]["bytes"].as_u64() > Some(40_000))
-                .then_some(()))
+        let log_bytes = poll(SOON, "the log to be stored", || {
+            let bytes = first.gaggle("status -o json")?.json()?["storage"]["logs"]["bytes"].as_u64();
+            Ok(bytes.filter(|bytes| *bytes > 40_000))
         })?;
         lost.docker("container prune --force")?.ok()?;
         ensure!(lost.kubectl("logs talker")?.ok()? == log, "the log went with its container");
@@ -112,11 +123,17 @@ fn files_and_logs_survive_corruption_and_a_lost_disk() {
         ensure!(first.kubectl("logs talker")?.ok()? == log, "the log went with its node");
         ensure!(first.kubectl("logs talker --tail 1")?.ok()? == "last");
 
-        // Three pieces of the result and one of the log are repaired, and the removed file is collected.
+        // The result and the log are repaired, and the removed file is collected.
         poll(SOON, "the repair", || {
             Ok((!first.gaggle("status")?.ok()?.contains("second copy")).then_some(()))
         })?;
-        await_copies(bench, 8)
+        // The number of pieces varies, because a periodic commit during the write ends one early.
+        bench.wait_until(SOON, "one copy of each on both nodes, and nothing else", || {
+            let own = piece_sizes(first)?;
+            let other = piece_sizes(bench.desktop(2))?;
+            ensure!(own == other && own.values().sum::<u64>() == 20_000_000 + log_bytes, "{own:?} {other:?}");
+            Ok(Some(()))
+        })
     });
 }
 
