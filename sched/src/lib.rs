@@ -11,6 +11,7 @@ pub mod claims;
 pub mod confinement;
 pub mod controller;
 pub mod electorate;
+pub mod environments;
 pub mod images;
 pub mod raft;
 pub mod required_paths;
