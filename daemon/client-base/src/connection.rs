@@ -5,9 +5,9 @@ mod proxy;
 
 pub use super::request_error::RequestError;
 
-use super::Place;
 use super::failure::Usage;
 use super::request_error::ANSWER_TIMEOUT;
+use super::{Place, platform};
 use anyhow::Context;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
@@ -276,7 +276,8 @@ pub fn kubeconfig_file(place: &Place) -> anyhow::Result<PathBuf> {
 
 /// The kubeconfig's text, or what to type instead.
 pub fn read_kubeconfig(place: &Place, file: &Path) -> anyhow::Result<String> {
-    let error = match std::fs::read(file) {
+    let read = std::fs::read(file).or_else(|_| platform::as_process_user(|| std::fs::read(file)));
+    let error = match read {
         Ok(bytes) => {
             let text = document::decode(&bytes).and_then(|text| text.check().map(str::to_owned));
             return text.map_err(|why| anyhow::anyhow!("{}: {why}", file.display()));

@@ -56,6 +56,7 @@ pub async fn create(place: &Place, args: &AttendeeArgs, server: &str) -> anyhow:
             );
         }
     }
+    platform::choose_file_user(&[(args.output.clone(), platform::Need::Write)])?;
     platform::create_dir_all(&args.output).with_context(|| format!("--output {}", args.output.display()))?;
     for name in &names {
         // The limits go first, so that nobody has a role without them.

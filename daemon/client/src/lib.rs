@@ -16,6 +16,7 @@ mod get;
 mod image;
 mod kubeconfig;
 mod kubectl;
+mod local_paths;
 mod logs;
 mod manifests;
 mod output;

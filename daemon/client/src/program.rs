@@ -1,7 +1,8 @@
 //! What the programs `gaggle` and `gaggle-client` share: parsing the command line, logging, and the runtime.
 
-use crate::{Command, Place, kubectl, workflow};
-use clap::FromArgMatches;
+use crate::{Command, Place, kubectl, local_paths, platform, workflow};
+use anyhow::Context;
+use clap::{ArgMatches, FromArgMatches, Subcommand};
 use gaggle_base::LOG_VARIABLE;
 use std::io::IsTerminal;
 use tracing_subscriber::EnvFilter;
@@ -10,16 +11,28 @@ use tracing_subscriber::fmt::MakeWriter;
 /// Parses the command line by `cli`, which has a [`Place`] and the subcommands `C`, or as `argo` if the program has that
 /// name. Exits after printing the help, the version or a usage error.
 ///
+/// Call it before starting threads: under `sudo`, it chooses as whom a client command uses local files.
+///
 /// # Errors
 /// For a verb that is left to kubectl.
-pub fn parse<C: FromArgMatches + From<Command>>(cli: clap::Command) -> anyhow::Result<(Place, C)> {
-    if let Some((place, args)) = workflow::parse_as_argo() {
+pub fn parse<C: FromArgMatches + From<Command>>(mut cli: clap::Command) -> anyhow::Result<(Place, C)> {
+    if let Some((place, args)) = workflow::parse_as_argo()? {
         return Ok((place, Command::Workflow(args.into()).into()));
     }
-    let parsed = cli
-        .try_get_matches()
-        .and_then(|matches| Ok((Place::from_arg_matches(&matches)?, C::from_arg_matches(&matches)?)));
-    parsed.map_err(|error| kubectl::advice(&error).unwrap_or_else(|| error.exit()))
+    let parsed = cli.try_get_matches_from_mut(std::env::args_os()).and_then(|matches| {
+        Ok((Place::from_arg_matches(&matches)?, C::from_arg_matches(&matches)?, matches))
+    });
+    let (place, command, matches) =
+        parsed.map_err(|error| kubectl::advice(&error).unwrap_or_else(|| error.exit()))?;
+    if matches.subcommand_name().is_some_and(Command::has_subcommand) {
+        choose_file_user(&cli, &matches)?;
+    }
+    Ok((place, command))
+}
+
+pub(crate) fn choose_file_user(cli: &clap::Command, matches: &ArgMatches) -> anyhow::Result<()> {
+    platform::choose_file_user(&local_paths::of(cli, matches))
+        .context("cannot take the groups of the user who typed sudo; run the command without sudo")
 }
 
 /// Chooses the TLS library's cryptography, once for the process.

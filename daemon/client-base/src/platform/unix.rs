@@ -68,7 +68,7 @@ pub fn hostname() -> io::Result<OsString> {
 }
 
 /// The user who typed `sudo`.
-fn invoker() -> Option<User> {
+pub(super) fn invoker() -> Option<User> {
     let uid = std::env::var("SUDO_UID").ok().filter(|_| unistd::geteuid().is_root())?.parse().ok()?;
     User::from_uid(Uid::from_raw(uid)).ok()?
 }
@@ -86,7 +86,7 @@ pub fn login_uid() -> u32 {
 
 /// Gives the user who typed `sudo` what root owns along each path below `root`, where it lies in a directory of that user's.
 pub fn give_to_invoker<'a>(root: &Path, paths: impl IntoIterator<Item = &'a Path>) -> io::Result<()> {
-    let Some(user) = invoker() else { return Ok(()) };
+    let Some(user) = invoker().filter(|_| !super::file_user::is_acting_as_invoker()) else { return Ok(()) };
     for path in paths {
         let mut at = root.to_owned();
         let mut parent = root.metadata()?;
@@ -103,6 +103,11 @@ pub fn give_to_invoker<'a>(root: &Path, paths: impl IntoIterator<Item = &'a Path
         }
     }
     Ok(())
+}
+
+/// Whether only root may write to the directory.
+pub(super) fn is_roots_alone(dir: &Path) -> bool {
+    dir.metadata().is_ok_and(|dir| dir.uid() == 0 && dir.mode() & 0o022 == 0)
 }
 
 /// The browser of the user who typed the command. Only on Linux can the dashboard tell which user has opened a link.

@@ -93,6 +93,10 @@ pub fn give_to_invoker<'a>(_: &Path, _: impl IntoIterator<Item = &'a Path>) -> i
     Ok(())
 }
 
+pub(super) fn is_roots_alone(_: &Path) -> bool {
+    false
+}
+
 pub fn browser() -> Option<tokio::process::Command> {
     None
 }

@@ -22,7 +22,7 @@ use std::path::PathBuf;
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:\n  gaggle backup /media/usb/lab\n  gaggle backup s3://backups/lab")]
 pub struct BackupArgs {
-    #[arg(value_name = "DIR|s3://BUCKET/PATH")]
+    #[arg(value_name = "DIR|s3://BUCKET/PATH", value_hint = clap::ValueHint::AnyPath)]
     location: OsString,
     /// Only this namespace [default: the whole cluster]
     #[arg(short, long, value_name = "NAME")]
@@ -36,7 +36,7 @@ pub struct BackupArgs {
 #[derive(clap::Args, Debug)]
 #[command(after_help = RESTORE_EXAMPLES)]
 pub struct RestoreArgs {
-    #[arg(value_name = "DIR|s3://BUCKET/PATH")]
+    #[arg(value_name = "DIR|s3://BUCKET/PATH", value_hint = clap::ValueHint::AnyPath)]
     location: OsString,
     /// The backup to use [default: the newest]
     #[arg(long, value_name = "NAME")]

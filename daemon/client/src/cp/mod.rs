@@ -25,8 +25,10 @@ use tokio_util::io::SyncIoBridge;
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct CpArgs {
     /// A local path, or [NAMESPACE/]POD:PATH
+    #[arg(value_hint = clap::ValueHint::AnyPath)]
     source: String,
     /// The same; one of the two names a pod
+    #[arg(value_hint = clap::ValueHint::AnyPath)]
     destination: String,
     /// The container [default: the only one, or the pod's default]
     #[arg(short, long, value_name = "NAME")]

@@ -37,6 +37,7 @@ fn unpack_entries(archive: &mut tar::Archive<impl Read>, name: &Path, target: &P
                 target.parent().zip(target.file_name()).context("the destination is a directory")?;
             let (mode, size) = (top.header().mode()?, top.size());
             write(&open(directory)?, name.as_ref(), &mut top, mode, size)?;
+            platform::give_to_invoker(&Path::new(".").join(directory), [name.as_ref()])?;
             ensure!(entries.next().is_none(), "the container sent more than the one file");
             return Ok(Found::Files);
         }
@@ -63,13 +64,14 @@ fn unpack_entries(archive: &mut tar::Archive<impl Read>, name: &Path, target: &P
             }
         };
         written.with_context(|| format!("cannot write {}", printable(&target.join(&path))))?;
+        platform::give_to_invoker(target, [path.as_path()])?;
     }
     Ok(Found::Files)
 }
 
 fn open(directory: &Path) -> Result<Dir> {
     let path: PathBuf = Path::new(".").join(directory).components().collect();
-    let dir = std::fs::create_dir_all(&path)
+    let dir = platform::create_dir_all(&path)
         .and_then(|()| Dir::open_ambient_dir(&path, cap_std::ambient_authority()));
     dir.with_context(|| format!("cannot use {} as a directory", directory.display()))
 }

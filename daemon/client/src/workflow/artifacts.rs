@@ -1,11 +1,13 @@
 //! `cp`: downloads and unpacks a workflow's output artifacts.
 
 use super::{items, say, text, tree};
+use crate::platform;
 use crate::target::check_name;
 use anyhow::{Context, Result, bail, ensure};
 use axum::http::Method;
 use futures::TryStreamExt;
 use gaggle_base::platform::to_path;
+use gaggle_client_base::volume::walk;
 use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use std::io::{BufReader, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -80,7 +82,7 @@ pub async fn run(client: &Client, args: CpArgs) -> Result<()> {
 async fn download(client: &Client, path: &str, dir: &Path) -> Result<PathBuf> {
     // `create_dir_all` fails on a new path that ends in `/.`.
     let dir = &dir.components().collect::<PathBuf>();
-    std::fs::create_dir_all(dir)?;
+    platform::create_dir_all(dir)?;
     let (mut archive, work) = (tempfile::tempfile_in(dir)?, tempfile::tempdir_in(dir)?);
     let mut content = client.connection.stream(Method::GET, path, "*/*").await?;
     while let Some(part) = content.try_next().await? {
@@ -96,5 +98,9 @@ async fn download(client: &Client, path: &str, dir: &Path) -> Result<PathBuf> {
         target.display()
     );
     std::fs::rename(root, &target)?;
+    let name = Path::new(target.file_name().unwrap_or_default());
+    let files = if target.is_symlink() { Vec::new() } else { walk(&target)? };
+    let paths: Vec<_> = files.iter().map(|file| name.join(&file.relative)).collect();
+    platform::give_to_invoker(dir, paths.iter().map(PathBuf::as_path))?;
     Ok(target)
 }

@@ -148,13 +148,18 @@ struct Argo {
 }
 
 /// Parses the command line if the program was started as `argo`, which heeds `KUBECONFIG` as kubectl does.
-pub fn parse_as_argo() -> Option<(Place, WorkflowArgs)> {
+pub fn parse_as_argo() -> anyhow::Result<Option<(Place, WorkflowArgs)>> {
     let names = ["argo".to_owned(), format!("argo{}", std::env::consts::EXE_SUFFIX)];
-    std::env::args_os()
-        .next()
-        .filter(|program| names.iter().any(|name| Path::new(program).ends_with(name)))?;
-    let Argo { place, args } = Argo::parse();
-    Some((crate::with_kubeconfig_variable(place), args))
+    let program = std::env::args_os().next().unwrap_or_default();
+    if !names.iter().any(|name| Path::new(&program).ends_with(name)) {
+        return Ok(None);
+    }
+    let mut cli = <Argo as clap::CommandFactory>::command();
+    let matches = cli.get_matches_mut();
+    let Argo { place, args } =
+        clap::FromArgMatches::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    crate::program::choose_file_user(&cli, &matches)?;
+    Ok(Some((crate::with_kubeconfig_variable(place), args)))
 }
 
 pub async fn run(place: &Place, args: WorkflowArgs) -> anyhow::Result<()> {

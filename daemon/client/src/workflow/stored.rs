@@ -14,7 +14,7 @@ use serde_json::json;
 #[derive(Args, Debug)]
 pub struct Files {
     /// Files, directories, URLs, or - for standard input
-    #[arg(required = true, value_name = "FILE")]
+    #[arg(required = true, value_name = "FILE", value_hint = clap::ValueHint::AnyPath)]
     files: Vec<String>,
 }
 

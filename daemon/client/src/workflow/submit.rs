@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 #[derive(Args, Debug)]
 pub struct SubmitArgs {
     /// Files, directories, URLs, or - for standard input
-    #[arg(value_name = "FILE", required_unless_present = "from", conflicts_with = "from")]
+    #[arg(value_name = "FILE", required_unless_present = "from", conflicts_with = "from", value_hint = clap::ValueHint::AnyPath)]
     files: Vec<String>,
     /// A stored object to run, such as workflowtemplate/skim or cronwf/nightly
     #[arg(long, value_name = "KIND/NAME")]

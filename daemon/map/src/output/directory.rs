@@ -6,7 +6,7 @@ use crate::plan::{Delivery, Input, Item, Stored, entry_of, files};
 use crate::run::Run;
 use crate::spec::Spec;
 use crate::store::{Location, Store};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use gaggle_base::listing::{Entry, Kind};
 use gaggle_base::platform::DistinctNames;
 use gaggle_client_base::failure::Usage;
@@ -69,13 +69,22 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Also the directories of `--logs` and `--report`, so that a mistake in those shows before the run.
+    /// Creates it and the directories of `--logs` and `--report`, and tests that they take files, so that a mistake shows
+    /// before the run.
     pub(crate) fn create(&self, spec: &Spec) -> Result<()> {
         let of_report =
             spec.report.as_deref().and_then(Path::parent).filter(|parent| parent.file_name().is_some());
         for path in [&*self.root].into_iter().chain(spec.logs.as_deref()).chain(of_report) {
             platform::create_dir_all(path)
                 .with_context(|| format!("cannot use {} as a directory", path.display()))?;
+            tempfile::tempfile_in(path).map_err(|error| {
+                // The error names the temporary file, which would only confuse.
+                anyhow!(
+                    "cannot write to {}: {}; choose a directory that you may write to",
+                    path.display(),
+                    error.kind()
+                )
+            })?;
         }
         spec.report.iter().try_for_each(|path| self.check_report(path))
     }
