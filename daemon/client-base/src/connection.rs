@@ -2,10 +2,12 @@
 
 mod contexts;
 mod proxy;
+mod remedy;
 
 pub use super::request_error::RequestError;
 
 use super::failure::Usage;
+use super::logins::Logins;
 use super::request_error::ANSWER_TIMEOUT;
 use super::{Place, platform};
 use anyhow::Context;
@@ -13,7 +15,7 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use gaggle_base::paths::{ROOT_DATA_DIR, admin_kubeconfig};
+use gaggle_base::paths::admin_kubeconfig;
 use gaggle_model::format::document;
 use hyper::upgrade::Upgraded;
 use hyper_util::client::legacy;
@@ -59,6 +61,10 @@ pub struct Connection {
     namespace: String,
     /// Advice to start a daemon would be wrong.
     is_foreign: bool,
+    /// Advice to run `gaggle kubeconfig` is right.
+    is_gaggle: bool,
+    /// Whose installed kubeconfig this is.
+    login: Option<String>,
 }
 
 impl Connection {
@@ -66,7 +72,8 @@ impl Connection {
     pub async fn open(place: &Place) -> anyhow::Result<Self> {
         let file = kubeconfig_file(place)?;
         let opened = Self::with_kubeconfig(contexts::read(place, &file)?).await;
-        opened.with_context(|| format!("the kubeconfig {} cannot be used", file.display()))
+        let opened = opened.with_context(|| format!("the kubeconfig {} cannot be used", file.display()))?;
+        Ok(Self { login: Logins::here().login_of(&file).map(Into::into), ..opened })
     }
 
     /// The same for a context, which is looked for where kubectl would.
@@ -94,6 +101,8 @@ impl Connection {
             address: config.cluster_url.to_string().trim_end_matches('/').to_owned(),
             namespace: config.default_namespace.clone(),
             is_foreign: proxy::is_foreign(&config),
+            is_gaggle: proxy::is_gaggle(&config),
+            login: None,
         })
     }
 
@@ -124,7 +133,11 @@ impl Connection {
         }
         let code = response.status();
         let bytes = self.collect(response.into_body()).await?;
-        Err(RequestError::Refused(Box::new(read_status(code, &bytes))))
+        let mut status = read_status(code, &bytes);
+        if self.is_gaggle {
+            remedy::add(&mut status, self.login.as_deref());
+        }
+        Err(RequestError::Refused(Box::new(status)))
     }
 
     /// A whole JSON answer.
@@ -289,27 +302,24 @@ pub fn read_kubeconfig(place: &Place, file: &Path) -> anyhow::Result<String> {
     }
     let dir = place.data_dir()?;
     let said = match error.kind() {
+        ErrorKind::NotFound | ErrorKind::NotADirectory if remedy::is_roots_daemon_meant(place) => format!(
+            "permission denied: the gaggle daemon on this computer is root's; {}. For a daemon of your own, run \
+             `gaggle up` or pass --data-dir DIR. For a cluster elsewhere, pass --kubeconfig FILE",
+            remedy::for_closed_directory()
+        ),
         ErrorKind::NotFound | ErrorKind::NotADirectory => format!(
             "no gaggle daemon has run with the data directory {}: start one with `gaggle up`, or name the \
-             directory of the one that runs with --data-dir DIR{}. For a cluster elsewhere, pass --kubeconfig FILE",
-            dir.display(),
-            root_hint(place)
+             directory of the one that runs with --data-dir DIR. For a cluster elsewhere, pass --kubeconfig FILE",
+            dir.display()
         ),
-        ErrorKind::PermissionDenied => format!(
-            "{} belongs to another user: run this as the user who ran `gaggle up` (with sudo for root's daemon)",
-            file.display()
-        ),
+        ErrorKind::PermissionDenied => {
+            format!(
+                "permission denied: {} belongs to another user; {}",
+                file.display(),
+                remedy::for_closed_directory()
+            )
+        }
         _ => return Err(anyhow::Error::new(error).context(format!("cannot read {}", file.display()))),
     };
     Err(anyhow::anyhow!(said))
-}
-
-/// Root's daemon is the usual one on a desktop of a lab, and easily overlooked.
-fn root_hint(place: &Place) -> &'static str {
-    let default_place = place.data_dir.is_none() && !gaggle_base::platform::is_root();
-    if default_place && Path::new(ROOT_DATA_DIR).exists() {
-        " (root's daemon has /var/lib/gaggle: use sudo)"
-    } else {
-        ""
-    }
 }

@@ -8,6 +8,7 @@ pub mod file;
 pub mod flags;
 pub mod follow;
 pub mod json;
+pub mod logins;
 pub mod outage;
 mod place;
 pub mod platform;

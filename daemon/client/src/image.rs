@@ -12,7 +12,7 @@ use axum::http::{Method, Request, header};
 use clap::Subcommand;
 use futures::TryStreamExt;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -64,6 +64,10 @@ Examples:
   gaggle image rm analysis:1";
 
 const IMAGES: &str = "/gaggle/v1/images";
+const LOAD_DENIED: &str = "\
+Forbidden: only an administrator may load images, since they replace those of all users. Ask one to run \
+`sudo gaggle image load FILE`, or to grant you the role cluster-admin with `sudo gaggle kubeconfig`. Python and conda \
+packages need no image: use `gaggle map --packages FILE`";
 /// The bytes of one read from the file; each is one piece of the upload.
 const PIECE_BYTES: usize = 256 << 10;
 const REDRAW: Duration = Duration::from_millis(200);
@@ -114,6 +118,7 @@ async fn load(place: &Place, file: PathBuf) -> anyhow::Result<()> {
         .body(Body::from_stream(pieces))?;
     let response = connection.send(request).await;
     bar.finish_and_clear();
+    ensure!(response.is_ok() || may_load(&connection).await, "{}", LOAD_DENIED);
     // The daemon has seen bytes and no name.
     let response = response.map_err(|error| anyhow!("{}: {:#}", file.display(), anyhow!(error)))?;
     const MAX_REPORT_BYTES: usize = 1 << 20;
@@ -132,6 +137,18 @@ async fn load(place: &Place, file: PathBuf) -> anyhow::Result<()> {
         eprintln!("Warning: {}", text(warning));
     }
     Ok(())
+}
+
+/// A refusal during a long upload may show only as a broken connection, so the API is asked. True without an answer.
+async fn may_load(connection: &Connection) -> bool {
+    let review = json!({
+        "apiVersion": "authorization.k8s.io/v1",
+        "kind": "SelfSubjectAccessReview",
+        "spec": {"nonResourceAttributes": {"verb": "post", "path": IMAGES}},
+    });
+    let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
+    let answer = connection.write(Method::POST, path, JSON, &review).await;
+    !answer.is_ok_and(|answer| answer["status"]["allowed"] == false)
 }
 
 type Reader = Pin<Box<dyn AsyncRead + Send>>;

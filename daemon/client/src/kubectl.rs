@@ -33,7 +33,7 @@ pub fn advice(error: &clap::Error) -> Option<anyhow::Error> {
     let verb = words
         .first()
         .filter(|verb| **verb == unknown.to_string() && VERBS.split(' ').any(|known| known == *verb))?;
-    let kubeconfig = quote(&kubeconfig_file(&place).ok()?.to_string_lossy());
+    let kubeconfig = quote(&kubeconfig_file(&crate::with_users_kubeconfig(place)).ok()?.to_string_lossy());
     let sudo = if std::env::var_os("SUDO_USER").is_some() { "sudo " } else { "" };
     let line = words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
     Some(

@@ -37,6 +37,7 @@ mod wait;
 mod workflow;
 
 pub use follow::lines;
+pub use gaggle_client_base::logins::Logins;
 pub use gaggle_client_base::{Place, connection, duration, failure};
 pub use platform::{create_dir_all, give_to_invoker};
 
@@ -89,14 +90,32 @@ fn has_no_daemon(place: &Place) -> bool {
     place.data_dir.is_none() && !place.data_dir().is_ok_and(has_run)
 }
 
+/// The place with the kubeconfig of a user who has no daemon: the first file in `$KUBECONFIG`, or else the login's.
+fn with_users_kubeconfig(place: Place) -> Place {
+    if has_no_daemon(&place) { with_login(with_kubeconfig_variable(place)) } else { with_login(place) }
+}
+
+/// The place with the kubeconfig from `gaggle kubeconfig --login`, unless the user has chosen another cluster.
+fn with_login(mut place: Place) -> Place {
+    let has_variable = std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+    let is_meant = match &place.data_dir {
+        Some(dir) => admin_kubeconfig(dir).try_exists().is_err(),
+        None => has_no_daemon(&place) && !has_variable,
+    };
+    if is_meant && place.kubeconfig.is_none() {
+        place.kubeconfig = Logins::here().own(place.data_dir.as_deref());
+    }
+    place
+}
+
 pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
     // These two act on the node that answers, which must not be someone else's by accident.
     let is_local = matches!(command, Command::Pause(_) | Command::Resume(_));
     // A context is looked for in all files of the variable.
     let has_context = matches!(&command, Command::Map(args) if args.has_context());
-    let place = &match has_no_daemon(place) && !is_local && !has_context {
-        true => with_kubeconfig_variable(place.clone()),
-        false => place.clone(),
+    let place = &match is_local || has_context {
+        true => place.clone(),
+        false => with_users_kubeconfig(place.clone()),
     };
     match command {
         Command::Pause(args) => pause::pause(place, args).await,

@@ -17,6 +17,7 @@ Examples:
   gaggle up                   on the first node; prints a passphrase
   gaggle up PASSPHRASE        on every other node
   gaggle map --image analysis:1 --include skim.py --output results/ data/*.root -- python skim.py {input} {output}
+  sudo gaggle kubeconfig --login ben     lets Ben use gaggle without sudo
   gaggle COMMAND --help       the options of one command
 
 kubectl works too: (umask 077; gaggle kubeconfig > config) && kubectl --kubeconfig config get nodes

@@ -7,6 +7,7 @@ use crate::datadir::{DataDir, peek_key};
 use crate::node::erase::erase;
 use crate::options::DEFAULT_DOCKER_HOST;
 use anyhow::{Context, ensure};
+use gaggle_client::Logins;
 use gaggle_client::connection::{Connection, JSON};
 use gaggle_client::failure::{AlreadyReported, Usage};
 use gaggle_storage::LastCopies;
@@ -15,9 +16,9 @@ use std::path::Path;
 
 /// Erase this node's cluster state and start over
 ///
-/// A running node leaves its cluster first, as with `gaggle down`. Then its containers, keys, saved options, and its
-/// copies of objects and shared volumes are deleted. Images stay. If no other node holds some volume data, reset says
-/// so and asks again.
+/// A running node leaves its cluster first, as with `gaggle down`. Then its containers, keys, saved options, logins'
+/// kubeconfigs, and its copies of objects and shared volumes are deleted. Images stay. If no other node holds some
+/// volume data, reset says so and asks again.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = "Example:\n  gaggle reset && gaggle up PASSPHRASE")]
 pub struct ResetArgs {
@@ -72,6 +73,9 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
         eprintln!("Warning: failed to remove the cgroup of pods ({error}); a reboot removes it");
     }
     erase(&dir)?;
+    if let Err(error) = Logins::here().remove_all(&path) {
+        eprintln!("Warning: failed to remove the kubeconfigs in {} ({error}); delete them", Logins::here());
+    }
     saved_options::discard(&path)?;
     say("erased this node's state. `gaggle up PASSPHRASE` joins a cluster, and `gaggle up` creates one");
     Ok(())

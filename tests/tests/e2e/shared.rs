@@ -11,6 +11,7 @@ fn images_service_accounts_and_pod_fields() {
         scenarios![
             images::what_is_no_image_is_refused,
             access::programs_in_pods_speak_with_the_api_as_who_they_are,
+            commands::logins::a_login_needs_no_sudo_and_sudo_works_in_a_squashed_home,
             // It restricts the default namespace.
             fields::pod_fields_are_honoured_or_reported_and_pod_security_is_enforced,
         ],

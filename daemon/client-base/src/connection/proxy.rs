@@ -33,7 +33,12 @@ pub fn choose(config: &kube::Config, proxy_url: Option<String>) -> Result<Option
 pub fn is_foreign(config: &kube::Config) -> bool {
     let host = config.cluster_url.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_local = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-    !is_local && config.tls_server_name.as_deref() != Some(GAGGLE_SERVER_NAME)
+    !is_local && !is_gaggle(config)
+}
+
+/// Whether the kubeconfig is one that a gaggle node wrote.
+pub fn is_gaggle(config: &kube::Config) -> bool {
+    config.tls_server_name.as_deref() == Some(GAGGLE_SERVER_NAME)
 }
 
 pub fn connector(config: &kube::Config, proxy: Option<Intercept>) -> Result<Connector> {

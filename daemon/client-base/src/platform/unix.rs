@@ -105,6 +105,27 @@ pub fn give_to_invoker<'a>(root: &Path, paths: impl IntoIterator<Item = &'a Path
     Ok(())
 }
 
+/// Creates a directory that all users can enter, whatever the umask.
+pub(crate) fn create_public_dir(dir: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(dir)?;
+    std::fs::set_permissions(dir, std::os::unix::fs::PermissionsExt::from_mode(0o755))
+}
+
+/// A login of this computer, as the owner of files.
+#[derive(Clone, Copy, Debug)]
+pub struct Owner(Uid);
+
+impl Owner {
+    /// `None` if there is no such login.
+    pub fn named(login: &str) -> io::Result<Option<Self>> {
+        Ok(User::from_name(login)?.map(|user| Self(user.uid)))
+    }
+
+    pub(crate) fn take(self, file: &Path) -> io::Result<()> {
+        lchown(file, Some(self.0.as_raw()), None)
+    }
+}
+
 /// Whether only root may write to the directory.
 pub(super) fn is_roots_alone(dir: &Path) -> bool {
     dir.metadata().is_ok_and(|dir| dir.uid() == 0 && dir.mode() & 0o022 == 0)

@@ -93,6 +93,23 @@ pub fn give_to_invoker<'a>(_: &Path, _: impl IntoIterator<Item = &'a Path>) -> i
     Ok(())
 }
 
+pub(crate) fn create_public_dir(dir: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(dir)
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Owner(());
+
+impl Owner {
+    pub fn named(_: &str) -> io::Result<Option<Self>> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    pub(crate) fn take(self, _: &Path) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+}
+
 pub(super) fn is_roots_alone(_: &Path) -> bool {
     false
 }

@@ -1,5 +1,6 @@
 //! gaggle's own commands, typed as people type them.
 
+pub mod logins;
 mod manifests;
 pub mod map;
 mod verbs;

@@ -1,38 +1,47 @@
 //! `gaggle kubeconfig`: what kubectl and every other Kubernetes client need to reach the cluster, as its administrator
 //! or as a user with a role.
 
+mod login;
+
 use super::Place;
 use super::connection::{Connection, JSON, RequestError, kubeconfig_file, read_kubeconfig};
 use crate::duration;
 use anyhow::{Context, bail, ensure};
 use axum::http::{Method, Uri};
+use gaggle_client_base::logins::Logins;
 use gaggle_model::format::{document, yaml};
 use serde_json::{Value, json};
+use std::fmt;
 use std::io::Write;
 use std::time::Duration;
 
-/// Print a kubeconfig for kubectl and other clients
+/// Print a kubeconfig for kubectl, or let a login use gaggle without sudo
 ///
 /// Without --user it holds the administrator's token: protect it like the passphrase.
 /// With --user it grants one role for a limited time, cluster-wide or in one namespace.
+/// With --login it is installed for that login of this computer, whose commands then need no sudo and no flag.
+/// The role edit can create pods, which amounts to root on the nodes unless the namespace enforces Pod Security.
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment, after_help = EXAMPLES)]
+#[command(verbatim_doc_comment, after_help = EXAMPLES, group = clap::ArgGroup::new("grant").multiple(true))]
 pub struct KubeconfigArgs {
     /// The node to connect to; every node serves the API [default: this node]
     #[arg(long, value_name = "HOST[:PORT]")]
     server: Option<String>,
     /// For this user instead of the administrator
-    #[arg(long, value_name = "NAME", conflicts_with = "revoke")]
+    #[arg(long, value_name = "NAME", group = "holder", conflicts_with = "revoke")]
     user: Option<String>,
+    /// Install it for this login. Without --role, the login keeps its role, or gets edit in one namespace
+    #[arg(long, value_name = "NAME", groups = ["holder", "grant"], conflicts_with = "revoke")]
+    login: Option<String>,
     /// The role to grant: view, edit, admin, cluster-admin or another ClusterRole
-    #[arg(long, value_name = "ROLE", requires = "user")]
+    #[arg(long, value_name = "ROLE", group = "grant", requires = "holder")]
     role: Option<String>,
-    /// Grant the role only in this namespace [default: cluster-wide]
-    #[arg(short = 'n', long, value_name = "NAMESPACE", requires = "role")]
+    /// Grant the role only in this namespace [default: cluster-wide; for --login without --role: default]
+    #[arg(short = 'n', long, value_name = "NAMESPACE", requires = "grant")]
     namespace: Option<String>,
-    /// Lifetime of the token, such as 30m, 8h or 720h; at most a year
-    #[arg(long = "for", value_name = "TIME", value_parser = duration::parse, requires = "user", default_value = "8h")]
-    lifetime: Duration,
+    /// Lifetime of the token, such as 30m, 8h or 720h; at most a year [default: 8h; for --login: 365d]
+    #[arg(long = "for", value_name = "TIME", value_parser = duration::parse, requires = "holder")]
+    lifetime: Option<Duration>,
     /// Revoke all of a user's kubeconfigs and the roles granted with them
     #[arg(long, value_name = "NAME", conflicts_with_all = ["server"])]
     revoke: Option<String>,
@@ -40,6 +49,7 @@ pub struct KubeconfigArgs {
 
 const EXAMPLES: &str = "\
 Examples:
+  sudo gaggle kubeconfig --login ben                                 Ben needs no sudo on this computer
   gaggle kubeconfig > ~/.kube/gaggle && chmod 600 ~/.kube/gaggle
   KUBECONFIG=~/.kube/gaggle kubectl get nodes
   gaggle kubeconfig --server pc7.lab.example > laptop.kubeconfig     for a laptop that is not a node
@@ -47,13 +57,17 @@ Examples:
   gaggle kubeconfig --user ben --role edit -n physics --for 720h --server pc7 > ben.kubeconfig
   gaggle kubeconfig --revoke ann";
 
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 /// On bindings that were made here: whose they are.
 const USER_ANNOTATION: &str = "gaggle.dev/user";
 
 pub async fn run(place: &Place, args: KubeconfigArgs) -> anyhow::Result<()> {
     if let Some(user) = &args.revoke {
-        return revoke(&Connection::open(place).await?, user).await;
+        return revoke(place, user).await;
+    }
+    if let Some(login) = args.login.clone() {
+        return login::run(place, &login, args).await;
     }
     Ok(std::io::stdout().write_all(render(place, &args).await?.as_bytes())?)
 }
@@ -70,7 +84,8 @@ pub(crate) async fn for_editor(
         user: Some(user.into()),
         role: Some("edit".into()),
         namespace: Some(user.into()),
-        lifetime,
+        login: None,
+        lifetime: Some(lifetime),
         revoke: None,
     };
     render(place, &args).await
@@ -102,7 +117,8 @@ fn parse(text: &str) -> anyhow::Result<Value> {
 /// Gives a user the role that is asked for, and has a token signed.
 async fn token(connection: &Connection, user: &str, args: &KubeconfigArgs) -> anyhow::Result<String> {
     // Signed first: a name that is none, or a time that is none, changes nothing.
-    let asked = json!({"name": user, "seconds": duration::whole_seconds(args.lifetime)});
+    let asked =
+        json!({"name": user, "seconds": duration::whole_seconds(args.lifetime.unwrap_or(DEFAULT_LIFETIME))});
     let issued = connection.write(Method::POST, "/gaggle/v1/users", JSON, &asked).await?;
     let token = issued["token"].as_str().context("the daemon's answer has no token")?;
     if let Some(role) = &args.role {
@@ -150,9 +166,30 @@ async fn bind(
     }
 }
 
-async fn revoke(connection: &Connection, user: &str) -> anyhow::Result<()> {
-    connection.write(Method::POST, "/gaggle/v1/revocations", JSON, &json!({"name": user})).await?;
-    super::say(&format!("revoked all kubeconfigs of {user}"));
+/// A role, in one namespace or in all.
+#[derive(Debug, PartialEq)]
+struct Grant {
+    role: String,
+    namespace: Option<String>,
+}
+
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.namespace {
+            Some(namespace) => write!(f, "the role {} in the namespace {namespace}", self.role),
+            None => write!(f, "the role {} in all namespaces", self.role),
+        }
+    }
+}
+
+struct Binding {
+    path: String,
+    grant: Grant,
+}
+
+/// The bindings that this command has made for a user.
+async fn bindings_of(connection: &Connection, user: &str) -> anyhow::Result<Vec<Binding>> {
+    let mut bindings = Vec::new();
     for plural in ["clusterrolebindings", "rolebindings"] {
         let list = connection.get(&format!("{RBAC}/{plural}"), JSON).await?;
         for binding in list["items"].as_array().into_iter().flatten() {
@@ -161,20 +198,37 @@ async fn revoke(connection: &Connection, user: &str) -> anyhow::Result<()> {
                 continue;
             }
             let name = metadata["name"].as_str().unwrap_or_default();
-            let (path, at) = match metadata["namespace"].as_str() {
-                Some(namespace) => (
-                    format!("{RBAC}/namespaces/{namespace}/{plural}/{name}"),
-                    format!(" in the namespace {namespace}"),
-                ),
-                None => (format!("{RBAC}/{plural}/{name}"), String::new()),
+            let namespace = metadata["namespace"].as_str().map(str::to_owned);
+            let path = match &namespace {
+                Some(namespace) => format!("{RBAC}/namespaces/{namespace}/{plural}/{name}"),
+                None => format!("{RBAC}/{plural}/{name}"),
             };
-            match connection.write(Method::DELETE, &path, JSON, &json!({})).await {
-                Ok(_) => {}
-                Err(RequestError::Refused(status)) if status.code == 404 => {}
-                Err(error) => return Err(error.into()),
-            }
-            let role = binding["roleRef"]["name"].as_str().unwrap_or_default();
-            super::say(&format!("removed the role {role} from {user}{at}"));
+            let role = binding["roleRef"]["name"].as_str().unwrap_or_default().to_owned();
+            bindings.push(Binding { path, grant: Grant { role, namespace } });
+        }
+    }
+    Ok(bindings)
+}
+
+async fn revoke(place: &Place, user: &str) -> anyhow::Result<()> {
+    let connection = Connection::open(place).await?;
+    connection.write(Method::POST, "/gaggle/v1/revocations", JSON, &json!({"name": user})).await?;
+    super::say(&format!("revoked all kubeconfigs of {user}"));
+    for Binding { path, grant } in bindings_of(&connection, user).await? {
+        match connection.write(Method::DELETE, &path, JSON, &json!({})).await {
+            Ok(_) => {}
+            Err(RequestError::Refused(status)) if status.code == 404 => {}
+            Err(error) => return Err(error.into()),
+        }
+        let at =
+            grant.namespace.map(|namespace| format!(" in the namespace {namespace}")).unwrap_or_default();
+        super::say(&format!("removed the role {} from {user}{at}", grant.role));
+    }
+    if place.kubeconfig.is_none() && gaggle_base::platform::is_root() {
+        let logins = Logins::here();
+        let removed = logins.remove(user, &place.data_dir()?);
+        if removed.with_context(|| format!("cannot remove the revoked kubeconfig from {logins}"))? {
+            super::say(&format!("removed the kubeconfig of the login {user} from {logins}"));
         }
     }
     Ok(())
