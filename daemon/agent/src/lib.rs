@@ -6,6 +6,7 @@
 //! never know controllers, the scheduler, or how a message reaches another desktop.
 
 pub mod engine;
+mod environments;
 mod files;
 pub mod hold;
 mod identities;
@@ -162,6 +163,7 @@ pub struct Agent {
     owner: Arc<identity::Owner>,
     meter: Arc<usage::Meter>,
     monitor: monitor::Monitor,
+    has_installers: bool,
     frozen: watch::Sender<bool>,
     stop: CancellationToken,
     task: Arc<Mutex<Option<JoinHandle<()>>>>,
@@ -266,11 +268,15 @@ impl Agent {
             view.clone(),
             propose.clone(),
         ));
+        let saver = Arc::new(environments::Saver::new(builds.clone(), &owner.cluster, &owner.node));
+        let seeds = Arc::new(environments::Seeds::new());
+        let has_installers = seeds.has_installers();
         let peer = Arc::default();
         let monitor = monitor::Monitor {
             questions: questions.clone(),
             engine: engine.clone(),
             builds: builds.clone(),
+            saver: saver.clone(),
             ledger: Arc::new(monitor::Ledger::new(dir.join("usage"))),
             dir: dir.clone(),
         };
@@ -280,6 +286,8 @@ impl Agent {
             confinement,
             frozen: frozen.subscribe(),
             builds: builds.clone(),
+            saver,
+            seeds,
             hold,
             owner: owner.clone(),
             mounter: Arc::new(mounts::Mounter {
@@ -326,6 +334,7 @@ impl Agent {
             owner: Arc::new(owner),
             meter: Arc::default(),
             monitor,
+            has_installers,
             frozen,
             stop,
             task: Arc::new(Mutex::new(Some(task))),
@@ -341,6 +350,11 @@ impl Agent {
         let gpus = self.engine.borrow().as_ref().map(|engine| engine.gpu_count()).filter(|count| *count > 0);
         let gpus = gpus.filter(|_| !self.confinement.is_confined());
         gpus.map(|count| (GPU_COUNT_LABEL.to_owned(), count.to_string())).into_iter().collect()
+    }
+
+    /// Whether the node has the programs that build [environments](gaggle_sched::environments).
+    pub fn has_installers(&self) -> bool {
+        self.has_installers
     }
 
     /// The names of the images on this desktop, sorted.

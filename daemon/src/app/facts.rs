@@ -8,6 +8,7 @@ use crate::owner::OwnerState;
 use gaggle_base::network::API_SERVICE;
 use gaggle_gossip::membership::NodeFacts;
 use gaggle_sched::controller::node;
+use gaggle_sched::environments::BUILDER_LABEL;
 use gaggle_sched::state::{Key, Resource, Store};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -99,6 +100,10 @@ impl super::Daemon {
             .labels
             .extend(self.sleep_request.borrow().map(|wake| (node::SLEEP_LABEL.to_owned(), wake.to_string())));
         facts.labels.extend(self.agent.labels());
+        // A guest could leave with the only copy.
+        let builds_environments =
+            self.agent.has_installers() && !facts.labels.contains_key(node::GUEST_LABEL);
+        facts.labels.extend(builds_environments.then(|| (BUILDER_LABEL.to_owned(), "true".to_owned())));
         self.membership.publish_node(facts);
     }
 }

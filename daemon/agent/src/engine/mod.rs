@@ -158,6 +158,19 @@ pub struct ImageDetails {
     pub tagged: Option<Timestamp>,
 }
 
+/// Files and variables to add to an image.
+#[non_exhaustive]
+pub struct Extension {
+    /// The image's id.
+    pub base: String,
+    /// A tar archive, which is unpacked at the root.
+    pub files: ByteStream,
+    /// Each is `NAME=VALUE`.
+    pub variables: Vec<String>,
+    /// The name for a container that exists meanwhile. Any other of that name is removed.
+    pub scratch: String,
+}
+
 /// What a registry is shown by who pulls from it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Credentials {
@@ -422,6 +435,10 @@ pub trait Engine: Send + Sync + 'static {
     /// Gives an image a further name.
     async fn tag_image(&self, image: &str, name: &str) -> Result<(), EngineError> {
         Err(EngineError::Refused(format!("this engine cannot tag {image} as {name}")))
+    }
+    /// Makes the image `name`, which has one more layer than its base.
+    async fn extend_image(&self, _extension: Extension, name: &str) -> Result<(), EngineError> {
+        Err(EngineError::Refused(format!("this engine cannot make {name}")))
     }
     /// Removes a name, and the image with its last name.
     async fn remove_image(&self, name: &str) -> Result<(), EngineError> {

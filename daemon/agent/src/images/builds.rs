@@ -3,14 +3,17 @@
 use super::catalog::{Arrival, Catalog, is_tracked};
 use super::fetches::Fetches;
 use crate::engine::{Engine, EngineError, Image};
+use crate::spec::all_containers;
 use gaggle_base::files::{self, Flush};
 use gaggle_common::ticks;
 use gaggle_sched::confinement::Confinement;
+use gaggle_sched::environments;
 use gaggle_sched::images::{self, Published, architecture};
 use gaggle_sched::scheduler::familiar;
 use gaggle_sched::state::{Propose, View};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -129,6 +132,23 @@ impl Builds {
         build.required && current.is_none_or(|current| current.node == self.node)
     }
 
+    /// The environments that pods of the cluster name, among those that `counts` accepts.
+    pub(super) fn named_environments(&self, counts: impl Fn(&Pod) -> bool) -> BTreeSet<String> {
+        let pods = self.view.read(|store| store.list_as::<Pod>(None));
+        let specs = pods.iter().filter(|pod| counts(pod)).flat_map(|pod| &pod.spec);
+        let images = specs.flat_map(all_containers).filter_map(|container| container.image.clone());
+        images.filter(|image| environments::is_saved(image)).collect()
+    }
+
+    /// Changes the catalog.
+    pub(super) async fn edit<T>(&self, change: impl FnOnce(&mut Catalog) -> T) -> T {
+        let _updating = self.updating.lock().await;
+        let mut catalog = Catalog::clone(&self.catalog());
+        let result = change(&mut catalog);
+        self.replace(catalog).await;
+        result
+    }
+
     pub fn request_sync(&self) {
         self.stale.notify_one();
     }
@@ -230,7 +250,7 @@ impl Builds {
     }
 
     /// A failure is not reported: [`Self::run`] tries again.
-    async fn publish(&self) {
+    pub(crate) async fn publish(&self) {
         for _ in 0..MAX_ROUNDS {
             let mut writes = self.view.read(|store| {
                 let catalog = self.catalog();

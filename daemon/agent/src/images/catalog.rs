@@ -3,6 +3,7 @@
 use super::check_architecture;
 use crate::engine::{Image, ImageDetails, PAUSE_IMAGE};
 use gaggle_sched::confinement::Confinement;
+use gaggle_sched::environments::{BASE_IMAGE, INSTALLERS_IMAGE};
 use gaggle_sched::images::{self, Build, Published, architecture};
 use gaggle_sched::state::Store;
 use k8s_openapi::jiff::Timestamp;
@@ -26,7 +27,7 @@ pub struct Entry {
     /// The image id on this node.
     pub id: String,
     pub build: Build,
-    /// When the agent fetched it, unless the tag was a user's before.
+    /// When the agent fetched it, unless the tag was a user's before. For an environment, when a pod last named it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetched: Option<Timestamp>,
     /// Its registry digests. Docker's containerd store uses those as ids, and the classic store does not.
@@ -69,9 +70,11 @@ pub enum Arrival {
     CopiedUnversioned,
 }
 
-/// Whether a name can change its image. The sandbox image is made on each node and left out.
+/// Whether a name can change its image. Images that each node makes for itself are left out.
 pub fn is_tracked(name: &str) -> bool {
-    name != PAUSE_IMAGE && !name.contains("sha256:") && !name.contains(":sha256-")
+    ![PAUSE_IMAGE, BASE_IMAGE, INSTALLERS_IMAGE].contains(&name)
+        && !name.contains("sha256:")
+        && !name.contains(":sha256-")
 }
 
 impl Catalog {

@@ -8,6 +8,7 @@ mod sampler;
 pub use ledger::{Ledger, Owner, Total, TotalsQuery};
 
 use crate::engine::Engine;
+use crate::environments::Saver;
 use crate::images::Builds;
 use crate::planner::Eviction;
 use crate::shell::Question;
@@ -27,6 +28,8 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// Measuring a pod's files means walking them.
 const DISK_EVERY: Duration = Duration::from_secs(10);
+/// Short enough for a machine that is on for an hour a day.
+const EXPIRE_EVERY: Duration = Duration::from_secs(600);
 /// How long a condition outlasts the shortage, so that pods do not flow straight back.
 const PRESSURE_LASTS: Duration = Duration::from_secs(30);
 /// What an eviction needs to take effect.
@@ -65,6 +68,7 @@ pub struct Monitor {
     pub questions: mpsc::Sender<Question>,
     pub engine: watch::Receiver<Option<Arc<dyn Engine>>>,
     pub builds: Arc<Builds>,
+    pub saver: Arc<Saver>,
     pub ledger: Arc<Ledger>,
     /// Where pods' files are.
     pub dir: PathBuf,
@@ -89,7 +93,7 @@ impl Shortage {
 impl Monitor {
     /// Runs until it is dropped. A slow walk of files holds up neither the ledger nor the watch on memory.
     pub async fn run(self, pressure: watch::Sender<Pressure>) {
-        tokio::join!(self.account(), self.watch_memory(&pressure), self.watch_disk(&pressure));
+        tokio::join!(self.account(), self.watch_memory(&pressure), self.watch_disk(&pressure), self.expire());
     }
 
     async fn pods(&self, with_finished: bool) -> Vec<Tracked> {
@@ -121,6 +125,16 @@ impl Monitor {
             if !samples.is_empty() {
                 _ = self.questions.send(Question::Sampled(samples)).await;
             }
+        }
+    }
+
+    async fn expire(&self) {
+        loop {
+            let engine = self.engine_after(EXPIRE_EVERY).await;
+            if let Err(error) = self.saver.clean_up(&*engine).await {
+                tracing::warn!(%error, "cannot remove the container of an unfinished environment");
+            }
+            self.builds.expire(&*engine, Timestamp::now()).await;
         }
     }
 

@@ -60,8 +60,12 @@ impl Shell {
         self.end_hooks_without_container();
         self.inputs.engine.send_replace(Some(engine.clone()));
         let events = engine.events(facts.clock);
-        let pulls =
-            Arc::new(Pulls::new(engine.clone(), self.inputs.peers.clone(), self.inputs.builds.clone()));
+        let pulls = Arc::new(Pulls::new(
+            engine.clone(),
+            self.inputs.peers.clone(),
+            self.inputs.builds.clone(),
+            self.inputs.seeds.clone(),
+        ));
         let pulse = self.tasks.spawn(pulse::watch(engine.clone(), self.reports.clone()));
         let trial = super::admit::try_engine(engine.clone(), self.inputs.dir.clone(), self.reports.clone());
         let trial = self.tasks.spawn(trial);

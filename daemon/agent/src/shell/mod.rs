@@ -44,6 +44,7 @@ use super::mounts::{Mounter, local};
 use super::planner::ImageIndex;
 use super::spec::{ApiPlace, Desktop, ImageWish};
 use super::{EngineState, ImagePeers, PodTokens};
+use crate::environments::{Saver, Seeds};
 use crate::files::layouts::Layouts;
 use entry::Entry;
 use futures::future::BoxFuture;
@@ -95,6 +96,8 @@ pub struct Inputs {
     pub propose: Arc<dyn Propose>,
     pub peers: Arc<dyn ImagePeers>,
     pub builds: Arc<Builds>,
+    pub saver: Arc<Saver>,
+    pub seeds: Arc<Seeds>,
     pub connector: Connector,
     pub notes: mpsc::Sender<Note>,
     pub questions: mpsc::Receiver<Question>,

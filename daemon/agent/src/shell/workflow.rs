@@ -1,7 +1,9 @@
 //! Holds a workflow's pod back: its containers until its inputs are staged, its end until its outputs are read.
+//! An [environment](crate::environments) is such an output, of any pod.
 
 use super::entry::Entry;
 use super::{Report, Shell};
+use crate::environments;
 use crate::identity::Role;
 use crate::monitor::Total;
 use crate::planner::{Action, Eviction, Plan, PodNote};
@@ -9,6 +11,7 @@ use crate::workflow::{Stores, inputs, outputs};
 use gaggle_base::storage::ArtifactError;
 use gaggle_base::web::{Client, Origin, Waiting};
 use gaggle_sched::controller::is_finished;
+use gaggle_sched::environments::image_name;
 use gaggle_sched::state::is_final_phase;
 use gaggle_workflow::record::compact;
 use gaggle_workflow::task::{self, CONDITION, PodTask};
@@ -61,8 +64,8 @@ impl Shell {
     pub(super) fn awaits_outputs(&mut self, uid: &str, pod: &Pod) -> bool {
         let Some(state) = self.entries.get_mut(uid).map(|entry| &mut entry.workflow) else { return false };
         let task = state.task.get_or_insert_with(|| PodTask::of(pod).unwrap_or_default().into());
-        let awaits =
-            task.has_outputs() && state.report.is_none() && pod.metadata.deletion_timestamp.is_none();
+        let has_outputs = task.has_outputs() || environments::is_wanted(pod);
+        let awaits = has_outputs && state.report.is_none() && pod.metadata.deletion_timestamp.is_none();
         awaits && !(task.result && self.interrupt_if_result_is_lost(uid, pod))
     }
 
@@ -170,11 +173,19 @@ impl Shell {
         let ids: BTreeMap<_, _> = named.collect();
         let (task, stores) = (entry.workflow.task.clone().unwrap_or_default(), self.stores(entry));
         let (engine, mounter, dir) = (linked.engine.clone(), self.inputs.mounter.clone(), self.pod_dir(uid));
+        let saver = self.inputs.saver.clone();
+        let environment =
+            entry.pod().is_some_and(environments::is_wanted).then(|| image_name(&entry.id.namespace, uid));
         self.work_on_task(uid, async move {
             if let Some(report) = saved_report(&dir) {
                 return Ok(TaskProgress::Reported(report));
             }
             let outputs = outputs::collect(&*engine, &ids, &task, &stores, &mounter.dir, &dir).await?;
+            if let Some(name) = environment {
+                let missing =
+                    || ArtifactError::Failed(format!("the pod has no container {} to save", task::MAIN));
+                saver.save(&*engine, ids.get(task::MAIN).ok_or_else(missing)?, &name).await?;
+            }
             let report = compact(&task::Report { outputs, error: None }).to_string();
             tokio::fs::write(dir.join(REPORT_FILE), &report).await?;
             Ok(TaskProgress::Reported(report))

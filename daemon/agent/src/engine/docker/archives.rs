@@ -1,11 +1,12 @@
-//! `docker save` and `docker load`, streamed and without a time limit.
+//! `docker save`, `docker load` and `docker commit`, streamed and without a time limit.
 //!
 //! Docker is silent while it prepares or unpacks an archive, for a time that grows with the image. These
 //! calls therefore fail only when the engine also stops answering pings.
 
 use super::{Docker, translate};
-use crate::engine::{Engine, EngineError};
-use bollard::query_parameters::ImportImageOptions;
+use crate::engine::{Engine, EngineError, Extension};
+use bollard::models::{ContainerConfig, ContainerCreateBody, HostConfig};
+use bollard::query_parameters::{CommitContainerOptions, ImportImageOptions, UploadToContainerOptions};
 use futures::{StreamExt, TryStreamExt};
 use gaggle_base::pods::ByteStream;
 use hyper::body::Bytes;
@@ -67,6 +68,43 @@ pub(super) async fn load(docker: &Docker, archive: ByteStream) -> Result<Vec<Str
         }
     }
     Err(EngineError::Refused(failure.trim().to_owned()))
+}
+
+pub(super) async fn extend(docker: &Docker, extension: Extension, name: &str) -> Result<(), EngineError> {
+    let Extension { base, files, variables, scratch } = extension;
+    let config =
+        docker.client.inspect_image(&base).await.map_err(docker.error_of())?.config.unwrap_or_default();
+    // Docker creates no container without a command.
+    let has_command = config.entrypoint.iter().chain(&config.cmd).any(|words| !words.is_empty());
+    let body = ContainerCreateBody {
+        image: Some(base),
+        cmd: (!has_command).then(|| vec!["sh".to_owned()]),
+        env: Some(variables),
+        host_config: Some(HostConfig { network_mode: Some("none".to_owned()), ..Default::default() }),
+        ..Default::default()
+    };
+    docker.remove(&scratch).await?;
+    let id = docker.create_from(&scratch, body).await?;
+    let client = docker.client.clone().with_timeout(UNLIMITED);
+    let commit = async {
+        let options = UploadToContainerOptions { path: "/".to_owned(), ..Default::default() };
+        client
+            .upload_to_container(&id, Some(options), bollard::body_try_stream(files.map_ok(Bytes::from)))
+            .await?;
+        let (repo, tag) = name.rsplit_once(':').unwrap_or((name, "latest"));
+        let options = CommitContainerOptions {
+            container: Some(id.clone()),
+            repo: Some(repo.to_owned()),
+            tag: Some(tag.to_owned()),
+            ..Default::default()
+        };
+        client.commit_container(options, ContainerConfig::default()).await.map(drop)
+    };
+    let committed = tokio::select! {
+        committed = commit => committed.map_err(docker.error_of()),
+        error = unresponsive(docker) => Err(error),
+    };
+    committed.and(docker.remove(&id).await)
 }
 
 #[cfg(test)]

@@ -22,8 +22,8 @@ mod trial;
 pub use pod_cgroup::PodCgroup;
 
 use super::{
-    Attachment, ContainerSpec, Counters, Credentials, Engine, EngineError, EngineEvent, ExecResult, Facts,
-    Found, Image, ImageDetails, LogQuery, PullProgress, Running,
+    Attachment, ContainerSpec, Counters, Credentials, Engine, EngineError, EngineEvent, ExecResult,
+    Extension, Facts, Found, Image, ImageDetails, LogQuery, PullProgress, Running,
 };
 use bollard::exec::{StartExecOptions, StartExecResults};
 use bollard::models::{ContainerSummary, SystemInfo};
@@ -421,6 +421,10 @@ impl Engine for Docker {
         let (repo, tag) = name.rsplit_once(':').unwrap_or((name, "latest"));
         let options = TagImageOptions { repo: Some(repo.to_owned()), tag: Some(tag.to_owned()) };
         self.client.tag_image(image, Some(options)).await.map_err(self.error_of())
+    }
+
+    async fn extend_image(&self, extension: Extension, name: &str) -> Result<(), EngineError> {
+        archives::extend(self, extension, name).await
     }
 
     async fn remove_image(&self, name: &str) -> Result<(), EngineError> {

@@ -7,6 +7,8 @@
 //! 5. Any build on this node or a peer, unless the current one is required.
 //! 6. The registry again, patiently, if it was only slow.
 //!
+//! A [`Seed`] is made on this node instead, and no registry is asked for an environment.
+//!
 //! An image for another architecture counts as absent, unless the node has an emulator for it.
 
 mod guests;
@@ -16,11 +18,13 @@ mod registry;
 use super::Report;
 use crate::ImagePeers;
 use crate::engine::{Engine, EngineError};
+use crate::environments::{Seed, Seeds};
 use crate::images::{
     Access, Arrival, BUILT_FOR, Builds, Stage, check_architecture, digest_alias, is_tracked,
 };
 use crate::planner::ImageIndex;
 use crate::spec::{ImageWish, place_of};
+use gaggle_sched::environments;
 use gaggle_sched::images::{NO_BUILD, Published};
 use gaggle_sched::scheduler::familiar;
 use registry::{NO_ANSWER, REGISTRY_SILENCE, lacks_variant};
@@ -56,6 +60,7 @@ pub struct Pulls {
     pub engine: Arc<dyn Engine>,
     peers: Arc<dyn ImagePeers>,
     builds: Arc<Builds>,
+    seeds: Arc<Seeds>,
     at_once: Semaphore,
     /// Registries that did not answer, and until when they are left alone.
     silent: Mutex<BTreeMap<String, Instant>>,
@@ -77,8 +82,20 @@ struct Pull<'a> {
 }
 
 impl Pulls {
-    pub fn new(engine: Arc<dyn Engine>, peers: Arc<dyn ImagePeers>, builds: Arc<Builds>) -> Self {
-        Self { engine, peers, builds, at_once: Semaphore::new(PULLS_AT_ONCE), silent: Mutex::default() }
+    pub fn new(
+        engine: Arc<dyn Engine>,
+        peers: Arc<dyn ImagePeers>,
+        builds: Arc<Builds>,
+        seeds: Arc<Seeds>,
+    ) -> Self {
+        Self {
+            engine,
+            peers,
+            builds,
+            seeds,
+            at_once: Semaphore::new(PULLS_AT_ONCE),
+            silent: Mutex::default(),
+        }
     }
 
     /// Gets an image, and reports how that went.
@@ -111,6 +128,10 @@ impl Pulls {
         reports: &mpsc::Sender<Report>,
     ) -> Result<Source, String> {
         let name = &familiar(&wish.image);
+        if let Some(seed) = Seed::named(name) {
+            self.seeds.make(&*self.engine, seed).await.map_err(|error| error.to_string())?;
+            return Ok(Source::Present("not asked, since each node makes this image".to_owned()));
+        }
         let mut done: Option<(Source, Option<Published>)> = None;
         // The tag may be rebuilt during a long transfer, and pods created since then share this pull.
         loop {
@@ -173,6 +194,10 @@ impl Pull<'_> {
             refused = why;
         }
         let remedy = match self.required() {
+            _ if environments::is_saved(self.name) => {
+                "Start a node that has it, or stop the run and repeat `gaggle map`, which installs the packages again"
+                    .to_owned()
+            }
             Some(Published { build, node }) => format!(
                 "Its current build {} is on node {node}: start that node, or make another build current with \
                  `gaggle image load FILE`",
@@ -205,6 +230,9 @@ impl Pull<'_> {
         let (registry, _) = place_of(&self.wish.image);
         if self.policy == "Never" {
             return Err("not asked, since imagePullPolicy is Never".to_owned());
+        }
+        if environments::is_saved(self.name) {
+            return Err("not asked, since the image was made in this cluster".to_owned());
         }
         if self.present && self.required().is_none() && self.pulls.is_silent(&registry) {
             return Err(format!("registry {registry} did not answer a short time ago"));

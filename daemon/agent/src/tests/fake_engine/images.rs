@@ -253,3 +253,26 @@ async fn a_pull_for_another_architecture_does_not_supersede_a_users_build() {
         build
     );
 }
+
+#[tokio::test]
+async fn an_environment_expires_two_weeks_after_the_last_pod_that_names_it() {
+    let bench = bench();
+    let [used, unused] = ["used", "unused"].map(|uid| gaggle_sched::environments::image_name("lab", uid));
+    bench.engine.add_image(&used);
+    bench.engine.add_image(&unused);
+    bench.group.pod("task", one(&used));
+    bench.group.until_phase("task", "Running").await;
+    let builds = &bench.agent.builds;
+    let today = k8s_openapi::jiff::Timestamp::now();
+    let left_on = async |day: u64| {
+        builds.sync(&bench.engine).await.unwrap();
+        builds.expire(&bench.engine, today + Duration::from_secs(day * 86_400)).await;
+        let images = crate::planner::ImageIndex::new(&bench.engine.images().await.unwrap());
+        ["app:1", &used, &unused].map(|name| images.find(name).is_some())
+    };
+    assert_eq!([left_on(0).await, left_on(14).await], [[true; 3]; 2]);
+    assert_eq!(left_on(15).await, [true, true, false]);
+    bench.group.vanish("task");
+    bench.until_engine("its container is gone", |engine| engine.ids("task", "main").is_empty()).await;
+    assert_eq!([left_on(29).await, left_on(30).await], [[true, true, false], [true, false, false]]);
+}
