@@ -11,6 +11,7 @@ pub mod figures;
 pub mod history;
 pub mod kubernetes;
 pub mod network;
+pub mod package_proxy;
 pub mod script;
 
 pub use gaggle_lab::testing::{http, kube, runs, shared_volume};

@@ -5,8 +5,9 @@ use clap::{ArgMatches, ValueHint};
 use std::path::PathBuf;
 
 /// The arguments that name where a command writes: the command's last word, and the argument's ID.
-const WRITTEN: [(&str, &str); 8] = [
+const WRITTEN: [(&str, &str); 9] = [
     ("map", "output"),
+    ("map", "lock"),
     ("map", "logs"),
     ("map", "report"),
     ("backup", "location"),

@@ -8,8 +8,8 @@
 //! | `cli` | Turns the command line into a `Spec`, and chooses the store and the runner |
 //! | `session` | Carries out one run |
 //! | `report` | The summary, and the only code that prints |
-//! | `runner` | Submits, follows and stops Workflows or Jobs |
-//! | `inputs` | Reads lists, tables and files, and hashes them |
+//! | `runner` | Installs packages; submits, follows and stops Workflows or Jobs |
+//! | `inputs` | Reads lists, tables, packages and files, and hashes them |
 //! | `output` | The local directory of results, and its receipts |
 //! | `run` | The description, plan and volume of a run |
 //! | `store` | Files in shared volumes or claims |

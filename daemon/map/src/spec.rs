@@ -1,6 +1,6 @@
 //! The description of a run. Its values have been checked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,6 +13,7 @@ pub(crate) const MIN_AUTO_BYTES: u64 = 128 << 20;
 pub(crate) struct Spec {
     pub sources: Sources,
     pub program: Program,
+    pub software: Software,
     pub resources: Resources,
     pub policy: Policy,
     pub output: PathBuf,
@@ -54,7 +55,9 @@ pub(crate) struct Sources {
 
 /// What runs, and what it sees in its container.
 pub(crate) struct Program {
+    /// With packages, their base.
     pub image: String,
+    pub packages: Option<Packages>,
     pub command: Vec<String>,
     pub reduce: Option<String>,
     pub include: Vec<PathBuf>,
@@ -63,6 +66,66 @@ pub(crate) struct Program {
     pub variables: BTreeMap<String, Vec<u8>>,
     pub mounts: Vec<Mount>,
     pub secrets: Vec<Secret>,
+}
+
+/// The options that say what is installed.
+pub(crate) struct Software {
+    pub has_image: bool,
+    pub packages: Option<PathBuf>,
+    /// Such as `3.11`.
+    pub python: Option<String>,
+    /// The local file that keeps the lock.
+    pub lock: Option<PathBuf>,
+    pub updates_lock: bool,
+}
+
+/// A list of packages. Only `logins` has credentials.
+#[derive(Default)]
+pub(crate) struct Packages {
+    pub file: PathBuf,
+    pub format: Format,
+    pub conda: Vec<Requirement>,
+    pub channels: Vec<String>,
+    pub pip: Vec<Requirement>,
+    /// The lines of a requirements file that say where and how pip looks.
+    pub options: Vec<String>,
+    pub constraints: Vec<String>,
+    /// The versions that suit, such as `>=3.11`.
+    pub python: Option<String>,
+    /// Each is `NAME=VALUE`.
+    pub variables: Vec<String>,
+    pub logins: Logins,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Format {
+    #[default]
+    Requirements,
+    Conda,
+    Script,
+}
+
+pub(crate) struct Requirement {
+    /// In lower case.
+    pub name: String,
+    pub text: String,
+    /// `FILE:LINE`.
+    pub place: String,
+}
+
+/// The credentials for the servers that packages come from.
+#[derive(Clone, Default)]
+pub(crate) struct Logins {
+    /// Every host that an address names.
+    pub by_host: BTreeMap<String, Option<Login>>,
+    /// The servers whose addresses had a conda token, which is dropped.
+    pub with_token: BTreeSet<String>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Login {
+    pub user: String,
+    pub password: String,
 }
 
 /// What each container needs of its node. No key depends on it.
@@ -162,7 +225,7 @@ pub(crate) struct Secret {
 impl Spec {
     /// The local paths that the run writes to. As inputs, they would outdate its results.
     pub(crate) fn destinations(&self) -> impl Iterator<Item = &PathBuf> {
-        [&self.output].into_iter().chain(&self.logs).chain(&self.report)
+        [&self.output].into_iter().chain(&self.logs).chain(&self.report).chain(&self.software.lock)
     }
 }
 

@@ -79,6 +79,11 @@ pub fn login_name() -> Option<String> {
     (!user.uid.is_root()).then_some(user.name)
 }
 
+/// The home directory of the user who typed the command. `sudo` sets `$HOME` to root's.
+pub fn login_home() -> Option<std::path::PathBuf> {
+    invoker().map(|user| user.dir).or_else(std::env::home_dir)
+}
+
 /// The user who typed the command.
 pub fn login_uid() -> u32 {
     invoker().map_or_else(unistd::geteuid, |user| user.uid).as_raw()

@@ -84,6 +84,10 @@ pub fn login_name() -> Option<String> {
     std::env::var("USERNAME").ok()
 }
 
+pub fn login_home() -> Option<std::path::PathBuf> {
+    std::env::home_dir()
+}
+
 /// No user has this id, and no [`browser`] is started that would need it.
 pub fn login_uid() -> u32 {
     u32::MAX

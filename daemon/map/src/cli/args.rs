@@ -3,18 +3,20 @@
 use super::{params, values};
 use crate::plan::repeated;
 use crate::spec::{
-    Amount, BatchSize, Host, Mode, Mount, NewClaim, Param, Policy, Program, Resources, Secret, Sources, Spec,
+    Amount, BatchSize, Host, Mode, Mount, NewClaim, Param, Policy, Program, Resources, Secret, Software,
+    Sources, Spec,
 };
 use anyhow::{Result, bail};
 use gaggle_client_base::failure::Usage;
 use gaggle_client_base::flags::NamespaceArgs;
 use gaggle_client_base::platform;
 use gaggle_client_base::query::check_name;
+use gaggle_sched::environments::BASE_IMAGE;
 use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
 
-// The groups of --help. The five options that a beginner needs are in none, and so come first.
+// The groups of --help. The six options that a beginner needs are in none, and so come first.
 const INPUTS: &str = "Inputs";
 const ENVIRONMENT: &str = "Environment";
 const RESOURCES: &str = "Resources";
@@ -40,7 +42,11 @@ pub struct MapArgs {
     command: Vec<String>,
     /// The image; it must contain sh, rm and mkdir, and for --batch also base64, cp, cut, head, ln, sleep and tail
     #[arg(long, value_name = "NAME")]
-    image: String,
+    image: Option<String>,
+    /// Install the packages of a requirements.txt or environment.yml, once, and with --image on top of that. Without
+    /// either, those in the `# /// script` header of the command's Python script
+    #[arg(long, value_name = "FILE")]
+    packages: Option<PathBuf>,
     /// The local directory for the results
     #[arg(short, long, value_name = "DIR")]
     output: PathBuf,
@@ -81,6 +87,15 @@ pub struct MapArgs {
     /// Do not warn when files change in an input's volume that this command does not name
     #[arg(help_heading = INPUTS, long)]
     ignore_other_files: bool,
+    /// The version of Python for pip's packages [default: the image's, or 3.12]
+    #[arg(help_heading = ENVIRONMENT, long, value_name = "VERSION", value_parser = values::python)]
+    python: Option<String>,
+    /// Save the versions of the packages in this file, and install those if it has them already
+    #[arg(help_heading = ENVIRONMENT, long, value_name = "FILE")]
+    lock: Option<PathBuf>,
+    /// Choose the newest versions that the list of packages allows. Results are outdated if any changes
+    #[arg(help_heading = ENVIRONMENT, long, conflicts_with = "dry_run")]
+    update_lock: bool,
     /// Run the command through the image's entrypoint, as `docker run` does
     #[arg(help_heading = ENVIRONMENT, long)]
     keep_entrypoint: bool,
@@ -178,6 +193,7 @@ pub struct MapArgs {
 
 const EXAMPLES: &str = "\
 Examples:
+  gaggle map --packages requirements.txt --output results/ data/*.root -- python skim.py {input} {output}
   gaggle map --image analysis:1 --output results/ data/*.root -- python skim.py {input} {output}
   gaggle map --image busybox -o counts/ --reduce 'cat {inputs} | sort -n' *.txt -- wc -l {input}
   gaggle map --image python:3 -o out/ --include fit.py --from-list urls.txt -- python fit.py {input} {output}.json
@@ -246,8 +262,16 @@ impl MapArgs {
                 in_place: self.in_place,
                 ignores_other_files: self.ignore_other_files,
             },
+            software: Software {
+                has_image: image.is_some(),
+                packages: self.packages,
+                python: self.python,
+                lock: self.lock,
+                updates_lock: self.update_lock,
+            },
             program: Program {
-                image,
+                image: image.unwrap_or_else(|| BASE_IMAGE.into()),
+                packages: None,
                 command,
                 reduce,
                 include,

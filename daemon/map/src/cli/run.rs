@@ -3,20 +3,23 @@
 use super::args::MapArgs;
 use crate::cluster::{Api, Helper};
 use crate::event::Events;
+use crate::inputs::packages;
+use crate::manifest::environment;
 use crate::manifest::workflow::{self, Workflow};
-use crate::plan::{Kind, Placement, Pods, Results, Work};
+use crate::plan::{Image, Kind, Placement, Pods, Results, Work};
 use crate::report::printer::Printer;
 use crate::runner::interface::Runner;
 use crate::runner::job::Jobs;
 use crate::runner::namespace::ApiNamespace;
+use crate::runner::workflow::environment::Environments;
 use crate::runner::workflow::image;
 use crate::runner::workflow::runner::Workflows;
 use crate::session::setting::Backend;
 use crate::session::shell;
 use crate::session::start::Gathered;
-use crate::spec::{Mode, Spec};
+use crate::spec::{Mode, Packages, Spec};
 use crate::store::{Claims, SharedVolumes, Store};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::failure::Usage;
 use gaggle_client_base::json::text;
@@ -33,11 +36,13 @@ const HEAD_START_BYTES: u64 = 256 << 20;
 
 /// Runs `gaggle map` on the cluster at `place`, and prints its progress and its summary.
 pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
-    let spec = args.into_spec()?;
+    let mut spec = args.into_spec()?;
     let printer = Arc::new(Mutex::new(Printer::default()));
     let shared = printer.clone();
     let print = move |event| shared.lock().unwrap_or_else(PoisonError::into_inner).print(event);
-    Box::pin(dispatch(place, &spec, &Events(Arc::new(print)))).await?;
+    let events = &Events(Arc::new(print));
+    packages::attach(&mut spec.program, &spec.software, events)?;
+    Box::pin(dispatch(place, &spec, events)).await?;
     let failure = printer.lock().unwrap_or_else(PoisonError::into_inner).failure.take();
     Ok(failure.map_or(Ok(()), Err)?)
 }
@@ -116,18 +121,45 @@ async fn connect(place: &Place, spec: &Spec, events: &Events) -> Result<(Client,
     let refusal = "--in-place needs a gaggle cluster; on Kubernetes, bind a claim to the storage that has the files, \
                    and name them as 'CLAIM:PATH/*.root'";
     ensure!(!spec.sources.in_place, Usage(refusal.into()));
+    if let Some(packages) = &spec.program.packages {
+        events
+            .note("In the directory of the list, these commands make an image of its packages, and push it:");
+        environment::recipe(packages).lines().for_each(|line| events.note(line));
+        bail!(Usage(
+            "only a gaggle cluster installs packages; on Kubernetes, pass that image with --image instead"
+                .into()
+        ));
+    }
     if spec.policy.mode == Mode::DryRun {
         events.warn("this is the Workflow for a gaggle cluster; on Kubernetes the tasks run in Jobs");
     }
     Ok((client, Kind::Job))
 }
 
+/// The image of packages that an earlier run has installed.
+async fn installed(api: Api<'_>, packages: &Packages) -> Result<Image> {
+    let base = if api.spec.software.has_image {
+        Some(image::look_up(api, &api.spec.program.image).await?)
+    } else {
+        None
+    };
+    let image = Environments::open(api, packages, base).await?.peek().await?;
+    image.context(
+        "the packages are not installed yet, and --dry-run changes nothing; first run with --first 1",
+    )
+}
+
 async fn dry_run(api: Result<Api<'_>>, mut gathered: Gathered<'_>) -> Result<()> {
     let Gathered { spec, events, .. } = gathered;
     let name = &spec.program.image;
-    let image = async { image::look_up(api?).await }.await;
-    let image = image.inspect_err(|error| events.warn(format!("the image's build is unknown: {error:#}")));
-    let mut image = image.unwrap_or_default();
+    let mut image = if let Some(packages) = &spec.program.packages {
+        installed(api?, packages).await?
+    } else {
+        let image = async { image::look_up(api?, name).await }.await;
+        image
+            .inspect_err(|error| events.warn(format!("the image's build is unknown: {error:#}")))
+            .unwrap_or_default()
+    };
     if image.id.is_empty() {
         image.id.clone_from(name);
     }

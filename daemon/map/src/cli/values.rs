@@ -21,6 +21,12 @@ pub(crate) fn memory(text: &str) -> Result<Amount> {
     Ok(Amount { value: quantity::units(&text)?, text })
 }
 
+pub(crate) fn python(text: &str) -> Result<String> {
+    let is_version = text.starts_with("3.") && text.split('.').all(|part| part.parse::<u8>().is_ok());
+    ensure!(is_version, "write a version of Python 3, such as 3.11");
+    Ok(text.into())
+}
+
 /// A value of `--memory`.
 #[derive(Clone, Debug)]
 pub(crate) struct TaskMemory {

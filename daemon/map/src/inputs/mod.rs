@@ -7,6 +7,7 @@ pub(crate) mod grid;
 pub(crate) mod hashing;
 mod hints;
 pub(crate) mod includes;
+pub(crate) mod packages;
 pub(crate) mod references;
 pub(crate) mod rows;
 pub(crate) mod secrets;

@@ -2,6 +2,7 @@
 
 mod affinity;
 pub(crate) mod batch;
+pub(crate) mod environment;
 pub(crate) mod interactive;
 pub(crate) mod job;
 pub(crate) mod pod;

@@ -125,6 +125,8 @@ impl Parts {
 
     /// Adds what all pods of a run have.
     pub(crate) fn complete(&mut self, spec: &Spec, plan: &Plan, step: Step, owner: &str) {
+        let image = plan.image.name(&spec.program);
+        self.container.image = Some(image.clone());
         self.add_empty("work", "/gaggle/work");
         self.add_empty("scratch", SCRATCH_DIRECTORY);
         self.set_from_field("GAGGLE_NODE", "spec.nodeName");
@@ -166,7 +168,7 @@ impl Parts {
             set_limit(&mut self.container, GPU, &spec.resources.gpus.to_string());
         }
         if !plan.image.builds.is_empty() {
-            let pins = Pins::from([(spec.program.image.clone(), plan.image.builds.clone())]);
+            let pins = Pins::from([(image.clone(), plan.image.builds.clone())]);
             self.annotations.insert(PINS.into(), serde_json::json!(pins).to_string());
         }
         // With this annotation, reads of included files and of results also wait for nodes that are off.

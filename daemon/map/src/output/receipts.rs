@@ -153,7 +153,7 @@ fn replace(path: &Path, groups: &[Group]) -> io::Result<()> {
     give_to_invoker(path)
 }
 
-fn give_to_invoker(path: &Path) -> io::Result<()> {
+pub(crate) fn give_to_invoker(path: &Path) -> io::Result<()> {
     platform::give_to_invoker(path.parent().unwrap_or(path), path.file_name().map(Path::new))
 }
 

@@ -1,6 +1,7 @@
 //! The build of the image that a run uses, and whether two clusters run the same one. gaggle knows an image by its id, and
 //! Kubernetes by its registry digest.
 
+use crate::spec::Program;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,6 +18,25 @@ pub(crate) struct Image {
     /// For comparing it with the image on another cluster.
     #[serde(default, rename = "digests")]
     pub identity: Identity,
+    #[serde(skip)]
+    pub environment: Option<Environment>,
+}
+
+/// An image that holds the packages of `--packages`.
+#[derive(Clone, Debug)]
+pub(crate) struct Environment {
+    pub name: String,
+    /// The [`Image::id`] of its base.
+    pub base: String,
+    /// The digest of its lock.
+    pub lock: String,
+}
+
+impl Image {
+    /// What pods call it.
+    pub(crate) fn name<'a>(&'a self, program: &'a Program) -> &'a String {
+        self.environment.as_ref().map_or(&program.image, |environment| &environment.name)
+    }
 }
 
 /// Each build that a task may have run, with the digests that it is known to have.

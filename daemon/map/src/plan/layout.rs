@@ -14,6 +14,9 @@
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
 //! | `origins/HASH.memory` | The size that `--memory auto` has learnt for that directory |
 //! | `surveys/WORKFLOW.json` | The files that the volumes of its inputs had when it was submitted |
+//! | `environments/HASH.lock` | A user's [lock](super::packages) for one list of packages |
+//! | `environments/HASH.image` | The name of the image in which a user has installed a lock |
+//! | `environments/JOB/` | The files of an installing pod, while it exists |
 //! | `partial/`, `tasks/.attempts/` | Unfinished uploads and outputs, in a Kubernetes claim |
 //!
 //! Once its pod is known to have succeeded, a result is sealed: `done-WORKFLOW` becomes a link to the hash of the output.
@@ -39,8 +42,10 @@ pub(crate) const SCRIPT: &str = ".sh";
 pub(crate) const JOURNAL: &str = ".journal";
 pub(crate) const LOGS: &str = ".logs";
 pub(crate) const ORIGINS: &str = "origins";
+pub(crate) const ENVIRONMENTS: &str = "environments";
 /// All that a run writes at the top of its volume.
-pub(crate) const OWN: [&str; 8] = [INPUTS, REFERENCES, INCLUDES, TASKS, BATCHES, ORIGINS, SURVEYS, "partial"];
+pub(crate) const OWN: [&str; 9] =
+    [INPUTS, REFERENCES, INCLUDES, TASKS, BATCHES, ORIGINS, SURVEYS, ENVIRONMENTS, "partial"];
 /// The name of the reduce step's `{output}`.
 pub(crate) const REDUCED: &str = "reduced";
 /// Inputs and results of batches up to about this size are packed into scripts and journals.

@@ -15,11 +15,13 @@ pub(crate) struct Parts(BTreeMap<String, String>);
 impl Parts {
     pub(crate) fn of(program: &Program, plan: &Plan) -> Self {
         let files = &plan.files;
+        let environment = plan.image.environment.as_ref();
         let mut parts = BTreeMap::from([
-            ("the image".into(), plan.image.id.clone()),
+            ("the image".into(), environment.map_or(&plan.image.id, |it| &it.base).clone()),
             ("the command".into(), digest(&plan.command.words)),
             ("the entrypoint".into(), digest(&plan.entrypoint)),
         ]);
+        parts.extend(environment.map(|it| ("the packages".into(), it.lock.clone())));
         parts
             .extend(program.variables.iter().map(|(name, value)| (format!("--env {name}"), digest([value]))));
         for mount in &program.mounts {

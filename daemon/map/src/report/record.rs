@@ -79,7 +79,7 @@ impl<'a> Record<'a> {
             command: plan.entrypoint.iter().chain(&plan.command.words).collect(),
             reduce_command: plan.command.reduce.as_deref(),
             image: Image {
-                name: &spec.program.image,
+                name: plan.image.name(&spec.program),
                 digests: plan.image.identity.0.values().flatten().collect(),
             },
             variables: spec.program.variables.keys().collect(),

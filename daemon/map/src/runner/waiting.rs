@@ -6,6 +6,7 @@ use crate::plan::Kind;
 use anyhow::Result;
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_base::storage::INPUT_OFFLINE;
+use gaggle_sched::environments::is_saved;
 use gaggle_sched::scheduler::NOT_THERE_YET;
 use k8s_openapi::api::core::v1::Event;
 use std::collections::{BTreeMap, HashSet};
@@ -139,14 +140,15 @@ impl<'a> Waiting<'a> {
     }
 
     async fn starting(&self, attempts: impl Iterator<Item = &Attempt>) -> Result<BTreeMap<String, String>> {
-        let image = &self.api.spec.program.image;
+        let image = self.followed.plan.image.name(&self.api.spec.program);
         let mut reasons = BTreeMap::new();
         for Attempt { pod, node, stage, .. } in attempts {
             if let Stage::Starting(why) = stage
                 && !why.is_empty()
             {
                 // A build that has lost its tag is fetched by its id.
-                let is_superseded = why.contains("@sha256:") && !image.contains("sha256:");
+                let is_superseded =
+                    why.contains("@sha256:") && !image.contains("sha256:") && !is_saved(image);
                 let advice = if is_superseded { SUPERSEDED } else { "" };
                 reasons.insert(format!("start on {node}"), format!("waiting on node {node}: {advice}{why}"));
                 continue;

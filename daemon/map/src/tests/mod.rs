@@ -36,7 +36,7 @@ pub(crate) fn silent() -> Events {
 }
 
 /// The lines that `act` would print on a terminal.
-fn said(act: impl FnOnce(&Events)) -> String {
+pub(crate) fn said(act: impl FnOnce(&Events)) -> String {
     let lines = Arc::new(Mutex::new(Vec::new()));
     let shared = lines.clone();
     act(&Events(Arc::new(move |event| match event {

@@ -11,8 +11,7 @@ use gaggle_client_base::query::Query;
 const OLD_VERSION: &str = "0.1.0";
 
 /// What the nodes know of the image now.
-pub(crate) async fn look_up(Api { client, spec, .. }: Api<'_>) -> Result<Image> {
-    let name = &spec.program.image;
+pub(crate) async fn look_up(Api { client, .. }: Api<'_>, name: &str) -> Result<Image> {
     let path = format!("/gaggle/v1/namespaces/{}/image-builds", client.namespace);
     let path = Query::default().with("name", name).on(&path);
     let mut image: Image = serde_json::from_value(client.connection.get(&path, JSON).await?)?;
@@ -34,10 +33,10 @@ pub(crate) async fn resolve(api: Api<'_>, preflight: &Preflight<'_>) -> Result<I
     let is_complete = |image: &Image| {
         !image.id.is_empty() && (image.entrypoint.is_some() || !api.spec.program.keep_entrypoint)
     };
-    let mut image = look_up(api).await?;
+    let mut image = look_up(api, name).await?;
     if !is_complete(&image) {
         preflight.pull().await?;
-        image = look_up(api).await?;
+        image = look_up(api, name).await?;
     }
     ensure!(!image.id.is_empty(), "no node reports the image {name}; see `gaggle image ls`");
     ensure!(is_complete(&image), "no node tells the entrypoint of {name}; upgrade gaggle on the nodes");
@@ -78,7 +77,7 @@ fn tell_skipped_entrypoint(api: Api<'_>, image: &Image) {
 /// Compares the image that tasks have run with the present one.
 pub(crate) async fn warn_of_rebuild(api: Api<'_>, before: &Image) {
     let name = &api.spec.program.image;
-    let Ok(now) = look_up(api).await else { return };
+    let Ok(now) = look_up(api, name).await else { return };
     if before.entrypoint.is_none() {
         // No node that answered had the image then.
         tell_skipped_entrypoint(api, &now);

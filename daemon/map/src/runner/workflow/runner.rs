@@ -1,5 +1,7 @@
 //! [`Runner`] for Workflows.
 
+use super::environment::Environments;
+use super::install::Installer;
 use super::preflight::Preflight;
 use super::{image, status, stopping};
 use crate::cluster::{Api, reason};
@@ -11,6 +13,7 @@ use crate::plan::{History, Image, Kind, Plan, Pods, State, Submission, Task, Wor
 use crate::runner::follow::Follower;
 use crate::runner::interface::Runner;
 use crate::runner::tracker::Followed;
+use crate::spec::Spec;
 use crate::store::{Location, SharedVolumes};
 use anyhow::{Context, Result};
 use async_trait::async_trait;
@@ -32,13 +35,14 @@ const MIN_LOCATED_BYTES: u64 = 256 << 10;
 pub(crate) struct Workflows<'a> {
     api: Api<'a>,
     preflight: Preflight<'a>,
+    installer: Installer<'a>,
     /// The run's image, once tasks were followed.
     used: RefCell<Option<Image>>,
 }
 
 impl<'a> Workflows<'a> {
     pub(crate) fn new(api: Api<'a>) -> Self {
-        Self { api, preflight: Preflight::new(api), used: RefCell::default() }
+        Self { api, preflight: Preflight::new(api), installer: Installer::new(api), used: RefCell::default() }
     }
 
     /// The nodes that store a task's first input already.
@@ -59,8 +63,16 @@ impl<'a> Workflows<'a> {
 #[async_trait(?Send)]
 impl Runner for Workflows<'_> {
     async fn open(&self) -> Result<(Image, String)> {
-        let image = image::resolve(self.api, &self.preflight).await?;
+        let Spec { software, program, .. } = self.api.spec;
+        let given =
+            if software.has_image { Some(image::resolve(self.api, &self.preflight).await?) } else { None };
         SharedVolumes(self.api).create().await?;
+        let image = match &program.packages {
+            Some(packages) => {
+                Environments::open(self.api, packages, given).await?.provide(&self.installer).await?
+            }
+            None => given.context("the run has neither an image nor packages")?,
+        };
         Ok((image, "gaggle".into()))
     }
 
@@ -160,9 +172,9 @@ impl Runner for Workflows<'_> {
     }
 
     async fn close(&self) -> Result<()> {
-        if let Some(used) = self.used.take() {
+        if let Some(used) = self.used.take().filter(|image| image.environment.is_none()) {
             image::warn_of_rebuild(self.api, &used).await;
         }
-        self.preflight.clean_up().await
+        self.installer.clean_up().await.and(self.preflight.clean_up().await)
     }
 }

@@ -8,6 +8,7 @@ mod inputs;
 mod kubernetes;
 pub mod model;
 pub mod overnight;
+mod packages;
 mod pipeline;
 mod root;
 

@@ -1,0 +1,68 @@
+//! What the readers of all three formats collect.
+
+use crate::event::Events;
+use crate::spec::Packages;
+use anyhow::{Context, Result};
+use gaggle_client_base::file::read_file;
+use gaggle_client_base::volume::printable;
+use gaggle_model::format::document::decode;
+use std::path::Path;
+
+/// Looks up a variable of the user's.
+pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+pub(super) struct List<'a> {
+    pub packages: Packages,
+    pub variables: Variables<'a>,
+    /// The packages that are left out, because they are not for Linux.
+    pub foreign: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+impl<'a> List<'a> {
+    pub(super) fn new(packages: Packages, variables: Variables<'a>) -> Self {
+        Self { packages, variables, foreign: Vec::new(), warnings: Vec::new() }
+    }
+
+    pub(super) fn finish(self, events: &Events) -> Packages {
+        let file = printable(&self.packages.file);
+        self.warnings.iter().for_each(|warning| events.warn(format!("{file}: {warning}")));
+        if !self.foreign.is_empty() {
+            events.warn(format!(
+                "{file}: left out, since they belong to another system: {}",
+                self.foreign.join(", ")
+            ));
+        }
+        self.packages
+    }
+}
+
+/// With Unix line ends.
+pub(super) fn read_text(file: &Path) -> Result<String> {
+    let bytes = read_file(file)?;
+    let text = decode(&bytes).map_err(anyhow::Error::msg).with_context(|| printable(file))?;
+    Ok(text.as_str().replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+/// `FILE:LINE`.
+pub(super) fn place(file: &Path, index: usize) -> String {
+    format!("{}:{}", printable(file), index + 1)
+}
+
+/// The place of a value that a YAML or TOML parser has returned without it.
+pub(super) fn place_of(file: &Path, text: &str, value: &str) -> String {
+    let is_item = |line: &str| {
+        line.split(" #").next().is_some_and(|line| line.trim_matches([' ', '-', '"', '\'']) == value)
+    };
+    let quoted = format!("\"{value}\"");
+    let index = text.lines().position(|line| is_item(line) || line.contains(&quoted));
+    let index = index.or_else(|| text.lines().position(|line| line.contains(value)));
+    index.map_or_else(|| printable(file), |index| place(file, index))
+}
+
+/// Whether a name is among these, which are separated by spaces. `*` at the end of one stands for any rest.
+pub(super) fn is_among(name: &str, patterns: &str) -> bool {
+    let matches =
+        |pattern: &str| pattern.strip_suffix('*').map_or(name == pattern, |start| name.starts_with(start));
+    patterns.split_whitespace().any(matches)
+}

@@ -1,0 +1,124 @@
+//! The lock of an environment, and where the volume keeps it.
+
+use super::digest::digest;
+use super::layout::ENVIRONMENTS;
+use crate::spec::Packages;
+use serde::{Deserialize, Serialize};
+
+const VERSION: u32 = 1;
+const HEADING: &str =
+    "# The versions that `gaggle map --lock` installs. `--update-lock` chooses them again.\n";
+
+/// The exact packages that a list was resolved to.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Lock {
+    version: u32,
+    /// The [`list_digest`].
+    pub list: String,
+    pub architecture: String,
+    /// Each is `URL#SHA256`. Empty if Python is the base image's.
+    pub conda: Vec<String>,
+    /// A requirements file with hashes.
+    pub pip: String,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LockError {
+    #[error("it is no lock of gaggle map: {}", .0.message())]
+    Malformed(toml::de::Error),
+    #[error("it is a lock of version {0}, which needs a newer gaggle")]
+    Newer(u32),
+}
+
+/// Changes with what the list asks for, but not with its comments or its encoding.
+pub(crate) fn list_digest(packages: &Packages) -> String {
+    let Packages { conda, pip, channels, options, constraints, python, variables, .. } = packages;
+    let lists = [conda, pip].map(|list| digest(list.iter().map(|requirement| &requirement.text)));
+    let texts = [channels, options, constraints, variables].map(digest);
+    digest(lists.into_iter().chain(texts).chain([digest(python)]))
+}
+
+impl Lock {
+    /// `conda` and `pip` are as the installers print them.
+    pub(crate) fn new(packages: &Packages, architecture: &str, conda: &str, pip: &str) -> Self {
+        Self {
+            version: VERSION,
+            list: list_digest(packages),
+            architecture: architecture.into(),
+            conda: conda.lines().filter(|line| line.contains("://")).map(Into::into).collect(),
+            pip: pip.into(),
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Self, LockError> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            version: u32,
+        }
+        match toml::from_str(text).map_err(LockError::Malformed)? {
+            Versioned { version: ..=VERSION } => {
+                toml::from_str(&text.replace("\r\n", "\n")).map_err(LockError::Malformed)
+            }
+            Versioned { version } => Err(LockError::Newer(version)),
+        }
+    }
+
+    pub(crate) fn to_text(&self) -> String {
+        HEADING.to_owned() + &toml::to_string_pretty(self).expect("TOML can hold text and lists of text")
+    }
+
+    /// Stands for the installed software in keys. It is the same whichever mirror has the packages.
+    pub(crate) fn digest(&self, packages: &Packages) -> String {
+        let mut conda: Vec<_> = self.conda.iter().filter_map(|url| url.rsplit('/').next()).collect();
+        conda.sort_unstable();
+        digest([&self.architecture, &digest(conda), &self.pip, &digest(&packages.variables)])
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.conda.len() + self.pip.lines().filter(|line| line.starts_with(char::is_alphanumeric)).count()
+    }
+}
+
+/// Where a user's lock is for a list and a base image's name.
+pub(crate) fn lock_path(user: &str, base: &str, packages: &Packages) -> String {
+    format!("{ENVIRONMENTS}/{}.lock", digest([user, base, &list_digest(packages)]))
+}
+
+/// Where the name of the image is that a user has installed a lock in. `id` is what stands for it in keys.
+pub(crate) fn image_path(user: &str, id: &str) -> String {
+    format!("{ENVIRONMENTS}/{}.image", digest([user, id]))
+}
+
+/// The directory that the client shares with one installing pod.
+pub(crate) fn job_path(job: &str) -> String {
+    format!("{ENVIRONMENTS}/{job}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PIP: &str = "numpy==2.0 \\\n    --hash=sha256:aa\n";
+
+    fn lock(conda: &str, pip: &str) -> Lock {
+        Lock::new(&Packages::default(), "amd64", conda, pip)
+    }
+
+    #[test]
+    fn a_lock_survives_being_saved_on_windows() {
+        let lock = lock("List of packages\n\nhttps://a.invalid/c/noarch/x-1-0.conda#11\n", PIP);
+        assert_eq!(lock.count(), 2);
+        assert_eq!(Lock::parse(&lock.to_text().replace('\n', "\r\n")).unwrap(), lock);
+        assert!(matches!(Lock::parse("version = 2"), Err(LockError::Newer(2))));
+        assert!(matches!(Lock::parse("version = 1\n[[package]]"), Err(LockError::Malformed(_))));
+    }
+
+    #[test]
+    fn keys_depend_on_the_packages_and_not_on_their_mirror() {
+        let key = |conda, pip| lock(conda, pip).digest(&Packages::default());
+        let first = key("https://a.invalid/c/x-1-0.conda#11", PIP);
+        assert_eq!(first, key("https://b.invalid/mirror/x-1-0.conda#11", PIP));
+        assert_ne!(first, key("https://a.invalid/c/x-1-0.conda#22", PIP));
+        assert_ne!(first, key("https://a.invalid/c/x-1-0.conda#11", ""));
+    }
+}

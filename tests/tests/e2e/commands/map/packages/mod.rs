@@ -1,0 +1,163 @@
+//! `gaggle map --packages`, as a login that has neither root nor Docker.
+
+use super::cases::run;
+use crate::skim::{finish, real_data, root};
+use anyhow::Result;
+use gaggle_tests::bench::{Bench, Running, on_bench};
+use gaggle_tests::kube::SOON;
+use gaggle_tests::package_proxy::PackageProxy;
+use std::process::Command;
+use std::time::Duration;
+
+const INSTALLED_WITHIN: Duration = Duration::from_secs(1500);
+
+/// `user` runs a command as `nobody`, with only the kubeconfig of `$who` and the variables in `$settings`.
+const USERS: &str = r#"
+home=/run/home; mkdir $home; mount -t tmpfs home $home; cp "$(command -v gaggle-client)" $home/gaggle; chmod 755 $home; cd $home
+for name in ann ben; do gaggle kubeconfig --user $name --role edit -n default > $name.kubeconfig; done
+chown -R nobody .; umask 022; who=ann
+user() { setpriv --reuid nobody --regid nogroup --clear-groups env -i HOME=$home PATH=$home:/usr/bin:/bin \
+    KUBECONFIG=$home/$who.kubeconfig $settings "$@"; }
+map() { user gaggle map --cpu 100m "$@"; }
+environments() { gaggle image ls | grep -o 'gaggle.internal/env/[^ ]*' | sort -u; }
+"#;
+
+const GENERATED: &str = r#"
+mkdir -p .config/pip in; for n in 1 2 3; do echo $n > in/$n; done
+printf '[global]\nindex-url = http://ann:pass-s3cret@%s/simple\n' $server > .config/pip/pip.conf
+echo "channel_alias: http://ann:pass-s3cret@$server" > .condarc
+printf '# /// script\n# dependencies = ["greeting"]\n# ///\nimport greeting, helper, sys\nprint(greeting.VERSION, open(sys.argv[1]).read())\n' > skim.py
+skim() { map -o $who --lock $who.lock "$@" in/* -- python skim.py {input}; }
+
+# Two commands at once share one installation.
+map -o twin in/1 -- python skim.py {input} > twin.said 2>&1 & twin=$!
+ok skim --report report; says 'installing the packages of skim.py'; is '1.0 2' ann/2
+wait $twin; is '1.0 1' twin/1; [ $(grep -c /python-.*bz2 $index/requests) = 1 ]; first=$(environments); grep -F $first report
+grep greeting==1.0 ann.lock; grep 'python-3.*#' ann.lock
+is_clean() { ! gaggle get pods,secrets | grep map-install; }; soon is_clean
+ok gaggle volume ls gaggle-map:environments; never_says map-install
+
+# The versions stay when the index moves on, for edits of the script, and when the image is lost.
+curl -s $server/release; : > $index/requests
+echo '# An edit' >> skim.py
+ok skim --on kubernetes.io/hostname=d2 --batch 2; says 'outdated: skim.py changed' '3 done'; is '1.0 3' ann/3; [ ! -s $index/requests ]
+ok skim --dry-run; says "$first"
+gaggle delete workflows --all; soon gaggle image rm $first; rm ann.lock
+ok skim; says 'installing their locked versions' '0 done, 3 up to date'; grep greeting==1.0 ann.lock
+ok skim --force --first 1; is '1.0 1' ann/1
+
+# Another user's newer versions change nothing for the first, until she asks.
+who=ben; ok skim --first 1; is '2.0 1' ben/1
+who=ann; rm ann.lock; ok skim; says '3 up to date'; never_says installing
+ok skim --update-lock; says 'outdated: the packages changed'; is '2.0 3' ann/3; grep greeting==2.0 ann.lock
+
+printf 'greeting\r\nno-such-package==1\r\n' > bad.txt; before=$(pods)
+exits 1 map --packages bad.txt -o bad in/1 -- cat {input}; says 'no-such-package was not found' 'bad.txt:2'; never_says s3cret
+printf 'dependencies:\n- tool\n- no-such-tool\n' > bad.yml
+exits 1 map --packages bad.yml -o bad in/1 -- cat {input}; says 'does not exist' 'bad.yml:3'; never_says s3cret
+soon is_clean; [ $(pods) = $before ]
+exits 1 map --packages skim.py --image busybox -o bad in/1 -- cat {input}; says 'do not run in this image'
+
+# Activation, variables and pip beside conda; then that image as a base whose Python is used.
+printf 'channels: [http://ann:pass-s3cret@%s/conda-forge]\ndependencies: [tool, pip: [helper]]\nvariables: {COLOUR: red}\n' $server > environment.yml
+ok map --packages environment.yml --lock conda.lock -o conda --reduce 'python -c "import helper"; cat {inputs}' in/1 -- tool {input}
+is '/gaggle-env/share red 1' conda/reduced
+mkdir -p base/{bin,opt,lib64}; tar -xf $index/conda-forge/linux-*/python-*.bz2 -C base/opt
+cp -L --parents $(ldd /usr/bin/python3 $installers/micromamba | grep -o '/[^ ]*\.so[^ ]*') base
+cp "$(command -v busybox)" base/bin; for name in sh rm mkdir cp cat env grep id; do ln -s busybox base/bin/$name; done
+cp --remove-destination /bin/sh base/bin/sh
+tar -c -C base . | docker import -c 'USER 1000' -c 'ENV PATH=/opt/bin:/bin' - own:1; : > $index/requests
+printf 'greeting<2\n' > requirements.txt
+ok map --packages requirements.txt --image own:1 --include skim.py -o own in/1 -- sh -c 'id -u; python skim.py {input}'
+is "$(printf '1000\n1.0 1')" own/1; no grep conda-forge $index/requests
+
+# No credential is in an image, a lock or the volume.
+for name in $(environments); do
+    ok gaggle run --rm look-$RANDOM --image $name --command -- sh -c 'env; ! grep -rl s3cret /gaggle-env'; never_says s3cret
+done
+gaggle volume get gaggle-map:environments stored; no grep -r s3cret stored ./*.lock
+"#;
+
+/// `$direct` has Python with uproot, and `$prefix` has ROOT.
+const REAL: &str = r#"
+cp -r "$data" data; chmod -R a+rX data
+cat > count.py <<'END'
+# /// script
+# requires-python = ">=3.10"
+# dependencies = ["uproot>=5", "numpy"]
+# ///
+import sys, awkward, numpy, uproot
+for name, tree in uproot.open(sys.argv[1]).items(filter_classname="TTree", cycle=False):
+    for branch in {"Muon_pt", "pt1"} & set(tree.keys()):
+        print(name, numpy.histogram(awkward.to_numpy(awkward.ravel(tree[branch].array())), 50, (0, 100))[0].tolist())
+    print(name, tree.num_entries)
+END
+cat > bins.C <<'END'
+void bins(const char *input) {
+    auto in = TFile::Open(input);
+    if (!in) gSystem->Exit(1);
+    TH1D pt("pt", "", 50, 0, 100);
+    if (auto tree = in->Get<TTree>("Events")) tree->Draw("Muon_pt>>pt", "", "goff");
+    if (auto tree = in->Get<TTree>("events"); tree && tree->GetBranch("pt1")) tree->Draw("pt1>>pt", "", "goff");
+    for (int i = 0; i < 52; i++) printf("bin %g\n", pt.GetBinContent(i));
+}
+END
+printf 'name: lab\nchannels: [conda-forge]\ndependencies:\n  - root_base=6\n' > environment.yml
+ok user gaggle map -o counts data/*.root -- python count.py {input}; says '6 files: 6 done'
+ok user gaggle map --packages environment.yml --include bins.C -o bins data/*.root -- root -l -b -q 'bins.C("{input}")'
+says '6 files: 6 done'
+[ $(gaggle get pods -o jsonpath='{.items[*].spec.nodeName}' | xargs -n1 | sort -u | wc -l) = 3 ]
+for file in data/*.root; do
+    "$direct/bin/python" count.py $file | diff - counts/${file#data/}
+    PATH=$prefix/bin:$PATH CONDA_BUILD_SYSROOT=$(echo "$prefix"/*/sysroot) root -l -b -q "bins.C(\"$file\")" | grep ^bin \
+        | diff - <(grep ^bin bins/${file#data/})
+done
+grep 'Events \[' counts/*; [ "$(cat bins/* | awk '/^bin/ { sum += $2 } END { print (sum > 2000) }')" = 1 ]
+"#;
+
+fn set_up(option: &str) -> Result<String> {
+    let mut setup = Command::new(root().join("scripts/setup"));
+    setup.arg(option);
+    Ok(finish(setup, INSTALLED_WITHIN)?.trim().to_owned())
+}
+
+fn play(bench: &Bench, variables: &str, script: &str) -> Result<()> {
+    run(bench.desktop(1), &[("packages", &format!("{variables}{USERS}{script}"))])
+}
+
+#[test]
+fn packages_are_installed_once_locked_and_kept_apart() -> Result<()> {
+    let installers = set_up("--installers")?;
+    on_bench(2, |bench| {
+        let index = bench.layout().dir.join("index");
+        let gateway = bench.layout().gateway();
+        let program = root().join("tests/tests/e2e/commands/map/packages/index.py");
+        let serve =
+            format!("exec /usr/bin/python3 '{}' '{}' {gateway} 8080", program.display(), index.display());
+        let server = Running::start(bench.visitor(&serve)?)?;
+        bench.up()?;
+        bench.desktop(1).load(&bench.image(&gaggle_tests::bench::Image::busybox())?)?;
+        server.wait_for("ready", SOON)?;
+        play(
+            bench,
+            &format!("server={gateway}:8080 index='{}' installers='{installers}'", index.display()),
+            GENERATED,
+        )
+    });
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs GAGGLE_DATA, micromamba and the package indexes"]
+fn full_uproot_and_root_from_the_real_indexes_equal_a_direct_run() -> Result<()> {
+    let data = real_data().canonicalize()?;
+    set_up("--installers")?;
+    let variables =
+        format!("prefix='{}' direct='{}' data='{}'", set_up("--root")?, set_up("--peers")?, data.display());
+    on_bench(3, |bench| {
+        let proxy = PackageProxy::start(bench)?;
+        bench.up()?;
+        play(bench, &format!("{variables} settings='{}'", proxy.variable()), REAL)
+    });
+    Ok(())
+}
