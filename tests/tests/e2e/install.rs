@@ -56,6 +56,10 @@ fn full_the_deb_and_the_tarball_install_and_run_the_skim() -> Result<()> {
         dpkg --root="$PWD/root" --log=dpkg.log --force-depends --force-script-chrootless --install gaggle_*.deb
         tar -xf gaggle-*.tar.gz --strip-components=1 -C local
         cmp root/usr/bin/gaggle local/bin/gaggle
+        if command -v micromamba; then
+            for prefix in root/usr local; do $prefix/lib/gaggle/uv --version; $prefix/lib/gaggle/micromamba --version; done
+            diff -r root/usr/lib/gaggle local/lib/gaggle
+        fi
         dpkg-deb --field gaggle_*.deb Depends
         zcat local/share/man/man1/gaggle-up.1.gz
         . local/share/bash-completion/completions/gaggle

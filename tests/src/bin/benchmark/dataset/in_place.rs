@@ -20,7 +20,7 @@ const XROOTD_PORT: u16 = 1094;
 const SPARSE_FILES: u64 = 800;
 
 /// The seconds that a script takes on the first node.
-fn timed(bench: &Bench, script: &str) -> Result<f64> {
+pub(super) fn timed(bench: &Bench, script: &str) -> Result<f64> {
     let began = Instant::now();
     run(bench, bench.desktop(1), script).map(|_| began.elapsed().as_secs_f64())
 }
@@ -151,6 +151,26 @@ pub(super) fn linked(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures
     ]])
 }
 
+/// Runs a line on the first node to its end. Returns the seconds until its directory `output` had a result.
+pub(super) fn until_first_result(bench: &Bench, line: &str, output: &str) -> Result<f64> {
+    let source = bench.desktop(1);
+    let results = source.dir().join("home").join(output);
+    let began = Instant::now();
+    std::thread::scope(|scope| {
+        let worker = scope.spawn(|| run(bench, source, line));
+        while !worker.is_finished()
+            && began.elapsed() < DEADLINE
+            && !std::fs::read_dir(&results)?
+                .flatten()
+                .any(|file| !file.file_name().as_encoded_bytes().starts_with(b"."))
+        {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        let seconds = began.elapsed().as_secs_f64();
+        worker.join().ok().context("the run panicked")?.map(|_| seconds)
+    })
+}
+
 /// The seconds until the first result over sparse files of this size, and the client's peak memory.
 fn first_result(bench: &Bench, bytes: u64) -> Result<(f64, f64)> {
     let source = bench.desktop(1);
@@ -162,19 +182,8 @@ fn first_result(bench: &Bench, bytes: u64) -> Result<(f64, f64)> {
     let line = format!(
         "gaggle map --in-place {BATCH} --image busybox -o out-{bytes} in-{bytes}/* -- tail -c 10 {{input}}"
     );
+    let seconds = until_first_result(bench, &line, &format!("out-{bytes}"))?;
     let results = source.dir().join(format!("home/out-{bytes}"));
-    let began = Instant::now();
-    let seconds = std::thread::scope(|scope| {
-        let worker = scope.spawn(|| run(bench, source, &line));
-        while !worker.is_finished()
-            && began.elapsed() < DEADLINE
-            && std::fs::read_dir(&results)?.next().is_none()
-        {
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        let seconds = began.elapsed().as_secs_f64();
-        worker.join().ok().context("the run panicked")?.map(|_| seconds)
-    })?;
     ensure!(std::fs::read_dir(&results)?.count() as u64 == SPARSE_FILES, "results are missing");
     Ok((seconds, run(bench, source, "cat peak")?.trim().parse()?))
 }

@@ -1,6 +1,7 @@
 //! `dataset`: how long `gaggle map` takes over a dataset, beside TaskVine and `docker run` on the same nodes.
 
 mod in_place;
+mod packages;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
@@ -83,6 +84,8 @@ enum Part {
     Linked,
     /// 800 sparse files of 5 GB in place, beside 800 tiny ones.
     Sparse,
+    /// `--packages` on three nodes, from the real indexes, beside `pip install` and `--image`.
+    Packages,
 }
 
 type Measure = fn(&Bench, &Arguments) -> Result<Vec<Figures>>;
@@ -100,6 +103,7 @@ pub fn main(arguments: Arguments) -> Result<()> {
             Part::Whole => (1, in_place::whole),
             Part::Linked => (4, in_place::linked),
             Part::Sparse => (3, in_place::sparse),
+            Part::Packages => (3, packages::packages),
         };
         let mut results = Vec::new();
         for round in 1..=*rounds {

@@ -52,6 +52,7 @@ pub const REFUSALS: &str = r#"
 kubectl label namespace $space pod-security.kubernetes.io/enforce=baseline; echo 1 > f
 exits 2 map -o out f -- cat {input}; says 'has no claim gaggle-map' --storage-class
 exits 2 map -o out --keep-entrypoint f -- cat {input}; says 'begin the command with it'
+echo six > r.txt; exits 2 map -o out --packages r.txt f -- cat {input}; says 'COPY ["r.txt"' 'docker push' --image
 exits 2 map -o out --in-place f -- cat {input}; says 'bind a claim'
 ok map -o out --dry-run f -- cat {input}; says 'Workflow for a gaggle cluster' 'kind: Workflow'
 exits 1 map -o out data:f -- cat {input}; says 'has no claim data'
