@@ -167,7 +167,7 @@ pub struct Extension {
     pub files: ByteStream,
     /// Each is `NAME=VALUE`.
     pub variables: Vec<String>,
-    /// The name for a container that exists meanwhile. Any other of that name is removed.
+    /// The name for a container that is left for the caller to remove. It replaces any other of that name.
     pub scratch: String,
 }
 

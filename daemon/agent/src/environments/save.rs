@@ -11,9 +11,12 @@ use gaggle_sched::environments::{DIRECTORY, SAVE, VARIABLES_FILE};
 use k8s_openapi::api::core::v1::Pod;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Linux refuses to start a program with a longer variable.
 const MAX_VARIABLES_BYTES: usize = 128 << 10;
+/// Removing thousands of files would delay the first tasks.
+const CLEAN_UP_AFTER: Duration = Duration::from_secs(10);
 
 /// Whether a pod asks for its environment to be saved.
 pub(crate) fn is_wanted(pod: &Pod) -> bool {
@@ -32,7 +35,21 @@ impl Saver {
     }
 
     /// Saves a container that has ended as the image `name`, if it has succeeded.
-    pub(crate) async fn save(&self, engine: &dyn Engine, id: &str, name: &str) -> Result<(), ArtifactError> {
+    pub(crate) async fn save(
+        self: Arc<Self>,
+        engine: Arc<dyn Engine>,
+        id: &str,
+        name: &str,
+    ) -> Result<(), ArtifactError> {
+        let saved = self.extend(&*engine, id, name).await;
+        tokio::spawn(async move {
+            tokio::time::sleep(CLEAN_UP_AFTER).await;
+            self.clean_up(&*engine).await;
+        });
+        saved
+    }
+
+    async fn extend(&self, engine: &dyn Engine, id: &str, name: &str) -> Result<(), ArtifactError> {
         let container = engine.inspect(id).await?;
         if !matches!(container.state, RunState::Exited(Exit { code: 0, .. })) {
             return Ok(());
@@ -54,9 +71,11 @@ impl Saver {
         Ok(())
     }
 
-    /// Removes the container of a save that was cut off.
-    pub(crate) async fn clean_up(&self, engine: &dyn Engine) -> Result<(), EngineError> {
-        engine.remove(&self.scratch.lock().await).await
+    /// Removes the container of the last save, also of one that was cut off.
+    pub(crate) async fn clean_up(&self, engine: &dyn Engine) {
+        if let Err(error) = engine.remove(&self.scratch.lock().await).await {
+            tracing::warn!(%error, "cannot remove the container that an environment was saved from");
+        }
     }
 }
 

@@ -131,9 +131,7 @@ impl Monitor {
     async fn expire(&self) {
         loop {
             let engine = self.engine_after(EXPIRE_EVERY).await;
-            if let Err(error) = self.saver.clean_up(&*engine).await {
-                tracing::warn!(%error, "cannot remove the container of an unfinished environment");
-            }
+            self.saver.clean_up(&*engine).await;
             self.builds.expire(&*engine, Timestamp::now()).await;
         }
     }

@@ -184,7 +184,7 @@ impl Shell {
             if let Some(name) = environment {
                 let missing =
                     || ArtifactError::Failed(format!("the pod has no container {} to save", task::MAIN));
-                saver.save(&*engine, ids.get(task::MAIN).ok_or_else(missing)?, &name).await?;
+                saver.save(engine, ids.get(task::MAIN).ok_or_else(missing)?, &name).await?;
             }
             let report = compact(&task::Report { outputs, error: None }).to_string();
             tokio::fs::write(dir.join(REPORT_FILE), &report).await?;

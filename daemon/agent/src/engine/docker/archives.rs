@@ -100,11 +100,10 @@ pub(super) async fn extend(docker: &Docker, extension: Extension, name: &str) ->
         };
         client.commit_container(options, ContainerConfig::default()).await.map(drop)
     };
-    let committed = tokio::select! {
+    tokio::select! {
         committed = commit => committed.map_err(docker.error_of()),
         error = unresponsive(docker) => Err(error),
-    };
-    committed.and(docker.remove(&id).await)
+    }
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ conda_install() {
     micromamba install --yes --prefix "$prefix" "$@"
 }
 
-# conda_resolve PACKAGE...
+# conda_resolve [OPTION | PACKAGE]...
 conda_resolve() {
     while read -r channel; do set -- "$@" --channel "$channel"; done < "$job/channels"
     [ ! -s "$job/conda.txt" ] || set -- "$@" --file "$job/conda.txt"
@@ -50,11 +50,19 @@ use_python_of_image() {
     uv venv --quiet --allow-existing --system-site-packages --python "python$(cat "$job/python-of-image")" "$prefix" 2> /dev/null
 }
 
+# Leaves a Python without packages, as in a virtual environment. That also halves the files that each node must unpack.
+trim_python() {
+    rm -rf "$prefix"/lib/python3*/site-packages/* "$prefix"/bin/pip* "$prefix"/bin/wheel "$prefix"/share/terminfo/[!stx]
+}
+
 install_python() {
     echo "gaggle: installing Python"
     if grep -q 'git+' "$job/requirements.txt" && ! command -v git > /dev/null; then set -- git; fi
     while read -r versions; do
-        if conda_resolve "$@" "python$versions" > "$work/log" 2>&1 < /dev/null; then return; fi
+        if conda_resolve --no-pyc "$@" "python$versions" > "$work/log" 2>&1 < /dev/null; then
+            trim_python
+            return
+        fi
         grep -q 'Could not solve' "$work/log" || break
     done < "$job/python"
     cat "$work/log"
@@ -88,6 +96,7 @@ restore() {
     echo "gaggle: installing the locked versions"
     if [ -s "$job/conda.lock" ]; then
         conda_install --file "$job/conda.lock"
+        [ -s "$job/conda.txt" ] || trim_python
     else
         use_python_of_image || fail "the lock is for an image that has Python; pass the same --image, or --update-lock"
     fi
