@@ -156,6 +156,11 @@ pub struct ImageDetails {
     pub created: Option<Timestamp>,
     /// When it was last tagged on this engine.
     pub tagged: Option<Timestamp>,
+    /// The digests of its uncompressed layers, the lowest first.
+    pub layers: Vec<String>,
+    /// A hash of its layers and settings. Unlike the id, it is the same in both of Docker's image stores, and ignores
+    /// attestations. `None` if the engine lists no layers.
+    pub content: Option<String>,
 }
 
 /// Files and variables to add to an image.

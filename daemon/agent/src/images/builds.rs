@@ -1,6 +1,7 @@
 //! Keeps the [`Catalog`] in step with the engine, on disk, and published in the store.
 
-use super::catalog::{Arrival, Catalog, is_tracked};
+use super::catalog::{Arrival, Catalog, Entry, is_tracked};
+use super::contents;
 use super::fetches::Fetches;
 use crate::engine::{Engine, EngineError, Image};
 use crate::spec::all_containers;
@@ -201,12 +202,19 @@ impl Builds {
         let named =
             images.iter().flat_map(|image| image.names.iter().map(|name| (familiar(name), &image.id)));
         let ids: BTreeMap<_, _> = named.filter(|(tag, _)| is_tracked(tag)).collect();
-        catalog.tags.retain(|tag, _| ids.contains_key(tag));
+        let gone: Vec<_> = catalog.tags.keys().filter(|tag| !ids.contains_key(*tag)).cloned().collect();
+        gone.iter().for_each(|tag| catalog.forget(tag));
         for (tag, id) in ids {
-            if catalog.build(&tag, id).is_some() || self.transfers().contains(&tag) {
+            let recorded = catalog.tags.get_mut(&tag).filter(|entry| entry.id == *id);
+            // An older release recorded no content.
+            let is_complete = |entry: &Entry| entry.content.is_some() || *arrival == Arrival::Changed;
+            if recorded.as_deref().is_some_and(is_complete) || self.transfers().contains(&tag) {
                 continue;
             }
             match engine.image_details(&tag).await {
+                Ok(image) if let Some(entry) = recorded.filter(|entry| entry.id == image.id) => {
+                    entry.content = image.content;
+                }
                 Ok(image) => self
                     .view
                     .read(|store| catalog.record(store, &tag, &image, arrival.clone(), Timestamp::now())),
@@ -256,6 +264,9 @@ impl Builds {
                 let catalog = self.catalog();
                 let own = catalog.shared().collect();
                 let mut writes = images::publish(store, &self.node, &own);
+                if writes.is_empty() {
+                    writes = contents::publish(store, &catalog);
+                }
                 let unusable = self.unusable();
                 let names: Vec<_> = unusable.keys().map(String::as_str).collect();
                 writes.extend(images::publish_unusable(store, &self.node, &names));

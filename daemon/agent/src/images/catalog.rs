@@ -1,6 +1,6 @@
 //! The builds behind this node's tags, and the version that a changed tag gets. Pure.
 
-use super::check_architecture;
+use super::{check_architecture, contents};
 use crate::engine::{Image, ImageDetails, PAUSE_IMAGE};
 use gaggle_sched::confinement::Confinement;
 use gaggle_sched::environments::{BASE_IMAGE, INSTALLERS_IMAGE};
@@ -8,13 +8,19 @@ use gaggle_sched::images::{self, Build, Published, architecture};
 use gaggle_sched::state::Store;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The oldest of the earlier builds is forgotten beyond this number.
+const MAX_EARLIER: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
     /// The node's; empty until the engine's images have been listed for the first time.
     pub architecture: String,
     pub tags: BTreeMap<String, Entry>,
+    /// The builds that tags named before, the latest first. One that returns gets its id back.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    pub earlier: VecDeque<Earlier>,
     #[serde(skip)]
     pub confinement: Confinement,
     /// The other architectures that the node can run.
@@ -36,6 +42,18 @@ pub struct Entry {
     /// A user built, pulled, tagged or loaded it while the node ran.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lent: bool,
+    /// See [`ImageDetails::content`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<String>,
+}
+
+/// A build that a tag no longer names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Earlier {
+    tag: String,
+    content: String,
+    /// [`Build::id`].
+    id: String,
 }
 
 /// What the cluster may do with a tag on this node.
@@ -131,11 +149,27 @@ impl Catalog {
 
     /// The current builds that this node has under another id, by tag.
     pub fn equal_builds<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = (String, Build)> + 'a {
-        self.tags.iter().filter(|(_, entry)| !entry.digests.is_empty()).filter_map(|(tag, entry)| {
+        self.tags.iter().filter_map(|(tag, entry)| {
             let current = images::current(store, tag, &entry.build.architecture)?.build;
-            (current.id != entry.build.id && entry.digests.contains(&current.id))
-                .then(|| (tag.clone(), current))
+            let is_equal = current.id != entry.build.id
+                && is_current(store, tag, &current, &entry.digests, entry.content.as_deref());
+            is_equal.then(|| (tag.clone(), current))
         })
+    }
+
+    /// Removes a tag, and adds its build to the earlier ones.
+    pub fn forget(&mut self, tag: &str) {
+        let Some(Entry { content: Some(content), build, .. }) = self.tags.remove(tag) else { return };
+        self.earlier.retain(|earlier| earlier.tag != tag || earlier.content != content);
+        self.earlier.push_front(Earlier { tag: tag.to_owned(), content, id: build.id });
+        self.earlier.truncate(MAX_EARLIER);
+    }
+
+    /// The id of the build with this content that the tag names here, or named before.
+    fn known_id(&self, tag: &str, content: &str) -> Option<&String> {
+        let own = self.tags.get(tag).filter(|entry| entry.content.as_deref() == Some(content));
+        let earlier = self.earlier.iter().find(|earlier| earlier.tag == tag && earlier.content == content);
+        own.map(|entry| &entry.build.id).or(earlier.map(|earlier| &earlier.id))
     }
 
     /// Takes in the digests of the engine's images, and adopts the [equal builds](Self::equal_builds).
@@ -165,23 +199,23 @@ impl Catalog {
         let after_own = self.tags.get(tag).map_or(0, |entry| after(&entry.build));
         // Later than every known build, whatever this node's clock says.
         let newest = millis(now).max(after_own).max(current.as_ref().map_or(0, after));
-        let new = |version, required| Build {
-            id: image.id.clone(),
-            architecture: built_for.into(),
-            version,
-            required,
-        };
+        let digests = bare(&image.digests);
+        let content = image.content.as_deref();
+        let equal = current
+            .filter(|current| current.id == image.id || is_current(store, tag, current, &digests, content));
+        let known = equal.as_ref().map(|equal| &equal.id).or_else(|| self.known_id(tag, content?));
+        let id = known.unwrap_or(&image.id).clone();
+        let new = |version, required| Build { id, architecture: built_for.into(), version, required };
         let is_fetch = matches!(
             arrival,
             Arrival::Pulled | Arrival::Substituted | Arrival::Copied(_) | Arrival::CopiedUnversioned
         );
         let lent = matches!(arrival, Arrival::Changed | Arrival::Loaded);
         let is_ours = is_fetch && self.tags.get(tag).is_none_or(|entry| entry.fetched.is_some());
-        let digests = bare(&image.digests);
-        let build = match (arrival, current) {
+        let build = match (arrival, equal) {
             (Arrival::Copied(build), _) => build,
             (Arrival::Loaded, _) => new(newest, true),
-            (_, Some(current)) if current.id == image.id || digests.contains(&current.id) => current,
+            (_, Some(equal)) => equal,
             (Arrival::Found | Arrival::CopiedUnversioned, _) => new(image.created.map_or(0, millis), false),
             (Arrival::ChangedEarlier, _) => {
                 new(image.tagged.map_or(newest, millis).max(after_own), !is_from_registry(tag, image))
@@ -191,11 +225,18 @@ impl Catalog {
             // No pod asked for an image of another architecture, so it supersedes no build.
             (Arrival::Pulled | Arrival::Substituted, _) => new(0, false),
         };
-        self.tags.insert(
-            tag.to_owned(),
-            Entry { id: image.id.clone(), build, fetched: is_ours.then_some(now), digests, lent },
-        );
+        let fetched = is_ours.then_some(now);
+        let entry =
+            Entry { id: image.id.clone(), build, fetched, digests, lent, content: image.content.clone() };
+        self.forget(tag);
+        self.tags.insert(tag.to_owned(), entry);
     }
+}
+
+/// Whether an image with these digests and this content is the tag's `current` build.
+fn is_current(store: &Store, tag: &str, current: &Build, digests: &[String], content: Option<&str>) -> bool {
+    digests.contains(&current.id)
+        || content.is_some() && content == contents::current(store, tag, &current.architecture).as_deref()
 }
 
 /// Digests without their repositories.
@@ -245,6 +286,51 @@ mod tests {
                 "{arrival:?}"
             );
         }
+    }
+
+    /// Records an image of `app:1` on a node, publishes it, and returns the id of its build.
+    fn arrive(
+        store: &mut Store,
+        (node, catalog): (&str, &mut Catalog),
+        id: &str,
+        content: &str,
+        arrival: Arrival,
+    ) -> String {
+        catalog.architecture = "amd64".into();
+        let image = ImageDetails { id: id.into(), content: Some(content.into()), ..Default::default() };
+        catalog.record(store, "app:1", &image, arrival, Timestamp::UNIX_EPOCH);
+        store.apply(&images::publish(store, node, &catalog.shared().collect()).into()).unwrap();
+        store.apply(&contents::publish(store, catalog).into()).unwrap();
+        assert_eq!(images::publish(store, node, &catalog.shared().collect()), []);
+        assert_eq!(contents::publish(store, catalog), []);
+        catalog.tags["app:1"].build.id.clone()
+    }
+
+    #[test]
+    fn a_build_keeps_its_first_id_while_its_content_is_the_same() {
+        let mut store = Store::default();
+        let mut one = Catalog::default();
+        let mut two = Catalog::default();
+        assert_eq!(arrive(&mut store, ("one", &mut one), "1", "a", Arrival::Changed), "1");
+        assert_eq!(arrive(&mut store, ("one", &mut one), "2", "a", Arrival::Changed), "1");
+        assert_eq!(arrive(&mut store, ("two", &mut two), "3", "a", Arrival::Pulled), "1");
+        assert_eq!(arrive(&mut store, ("two", &mut two), "4", "a", Arrival::Loaded), "1");
+        assert_eq!(arrive(&mut store, ("one", &mut one), "5", "b", Arrival::Changed), "5");
+        assert!(two.missing(&store, "app:1", Some("4")).is_some());
+        one.forget("app:1");
+        assert_eq!(arrive(&mut store, ("one", &mut one), "6", "a", Arrival::Changed), "1");
+        assert_eq!(two.missing(&store, "app:1", Some("4")), None);
+    }
+
+    #[test]
+    fn nodes_that_recorded_one_content_apart_agree_on_the_current_id() {
+        let mut store = Store::default();
+        let mut apart = Catalog::default();
+        arrive(&mut Store::default(), ("apart", &mut apart), "own", "a", Arrival::Found);
+        arrive(&mut store, ("one", &mut Catalog::default()), "current", "a", Arrival::Changed);
+        apart.match_digests(&store, &[]);
+        assert_eq!(apart.tags["app:1"].build.id, "current");
+        assert_eq!(apart.equal_builds(&store).count(), 0);
     }
 
     #[test]

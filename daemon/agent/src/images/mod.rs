@@ -3,6 +3,7 @@
 mod builds;
 mod catalog;
 mod collect;
+mod contents;
 mod fetches;
 mod load;
 mod remove;

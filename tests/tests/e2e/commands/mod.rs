@@ -24,7 +24,7 @@ set -ex
 "#;
 
 /// Runs a script in a directory of its own, where `gaggle` talks to the node's daemon.
-fn script(node: &Desktop, name: &str, text: &str) -> Result<String> {
+pub fn script(node: &Desktop, name: &str, text: &str) -> Result<String> {
     let data = node.data_dir();
     let text = format!(
         "export GAGGLE_DATA_DIR='{}'; mkdir -p ~/{name}; cd ~/{name}\n{PRELUDE}{text}",

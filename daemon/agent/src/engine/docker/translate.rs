@@ -10,15 +10,16 @@ use bollard::errors::Error;
 use bollard::models::{
     ContainerCreateBody, ContainerInspectResponse, ContainerState, ContainerStateStatusEnum,
     ContainerStatsResponse, ContainerSummary, CreateImageInfo, EventMessage, EventMessageTypeEnum,
-    HealthConfig, HostConfig, HostConfigLogConfig, ImageInspect, ImageSummary, Mount as DockerMount,
-    MountBindOptions, MountBindOptionsPropagationEnum, MountType, MountVolumeOptions,
+    HealthConfig, HostConfig, HostConfigLogConfig, ImageConfig, ImageInspect, ImageSummary,
+    Mount as DockerMount, MountBindOptions, MountBindOptionsPropagationEnum, MountType, MountVolumeOptions,
     MountVolumeOptionsDriverConfig, NetworkInspect, PortBinding, SystemInfo,
 };
 use bollard::{BollardRequest, ClientVersion};
 use hyper::header::{HeaderName, HeaderValue};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The scheduler's period that CPU quotas are given for.
@@ -203,7 +204,12 @@ pub fn image(image: ImageSummary) -> Image {
 }
 
 pub fn image_details(image: ImageInspect) -> ImageDetails {
+    let layers = image.root_fs.and_then(|root| root.layers).unwrap_or_default();
+    let platform = [&image.os, &image.architecture].map(|part| part.as_deref().unwrap_or_default());
+    let content = (!layers.is_empty()).then(|| content(platform, &layers, image.config.unwrap_or_default()));
     ImageDetails {
+        layers,
+        content,
         id: image.id.unwrap_or_default(),
         architecture: image.architecture.unwrap_or_default(),
         digests: image.repo_digests.unwrap_or_default(),
@@ -211,6 +217,17 @@ pub fn image_details(image: ImageInspect) -> ImageDetails {
         created: time(image.created.as_deref()),
         tagged: time(image.metadata.and_then(|metadata| metadata.last_tag_time).as_deref()),
     }
+}
+
+/// Nodes store and compare this hash, so its input must not change. Engines differ in whether they omit an empty setting.
+fn content(platform: [&str; 2], layers: &[String], config: ImageConfig) -> String {
+    let texts = [config.user, config.working_dir, config.stop_signal].map(Option::unwrap_or_default);
+    let check = config.healthcheck.and_then(|check| check.test);
+    let lists = [config.entrypoint, config.cmd, config.env, config.shell, config.on_build, check];
+    let sets = [config.exposed_ports, config.volumes].map(|set| BTreeSet::from_iter(set.unwrap_or_default()));
+    let labels = BTreeMap::from_iter(config.labels.unwrap_or_default());
+    let all = json!([platform, layers, texts, lists.map(Option::unwrap_or_default), sets, labels]);
+    Sha256::digest(all.to_string()).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Puts the negotiated API version before the path. bollard loses it, and the engine would then answer in

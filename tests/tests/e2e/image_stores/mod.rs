@@ -1,5 +1,7 @@
 //! One node with Docker's containerd image store beside nodes with its classic one. They give one image different IDs.
 
+mod builds;
+
 use crate::images::publish;
 use crate::skim::{finish, root};
 use anyhow::{Result, ensure};
@@ -22,6 +24,27 @@ pub fn switch_engine(node: &Desktop, new_docker: &str) -> Result<()> {
     node.engine().signal(Signal::SIGTERM)?;
     node.engine().wait_end(SOON)?;
     node.start_engine_from(Some(new_docker))
+}
+
+/// `build TAG` builds the current directory with BuildKit. It adds an attestation, as `docker build` does.
+const BUILD: &str = r#"
+build() {
+    tar -c . | curl -sSf --unix-socket /var/run/docker.sock -H 'Content-Type: application/x-tar' --data-binary @- \
+        "http://docker/build?version=2&t=$1&buildargs=%7B%22BUILDKIT_ATTEST_PROVENANCE%22:%22mode=min%22%7D" | grep moby.image.id
+}
+image_id() { docker image inspect --format '{{.Id}}' "$1"; }
+"#;
+
+#[test]
+fn map_runs_images_of_buildkit_on_the_containerd_store() -> Result<()> {
+    let new_docker = install_new_docker()?;
+    on_bench(2, |bench| {
+        switch_engine(bench.desktop(1), &new_docker)?;
+        bench.up()?;
+        builds::only_a_changed_build_outdates_results(bench)?;
+        Ok(())
+    });
+    Ok(())
 }
 
 #[test]
@@ -56,6 +79,13 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
             ensure!(!listed.contains("outdated"), "{listed}");
             Ok(Some(()))
         })?;
+
+        // The id of the classic store is no digest.
+        let path = format!("/gaggle/v1/namespaces/default/image-builds?name={copied}");
+        let before = new.fetch(&path)?["builds"].take();
+        new.docker(&format!("pull {copied}"))?.ok()?;
+        let after = new.fetch(&path)?["builds"].take();
+        ensure!(before == after, "a pull changed the build from {before} to {after}");
 
         new.power_cut()?;
         run("left", "d2", &left)
