@@ -80,6 +80,7 @@ pub(super) async fn current(
         let request = ImageRequest { name: name.clone(), architecture: String::new(), build: None };
         builds.extend(state.agent.offer_image(&request).await.ok().flatten().and_then(|offer| offer.build));
     }
+    state.agent.expect_pin(&name).await;
     let mut reported = Vec::from_iter(state.agent.image_digests(&name).await);
     if let Some(peers) = &peers {
         let (tags, digests) = tokio::join!(peers.builds(), peers.digests(&name));

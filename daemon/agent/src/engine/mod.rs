@@ -386,6 +386,10 @@ pub trait Engine: Send + Sync + 'static {
     fn data_root(&self) -> Option<std::path::PathBuf> {
         None
     }
+    /// Whether it keeps images in containerd, as Docker does by default from version 29. Known after [`Self::facts`].
+    fn has_containerd_store(&self) -> bool {
+        false
+    }
     /// The memory that all pods use, and its cap, if they have one.
     fn capped_memory(&self) -> Option<(u64, u64)> {
         None

@@ -3,6 +3,7 @@
 use super::catalog::{Arrival, Catalog, Entry, is_tracked};
 use super::contents;
 use super::fetches::Fetches;
+use super::holds::{self, HOLD_FOR, Holds};
 use crate::engine::{Engine, EngineError, Image};
 use crate::spec::all_containers;
 use gaggle_base::files::{self, Flush};
@@ -48,6 +49,8 @@ pub struct Builds {
     /// The images that had no build for this node's architecture, and when that was last seen.
     unusable: Mutex<BTreeMap<String, Instant>>,
     stale: Notify,
+    /// Locked before `updating`.
+    pub(super) holds: tokio::sync::Mutex<Holds>,
 }
 
 /// Marks a tag as being replaced by the agent, until dropped.
@@ -81,6 +84,7 @@ impl Builds {
             }
         };
         let catalog = Catalog { confinement, ..catalog };
+        let holds: Holds = catalog.held.iter().map(|name| (name.clone(), Instant::now())).collect();
         let (catalog, updating) = (watch::Sender::new(Arc::new(catalog)), arrival.into());
         Self {
             node,
@@ -93,6 +97,7 @@ impl Builds {
             fetches: Mutex::default(),
             unusable: Mutex::default(),
             stale: Notify::new(),
+            holds: holds.into(),
         }
     }
 
@@ -141,6 +146,11 @@ impl Builds {
         images.filter(|image| environments::is_saved(image)).collect()
     }
 
+    /// See [`holds::pinned`].
+    pub(super) fn pinned(&self) -> BTreeSet<String> {
+        self.view.read(holds::pinned)
+    }
+
     /// Changes the catalog.
     pub(super) async fn edit<T>(&self, change: impl FnOnce(&mut Catalog) -> T) -> T {
         let _updating = self.updating.lock().await;
@@ -187,6 +197,8 @@ impl Builds {
             if *current.borrow() {
                 self.publish().await;
             }
+            self.hold(&*engine, &self.pinned()).await;
+            self.release(&*engine, |_, unneeded| unneeded > HOLD_FOR).await;
         }
     }
 

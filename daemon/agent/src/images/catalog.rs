@@ -21,6 +21,9 @@ pub struct Catalog {
     /// The builds that tags named before, the latest first. One that returns gets its id back.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub earlier: VecDeque<Earlier>,
+    /// The second tags that the agent has given to pinned builds.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub held: BTreeSet<String>,
     #[serde(skip)]
     pub confinement: Confinement,
     /// The other architectures that the node can run.

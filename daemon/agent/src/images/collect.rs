@@ -45,6 +45,8 @@ impl Builds {
             specs.flat_map(all_containers).filter_map(|it| it.image.as_deref().map(familiar)).collect();
         // No registry has them, and this may be the only copy.
         used.extend(self.named_environments(|pod| !is_finished(pod)));
+        let pinned = self.pinned();
+        let mut removed = self.release(engine, |name, _| !pinned.contains(name)).await;
         // A user may have moved a tag since the last look.
         if self.sync(engine).await.is_err() {
             return false;
@@ -56,7 +58,6 @@ impl Builds {
             .filter(|(tag, entry)| !used.contains(*tag) && !self.is_source(tag, &entry.build));
         let mut fetched: Vec<_> = unused.filter_map(|(tag, entry)| Some((entry.fetched?, tag))).collect();
         fetched.sort();
-        let mut removed = false;
         for (_, tag) in fetched {
             // Docker refuses while any container has it, the owner's included.
             if is_short() && engine.remove_image(tag).await.is_ok() {

@@ -5,6 +5,7 @@ mod catalog;
 mod collect;
 mod contents;
 mod fetches;
+mod holds;
 mod load;
 mod remove;
 mod untag;
@@ -146,6 +147,15 @@ impl Agent {
         self.image_builds().get(tag)?;
         let details = self.engine_now().ok()?.image_details(tag).await.ok()?;
         Some((self.builds.catalog().build(tag, &details.id)?.id.clone(), catalog::bare(&details.digests)))
+    }
+
+    /// Keeps the build of a tag on this node for some minutes, even if the tag moves, because a run is about to pin it.
+    pub async fn expect_pin(&self, tag: &str) {
+        let name =
+            self.builds.catalog().tags.get(tag).and_then(|entry| holds::hold_name(tag, &entry.build.id));
+        if let Ok(engine) = self.engine_now() {
+            self.builds.hold(&*engine, &name.into_iter().collect()).await;
+        }
     }
 
     /// The build behind each tag on this node.

@@ -1,6 +1,7 @@
 //! Removal of an image on request.
 
 use super::Access;
+use super::holds::hold_name;
 use crate::engine::PAUSE_IMAGE;
 use crate::{Agent, EngineError};
 use gaggle_sched::scheduler::familiar;
@@ -16,6 +17,9 @@ impl Agent {
             return Err("every pod needs it".into());
         }
         let engine = self.engine_now().map_err(|error| error.to_string())?;
+        let entry = self.builds.catalog().tags.get(&name).cloned();
+        let held = entry.and_then(|entry| hold_name(&name, &entry.build.id));
+        self.builds.release(&*engine, |other, _| Some(other) == held.as_deref()).await;
         let images = engine.images().await.map_err(|error| error.to_string())?;
         let wanted: Vec<_> = super::digest_alias(&name).into_iter().chain([name]).collect();
         // Only listed names go to Docker, which would also take the beginning of an id.

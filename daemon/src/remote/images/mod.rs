@@ -53,6 +53,7 @@ enum Request {
     /// Answered with the image's entrypoint, if the node has the image. Release 0.2.0 hangs up.
     Entrypoint(String),
     /// Answered with the id and the registry digests of the tag's build, if the node has one. Older nodes hang up.
+    /// `gaggle map` causes it just before it pins that build.
     Digests(String),
 }
 

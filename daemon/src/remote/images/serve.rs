@@ -59,6 +59,7 @@ impl Server {
                 return write_frame(&mut peer, &self.agent.image_entrypoint(&name).await).await;
             }
             Request::Digests(tag) => {
+                self.agent.expect_pin(&tag).await;
                 return write_frame(&mut peer, &self.agent.image_digests(&tag).await).await;
             }
             Request::Remove(name) => {

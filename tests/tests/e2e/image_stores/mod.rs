@@ -42,6 +42,7 @@ fn map_runs_images_of_buildkit_on_the_containerd_store() -> Result<()> {
         switch_engine(bench.desktop(1), &new_docker)?;
         bench.up()?;
         builds::only_a_changed_build_outdates_results(bench)?;
+        builds::a_run_keeps_its_build(bench)?;
         Ok(())
     });
     Ok(())

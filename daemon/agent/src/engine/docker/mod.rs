@@ -75,6 +75,8 @@ pub struct Docker {
     open_files: Arc<OnceLock<(i64, i64)>>,
     accounts: Arc<groups::Cache>,
     freezing: Arc<freeze::Freezing>,
+    /// Set if images are in containerd.
+    containerd: Arc<OnceLock<()>>,
     gpus: Arc<tokio::sync::OnceCell<Vec<String>>>,
     /// Held from choosing GPUs until their container exists.
     assigning: Arc<tokio::sync::Mutex<()>>,
@@ -128,6 +130,7 @@ impl Docker {
             open_files: Arc::default(),
             accounts: Arc::default(),
             freezing: Arc::default(),
+            containerd: Arc::default(),
             gpus: Arc::default(),
             assigning: Arc::default(),
         })
@@ -167,6 +170,9 @@ impl Engine for Docker {
     async fn facts(&self) -> Result<Facts, EngineError> {
         let (info, read_at) = self.info().await?;
         let root = info.docker_root_dir.clone().unwrap_or_default();
+        if translate::has_containerd_store(&info) {
+            self.containerd.get_or_init(|| ());
+        }
         let mut facts = translate::facts(info);
         facts.clock = facts.clock.and_then(|then| then.checked_add(read_at.elapsed()).ok());
         facts.storage_bytes = match inside::storage_bytes(self, &root) {
@@ -295,6 +301,10 @@ impl Engine for Docker {
 
     fn data_root(&self) -> Option<std::path::PathBuf> {
         self.root.clone()
+    }
+
+    fn has_containerd_store(&self) -> bool {
+        self.containerd.get().is_some()
     }
 
     fn capped_memory(&self) -> Option<(u64, u64)> {

@@ -197,6 +197,10 @@ fn event(event: EventMessage) -> Option<EngineEvent> {
     }
 }
 
+pub fn has_containerd_store(info: &SystemInfo) -> bool {
+    info.driver_status.iter().flatten().flatten().any(|text| text.starts_with("io.containerd.snapshotter"))
+}
+
 pub fn image(image: ImageSummary) -> Image {
     let named = |names: Vec<String>| names.into_iter().filter(|name| !name.contains("<none>")).collect();
     let bytes = u64::try_from(image.size).unwrap_or_default();
