@@ -10,6 +10,7 @@ pub mod engine;
 pub mod figures;
 pub mod history;
 pub mod kubernetes;
+pub mod layers;
 pub mod network;
 pub mod package_proxy;
 pub mod script;

@@ -31,7 +31,7 @@ pub use gaggle_base::accounts::PodTokens;
 use gaggle_common::tasks;
 pub use hold::noted;
 pub use identities::Identities;
-pub use images::{Asker as ImageAsker, ImageArchive, ImageOffer, ImageRequest};
+pub use images::{Asker as ImageAsker, ImageArchive, ImageOffer, ImageRequest, LocalLayers};
 pub use monitor::{Owner as UsageOwner, Pressure, Total, TotalsQuery};
 pub use spec::{ApiPlace, TokenWish};
 
@@ -141,6 +141,17 @@ pub trait ImagePeers: Send + Sync + 'static {
         let archive = |bytes| ImageArchive { node: "a peer".to_owned(), offer: ImageOffer::default(), bytes };
         Ok(self.fetch(&request.name).await?.map(archive))
     }
+
+    /// As [`Self::fetch_build`], but the archive may lack the layers that [`LocalLayers::present`] has named for its sender.
+    /// The default fetches the whole image.
+    async fn fetch_missing_layers(
+        &self,
+        request: &ImageRequest,
+        tried: &[String],
+        _local: &LocalLayers,
+    ) -> Result<Option<ImageArchive>, String> {
+        self.fetch_build(request, tried).await
+    }
 }
 
 /// Shared volumes and the pod network, where the node has them.
@@ -154,6 +165,7 @@ pub struct Agent {
     images: watch::Receiver<Vec<String>>,
     engine: watch::Receiver<Option<Arc<dyn Engine>>>,
     builds: Arc<images::Builds>,
+    surveys: Arc<images::Surveys>,
     questions: mpsc::Sender<Question>,
     pods: watch::Receiver<usize>,
     notes: Arc<Mutex<Option<mpsc::Receiver<Note>>>>,
@@ -333,6 +345,7 @@ impl Agent {
             loopback,
             owner: Arc::new(owner),
             meter: Arc::default(),
+            surveys: Arc::default(),
             monitor,
             has_installers,
             frozen,

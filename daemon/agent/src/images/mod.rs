@@ -1,11 +1,13 @@
 //! Images as nodes exchange them: which build a tag names here, and what peers ask of each other.
 
+mod archive;
 mod builds;
 mod catalog;
 mod collect;
 mod contents;
 mod fetches;
 mod holds;
+mod layers;
 mod load;
 mod remove;
 mod untag;
@@ -14,6 +16,8 @@ pub(crate) use builds::Builds;
 pub(crate) use catalog::{Access, Arrival, Catalog, is_tracked};
 pub use fetches::Asker;
 pub(crate) use fetches::Stage;
+pub use layers::LocalLayers;
+pub(crate) use layers::Surveys;
 pub(crate) use untag::without_names;
 
 use crate::engine::Engine;

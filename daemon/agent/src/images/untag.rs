@@ -3,20 +3,14 @@
 //! `docker load` moves every tag that an archive names. A confined node therefore loads a peer's archive without names, and
 //! sets the one tag itself. The archive is written anew, so that Docker cannot read it differently from this filter.
 
-use futures::{StreamExt, TryStreamExt};
+use super::archive::{MAX_LIST_BYTES, append_json, filter, header};
 use gaggle_base::pods::ByteStream;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::{self, BufWriter, Read, Write};
-use std::path::{Component, Path};
-use tar::{EntryType, Header};
-use tokio::sync::mpsc;
-use tokio_util::io::{StreamReader, SyncIoBridge};
+use std::io::{self, Read, Write};
+use std::path::Component;
+use tar::EntryType;
 
-const CHUNK_BYTES: usize = 256 << 10;
-const CHUNKS_WAITING: usize = 4;
-/// A larger list of images is cut off, and then fails to parse.
-const MAX_LIST_BYTES: u64 = 1 << 20;
 /// Docker links a layer that an image has twice. An archive with more links is refused.
 const MAX_LINKS: usize = 1024;
 
@@ -45,31 +39,8 @@ struct Descriptor {
     size: u64,
 }
 
-/// The blocking end of the filtered archive.
-struct Sink(mpsc::Sender<io::Result<Vec<u8>>>);
-
-impl Write for Sink {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.blocking_send(Ok(bytes.to_vec())).map_err(|_| io::ErrorKind::BrokenPipe)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 pub(crate) fn without_names(archive: ByteStream) -> ByteStream {
-    // The reader polls again after the end.
-    let from = SyncIoBridge::new(StreamReader::new(archive.fuse().map_ok(io::Cursor::new)));
-    let (chunks, mut received) = mpsc::channel(CHUNKS_WAITING);
-    tokio::task::spawn_blocking(move || {
-        if let Err(error) = rewrite(from, BufWriter::with_capacity(CHUNK_BYTES, Sink(chunks.clone()))) {
-            // The load may have ended first.
-            _ = chunks.blocking_send(Err(error));
-        }
-    });
-    futures::stream::poll_fn(move |context| received.poll_recv(context)).boxed()
+    filter(archive, |from, to| rewrite(from, to))
 }
 
 fn rewrite(from: impl Read, to: impl Write) -> io::Result<()> {
@@ -112,19 +83,6 @@ fn rewrite(from: impl Read, to: impl Write) -> io::Result<()> {
         out.append_link(&mut header(EntryType::Symlink, 0), path, target)?;
     }
     out.into_inner()?.flush()
-}
-
-fn header(kind: EntryType, size: u64) -> Header {
-    let mut header = Header::new_gnu();
-    header.set_entry_type(kind);
-    header.set_mode(0o644);
-    header.set_size(size);
-    header
-}
-
-fn append_json(out: &mut tar::Builder<impl Write>, path: &Path, value: &impl Serialize) -> io::Result<()> {
-    let text = serde_json::to_vec(value)?;
-    out.append_data(&mut header(EntryType::Regular, text.len() as u64), path, text.as_slice())
 }
 
 #[cfg(test)]

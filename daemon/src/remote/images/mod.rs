@@ -1,7 +1,8 @@
 //! Image transfer between nodes, over the data port.
 //!
 //! 1. The node that needs an image asks all peers whether they have it (`Request::Offer`).
-//! 2. It asks those that do to send it (`Request::Send`), in the order of their answers.
+//! 2. It asks those that do to send it (`Request::Send`), in the order of their answers. If a holder lists layers that the node
+//!    has (`Request::Layers`), it is asked for the others only (`Request::SendWithout`).
 //! 3. If all are busy it starts over, so nodes that have received the image meanwhile serve the rest.
 //!    A node that is still fetching the image answers that it is busy.
 
@@ -13,7 +14,7 @@ pub use v1::{FlockImages, serve_images};
 
 use super::HEAD_LIMIT;
 use super::data_port::DataPort;
-use crate::agent::{ImageArchive, ImageOffer, ImagePeers, ImageRequest};
+use crate::agent::{ImageArchive, ImageOffer, ImagePeers, ImageRequest, LocalLayers};
 use crate::pods::{ByteStream, Connection};
 use crate::wire::{read_frame, write_frame};
 use frames::SILENCE;
@@ -55,6 +56,10 @@ enum Request {
     /// Answered with the id and the registry digests of the tag's build, if the node has one. Older nodes hang up.
     /// `gaggle map` causes it just before it pins that build.
     Digests(String),
+    /// Answered with the layers of the image that the node would offer, if any. Releases up to 0.3.0 hang up.
+    Layers(ImageRequest),
+    /// As `Send`, without the lowest layers as far as they are these. Only for a node that has answered `Layers`.
+    SendWithout(ImageRequest, Vec<String>),
 }
 
 type Answer = Result<ImageOffer, Refusal>;
@@ -152,22 +157,71 @@ impl ClusterImages {
         }
     }
 
+    /// `None` if the peer does not tell.
+    async fn layers(&self, peer: PeerId, request: &ImageRequest) -> Option<Vec<String>> {
+        let mut stream = self.transport.open(peer, PROTOCOL).await.ok()?;
+        call(&mut stream, &Request::Layers(request.clone()), HEAD_LIMIT).await.ok()?
+    }
+
     async fn receive(
         &self,
-        peer: PeerId,
+        (peer, node): (PeerId, &str),
         request: &ImageRequest,
         probed: io::Result<Option<Answer>>,
+        local: Option<&LocalLayers>,
     ) -> Result<(ImageOffer, ByteStream), Refusal> {
         match probed?.transpose()? {
-            Some(_) => {
+            Some(offer) => {
+                let mut send = Request::Send(request.clone());
+                if let Some(local) = local
+                    && let Some(layers) = self.layers(peer, request).await
+                    && let present = local.present(node, layers, offer.bytes).await
+                    && !present.is_empty()
+                {
+                    send = Request::SendWithout(request.clone(), present);
+                }
                 let mut connection = self.data_port.open(peer, PROTOCOL).await?;
-                let answer: Answer =
-                    call(&mut connection, &Request::Send(request.clone()), HEAD_LIMIT).await?;
+                let answer: Answer = call(&mut connection, &send, HEAD_LIMIT).await?;
                 Ok((answer?, frames::receive(connection)))
             }
             // An older node cannot say which build it has.
             None if request.build.is_some() => Err(Refusal::Absent),
             None => Ok((ImageOffer::default(), self.v1().receive(peer, &request.name).await?)),
+        }
+    }
+
+    /// An archive from the first holder that is free.
+    async fn find(
+        &self,
+        request: &ImageRequest,
+        tried: &[String],
+        local: Option<&LocalLayers>,
+    ) -> Result<Option<ImageArchive>, String> {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let mut probes = JoinSet::new();
+            for (peer, node) in self.peers().into_iter().filter(|(_, node)| !tried.contains(node)) {
+                let (this, request) = (self.clone(), request.clone());
+                probes.spawn(async move { (peer, node, this.probe(peer, request).await) });
+            }
+            let (mut is_busy, mut problems) = (false, Vec::new());
+            while let Some(Ok((peer, node, probed))) = probes.join_next().await {
+                match self.receive((peer, &node), request, probed, local).await {
+                    Ok((offer, bytes)) => {
+                        tracing::info!(node, image = request.name, "fetching an image from another node");
+                        return Ok(Some(ImageArchive { node, offer, bytes }));
+                    }
+                    Err(Refusal::Absent) => {}
+                    Err(Refusal::Busy) => is_busy = true,
+                    Err(Refusal::Failed(why)) => problems.push(format!("{node}: {why}")),
+                }
+            }
+            if !is_busy {
+                problems.sort();
+                return if problems.is_empty() { Ok(None) } else { Err(problems.join("; ")) };
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 
@@ -187,32 +241,16 @@ impl ImagePeers for ClusterImages {
         request: &ImageRequest,
         tried: &[String],
     ) -> Result<Option<ImageArchive>, String> {
-        let mut pause = FIRST_PAUSE;
-        loop {
-            let mut probes = JoinSet::new();
-            for (peer, node) in self.peers().into_iter().filter(|(_, node)| !tried.contains(node)) {
-                let (this, request) = (self.clone(), request.clone());
-                probes.spawn(async move { (peer, node, this.probe(peer, request).await) });
-            }
-            let (mut is_busy, mut problems) = (false, Vec::new());
-            while let Some(Ok((peer, node, probed))) = probes.join_next().await {
-                match self.receive(peer, request, probed).await {
-                    Ok((offer, bytes)) => {
-                        tracing::info!(node, image = request.name, "fetching an image from another node");
-                        return Ok(Some(ImageArchive { node, offer, bytes }));
-                    }
-                    Err(Refusal::Absent) => {}
-                    Err(Refusal::Busy) => is_busy = true,
-                    Err(Refusal::Failed(why)) => problems.push(format!("{node}: {why}")),
-                }
-            }
-            if !is_busy {
-                problems.sort();
-                return if problems.is_empty() { Ok(None) } else { Err(problems.join("; ")) };
-            }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
-        }
+        self.find(request, tried, None).await
+    }
+
+    async fn fetch_missing_layers(
+        &self,
+        request: &ImageRequest,
+        tried: &[String],
+        local: &LocalLayers,
+    ) -> Result<Option<ImageArchive>, String> {
+        self.find(request, tried, Some(local)).await
     }
 }
 

@@ -53,7 +53,7 @@ impl ClusterImages {
 
 impl Server {
     async fn answer(&self, mut peer: Box<dyn Connection>, asker: ImageAsker) -> io::Result<()> {
-        let wanted = match request(&mut peer).await? {
+        let (wanted, present) = match request(&mut peer).await? {
             Request::List => return write_frame(&mut peer, &self.agent.image_builds()).await,
             Request::Entrypoint(name) => {
                 return write_frame(&mut peer, &self.agent.image_entrypoint(&name).await).await;
@@ -69,7 +69,11 @@ impl Server {
                 return write_frame(&mut peer, &Answer::Err(Refusal::Busy)).await;
             }
             Request::Offer(wanted) => return write_frame(&mut peer, &self.offer(&wanted).await).await,
-            Request::Send(wanted) => wanted,
+            Request::Layers(wanted) => {
+                return write_frame(&mut peer, &self.agent.image_layers(&wanted).await).await;
+            }
+            Request::Send(wanted) => (wanted, None),
+            Request::SendWithout(wanted, present) => (wanted, Some(present)),
         };
         let answer = self.offer(&wanted).await;
         let Ok(offer) = &answer else { return write_frame(&mut peer, &answer).await };
@@ -78,7 +82,11 @@ impl Server {
             return write_frame(&mut peer, &Answer::Err(Refusal::Busy)).await;
         };
         write_frame(&mut peer, &answer).await?;
-        frames::send(peer, self.agent.export_image(&offer.name)).await
+        let archive = match present {
+            Some(present) => self.agent.export_image_without(offer.name.clone(), present),
+            None => self.agent.export_image(&offer.name),
+        };
+        frames::send(peer, archive).await
     }
 
     async fn offer(&self, wanted: &ImageRequest) -> Answer {

@@ -4,6 +4,8 @@ use anyhow::{Context, Result};
 use clap::Args;
 use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Running, Up, poll};
 use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_tests::layers::{add_layer, bytes_to_run};
+use nix::sys::signal::Signal;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -29,10 +31,24 @@ pub struct Arguments {
     /// Measure only how fast a guest reads the large file through a relay.
     #[arg(long)]
     relayed: bool,
+    /// Measure only the bytes that each node receives after a rebuild has added 1 MB to an image, in both of Docker's stores.
+    #[arg(long, requires = "new_docker")]
+    rebuild: bool,
+    /// The size of that image.
+    #[arg(long, default_value_t = 1000)]
+    rebuild_mb: u32,
+    /// The directory that `scripts/setup --new-docker` prints.
+    #[arg(long)]
+    new_docker: Option<String>,
 }
 
 pub fn main(arguments: Arguments) -> Result<()> {
-    let Arguments { binary, file_mb, image_mb, copies, relayed } = arguments;
+    let Arguments { binary, file_mb, image_mb, copies, relayed, rebuild, rebuild_mb, new_docker } = arguments;
+    if rebuild {
+        return [None, new_docker.as_deref()]
+            .into_iter()
+            .try_for_each(|engine| rebuilt_image(binary.clone(), engine, rebuild_mb));
+    }
     let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(3) })?;
     let busybox = bench.image(&Image::busybox())?;
     bench.each(|node| node.load(&busybox))?;
@@ -233,5 +249,39 @@ fn image(bench: &Bench, megabytes: u32) -> Result<()> {
             .map(drop)
     })?;
     report("an image to two nodes", began.elapsed().as_secs_f64(), "docker save into docker load", piped);
+    Ok(())
+}
+
+/// Counts all that arrives at a node from the creation of a pod to its end, including the cluster's own traffic.
+fn rebuilt_image(binary: Option<PathBuf>, new_docker: Option<&str>, megabytes: u32) -> Result<()> {
+    let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(3) })?;
+    let busybox = bench.image(&Image::busybox())?;
+    bench.each(|node| {
+        node.engine().signal(Signal::SIGTERM)?;
+        node.engine().wait_end(SOON)?;
+        node.start_engine_from(new_docker)?;
+        node.load(&busybox)
+    })?;
+    bench.shape_links(LINK_MEGABITS)?;
+    bench.up()?;
+    let source = bench.desktop(1);
+    let targets = [2, 3].map(|index| bench.desktop(index));
+    let store = if new_docker.is_some() { "containerd" } else { "classic" };
+    let copy = |node: &Desktop, file: &str| {
+        let began = Instant::now();
+        bytes_to_run(node, "big:1", file).map(|bytes| (bytes as f64 / 1e6, began.elapsed().as_secs_f64()))
+    };
+    add_layer(source, "busybox", "big:1", "first", 1000 * megabytes)?;
+    let first = targets.iter().map(|node| copy(node, "first")).collect::<Result<Vec<_>>>()?;
+    add_layer(source, "big:1", "big:1", "second", 1000)?;
+    for (node, (whole, whole_seconds)) in targets.into_iter().zip(first) {
+        let (part, seconds) = copy(node, "second")?;
+        println!(
+            "{store} store, {} after a rebuild: {part:.2} MB in {seconds:.1} s, {:.2}% of the image's {megabytes} MB; \
+             first copy: {whole:.0} MB in {whole_seconds:.1} s",
+            node.name(),
+            100.0 * part / f64::from(megabytes)
+        );
+    }
     Ok(())
 }

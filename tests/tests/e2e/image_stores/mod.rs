@@ -1,6 +1,7 @@
 //! One node with Docker's containerd image store beside nodes with its classic one. They give one image different IDs.
 
 mod builds;
+pub mod layers;
 
 use crate::images::publish;
 use crate::skim::{finish, root};
@@ -43,6 +44,7 @@ fn map_runs_images_of_buildkit_on_the_containerd_store() -> Result<()> {
         bench.up()?;
         builds::only_a_changed_build_outdates_results(bench)?;
         builds::a_run_keeps_its_build(bench)?;
+        layers::rebuilds_travel_between_the_stores(bench)?;
         Ok(())
     });
     Ok(())

@@ -2,10 +2,12 @@
 //! data directories and in a running cluster. A running cluster of the [latest] release is upgraded in the same way.
 
 use super::{kill_and_pack, latest, reports_no_damage, require_released_binary, tar};
+use crate::image_stores::layers::{BASE_KILOBYTES, IMAGE, copies_whole, grow};
 use crate::skim::{finish, root};
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
 use gaggle_tests::kube::{SOON, deployment};
+use gaggle_tests::layers::add_layer;
 use nix::sys::signal::Signal;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -278,6 +280,24 @@ fn full_a_guest_waits_until_the_leader_is_upgraded() -> Result<()> {
         host.daemon().wait_end(SOON)?;
         host.restart_daemon()?;
         says("1 of 1 hosts and 1 guest are up")
+    });
+    Ok(())
+}
+
+#[test]
+fn full_the_latest_release_sends_and_receives_whole_images() -> Result<()> {
+    let released = released_binary(latest::RELEASE, "GAGGLE_LATEST_BINARY")?;
+    on_bench(2, |bench| {
+        let [old, new] = [1, 2].map(|index| bench.desktop(index));
+        old.start_daemon_from(&released, &Up::default())?;
+        new.start_daemon(&Up::default())?;
+        bench.assembled(&[1, 2])?;
+        add_layer(old, "busybox", IMAGE, "first", BASE_KILOBYTES)?;
+        copies_whole(new, "first")?;
+        grow(old, "second")?;
+        copies_whole(new, "second")?;
+        grow(new, "third")?;
+        copies_whole(old, "third")
     });
     Ok(())
 }

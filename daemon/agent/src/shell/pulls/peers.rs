@@ -1,8 +1,9 @@
-//! Copies of images from other nodes: each holder is tried until one's archive loads and can run here.
+//! Copies of images from other nodes: each holder is tried until one's archive loads and can run here. A holder whose partial
+//! archive fails is tried again for the whole image.
 
 use super::{PROGRESS_EVERY, Pull, Report};
 use crate::images::{
-    Arrival, ImageArchive, ImageRequest, Stage, check_architecture, digest_alias, without_names,
+    Arrival, ImageArchive, ImageRequest, LocalLayers, Stage, check_architecture, digest_alias, without_names,
 };
 use futures::{StreamExt, TryStreamExt};
 use gaggle_base::pods::ByteStream;
@@ -18,15 +19,32 @@ impl Pull<'_> {
         let architecture = self.pulls.builds.catalog().architecture.clone();
         let request = ImageRequest { name: self.name.to_owned(), architecture, build: build.cloned() };
         let (mut tried, mut problems) = (Vec::new(), Vec::new());
+        let mut local = LocalLayers::new(self.pulls.engine.clone(), self.pulls.builds.catalog());
+        let mut fallbacks = 0;
         while tried.len() < MAX_HOLDERS {
-            let found = self.pulls.peers.fetch_build(&request, &tried).await;
-            let Ok(Some(archive)) = found.map_err(|why| problems.push(why)) else { break };
+            let found = if fallbacks < MAX_HOLDERS {
+                self.pulls.peers.fetch_missing_layers(&request, &tried, &local).await
+            } else {
+                self.pulls.peers.fetch_build(&request, &tried).await
+            };
+            let Ok(Some(mut archive)) = found.map_err(|why| problems.push(why)) else { break };
             let node = archive.node.clone();
+            archive.bytes = local.complete(&node, archive.bytes);
             self.reach(Stage::Receiving);
             let Err(why) = self.load(archive, &request.architecture).await else { return Ok(()) };
             self.reach(Stage::Searching);
-            tracing::warn!(image = self.name, node, why, "failed to copy an image");
             problems.push(format!("{node}: {why}"));
+            if local.fall_back(&node) {
+                tracing::warn!(
+                    image = self.name,
+                    node,
+                    why,
+                    "failed to copy the missing layers; asking for the whole image"
+                );
+                fallbacks += 1;
+                continue;
+            }
+            tracing::warn!(image = self.name, node, why, "failed to copy an image");
             tried.push(node);
         }
         Err(if problems.is_empty() { "none has it".to_owned() } else { problems.join("; ") })
