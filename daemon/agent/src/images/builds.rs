@@ -110,6 +110,17 @@ impl Builds {
         self.view.read(|store| self.catalog().missing(store, tag, id))
     }
 
+    /// Whether the image `id` under `tag` is the current build, and a node knows that build by this registry digest.
+    pub fn has_digest(&self, tag: &str, id: &str, digest: &str) -> bool {
+        let catalog = self.catalog();
+        let Some(own) = catalog.build(tag, id) else { return false };
+        self.view.read(|store| {
+            images::current(store, tag, &own.architecture).is_some_and(|current| current.build.id == own.id)
+                && (own.id == digest
+                    || contents::digests(store, tag, &own.architecture).iter().any(|known| known == digest))
+        })
+    }
+
     /// Whether the cluster has builds of a tag, but none that this node can run.
     pub fn is_only_for_others(&self, tag: &str) -> bool {
         self.view.read(|store| images::is_only_for_others(store, tag, &self.catalog().architecture))

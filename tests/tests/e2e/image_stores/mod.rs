@@ -83,6 +83,11 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
             Ok(Some(()))
         })?;
 
+        client.apply(&pod_on("always", Some("d3"), &copied, "true").replace("IfNotPresent", "Always"))?;
+        client.pod_in("always", &["Succeeded"])?;
+        let saved: u64 = new.exec(&format!("docker save {copied} | wc -c"))?.ok()?.trim().parse()?;
+        ensure!(saved > 1 << 20, "after a pull, the copy is saved as {saved} bytes");
+
         // The id of the classic store is no digest.
         let path = format!("/gaggle/v1/namespaces/default/image-builds?name={copied}");
         let before = new.fetch(&path)?["builds"].take();

@@ -17,7 +17,7 @@ mod registry;
 
 use super::Report;
 use crate::ImagePeers;
-use crate::engine::{Engine, EngineError};
+use crate::engine::{Engine, EngineError, ImageDetails};
 use crate::environments::{Seed, Seeds};
 use crate::images::{
     Access, Arrival, BUILT_FOR, Builds, Stage, check_architecture, digest_alias, is_tracked,
@@ -238,9 +238,13 @@ impl Pull<'_> {
             return Err(format!("registry {registry} did not answer a short time ago"));
         }
         self.check_tag_is_free().await?;
+        let before = self.pulls.engine.image_details(self.name).await.ok();
         self.reach(Stage::Asking);
         let pulled = self.pulls.ask_with_each(self.wish, &registry, answer_within, self.reports).await;
         pulled.inspect_err(|_| self.reach(Stage::Searching))?;
+        if let Some(before) = before {
+            self.keep_equal(&before).await.map_err(|error| error.to_string())?;
+        }
         let is_substitute = self.required().is_some() && self.policy != "Always";
         let id = self.record(if is_substitute { Arrival::Substituted } else { Arrival::Pulled }).await?;
         self.check_pulled().await.inspect_err(|_| self.reach(Stage::Searching))?;
@@ -250,6 +254,24 @@ impl Pull<'_> {
         self.reach(Stage::Searching);
         let missing = self.pulls.builds.missing(self.name, Some(&id));
         missing.map_or(Ok(()), |_| Err("it has a different build".to_owned()))
+    }
+
+    /// Gives the tag back to the image that it named before a pull, if the content is the same. The containerd store does not
+    /// download layers that it has unpacked from other blobs, and then saves the pulled image without any (moby#49473).
+    async fn keep_equal(&self, before: &ImageDetails) -> Result<(), EngineError> {
+        let engine = &self.pulls.engine;
+        if !engine.has_containerd_store() || !is_tracked(self.name) || before.content.is_none() {
+            return Ok(());
+        }
+        let images = ImageIndex::new(&engine.images().await?);
+        let Some(pulled) = images.find(self.name).filter(|id| *id != before.id) else { return Ok(()) };
+        // Docker 28 cannot inspect such an image, but its id is its digest.
+        if self.pulls.builds.has_digest(self.name, &before.id, pulled)
+            || engine.image_details(pulled).await?.content == before.content
+        {
+            engine.tag_image(&before.id, self.name).await?;
+        }
+        Ok(())
     }
 
     /// Docker pulls an image that has no variants whatever its architecture.
