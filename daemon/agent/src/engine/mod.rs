@@ -390,6 +390,10 @@ pub trait Engine: Send + Sync + 'static {
     fn has_containerd_store(&self) -> bool {
         false
     }
+    /// Where that store has images and writable layers on this machine. Known after [`Self::facts`].
+    fn containerd_root(&self) -> Option<std::path::PathBuf> {
+        None
+    }
     /// The memory that all pods use, and its cap, if they have one.
     fn capped_memory(&self) -> Option<(u64, u64)> {
         None

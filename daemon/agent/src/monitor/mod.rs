@@ -173,7 +173,12 @@ impl Monitor {
         loop {
             let engine = self.engine_after(CHECK_EVERY).await;
             let docker = || disk::short_supply("Docker-data-root", &engine.data_root()?);
-            let short = docker().or_else(|| disk::short_supply("data-directory", &self.dir));
+            let images = || {
+                engine
+                    .containerd_root()
+                    .map_or_else(docker, |root| disk::short_supply("containerd-root", &root))
+            };
+            let short = docker().or_else(images).or_else(|| disk::short_supply("data-directory", &self.dir));
             let name = shortage.update(short.as_ref());
             pressure.send_if_modified(|now| std::mem::replace(&mut now.disk, name) != name);
             if Instant::now() < next_walk {
@@ -182,7 +187,7 @@ impl Monitor {
             let mut pods = self.pods(short.is_some()).await;
             pods.retain(|pod| short.is_some() || eviction::has_storage_limit(&pod.pod));
             // Images go first: they can be fetched again.
-            if docker().is_some() && self.builds.collect(&*engine, &pods, || docker().is_some()).await {
+            if images().is_some() && self.builds.collect(&*engine, &pods, || images().is_some()).await {
                 continue;
             }
             let mut used = Vec::new();

@@ -100,3 +100,36 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
     });
     Ok(())
 }
+
+#[test]
+fn full_a_full_containerd_disk_is_reported_and_its_fetched_images_are_removed() -> Result<()> {
+    let new_docker = install_new_docker()?;
+    on_bench(2, |bench| {
+        let node = bench.desktop(2);
+        let root = node.dir().join("containerd");
+        node.engine().signal(Signal::SIGTERM)?;
+        node.engine().wait_end(SOON)?;
+        // Docker mounts its data root anew, which would hide a mount below it.
+        let moved = "mkdir containerd; mount -t tmpfs -o size=100m tmpfs containerd; rm -rf docker/containerd; ln -s ../containerd docker";
+        node.exec(&format!("set -e; cd '{}'; {moved}", node.dir().display()))?.ok()?;
+        node.start_engine_from(Some(&new_docker))?;
+        bench.up()?;
+        node.apply(&pod_on("first", Some("d2"), "busybox", "true"))?;
+        node.pod_in("first", &["Succeeded"])?;
+        node.kubectl("delete pod first")?.ok()?;
+        let has_busybox = || Ok::<_, anyhow::Error>(node.docker("images")?.ok()?.contains("busybox"));
+        ensure!(has_busybox()?);
+
+        let filler = root.join("filler");
+        node.exec(&format!("head -c 100M /dev/zero > '{}'", filler.display()))?.refused()?;
+        // containerd needs some space to remove an image.
+        node.exec(&format!("truncate -s -1M '{}'", filler.display()))?.ok()?;
+        poll(SOON, "disk pressure", || {
+            let described = node.kubectl("describe node d2")?.ok()?;
+            ensure!(described.contains("short of disk: containerd root"), "{described}");
+            Ok(Some(()))
+        })?;
+        poll(SOON, "the fetched image to be removed", || Ok((!has_busybox()?).then_some(())))
+    });
+    Ok(())
+}

@@ -2,6 +2,7 @@
 
 mod archives;
 mod cgroup;
+mod containerd;
 mod control;
 mod copies;
 mod create;
@@ -75,8 +76,8 @@ pub struct Docker {
     open_files: Arc<OnceLock<(i64, i64)>>,
     accounts: Arc<groups::Cache>,
     freezing: Arc<freeze::Freezing>,
-    /// Set if images are in containerd.
-    containerd: Arc<OnceLock<()>>,
+    /// Set if images are in containerd. Holds its root directory, if that was found.
+    containerd: Arc<OnceLock<Option<std::path::PathBuf>>>,
     gpus: Arc<tokio::sync::OnceCell<Vec<String>>>,
     /// Held from choosing GPUs until their container exists.
     assigning: Arc<tokio::sync::Mutex<()>>,
@@ -169,10 +170,11 @@ impl Engine for Docker {
 
     async fn facts(&self) -> Result<Facts, EngineError> {
         let (info, read_at) = self.info().await?;
-        let root = info.docker_root_dir.clone().unwrap_or_default();
         if translate::has_containerd_store(&info) {
-            self.containerd.get_or_init(|| ());
+            self.containerd.get_or_init(|| self.is_local().then(|| containerd::find_root(&info))?);
         }
+        let root = self.containerd_root().map(|root| root.display().to_string());
+        let root = root.or_else(|| info.docker_root_dir.clone()).unwrap_or_default();
         let mut facts = translate::facts(info);
         facts.clock = facts.clock.and_then(|then| then.checked_add(read_at.elapsed()).ok());
         facts.storage_bytes = match inside::storage_bytes(self, &root) {
@@ -305,6 +307,10 @@ impl Engine for Docker {
 
     fn has_containerd_store(&self) -> bool {
         self.containerd.get().is_some()
+    }
+
+    fn containerd_root(&self) -> Option<std::path::PathBuf> {
+        self.containerd.get()?.clone()
     }
 
     fn capped_memory(&self) -> Option<(u64, u64)> {
