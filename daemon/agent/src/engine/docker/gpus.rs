@@ -6,16 +6,32 @@ use bollard::models::{ContainerCreateBody, ContainerSummaryStateEnum, DeviceRequ
 use std::time::Duration;
 use tokio::sync::MutexGuard;
 
-/// Docker passes GPUs on if one of these programs of the NVIDIA Container Toolkit is installed.
-const TOOLKIT: [&str; 2] = ["nvidia-container-runtime-hook", "nvidia-cdi-hook"];
+/// Docker passes GPUs on if this program of the NVIDIA Container Toolkit is installed.
+const RUNTIME_HOOK: &str = "nvidia-container-runtime-hook";
+/// From [`CDI_SINCE`], this one suffices.
+const CDI_HOOK: &str = "nvidia-cdi-hook";
+const CDI_SINCE: [u32; 2] = [29, 2];
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// On every container with GPUs, for listing them.
 const HAS_GPUS: &str = "gaggle.dev/has-gpus";
 const ASSIGNED: &str = "gaggle.dev/gpus";
 
-/// The UUIDs of the GPUs that containers can get.
-pub(super) async fn detect() -> Vec<String> {
+/// What the user must do before Docker of this version can pass GPUs on, if anything.
+fn remedy(version: &str, is_installed: impl Fn(&str) -> bool) -> Option<&'static str> {
+    let numbers = version.split(|c: char| !c.is_ascii_digit()).map_while(|number| number.parse::<u32>().ok());
+    match (is_installed(RUNTIME_HOOK), is_installed(CDI_HOOK)) {
+        (true, _) => None,
+        (false, true) if numbers.ge(CDI_SINCE) => None,
+        (false, true) => Some(
+            "install nvidia-container-runtime-hook of the NVIDIA Container Toolkit, which Docker needs before 29.2,",
+        ),
+        (false, false) => Some("install the NVIDIA Container Toolkit"),
+    }
+}
+
+/// The UUIDs of the GPUs that containers can get from Docker of this version.
+pub(super) async fn detect(version: &str) -> Vec<String> {
     let mut command = tokio::process::Command::new("nvidia-smi");
     command.args(["--query-gpu=uuid", "--format=csv,noheader"]).kill_on_drop(true);
     let listed = match tokio::time::timeout(ANSWER_WITHIN, command.output()).await {
@@ -27,8 +43,10 @@ pub(super) async fn detect() -> Vec<String> {
         }
     };
     let path = std::env::var_os("PATH").unwrap_or_default();
-    if !std::env::split_paths(&path).any(|dir| TOOLKIT.iter().any(|program| dir.join(program).is_file())) {
-        tracing::warn!("no GPUs are offered; install the NVIDIA Container Toolkit and restart Docker");
+    if let Some(remedy) =
+        remedy(version, |program| std::env::split_paths(&path).any(|dir| dir.join(program).is_file()))
+    {
+        tracing::warn!("no GPUs are offered; {remedy} and restart Docker");
         return Vec::new();
     }
     let listed = String::from_utf8_lossy(&listed);
@@ -76,5 +94,26 @@ impl Docker {
             ..Default::default()
         }]);
         Ok(Some(guard))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cdi_hook_suffices_only_from_docker_29_2() {
+        for (version, suffices) in [
+            ("20.10.24+dfsg1", false),
+            ("29.1.5", false),
+            ("", false),
+            ("29.2.0-rc.1", true),
+            ("29.10.0", true),
+            ("30.0.0", true),
+        ] {
+            assert_eq!(remedy(version, |program| program == CDI_HOOK).is_none(), suffices, "{version}");
+            assert_eq!(remedy(version, |program| program == RUNTIME_HOOK), None);
+            assert!(remedy(version, |_| false).is_some());
+        }
     }
 }

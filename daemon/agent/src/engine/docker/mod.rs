@@ -194,7 +194,7 @@ impl Engine for Docker {
                 None
             }
         };
-        self.gpus.get_or_init(gpus::detect).await;
+        self.gpus.get_or_init(|| gpus::detect(&facts.version)).await;
         Ok(facts)
     }
 
