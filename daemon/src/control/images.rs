@@ -1,9 +1,11 @@
-//! Routes for images: which nodes hold which build, which build is current, and removal.
+//! Routes for images: which nodes hold which build, which build is current, pulls, and removal.
 
 use super::ControlState;
 use crate::agent::ImageRequest;
+use crate::agent::engine::Credentials;
 use crate::flock::images_by_node;
 use crate::remote::ClusterImages;
+use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::{Extension, Json};
 use gaggle_sched::images::{self, Build};
@@ -11,6 +13,11 @@ use gaggle_sched::scheduler::familiar;
 use gaggle_sched::state::{Resource, Store};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
+
+/// How often a pull that is under way sends a space, so that its connection is not idle.
+const HEARTBEAT: Duration = Duration::from_secs(10);
 
 /// The nodes that have a name, each with its build if that is known.
 type Holders = BTreeMap<String, Option<Build>>;
@@ -103,6 +110,31 @@ pub(super) async fn current(
         }
     }
     Json(json!({"builds": newest, "entrypoint": entrypoint, "digests": digests}))
+}
+
+#[derive(serde::Deserialize)]
+pub(super) struct Pull {
+    name: String,
+    username: String,
+    password: String,
+}
+
+/// Pulls an image to this node with the caller's login. Answers `{"error": ...}` at the end, with `null` for success. The pull
+/// ends with the connection.
+pub(super) async fn pull(
+    State(state): State<ControlState>,
+    Json(Pull { name, username, password }): Json<Pull>,
+) -> Body {
+    let pull =
+        Box::pin(async move { state.agent.pull_image(&name, Credentials { username, password }).await });
+    Body::from_stream(futures::stream::unfold(Some(pull), |pull| async {
+        let mut pull = pull?;
+        let (text, rest) = match tokio::time::timeout(HEARTBEAT, &mut pull).await {
+            Ok(result) => (json!({"error": result.err()}).to_string(), None),
+            Err(_) => (" ".to_owned(), Some(pull)),
+        };
+        Some((Ok::<_, Infallible>(text), rest))
+    }))
 }
 
 pub(super) async fn remove(

@@ -70,6 +70,7 @@ pub fn routes(state: ControlState) -> Router {
         .route("/gaggle/v1/recover", post(recover))
         .route(IMAGES, get(images::list).post(load_image).delete(images::remove))
         .route("/gaggle/v1/namespaces/{namespace}/image-builds", get(images::current))
+        .route("/gaggle/v1/namespaces/{namespace}/image-pulls", post(images::pull))
         .route("/gaggle/v1/namespaces/{namespace}/capacity", get(capacity::list))
         .with_state(state)
 }

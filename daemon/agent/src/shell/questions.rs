@@ -30,6 +30,8 @@ pub enum Question {
     Sampled(Vec<(String, crate::monitor::Total)>),
     /// From the monitor: this pod must go.
     Evict { uid: String, eviction: crate::planner::Eviction },
+    /// For a pull that no pod asks for.
+    Pulls { answer: Answer<std::sync::Arc<super::pulls::Pulls>> },
     /// The machine shuts down. Have all pods stopped?
     Halt { answer: Answer<bool> },
     /// This container is about to be killed.
@@ -43,6 +45,11 @@ impl Shell {
             Question::Pods { with_finished, answer } => _ = answer.send(self.tracked(with_finished)),
             Question::Sampled(samples) => self.sampled(samples),
             Question::Evict { uid, eviction } => self.evict(uid, eviction),
+            Question::Pulls { answer } => {
+                let problem = || self.inputs.engine_state.borrow().problem.clone().unwrap_or_default();
+                let pulls = self.linked.as_ref().map(|linked| linked.pulls.clone());
+                _ = answer.send(pulls.ok_or_else(|| StreamError::Unavailable(problem())));
+            }
             Question::Halt { answer } => _ = answer.send(Ok(self.halt())),
             Question::Interrupt { container, why, answer } => {
                 self.interrupt(&container, why);

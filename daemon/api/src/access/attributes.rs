@@ -42,9 +42,10 @@ pub enum Asked {
 impl Attributes {
     pub fn of(method: &Method, uri: &Uri) -> Self {
         let path = uri.path();
-        // A role in one namespace cannot grant paths. Creating pods would reveal the same about images and nodes.
+        // A role in one namespace cannot grant paths. Creating pods would reveal the same about images and nodes, and
+        // pull images too.
         let within = path.strip_prefix("/gaggle/v1/namespaces/").and_then(|rest| rest.split_once('/'));
-        if let Some((namespace, "image-builds" | "capacity")) = within {
+        if let Some((namespace, "image-builds" | "image-pulls" | "capacity")) = within {
             return Self::object("create", "", "pods", namespace, "");
         }
         objects(method, uri, path).unwrap_or_else(|| Self {

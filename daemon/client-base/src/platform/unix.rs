@@ -146,6 +146,12 @@ pub fn browser() -> Option<Command> {
     let mut command = Command::new(program);
     // In a process group of its own, the browser survives Ctrl-C.
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
+    run_as_invoker(&mut command);
+    Some(command)
+}
+
+/// Under `sudo`, makes a program run as the user who typed it, in that user's desktop session.
+pub fn run_as_invoker(command: &mut Command) {
     if let Some(user) = invoker() {
         let runtime = format!("/run/user/{}", user.uid);
         command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
@@ -153,7 +159,6 @@ pub fn browser() -> Option<Command> {
         command.env("DBUS_SESSION_BUS_ADDRESS", format!("unix:path={runtime}/bus"));
         command.env("XDG_RUNTIME_DIR", runtime);
     }
-    Some(command)
 }
 
 /// Follows symbolic links.

@@ -84,6 +84,8 @@ pub fn login_name() -> Option<String> {
     std::env::var("USERNAME").ok()
 }
 
+pub fn run_as_invoker(_: &mut tokio::process::Command) {}
+
 pub fn login_home() -> Option<std::path::PathBuf> {
     std::env::home_dir()
 }

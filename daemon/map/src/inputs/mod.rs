@@ -2,6 +2,7 @@
 
 mod base;
 pub(crate) mod companions;
+pub(crate) mod docker_login;
 pub(crate) mod files;
 pub(crate) mod grid;
 pub(crate) mod hashing;

@@ -2,6 +2,7 @@
 
 mod builds;
 pub mod layers;
+mod login;
 
 use crate::images::publish;
 use crate::skim::{finish, root};
@@ -45,7 +46,7 @@ fn map_runs_images_of_buildkit_on_the_containerd_store() -> Result<()> {
         builds::only_a_changed_build_outdates_results(bench)?;
         builds::a_run_keeps_its_build(bench)?;
         layers::rebuilds_travel_between_the_stores(bench)?;
-        Ok(())
+        login::a_private_image_needs_the_users_own_login(bench)
     });
     Ok(())
 }

@@ -12,6 +12,7 @@
 //! An image for another architecture counts as absent, unless the node has an emulator for it.
 
 mod guests;
+mod login;
 mod peers;
 mod registry;
 

@@ -4,6 +4,7 @@ pub(crate) mod environment;
 pub(crate) mod image;
 mod install;
 pub(crate) mod preflight;
+mod private_image;
 pub(crate) mod runner;
 pub(crate) mod status;
 pub(crate) mod stopping;

@@ -1,5 +1,6 @@
 //! Checks before anything is uploaded: quorum, the image, and whether any node could ever run a task.
 
+use super::private_image;
 use crate::cluster::{Api, unique_name};
 use crate::manifest::pod;
 use crate::runner::waiting::without_preemption;
@@ -60,21 +61,24 @@ impl<'a> Preflight<'a> {
         let image = &self.api.spec.program.image;
         self.check().await?;
         self.api.events.note(format!("no node has {image} yet; pulling it"));
-        match self.pull_once().await {
+        let pulled = match self.pull_once().await? {
             // The scheduler has learnt this too, and chooses another architecture if there is one.
-            Err(error) if format!("{error:#}").contains(NO_BUILD) => self.pull_once().await,
+            Err(error) if format!("{error:#}").contains(NO_BUILD) => self.pull_once().await?,
             pulled => pulled,
+        };
+        match pulled {
+            Ok(()) => Ok(()),
+            Err(refusal) => private_image::pull(self.api, refusal).await,
         }
     }
 
-    async fn pull_once(&self) -> Result<()> {
+    /// The inner result tells whether the trial pod has started.
+    async fn pull_once(&self) -> Result<Result<()>> {
         let name = self.start_trial().await?;
         let pods = self.api.collection::<Pod>();
-        let Api { client, spec, events, .. } = self.api;
-        let advice = "build it on a node, or use `gaggle image load`";
+        let Api { client, events, .. } = self.api;
         let pulled = started(&client.connection, &pods, &name, |why| events.note(why)).await;
-        let pulled = pulled.with_context(|| format!("cannot get the image {}: {advice}", spec.program.image));
-        pulled.and(self.clean_up().await)
+        self.clean_up().await.map(|()| pulled)
     }
 
     /// Deletes the trial pod, if there is one.

@@ -1,0 +1,26 @@
+//! Pulls with a user's own registry login. It is stored nowhere, so no other user can read it.
+
+use crate::Agent;
+use crate::engine::Credentials;
+use crate::shell::Question;
+use crate::spec::ImageWish;
+use tokio::sync::{mpsc, oneshot};
+
+impl Agent {
+    /// Gets an image as for a pod with these credentials and the policy `IfNotPresent`.
+    ///
+    /// # Errors
+    /// What the registry and the other nodes answered, or that Docker does not answer.
+    pub async fn pull_image(&self, name: &str, credentials: Credentials) -> Result<(), String> {
+        let (answer, answered) = oneshot::channel();
+        let pulls =
+            self.ask(Question::Pulls { answer }, answered).await.map_err(|error| error.to_string())?;
+        let wish = ImageWish { image: name.to_owned(), credentials: vec![credentials] };
+        // No pod waits for the progress.
+        let (reports, _) = mpsc::channel(1);
+        let _permit = pulls.at_once.acquire().await.map_err(|error| error.to_string())?;
+        pulls.find(&wish, "IfNotPresent", &reports).await?;
+        self.builds.publish().await;
+        Ok(())
+    }
+}
