@@ -58,9 +58,9 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
         let [client, classic, new] = [1, 2, 3].map(|index| bench.desktop(index));
         switch_engine(new, &new_docker)?;
         let registry = bench.registry()?;
-        let [both, copied, left] =
-            ["both", "copied", "left"].map(|name| format!("{}/{name}:1", registry.address()));
-        [&both, &copied, &left].into_iter().try_for_each(|name| publish(client, name, 1))?;
+        let [both, copied, left, later] =
+            ["both", "copied", "left", "later"].map(|name| format!("{}/{name}:1", registry.address()));
+        [&both, &copied, &left, &later].into_iter().try_for_each(|name| publish(client, name, 1))?;
         for (node, name) in [(classic, &both), (new, &both), (new, &left)] {
             node.docker(&format!("pull {name}"))?.ok()?;
         }
@@ -71,6 +71,7 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
         };
 
         run("first", "d2", &copied)?;
+        run("later", "d2", &later)?;
         let sent = registry.blobs_sent().len();
         for (index, node) in ["d3", "d2", "d3"].into_iter().enumerate() {
             run(&format!("both-{index}"), node, &both)?;
@@ -90,9 +91,10 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
         ensure!(saved > 1 << 20, "after a pull, the copy is saved as {saved} bytes");
 
         // The id of the classic store is no digest.
-        let path = format!("/gaggle/v1/namespaces/default/image-builds?name={copied}");
+        let path = format!("/gaggle/v1/namespaces/default/image-builds?name={later}");
         let before = new.fetch(&path)?["builds"].take();
-        new.docker(&format!("pull {copied}"))?.ok()?;
+        new.docker(&format!("pull {later}"))?.ok()?;
+        run("later-3", "d3", &later)?;
         let after = new.fetch(&path)?["builds"].take();
         ensure!(before == after, "a pull changed the build from {before} to {after}");
 
