@@ -89,6 +89,8 @@ pub(crate) fn pod(spec: &Spec, install: &Install<'_>) -> Pod {
     inner.node_selector = Some(labels.map(|(name, value)| (name.into(), value.into())).into());
     inner.affinity = None;
     inner.tolerations = Some(vec![pod::toleration("node.kubernetes.io/unreachable", "NoExecute", Some(0))]);
+    // Its shell ignores SIGTERM.
+    inner.termination_grace_period_seconds = Some(1);
     inner.automount_service_account_token = Some(false);
     inner.active_deadline_seconds = Some(MAX_SECONDS);
     pod

@@ -32,6 +32,8 @@ const LOG_LINES: usize = 60;
 const MAX_PLACES: usize = 5;
 /// What a command needs to store the lock of a pod that has ended.
 const COLLECTED_WITHIN: Duration = Duration::from_secs(10);
+/// What setuptools says if it finds none.
+const NO_COMPILER: [&str; 2] = ["No such file or directory: 'gcc'", "No such file or directory: 'g++'"];
 /// Reasons to wait that need a person.
 const STUCK: [&str; 4] = ["ErrImagePull", "ImagePullBackOff", "CreateContainerError", "RunContainerError"];
 
@@ -84,7 +86,7 @@ impl<'a> Installer<'a> {
         }
         // Also for another command's pod, since that command may have been killed before this step.
         self.create_secret(&job, (order.pod, &uid), mirrors).await?;
-        let Some(status) = self.follow(order.pod, &uid).await? else { return Ok(None) };
+        let status = self.follow(order.pod, &uid).await?;
         if job != own_job {
             if self.is_collected(order.pod, &uid).await {
                 return Ok(None);
@@ -93,6 +95,7 @@ impl<'a> Installer<'a> {
             store.remove(directory).await?;
             self.own.replace(Some((job.clone(), order.pod.into())));
         }
+        let Some(status) = status else { return Ok(None) };
         // Another command's mirrors may have been wrong.
         let is_disrupted = status.conditions.iter().flatten().any(|it| it.type_ == "DisruptionTarget");
         if status.phase.as_deref() == Some("Failed") && (is_disrupted || job != own_job) {
@@ -114,7 +117,7 @@ impl<'a> Installer<'a> {
         Ok(Lock::new(order.packages, order.architecture, &conda, &pip))
     }
 
-    /// Whether the command that has created a finished pod deletes it soon.
+    /// Whether the command that has created a pod removes it soon.
     async fn is_collected(&self, name: &str, uid: &str) -> bool {
         let pods = self.api.collection::<Pod>();
         let gone = follow_one(&self.api.client.connection, &pods, name, |pod| {
@@ -152,7 +155,7 @@ impl<'a> Installer<'a> {
         }
     }
 
-    /// Shows the pod's progress, and returns its last status. `None` if it was deleted.
+    /// Shows the pod's progress, and returns its last status. `None` if it is being deleted.
     async fn follow(&self, name: &str, uid: &str) -> Result<Option<PodStatus>> {
         let Api { client, events, .. } = self.api;
         let pods = self.api.collection::<Pod>();
@@ -163,6 +166,10 @@ impl<'a> Installer<'a> {
             let Some(pod) = pod.filter(|pod| pod.metadata.uid.as_deref() == Some(uid)) else {
                 return Ok(ControlFlow::Break(None));
             };
+            // It may still succeed, but its node saves no image then.
+            if pod.metadata.deletion_timestamp.is_some() {
+                return Ok(ControlFlow::Break(None));
+            }
             let status = pod.status.unwrap_or_default();
             if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
                 return Ok(ControlFlow::Break(Some(status)));
@@ -226,6 +233,11 @@ impl<'a> Installer<'a> {
                 anyhow!("the installer ran out of memory; pass a larger --memory once")
             }
             (Some(message), _) => anyhow!("{message}"),
+            _ if NO_COMPILER.iter().any(|sign| log.contains(sign)) => anyhow!(
+                "building {} needs a compiler. Choose a version or a --python that has a wheel, take the package from conda \
+                 in an environment.yml, or name a base with a compiler with --image",
+                named.first().map_or("a package", String::as_str)
+            ),
             _ if order.lock.is_some() => {
                 anyhow!("see the installer's message above. If a locked version is gone, pass --update-lock")
             }

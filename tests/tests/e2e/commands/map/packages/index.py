@@ -3,7 +3,8 @@
 Usage: index.py DIRECTORY ADDRESS PORT
 
 The wheels are in DIRECTORY/simple and the conda packages in DIRECTORY/conda-forge. Python's is this machine's own.
-GET /release publishes greeting 2.0. DIRECTORY/requests lists the files that were sent.
+GET /release publishes greeting 2.0. DIRECTORY/requests lists the files that were asked for. Answers wait while
+DIRECTORY/hold exists.
 """
 
 import base64
@@ -15,6 +16,7 @@ import platform
 import sys
 import sysconfig
 import tarfile
+import time
 import zipfile
 from pathlib import Path
 
@@ -78,6 +80,8 @@ class Handler(http.server.SimpleHTTPRequestHandler):
             return None
         with open(ROOT / "requests", "a") as log:
             print(self.path, file=log)
+        while (ROOT / "hold").exists():
+            time.sleep(0.05)
         return super().send_head()
 
     def translate_path(self, path):

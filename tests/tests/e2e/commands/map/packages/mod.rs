@@ -43,7 +43,9 @@ echo '# An edit' >> skim.py
 ok skim --on kubernetes.io/hostname=d2 --batch 2; says 'outdated: skim.py changed' '3 done'; is '1.0 3' ann/3; [ ! -s $index/requests ]
 ok skim --dry-run; says "$first"
 gaggle delete workflows --all; soon gaggle image rm $first; rm ann.lock
-ok skim; says 'installing their locked versions' '0 done, 3 up to date'; grep greeting==1.0 ann.lock
+touch $index/hold; ok skim & again=$!
+soon test -s $index/requests; gaggle delete pods -l gaggle.dev/map-install; rm $index/hold; wait $again
+says 'installing their locked versions' 'beginning again' '0 done, 3 up to date'; grep greeting==1.0 ann.lock
 ok skim --force --first 1; is '1.0 1' ann/1
 
 # Another user's newer versions change nothing for the first, until she asks.
