@@ -5,6 +5,7 @@
 
 use super::{Builds, digest_alias};
 use crate::engine::{Engine, EngineError};
+use gaggle_sched::environments;
 use gaggle_sched::images::{PINS, Pins, pinned_name};
 use gaggle_sched::state::{Resource, Store};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +42,8 @@ impl Builds {
         let mut holds = self.holds.lock().await;
         holds.iter_mut().filter(|(name, _)| wanted.contains(*name)).for_each(|(_, at)| *at = Instant::now());
         let catalog = self.catalog();
-        for (tag, build) in catalog.shared() {
+        // An environment's tag never moves.
+        for (tag, build) in catalog.shared().filter(|(tag, _)| !environments::is_saved(tag)) {
             let id = &catalog.tags[tag].id;
             let name =
                 hold_name(tag, &build.id).filter(|name| wanted.contains(name) && !holds.contains_key(name));

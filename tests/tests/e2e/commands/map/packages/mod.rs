@@ -19,7 +19,7 @@ chown -R nobody .; umask 022; who=ann
 user() { setpriv --reuid nobody --regid nogroup --clear-groups env -i HOME=$home PATH=$home:/usr/bin:/bin \
     KUBECONFIG=$home/$who.kubeconfig $settings "$@"; }
 map() { user gaggle map --cpu 100m "$@"; }
-environments() { gaggle image ls | grep -o 'gaggle.internal/env/[^ ]*' | sort -u; }
+environments() { gaggle image ls | grep -o 'gaggle.internal/env/default:[^ ]*' | sort -u; }
 "#;
 
 const GENERATED: &str = r#"
