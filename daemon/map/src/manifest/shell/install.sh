@@ -50,7 +50,7 @@ use_python_of_image() {
     uv venv --quiet --allow-existing --system-site-packages --python "python$(cat "$job/python-of-image")" "$prefix" 2> /dev/null
 }
 
-# Leaves a Python without packages, as in a virtual environment. That also halves the files that each node must unpack.
+# Leaves a Python without packages, as in a virtual environment. Each node then has fewer files to unpack.
 trim_python() {
     rm -rf "$prefix"/lib/python3*/site-packages/* "$prefix"/bin/pip* "$prefix"/bin/wheel "$prefix"/share/terminfo/[!stx]
 }
