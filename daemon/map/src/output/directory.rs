@@ -4,7 +4,7 @@ use crate::event::Events;
 use crate::plan::layout::REDUCED;
 use crate::plan::{Delivery, Input, Item, Stored, entry_of, files};
 use crate::run::Run;
-use crate::spec::Spec;
+use crate::spec::{Mode, Spec};
 use crate::store::{Location, Store};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gaggle_base::listing::{Entry, Kind};
@@ -69,24 +69,27 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Creates it and the directories of `--logs` and `--report`, and tests that they take files, so that a mistake shows
-    /// before the run.
+    /// Also the directories of `--logs` and `--report`, so that a mistake in those shows before the run.
     pub(crate) fn create(&self, spec: &Spec) -> Result<()> {
-        let of_report =
-            spec.report.as_deref().and_then(Path::parent).filter(|parent| parent.file_name().is_some());
-        for path in [&*self.root].into_iter().chain(spec.logs.as_deref()).chain(of_report) {
+        for path in [&*self.root].into_iter().chain(other_directories(spec)) {
             platform::create_dir_all(path)
                 .with_context(|| format!("cannot use {} as a directory", path.display()))?;
-            tempfile::tempfile_in(path).map_err(|error| {
-                // The error names the temporary file, which would only confuse.
-                anyhow!(
-                    "cannot write to {}: {}; choose a directory that you may write to",
-                    path.display(),
-                    error.kind()
-                )
-            })?;
         }
         spec.report.iter().try_for_each(|path| self.check_report(path))
+    }
+
+    /// Fails if tasks would run whose results, logs or report cannot be written. A run that only submits gets a warning.
+    pub(crate) fn check_writable(&self, Run { spec, plan, events, .. }: &Run<'_>) -> Result<()> {
+        let takes_a_result = plan.tasks.iter().any(|task| {
+            let result = self.root.join(&task.item.result);
+            result.ancestors().skip(1).find(|path| path.is_dir()).is_some_and(|path| try_write(path).is_ok())
+        });
+        let root = (!takes_a_result).then_some(&*self.root);
+        match root.into_iter().chain(other_directories(spec)).try_for_each(try_write) {
+            Err(error) if spec.policy.mode == Mode::Detach => events.warn(error.to_string()),
+            written => written?,
+        }
+        Ok(())
     }
 
     /// A report replaces only an earlier one, or an empty file. So `--report *.root` costs no input.
@@ -171,6 +174,23 @@ impl Directory {
         }
         Ok(())
     }
+}
+
+fn other_directories(spec: &Spec) -> impl Iterator<Item = &Path> {
+    let of_report =
+        spec.report.as_deref().and_then(Path::parent).filter(|parent| parent.file_name().is_some());
+    spec.logs.as_deref().into_iter().chain(of_report)
+}
+
+fn try_write(directory: &Path) -> Result<()> {
+    // The error names the temporary file, which would only confuse.
+    tempfile::tempfile_in(directory).map(drop).map_err(|error| {
+        anyhow!(
+            "cannot write to {}: {}; choose a directory that you may write to",
+            directory.display(),
+            error.kind()
+        )
+    })
 }
 
 /// Writes a file as a result is written: in one step, readable by others, and under `sudo` for the invoker.

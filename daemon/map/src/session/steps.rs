@@ -189,6 +189,7 @@ impl<'a> Session<'a> {
     }
 
     async fn check(&self) -> Result<()> {
+        self.deliverer.directory.check_writable(self.run)?;
         let reduce = self.cache.results.borrow().reduce_key();
         self.runner.check(self.run.plan, reduce.as_deref()).await
     }

@@ -46,6 +46,8 @@ exits 1 user env KUBECONFIG=absent gaggle get pods; says KUBECONFIG
 mkdir closed
 exits 1 user gaggle map --image logins:1 -o closed in -- wc {input}; says 'cannot write to closed'
 [ $(gaggle get workflows -o name | wc -l) = 1 ]
+ok user gaggle map --image logins:1 -o closed --detach in -- wc {input}; says 'cannot write to closed'
+chmod a-w out; ok user gaggle map --image logins:1 -o out in -- cat {input}; says '1 up to date'
 cp -p /var/lib/gaggle-logins/nobody.kubeconfig copy
 ok gaggle kubeconfig --revoke nobody
 exits 1 user gaggle status; says "$command"
