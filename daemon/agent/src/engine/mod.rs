@@ -163,6 +163,10 @@ pub struct ImageDetails {
     pub content: Option<String>,
 }
 
+/// What is wrong with an image after moby#49473.
+pub(crate) const LACKS_BLOBS: &str = "Docker pulled the image without the layers that other images had, and cannot read it. Remove \
+                                      it and those images on that node, and pull it again";
+
 /// Files and variables to add to an image.
 #[non_exhaustive]
 pub struct Extension {

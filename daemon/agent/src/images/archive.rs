@@ -41,9 +41,14 @@ pub(super) fn filter(
     rewrite: impl FnOnce(&mut dyn Read, &mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> ByteStream {
     let mut from = reader(archive);
+    written(move |to| rewrite(&mut from, to))
+}
+
+/// What `write` writes, followed by its error.
+pub(super) fn written(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> ByteStream {
     let (chunks, mut received) = mpsc::channel(CHUNKS_WAITING);
     tokio::task::spawn_blocking(move || {
-        let written = rewrite(&mut from, &mut BufWriter::with_capacity(CHUNK_BYTES, Sink(chunks.clone())));
+        let written = write(&mut BufWriter::with_capacity(CHUNK_BYTES, Sink(chunks.clone())));
         if let Err(error) = written {
             // The load may have ended first.
             _ = chunks.blocking_send(Err(error));

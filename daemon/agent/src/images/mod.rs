@@ -20,12 +20,13 @@ pub use layers::LocalLayers;
 pub(crate) use layers::Surveys;
 pub(crate) use untag::without_names;
 
-use crate::engine::Engine;
+use crate::engine::{Engine, LACKS_BLOBS};
 use crate::planner::ImageIndex;
 use crate::{Agent, EngineError};
 use gaggle_base::pods::ByteStream;
 use gaggle_sched::images::{Build, architecture};
 use gaggle_sched::scheduler::familiar;
+use layers::StoredImage;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -80,7 +81,7 @@ impl Agent {
     /// This node's image for a peer's request; `None` if it has none of that name.
     ///
     /// # Errors
-    /// The image here is an older build or for another architecture, or Docker does not answer.
+    /// The image here is an older build, for another architecture or incomplete, or Docker does not answer.
     pub async fn offer_image(&self, request: &ImageRequest) -> Result<Option<ImageOffer>, String> {
         let engine = self.engine_now().map_err(|error| error.to_string())?;
         for name in self.shared_names(&*engine, &request.name).await.map_err(|error| error.to_string())? {
@@ -89,6 +90,9 @@ impl Agent {
                 details => details.map_err(|error| error.to_string())?,
             };
             check_architecture(&details.architecture, &request.architecture)?;
+            if StoredImage::find(&*engine, &details).await.is_some_and(|stored| !stored.is_whole()) {
+                return Err(LACKS_BLOBS.to_owned());
+            }
             if is_tracked(&name) && self.builds.catalog().build(&name, &details.id).is_none() {
                 self.builds.sync(&*engine).await.map_err(|error| error.to_string())?;
             }

@@ -58,9 +58,9 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
         let [client, classic, new] = [1, 2, 3].map(|index| bench.desktop(index));
         switch_engine(new, &new_docker)?;
         let registry = bench.registry()?;
-        let [both, copied, left, later] =
-            ["both", "copied", "left", "later"].map(|name| format!("{}/{name}:1", registry.address()));
-        [&both, &copied, &left, &later].into_iter().try_for_each(|name| publish(client, name, 1))?;
+        let [both, copied, left, later, again] = ["both", "copied", "left", "later", "again"]
+            .map(|name| format!("{}/{name}:1", registry.address()));
+        [&both, &copied, &left, &later, &again].into_iter().try_for_each(|name| publish(client, name, 1))?;
         for (node, name) in [(classic, &both), (new, &both), (new, &left)] {
             node.docker(&format!("pull {name}"))?.ok()?;
         }
@@ -97,6 +97,19 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
         run("later-3", "d3", &later)?;
         let after = new.fetch(&path)?["builds"].take();
         ensure!(before == after, "a pull changed the build from {before} to {after}");
+
+        // A manual pull over a copy leaves an image without blobs. The node gets a whole one again, and passes it on.
+        run("again", "d2", &again)?;
+        run("again-3", "d3", &again)?;
+        new.docker(&format!("pull {again}"))?.ok()?;
+        run("pulled-3", "d3", &again)?;
+        client.kubectl("delete pod again")?.ok()?;
+        poll(SOON, "the other copy to be removed", || {
+            Ok(classic.docker(&format!("rmi {again}"))?.ok().ok())
+        })?;
+        let sent = registry.blobs_sent().len();
+        run("again-1", "d1", &again)?;
+        ensure!(registry.blobs_sent().len() == sent, "{:?}", registry.blobs_sent());
 
         new.power_cut()?;
         run("left", "d2", &left)

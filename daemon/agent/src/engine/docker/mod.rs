@@ -430,7 +430,13 @@ impl Engine for Docker {
     }
 
     async fn image_details(&self, image: &str) -> Result<ImageDetails, EngineError> {
-        self.client.inspect_image(image).await.map(translate::image_details).map_err(self.error_of())
+        self.client.inspect_image(image).await.map(translate::image_details).map_err(|error| match error {
+            // Docker 28 then answers with an empty `RootFS`.
+            bollard::errors::Error::JsonDataError { message, .. } if message.contains("field `Type`") => {
+                EngineError::Refused(super::LACKS_BLOBS.to_owned())
+            }
+            error => self.error(error),
+        })
     }
 
     async fn tag_image(&self, image: &str, name: &str) -> Result<(), EngineError> {

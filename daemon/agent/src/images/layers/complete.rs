@@ -1,17 +1,16 @@
 //! The receiver's filter for the containerd store, which makes an archive name local blobs for the layers that it lacks.
 
-use super::layout::{Blob, Listed, MANIFEST, MAX_FILES, digest_in, no_image, path_of, sniff};
-use crate::images::archive::{MAX_LIST_BYTES, append_json, header};
-use crate::spec::place_of;
+use super::layout::{
+    Blob, INDEX, Listed, MANIFEST, MANIFEST_TYPE, MAX_FILES, OCI_LAYOUT, append_index, digest_in, layer_type,
+    no_image, path_of,
+};
+use crate::images::archive::{MAX_LIST_BYTES, header};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use tar::EntryType;
 
-const INDEX: &str = "index.json";
-const OCI_LAYOUT: &str = "oci-layout";
-const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
 
 /// Hashes what is read through it.
@@ -55,8 +54,10 @@ pub(super) fn rewrite(from: impl Read, to: impl Write, own: &[Blob]) -> io::Resu
     let image = Listed::first(lists.get(MANIFEST).ok_or_else(no_image)?.as_bytes())?;
     let sent = |path: &String| blobs.get(links.get(path).unwrap_or(path));
     let lacks = |path: &String| io::Error::other(format!("the archive lacks {path}"));
-    let config =
-        Blob { media_type: CONFIG_TYPE, ..sent(&image.config).ok_or_else(|| lacks(&image.config))?.clone() };
+    let config = Blob {
+        media_type: CONFIG_TYPE.to_owned(),
+        ..sent(&image.config).ok_or_else(|| lacks(&image.config))?.clone()
+    };
     let mut layers = Vec::new();
     let mut is_as_listed = true;
     for (position, path) in image.layers.iter().enumerate() {
@@ -82,7 +83,7 @@ fn append_blob(
     size: u64,
     mut file: impl Read,
 ) -> io::Result<Blob> {
-    let (media_type, head) = sniff(&mut file)?;
+    let (media_type, head) = layer_type(&mut file)?;
     let file = head.as_slice().chain(file);
     let mut header = header(EntryType::Regular, size);
     if let Some(digest) = digest_in(path) {
@@ -105,14 +106,10 @@ fn append_image(
     let text = json!({"schemaVersion": 2, "mediaType": MANIFEST_TYPE, "config": config, "layers": layers})
         .to_string();
     let blob = append_blob(out, "image.json", text.len() as u64, text.as_bytes())?;
-    let mut manifest = json!(Blob { media_type: MANIFEST_TYPE, ..blob });
     // An image is sent under one name, or by its id.
-    if let Some(name) = tags.first() {
-        let (registry, repository) = place_of(name);
-        let tag = name.rsplit(':').next().unwrap_or_default();
-        manifest["annotations"] =
-            json!({"io.containerd.image.name": format!("{registry}/{repository}:{tag}")});
-    }
-    append_json(out, INDEX.as_ref(), &json!({"schemaVersion": 2, "manifests": [manifest]}))?;
-    append_json(out, OCI_LAYOUT.as_ref(), &json!({"imageLayoutVersion": "1.0.0"}))
+    append_index(
+        out,
+        &Blob { media_type: MANIFEST_TYPE.to_owned(), ..blob },
+        tags.first().map(String::as_str),
+    )
 }

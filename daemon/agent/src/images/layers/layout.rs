@@ -1,18 +1,24 @@
 //! Which files of a `docker save` archive are the layers of its image.
 
 use crate::engine::Engine;
-use crate::images::archive::{MAX_LIST_BYTES, reader};
+use crate::images::archive::{MAX_LIST_BYTES, append_json, reader};
+use crate::spec::place_of;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 
 /// The list of an archive's images.
 pub(super) const MANIFEST: &str = "manifest.json";
+pub(super) const INDEX: &str = "index.json";
+pub(super) const OCI_LAYOUT: &str = "oci-layout";
+pub(super) const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
+pub(super) const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 /// An archive with more files is refused. Docker writes three for each of at most 127 layers.
 pub(super) const MAX_FILES: usize = 4096;
 
 /// An entry of [`MANIFEST`].
-#[derive(Deserialize)]
+#[derive(Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Listed {
     pub config: String,
@@ -35,7 +41,7 @@ pub(super) fn no_image() -> io::Error {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Blob {
-    pub media_type: &'static str,
+    pub media_type: String,
     pub digest: String,
     pub size: u64,
 }
@@ -52,8 +58,32 @@ pub(super) fn digest_in(path: &str) -> Option<String> {
     path.strip_prefix("blobs/sha256/").map(|hex| format!("sha256:{hex}"))
 }
 
+/// The path of a blob; `None` unless `digest` is a SHA-256 digest.
+pub(super) fn path_for(digest: &str) -> Option<String> {
+    let hex = digest.strip_prefix("sha256:")?;
+    (hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        .then(|| format!("blobs/sha256/{hex}"))
+}
+
+/// Ends an archive as an OCI layout of the image whose index or manifest is `top`.
+pub(super) fn append_index(
+    out: &mut tar::Builder<impl Write>,
+    top: &Blob,
+    name: Option<&str>,
+) -> io::Result<()> {
+    let mut manifest = json!(top);
+    if let Some(name) = name {
+        let (registry, repository) = place_of(name);
+        let tag = name.rsplit(':').next().unwrap_or_default();
+        manifest["annotations"] =
+            json!({"io.containerd.image.name": format!("{registry}/{repository}:{tag}")});
+    }
+    append_json(out, INDEX.as_ref(), &json!({"schemaVersion": 2, "manifests": [manifest]}))?;
+    append_json(out, OCI_LAYOUT.as_ref(), &json!({"imageLayoutVersion": "1.0.0"}))
+}
+
 /// The media type of a file if it is a layer, and the bytes that were read to tell.
-pub(super) fn sniff(file: impl Read) -> io::Result<(&'static str, Vec<u8>)> {
+pub(super) fn layer_type(file: impl Read) -> io::Result<(String, Vec<u8>)> {
     let mut head = Vec::new();
     file.take(4).read_to_end(&mut head)?;
     let media_type = match head[..] {
@@ -61,7 +91,7 @@ pub(super) fn sniff(file: impl Read) -> io::Result<(&'static str, Vec<u8>)> {
         [0x28, 0xb5, 0x2f, 0xfd] => "application/vnd.oci.image.layer.v1.tar+zstd",
         _ => "application/vnd.oci.image.layer.v1.tar",
     };
-    Ok((media_type, head))
+    Ok((media_type.to_owned(), head))
 }
 
 pub(super) fn path_of(entry: &tar::Entry<impl Read>) -> String {
@@ -79,7 +109,7 @@ pub(super) fn read(from: impl Read) -> io::Result<Vec<Layer>> {
             image = Some(Listed::first(entry)?);
         } else if let Some(digest) = digest_in(&path) {
             let size = entry.size();
-            blobs.insert(path, Blob { media_type: sniff(entry)?.0, digest, size });
+            blobs.insert(path, Blob { media_type: layer_type(entry)?.0, digest, size });
         }
     }
     let paths = image.ok_or_else(no_image)?.layers.into_iter();

@@ -2,11 +2,12 @@
 //!
 //! 1. The sender lists the image's layers ([`Agent::image_layers`](crate::Agent::image_layers)).
 //! 2. The receiver finds the local image that begins with most of them ([`LocalLayers`]).
-//! 3. The sender reads its archive once to learn which files are those layers, because Docker writes that list last. It then sends
-//!    the archive without them.
+//! 3. The sender writes an archive without them, from containerd's files if it can. Otherwise it filters Docker's archive, which
+//!    it must read once before to learn which files are those layers: Docker writes that list last.
 //! 4. The classic store loads such an archive as it is. The containerd store needs each layer's blob to save the image again, and
 //!    may have a layer in another compression than the sender. There the receiver writes a manifest that names its own blobs.
 
+mod blob_store;
 mod complete;
 mod layout;
 mod omit;
@@ -15,6 +16,7 @@ mod send;
 #[cfg(test)]
 mod tests;
 
+pub(super) use blob_store::StoredImage;
 pub use receive::LocalLayers;
 pub(crate) use send::Surveys;
 

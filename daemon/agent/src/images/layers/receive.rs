@@ -1,8 +1,8 @@
 //! The receiver's side: which layers of an offered image this node has.
 
 use super::layout::{Blob, survey};
-use super::{complete, shared_count};
-use crate::engine::{Engine, EngineError, Image};
+use super::{StoredImage, complete, shared_count};
+use crate::engine::{Engine, EngineError, Image, ImageDetails};
 use crate::images::archive::filter;
 use crate::images::{Access, Catalog};
 use gaggle_base::pods::ByteStream;
@@ -102,17 +102,22 @@ impl LocalLayers {
             if !self.engine.has_containerd_store() {
                 return Ok(Base { count, blobs: Vec::new() });
             }
-            // The store can run an image whose blobs it lacks, so only a fresh archive tells.
-            match survey(&*self.engine, &image.id, image.layers.len()).await {
-                Ok(layers) => {
-                    if let Some(blobs) = layers.into_iter().take(count).map(|layer| layer.blob).collect() {
-                        return Ok(Base { count, blobs });
-                    }
-                }
-                Err(error) => tracing::warn!(%error, image.id, "cannot read the layers of an image"),
+            if let Some(blobs) = self.blobs(&image, count).await {
+                return Ok(Base { count, blobs });
             }
         }
         Ok(Base::default())
+    }
+
+    /// Of the lowest layers. The containerd store can run an image whose blobs it lacks.
+    async fn blobs(&self, image: &ImageDetails, count: usize) -> Option<Vec<Blob>> {
+        if let Some(stored) = StoredImage::find(&*self.engine, image).await {
+            return stored.blobs(count);
+        }
+        let layers = survey(&*self.engine, &image.id, image.layers.len()).await;
+        let layers = layers
+            .inspect_err(|error| tracing::warn!(%error, image.id, "cannot read the layers of an image"));
+        layers.ok()?.into_iter().take(count).map(|layer| layer.blob).collect()
     }
 
     /// A confined node does not tell which layers its owner's images have.

@@ -1,8 +1,8 @@
 //! The sender's side: the layers of an image, and its archive without some of them.
 
 use super::layout::{Layer, survey};
-use super::{omit, shared_count};
-use crate::images::archive::filter;
+use super::{StoredImage, omit, shared_count};
+use crate::images::archive::{filter, written};
 use crate::{Agent, ImageRequest};
 use futures::{StreamExt, TryStreamExt};
 use gaggle_base::pods::ByteStream;
@@ -47,6 +47,11 @@ impl Agent {
             let engine = agent.engine_now().map_err(io::Error::other)?;
             let image = engine.image_details(&name).await.map_err(io::Error::other)?;
             let count = shared_count(&image.layers, &present);
+            if let Some(stored) = StoredImage::find(&*engine, &image).await {
+                // Docker saves no name for a digest or an id.
+                let is_tag = !name.contains('@') && !name.starts_with("sha256:");
+                return Ok(written(move |to| stored.write(to, is_tag.then_some(&name), count)));
+            }
             let known = agent.surveys.of(&image.id);
             let layers =
                 known.get_or_try_init(|| survey(&*engine, &image.id, image.layers.len())).await?.clone();

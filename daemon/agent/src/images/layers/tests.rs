@@ -1,7 +1,8 @@
 //! The filters, on archives in the formats of both image stores.
 
 use super::layout::{self, Blob, path_of};
-use super::{complete, omit};
+use super::{StoredImage, complete, omit};
+use crate::engine::ImageDetails;
 use crate::images::archive::{append_json, header};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -47,7 +48,8 @@ fn without(archive: &[u8], digests: &str, count: usize) -> Vec<u8> {
 }
 
 fn completed(archive: &[u8], own: &[&str]) -> io::Result<BTreeMap<String, Value>> {
-    let own = own.iter().map(|hex| Blob { media_type: "own", digest: format!("sha256:{hex}"), size: 1 });
+    let own =
+        own.iter().map(|hex| Blob { media_type: "own".into(), digest: format!("sha256:{hex}"), size: 1 });
     let mut out = Vec::new();
     complete::rewrite(archive, &mut out, &Vec::from_iter(own))?;
     Ok(files(&out))
@@ -84,4 +86,49 @@ fn an_image_that_changes_after_its_survey_is_not_sent() {
     let layers = layout::read(&archive(&["a/layer.tar"], false)[..]).unwrap();
     let sent = omit::rewrite(&archive(&["b/layer.tar"], false)[..], io::sink(), &layers, &["a".into()], 1);
     assert!(sent.unwrap_err().to_string().contains("changed"));
+}
+
+#[test]
+fn an_archive_from_containerds_files_has_one_platform_without_its_lowest_layers() {
+    let root = tempfile::tempdir().unwrap();
+    let blobs = root.path().join("io.containerd.content.v1.content/blobs/sha256");
+    std::fs::create_dir_all(&blobs).unwrap();
+    let hex = |number: u8| format!("{number:064}");
+    let to = |number: u8| json!({"digest": format!("sha256:{}", hex(number))});
+    let config =
+        |architecture: &str| json!({"architecture": architecture, "rootfs": {"diff_ids": ["a", "b"]}});
+    std::fs::write(root.path().join("secret"), "{}").unwrap();
+    let outside = json!({"digest": "sha256:../../../secret"});
+    for (number, content) in [
+        (0, json!({"manifests": [to(1), to(2), to(3), to(99), outside]})),
+        (1, json!({"config": to(11), "layers": [to(21), to(22)]})),
+        (2, json!({"config": to(12), "layers": [to(23), to(24)]})),
+        (3, json!({"config": to(13), "layers": [to(25), outside]})),
+        (11, config("amd64")),
+        (12, config("arm64")),
+        (13, config("unknown")),
+    ]
+    .into_iter()
+    .chain((21..=25).map(|number| (number, json!("layer"))))
+    {
+        std::fs::write(blobs.join(hex(number)), content.to_string()).unwrap();
+    }
+    let id = format!("sha256:{}", hex(0));
+    let layers = vec!["a".into(), "b".into()];
+    let image = ImageDetails { id: id.clone(), architecture: "amd64".into(), layers, ..Default::default() };
+    let stored = StoredImage::read(root.path(), &image).unwrap();
+
+    let mut partial = Vec::new();
+    stored.write(&mut partial, Some("app:1"), 1).unwrap();
+    let sent = files(&partial);
+    let numbers = sent.keys().filter_map(|path| path.strip_prefix("blobs/sha256/")?.parse::<u8>().ok());
+    assert_eq!(Vec::from_iter(numbers), [0, 1, 2, 3, 11, 12, 13, 22, 25]);
+    assert_eq!(sent.len(), 9 + 3);
+    assert_eq!(sent["index.json"]["manifests"][0]["digest"], id);
+    assert_eq!(completed(&partial, &[&hex(21)]).unwrap(), sent, "the copy keeps the id");
+
+    assert!(stored.is_whole());
+    std::fs::remove_file(blobs.join(hex(22))).unwrap();
+    assert!(!stored.is_whole() && stored.blobs(2).is_none());
+    assert_eq!(stored.blobs(1).unwrap()[0].size, 7);
 }
