@@ -4,6 +4,7 @@ mod conda;
 mod list;
 mod logins;
 pub(crate) mod mirrors;
+mod modules;
 mod requirements;
 mod script;
 #[cfg(test)]
@@ -49,9 +50,8 @@ pub(crate) fn attach(program: &mut Program, software: &Software, events: &Events
     program.packages = Some(packages);
     // No image can have the script.
     if !software.has_image && program.include.is_empty() {
-        program
-            .include
-            .extend(scripts.into_iter().filter(|script| script.file_name() == Some(script.as_ref())));
+        let here = scripts.into_iter().filter(|script| script.file_name() == Some(script.as_ref()));
+        program.include = modules::with_imports(".".as_ref(), here.collect());
     }
     Ok(())
 }

@@ -26,7 +26,8 @@ const GENERATED: &str = r#"
 mkdir -p .config/pip in; for n in 1 2 3; do echo $n > in/$n; done
 printf '[global]\nindex-url = http://ann:pass-s3cret@%s/simple\n' $server > .config/pip/pip.conf
 echo "channel_alias: http://ann:pass-s3cret@$server" > .condarc
-printf '# /// script\n# dependencies = ["greeting"]\n# ///\nimport greeting, helper, sys\nprint(greeting.VERSION, open(sys.argv[1]).read())\n' > skim.py
+printf '# /// script\n# dependencies = ["greeting"]\n# ///\nimport greeting, helper, own\nprint(greeting.VERSION, own.TEXT)\n' > skim.py
+echo 'import sys; TEXT = open(sys.argv[1]).read()' > own.py
 skim() { map -o $who --lock $who.lock "$@" in/* -- python skim.py {input}; }
 
 # Two commands at once share one installation.
@@ -53,6 +54,16 @@ who=ben; ok skim --first 1; is '2.0 1' ben/1
 who=ann; rm ann.lock; ok skim; says '3 up to date'; never_says installing
 ok skim --update-lock; says 'outdated: the packages changed'; is '2.0 3' ann/3; grep greeting==2.0 ann.lock
 
+# From another namespace, nothing of hers can be changed. A pod's image is named after its own namespace.
+echo '{apiVersion: v1, kind: Namespace, metadata: {name: eve}}' | gaggle apply -f -
+gaggle kubeconfig --user eve --role edit -n eve > eve.kubeconfig; hers=$(environments)
+who=eve; ok skim --first 1; says 'installing the packages'; [ "$(environments)" = "$hers" ]
+exits 1 user gaggle volume put -n default eve.lock gaggle-map:environments/; says Forbidden
+exits 1 user gaggle run -n default thief --image $first; says Forbidden
+exits 1 user gaggle image load eve.lock; says Forbidden
+exits 1 user gaggle image rm ${hers%%[[:space:]]*}; says Forbidden
+who=ann; ok skim; says '3 up to date'; never_says installing
+
 printf 'greeting\r\nno-such-package==1\r\n' > bad.txt; before=$(pods)
 exits 1 map --packages bad.txt -o bad in/1 -- cat {input}; says 'no-such-package was not found' 'bad.txt:2'; never_says s3cret
 printf 'dependencies:\n- tool\n- no-such-tool\n' > bad.yml
@@ -70,7 +81,7 @@ cp "$(command -v busybox)" base/bin; for name in sh rm mkdir cp cat env grep id;
 cp --remove-destination /bin/sh base/bin/sh
 tar -c -C base . | docker import -c 'USER 1000' -c 'ENV PATH=/opt/bin:/bin' - own:1; : > $index/requests
 printf 'greeting<2\n' > requirements.txt
-ok map --packages requirements.txt --image own:1 --include skim.py -o own in/1 -- sh -c 'id -u; python skim.py {input}'
+ok map --packages requirements.txt --image own:1 --include skim.py --include own.py -o own in/1 -- sh -c 'id -u; python skim.py {input}'
 is "$(printf '1000\n1.0 1')" own/1; no grep conda-forge $index/requests
 
 # No credential is in an image, a lock or the volume.
