@@ -117,8 +117,19 @@ impl Connection {
 
     /// The same connection for the `kube` crate.
     pub fn kube(&self) -> kube::Client {
+        let connection = self.clone();
         let transport =
             self.transport.clone().map_request(|request: Request<kube::client::Body>| request.map(Body::new));
+        // That crate drops the message when a WebSocket is refused, and knows no remedy.
+        let transport = transport.and_then(move |response: Response<hyper::body::Incoming>| async move {
+            match response.status() {
+                StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                    let status = connection.refusal(response.map(Body::new)).await?;
+                    Err(BoxError::from(kube::Error::Api(status)))
+                }
+                _ => Ok(response),
+            }
+        });
         kube::Client::new(transport, &self.namespace)
     }
 
@@ -131,13 +142,17 @@ impl Connection {
         if response.status().is_success() || response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(response);
         }
+        Err(RequestError::Refused(self.refusal(response).await?))
+    }
+
+    async fn refusal(&self, response: Response<Body>) -> Result<Box<Status>, RequestError> {
         let code = response.status();
         let bytes = self.collect(response.into_body()).await?;
         let mut status = read_status(code, &bytes);
         if self.is_gaggle {
             remedy::add(&mut status, self.login.as_deref());
         }
-        Err(RequestError::Refused(Box::new(status)))
+        Ok(Box::new(status))
     }
 
     /// A whole JSON answer.
