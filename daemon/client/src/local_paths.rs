@@ -63,8 +63,8 @@ mod tests {
     fn each_command_names_what_it_reads_and_writes() {
         for (line, expected) in [
             (
-                "map --image i -o out --logs l --report r --include s a data:b -- cat x",
-                "Read a, Read s, Write l, Write out, Write r",
+                "map --image i -o out --logs l --report r --lock k --include s a data:b -- cat x",
+                "Read a, Read s, Write k, Write l, Write out, Write r",
             ),
             ("--data-dir d --kubeconfig k status", "Kubeconfig k"),
             ("apply -f a -f - -f ./b:c", "Read ./b:c, Read a"),

@@ -1,13 +1,16 @@
 //! `gaggle kubeconfig --login`: a user's kubeconfig, installed where that login's commands find it.
 
-use super::{Grant, KubeconfigArgs, bind, bindings_of, render};
-use crate::connection::Connection;
+use super::{Binding, Grant, KubeconfigArgs, bind, bindings, is_segment, render};
+use crate::connection::{Connection, JSON, RequestError};
 use crate::failure::Usage;
 use crate::platform::Owner;
 use crate::{Place, say};
 use anyhow::{Context, Result, ensure};
+use axum::http::Method;
 use gaggle_client_base::logins::Logins;
 use k8s_openapi::jiff::Timestamp;
+use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -25,8 +28,12 @@ pub async fn run(place: &Place, login: &str, args: KubeconfigArgs) -> Result<()>
     ensure!(login != "root", Usage("root has the administrator's access already; name another login".into()));
 
     let connection = Connection::open(place).await?;
-    let held = bindings_of(&connection, login).await?.into_iter().map(|binding| binding.grant);
-    let grant = choose(args.role, args.namespace, held.collect());
+    let (held, others): (Vec<_>, Vec<_>) =
+        bindings(&connection).await?.into_iter().partition(|binding| binding.user == login);
+    let grant = choose(args.role, args.namespace, held.into_iter().map(|binding| binding.grant).collect());
+    if let Some(namespace) = &grant.namespace {
+        create_namespace(&connection, namespace).await?;
+    }
     let lifetime = args.lifetime.unwrap_or(DEFAULT_LIFETIME);
     let args = KubeconfigArgs {
         user: Some(login.into()),
@@ -45,7 +52,33 @@ pub async fn run(place: &Place, login: &str, args: KubeconfigArgs) -> Result<()>
     let until = (Timestamp::now() + lifetime).strftime("%F %R UTC");
     say(&format!("{login} can use gaggle on this computer without sudo until {until}, with {grant}"));
     say(&format!("kubectl needs KUBECONFIG={}", file.display()));
+    if let Some(names) = sharers(&grant, &others) {
+        say(&format!(
+            "{login} and {names} can change each other's runs, results and installed packages. To keep {login} apart, \
+             use --revoke {login}, and then --login {login} -n {login}"
+        ));
+    }
     Ok(())
+}
+
+async fn create_namespace(connection: &Connection, name: &str) -> Result<()> {
+    ensure!(is_segment(name), "--namespace {name}: invalid namespace name");
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+    match connection.write(Method::POST, "/api/v1/namespaces", JSON, &namespace).await {
+        Ok(_) => say(&format!("created the namespace {name}")),
+        Err(RequestError::Refused(status)) if status.reason == "AlreadyExists" => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
+/// The other users who edit the namespace that this grant lets a user edit.
+fn sharers(grant: &Grant, others: &[Binding]) -> Option<String> {
+    let edits = |grant: &Grant| grant.namespace.is_some() && matches!(grant.role.as_str(), "edit" | "admin");
+    let sharers =
+        others.iter().filter(|other| edits(&other.grant) && other.grant.namespace == grant.namespace);
+    let names: BTreeSet<&str> = sharers.map(|other| other.user.as_str()).collect();
+    (edits(grant) && !names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }
 
 /// Without flags, a renewal or a second computer must not widen what the user holds.

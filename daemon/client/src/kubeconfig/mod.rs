@@ -50,6 +50,7 @@ pub struct KubeconfigArgs {
 const EXAMPLES: &str = "\
 Examples:
   sudo gaggle kubeconfig --login ben                                 Ben needs no sudo on this computer
+  sudo gaggle kubeconfig --login ann -n ann                          the same, apart from the others
   gaggle kubeconfig > ~/.kube/gaggle && chmod 600 ~/.kube/gaggle
   KUBECONFIG=~/.kube/gaggle kubectl get nodes
   gaggle kubeconfig --server pc7.lab.example > laptop.kubeconfig     for a laptop that is not a node
@@ -184,19 +185,18 @@ impl fmt::Display for Grant {
 
 struct Binding {
     path: String,
+    user: String,
     grant: Grant,
 }
 
-/// The bindings that this command has made for a user.
-async fn bindings_of(connection: &Connection, user: &str) -> anyhow::Result<Vec<Binding>> {
+/// The bindings that this command has made.
+async fn bindings(connection: &Connection) -> anyhow::Result<Vec<Binding>> {
     let mut bindings = Vec::new();
     for plural in ["clusterrolebindings", "rolebindings"] {
         let list = connection.get(&format!("{RBAC}/{plural}"), JSON).await?;
         for binding in list["items"].as_array().into_iter().flatten() {
             let metadata = &binding["metadata"];
-            if metadata["annotations"][USER_ANNOTATION].as_str() != Some(user) {
-                continue;
-            }
+            let Some(user) = metadata["annotations"][USER_ANNOTATION].as_str() else { continue };
             let name = metadata["name"].as_str().unwrap_or_default();
             let namespace = metadata["namespace"].as_str().map(str::to_owned);
             let path = match &namespace {
@@ -204,7 +204,7 @@ async fn bindings_of(connection: &Connection, user: &str) -> anyhow::Result<Vec<
                 None => format!("{RBAC}/{plural}/{name}"),
             };
             let role = binding["roleRef"]["name"].as_str().unwrap_or_default().to_owned();
-            bindings.push(Binding { path, grant: Grant { role, namespace } });
+            bindings.push(Binding { path, user: user.to_owned(), grant: Grant { role, namespace } });
         }
     }
     Ok(bindings)
@@ -214,7 +214,9 @@ async fn revoke(place: &Place, user: &str) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     connection.write(Method::POST, "/gaggle/v1/revocations", JSON, &json!({"name": user})).await?;
     super::say(&format!("revoked all kubeconfigs of {user}"));
-    for Binding { path, grant } in bindings_of(&connection, user).await? {
+    for Binding { path, grant, .. } in
+        bindings(&connection).await?.into_iter().filter(|held| held.user == user)
+    {
         match connection.write(Method::DELETE, &path, JSON, &json!({})).await {
             Ok(_) => {}
             Err(RequestError::Refused(status)) if status.code == 404 => {}

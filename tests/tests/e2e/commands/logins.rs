@@ -55,6 +55,9 @@ cp -p copy /var/lib/gaggle-logins/nobody.kubeconfig
 exits 1 user gaggle status; says 'expired or was revoked' "$command"
 ok gaggle kubeconfig --login nobody -n kube-public; ok gaggle kubeconfig --login nobody; says kube-public
 ok user gaggle get pods; exits 1 user gaggle get pods -n default
+ok gaggle kubeconfig --login nobody -n apart; says 'created the namespace apart'; [ $(grep -c 'each other' ~/said) = 0 ]
+ok gaggle kubeconfig --login daemon -n apart; says 'daemon and nobody can change each other' '-n daemon'
+ok gaggle kubeconfig --revoke daemon; ok gaggle delete namespace apart
 ok gaggle kubeconfig --revoke nobody
 "#;
 
@@ -71,6 +74,9 @@ ok gaggle wait pod/files --for=condition=Ready
 ok squashed gaggle cp in files:/copy; ok squashed gaggle cp files:/copy copied; is text copied
 ok squashed gaggle backup -n default saved; chmod 755 .; ok squashed gaggle restore saved --verify
 ok sudo gaggle cp files:/copy local
+gaggle kubeconfig --user viewer --role view > /var/lib/viewer
+exits 1 gaggle --kubeconfig /var/lib/viewer cp files:/copy refused; says pods/exec '--user viewer --role'
+ok gaggle kubeconfig --revoke viewer
 ok gaggle workflow submit --wait - <<END
 {apiVersion: argoproj.io/v1alpha1, kind: Workflow, metadata: {name: plot}, spec: {entrypoint: c, templates: [{name: c,
  container: {image: "logins:1", command: [sh, -c, "mkdir /d; echo text > /d/f"]}, outputs: {artifacts: [{name: d, path: /d}]}}]}}
