@@ -48,6 +48,10 @@ pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
         }
         walker.follow(name, path)?;
     }
+    if spec.program.packages.is_some() {
+        // A local run of the script would otherwise outdate all results.
+        walker.found.retain(|path, _| path.iter().all(|name| name != "__pycache__"));
+    }
     Ok(walker.found.into_values().collect())
 }
 

@@ -26,8 +26,8 @@ const GENERATED: &str = r#"
 mkdir -p .config/pip in; for n in 1 2 3; do echo $n > in/$n; done
 printf '[global]\nindex-url = http://ann:pass-s3cret@%s/simple\n' $server > .config/pip/pip.conf
 echo "channel_alias: http://ann:pass-s3cret@$server" > .condarc
-printf '# /// script\n# dependencies = ["greeting"]\n# ///\nimport greeting, helper, own\nprint(greeting.VERSION, own.TEXT)\n' > skim.py
-echo 'import sys; TEXT = open(sys.argv[1]).read()' > own.py
+printf '# /// script\n# dependencies = ["greeting"]\n# ///\nimport greeting, helper, lab\nprint(greeting.VERSION, lab.TEXT)\n' > skim.py
+mkdir lab; echo 'import sys; TEXT = open(sys.argv[1]).read()' > lab/__init__.py
 skim() { map -o $who --lock $who.lock "$@" in/* -- python skim.py {input}; }
 
 # Two commands at once share one installation.
@@ -51,7 +51,7 @@ ok skim --force --first 1; is '1.0 1' ann/1
 
 # Another user's newer versions change nothing for the first, until she asks.
 who=ben; ok skim --first 1; is '2.0 1' ben/1
-who=ann; rm ann.lock; ok skim; says '3 up to date'; never_says installing
+who=ann; rm ann.lock; mkdir lab/__pycache__; touch lab/__pycache__/a.pyc; ok skim; says '3 up to date'; never_says installing
 ok skim --update-lock; says 'outdated: the packages changed'; is '2.0 3' ann/3; grep greeting==2.0 ann.lock
 
 # From another namespace, nothing of hers can be changed. A pod's image is named after its own namespace.
@@ -81,7 +81,7 @@ cp "$(command -v busybox)" base/bin; for name in sh rm mkdir cp cat env grep id;
 cp --remove-destination /bin/sh base/bin/sh
 tar -c -C base . | docker import -c 'USER 1000' -c 'ENV PATH=/opt/bin:/bin' - own:1; : > $index/requests
 printf 'greeting<2\n' > requirements.txt
-ok map --packages requirements.txt --image own:1 --include skim.py --include own.py -o own in/1 -- sh -c 'id -u; python skim.py {input}'
+ok map --packages requirements.txt --image own:1 --include skim.py --include lab -o own in/1 -- sh -c 'id -u; python skim.py {input}'
 is "$(printf '1000\n1.0 1')" own/1; no grep conda-forge $index/requests
 
 # No credential is in an image, a lock or the volume.
