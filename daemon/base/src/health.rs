@@ -32,3 +32,54 @@ pub struct VolumeHealth {
     /// Unreachable nodes with copies of such data.
     pub absent_holders: BTreeSet<String>,
 }
+
+/// How much of a limit is used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gauge {
+    pub used: u64,
+    pub limit: u64,
+}
+
+impl Gauge {
+    /// From this share on there are warnings, and caches give way.
+    pub const CROWDED_PERCENT: u64 = 80;
+
+    /// 100 if the limit is zero.
+    pub fn percent(self) -> u64 {
+        (u128::from(self.used) * 100).checked_div(self.limit.into()).map_or(100, |percent| percent as u64)
+    }
+
+    pub fn free(self) -> u64 {
+        self.limit.saturating_sub(self.used)
+    }
+
+    pub fn is_crowded(self) -> bool {
+        self.percent() >= Self::CROWDED_PERCENT
+    }
+}
+
+/// How close shared volumes are to the cluster's limits.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Fullness {
+    /// The disks of the nodes that are on, in bytes of files. `None` if one of them did not say.
+    pub bytes: Option<Gauge>,
+    pub files: Gauge,
+    pub pieces: Gauge,
+    /// The bytes of one volume, if it was asked about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume: Option<Gauge>,
+    /// For each limit that is near: how near, the largest users, and the remedy.
+    pub warnings: Vec<String>,
+}
+
+/// The answer of `/gaggle/v1/storage`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct StorageReport {
+    #[serde(flatten)]
+    pub health: Health,
+    /// Empty from release 0.3.0.
+    #[serde(default)]
+    pub fullness: Fullness,
+}

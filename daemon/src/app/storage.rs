@@ -145,7 +145,7 @@ fn serve(storage: Arc<Storage>, port: &DataPort) -> io::Result<()> {
         {
             let storage = storage.clone();
             tokio::spawn(async move {
-                let ended = storage.serve(connection).await;
+                let ended = storage.serve_node(NodeId::of(&peer.to_string()), connection).await;
                 tracing::trace!(%peer, ?ended, "a storage connection ended");
                 drop(slot);
             });

@@ -1,5 +1,6 @@
 //! The blob store: getting a piece onto two nodes.
 
+use crate::disk::Reserve;
 use crate::moment::Moment;
 use crate::packs::hash_of;
 use crate::storage::locked;
@@ -49,6 +50,11 @@ impl Transfers {
         locked(&self.copies).get(&hash).map(|(nodes, _)| nodes.clone()).unwrap_or_default()
     }
 
+    /// The node may delete its copy from now on.
+    pub fn forget_copy(&self, hash: Hash, holder: NodeId) {
+        locked(&self.copies).entry(hash).and_modify(|(nodes, _)| nodes.retain(|node| *node != holder));
+    }
+
     /// The time since a piece was stored, including suspends.
     fn age(&self, hash: Hash) -> Option<Duration> {
         locked(&self.copies).get(&hash).map(|(_, at)| at.elapsed())
@@ -75,7 +81,7 @@ pub enum Payload<'a> {
 }
 
 impl Payload<'_> {
-    fn hashes(&self) -> Vec<Hash> {
+    pub fn hashes(&self) -> Vec<Hash> {
         match self {
             Self::Piece(hash, _) => vec![*hash],
             Self::Small(pieces) => pieces.iter().map(|(hash, _)| *hash).collect(),
@@ -86,9 +92,17 @@ impl Payload<'_> {
 /// Whether this node may refuse its own copy for lack of room.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Room {
-    Check,
+    Check(Reserve),
     /// A pod's write was accepted with the room that it needs, which its scratch file may have taken since.
-    Granted,
+    Granted(Reserve),
+}
+
+impl Room {
+    /// What other nodes leave free.
+    fn reserve(self) -> Reserve {
+        let (Self::Check(reserve) | Self::Granted(reserve)) = self;
+        reserve
+    }
 }
 
 /// The seed that places a file that is being written.
@@ -191,17 +205,17 @@ impl Storage {
     ) -> Result<(), Error> {
         let sent = match payload {
             Payload::Small(pieces) if to.id == self.config.id => {
-                return self.keep_small(pieces.clone(), room).await;
+                return self.keep_small(pieces.clone(), room, Some(to.id)).await;
             }
             Payload::Piece(hash, path) if to.id == self.config.id => {
                 return self.keep(*hash, path, room).await;
             }
-            Payload::Small(pieces) => self.put_small_to(to.id, pieces).await,
-            Payload::Piece(hash, path) => match self.relay(*hash, source, to.id).await {
+            Payload::Small(pieces) => self.put_small_to(to.id, pieces, room.reserve()).await,
+            Payload::Piece(hash, path) => match self.relay(*hash, source, to.id, room.reserve()).await {
                 Some(done @ (Ok(()) | Err(Error::NoSpace(_)))) => done,
                 _ => {
                     let _slot = self.transfers.slots.acquire().await;
-                    self.put_to(to.id, *hash, path).await
+                    self.put_to(to.id, *hash, path, room.reserve()).await
                 }
             },
         };
@@ -211,33 +225,62 @@ impl Storage {
         })
     }
 
-    async fn relay(&self, hash: Hash, source: Option<NodeId>, to: NodeId) -> Option<Result<(), Error>> {
-        Some(self.pull_to(to, hash, source.filter(|_| self.is_upgraded())?).await)
+    async fn relay(
+        &self,
+        hash: Hash,
+        source: Option<NodeId>,
+        to: NodeId,
+        reserve: Reserve,
+    ) -> Option<Result<(), Error>> {
+        Some(self.pull_to(to, hash, source.filter(|_| self.is_upgraded())?, reserve).await)
     }
 
     async fn keep(&self, hash: Hash, path: &Path, room: Room) -> Result<(), Error> {
-        if room == Room::Granted || self.needs_piece(hash).await? {
+        let me = Some(self.config.id);
+        if matches!(room, Room::Granted(_)) || self.needs_piece(hash, room.reserve(), me).await? {
             let file = path.to_owned();
-            self.disk.run(move |disk| disk.keep(&file, hash)).await?;
+            let claims = self.claims.clone();
+            self.disk
+                .run(move |disk| {
+                    claims.add(disk, hash, me);
+                    disk.keep(&file, hash)
+                })
+                .await?;
         }
         Ok(())
     }
 
-    pub(crate) async fn keep_small(&self, pieces: SmallPieces, room: Room) -> Result<(), Error> {
+    pub(crate) async fn keep_small(
+        &self,
+        pieces: SmallPieces,
+        room: Room,
+        writer: Option<NodeId>,
+    ) -> Result<(), Error> {
+        let claims = self.claims.clone();
         self.with_room(move |disk| {
-            if room == Room::Check {
-                disk.check_room()?;
+            if let Room::Check(reserve) = room {
+                disk.check_room(reserve)?;
             }
+            pieces.iter().for_each(|(hash, _)| claims.add(disk, *hash, writer));
             disk.keep_small(&pieces)
         })
         .await
     }
 
     /// `false` if this node has a durable copy already. Fails if it has no room for one.
-    pub(crate) async fn needs_piece(&self, hash: Hash) -> Result<bool, Error> {
-        self.with_room(move |disk| match disk.renew(hash) {
-            true => disk.sync(hash).map(|()| false),
-            false => disk.check_room().map(|()| true),
+    pub(crate) async fn needs_piece(
+        &self,
+        hash: Hash,
+        reserve: Reserve,
+        writer: Option<NodeId>,
+    ) -> Result<bool, Error> {
+        let claims = self.claims.clone();
+        self.with_room(move |disk| {
+            claims.add(disk, hash, writer);
+            match disk.renew(hash) {
+                true => disk.sync(hash).map(|()| false),
+                false => disk.check_room(reserve).map(|()| true),
+            }
         })
         .await
     }
@@ -264,7 +307,12 @@ impl Storage {
         }
         let path = self.fetch_piece(hash).await?;
         holders.extend(holders.is_empty().then_some(me));
-        self.store(&Payload::Piece(hash, &path), &self.order_nodes(hash, &holders).await, Room::Check).await
+        self.store(
+            &Payload::Piece(hash, &path),
+            &self.order_nodes(hash, &holders).await,
+            Room::Check(Reserve::Owner),
+        )
+        .await
     }
 
     /// Asks the holders of these pieces whether they still have them, if this node may have been suspended for long
@@ -284,9 +332,8 @@ impl Storage {
                 continue;
             }
             let kept: HashSet<_> = self.renew_on(peer.id, asked.clone()).await?.into_iter().collect();
-            let mut copies = locked(&self.transfers.copies);
             for lost in asked.into_iter().filter(|hash| !kept.contains(hash)) {
-                copies.entry(lost).and_modify(|(nodes, _)| nodes.retain(|node| *node != peer.id));
+                self.transfers.forget_copy(lost, peer.id);
             }
         }
         Ok(())
@@ -308,7 +355,7 @@ impl Storage {
         let mut renewed: HashMap<Hash, Vec<NodeId>> = HashMap::new();
         for (node, hashes) in by_node {
             let kept = match node == self.config.id {
-                true => self.touch_copies(hashes).await,
+                true => self.touch_copies(hashes, Some(node)).await,
                 false => self.renew_on(node, hashes).await,
             };
             kept.into_iter().flatten().for_each(|hash| renewed.entry(hash).or_default().push(node));
@@ -318,9 +365,15 @@ impl Storage {
     }
 
     /// Returns those that this node has.
-    pub(crate) async fn touch_copies(&self, mut hashes: Vec<Hash>) -> Result<Vec<Hash>, Error> {
+    pub(crate) async fn touch_copies(
+        &self,
+        mut hashes: Vec<Hash>,
+        writer: Option<NodeId>,
+    ) -> Result<Vec<Hash>, Error> {
+        let claims = self.claims.clone();
         self.disk
             .run(move |disk| {
+                hashes.iter().for_each(|hash| claims.add(disk, *hash, writer));
                 hashes.retain(|hash| disk.touch(*hash));
                 Ok(hashes)
             })
@@ -335,5 +388,8 @@ impl Storage {
     pub(crate) fn forget_old_copies(&self) {
         locked(&self.transfers.copies).retain(|_, (_, at)| at.elapsed_awake() < self.config.grace + PATIENCE);
         locked(&self.transfers.orders).retain(|_, (_, at)| self.is_recent(at.elapsed()));
+        if self.claims.expire() {
+            self.holds.expire(self.config.grace + PATIENCE);
+        }
     }
 }

@@ -45,6 +45,6 @@ pub trait Cluster: Send + Sync + 'static {
     /// Whether this node has an old replica whose files are not merged into the cluster's state yet.
     fn is_merging(&self) -> bool;
 
-    /// An authenticated connection that the other node passes to [`crate::Storage::serve`].
+    /// An authenticated connection that the other node passes to [`crate::Storage::serve_node`].
     async fn connect(&self, node: NodeId) -> io::Result<Box<dyn Connection>>;
 }

@@ -2,8 +2,9 @@
 
 use crate::Storage;
 use crate::blobs::{PATIENCE, Payload, Room, seed_of, small_pieces};
-use crate::disk::{CHUNK_BYTES, Received, unless_silent};
+use crate::disk::{CHUNK_BYTES, Received, Reserve, unless_silent};
 use crate::packs::{SMALL_BYTES, hash_of};
+use crate::reclaim::Hold;
 use crate::storage::{blocking, new_ino};
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::pods::ByteStream;
@@ -62,7 +63,7 @@ impl Storage {
         inode: Inode,
         content: impl AsyncRead + Send + Unpin,
     ) -> Result<(), Error> {
-        let extents = self.store_content(content, Destination::Here, &[]).await?;
+        let (extents, _hold) = self.store_content(volume, content, Destination::Here, &[]).await?;
         self.commit_new(volume, FileOp::Install { path, inode: Inode { extents, ..inode } }).await
     }
 
@@ -72,13 +73,15 @@ impl Storage {
         self.commit(volume, None, op, &new).await
     }
 
-    /// Cuts the content into `parts`, and the rest into pieces of the largest size.
+    /// Cuts the content into `parts`, and the rest into pieces of the largest size. The hold must last until they are committed.
     pub(crate) async fn store_content(
         self: &Arc<Self>,
+        volume: &str,
         mut content: impl AsyncRead + Send + Unpin,
         destination: Destination,
         parts: &[Part],
-    ) -> Result<Vec<Extent>, Error> {
+    ) -> Result<(Vec<Extent>, Hold), Error> {
+        let mut hold = self.holds.hold([]);
         let mut extents = Vec::new();
         let mut storing = stream::FuturesUnordered::new();
         let mut order: Option<Arc<[NodeId]>> = None;
@@ -104,11 +107,16 @@ impl Storage {
                 return Err(Error::TooLarge);
             }
             extents.push(Extent::Piece(hash, size));
+            hold.add(hash);
             let order = match &order {
                 Some(order) => order.clone(),
                 None => order.insert(self.order_for(destination, hash).await.into()).clone(),
             };
-            storing.push(AbortOnDropHandle::new(tokio::spawn(self.clone().store_chunk(chunk, order))));
+            storing.push(AbortOnDropHandle::new(tokio::spawn(self.clone().store_chunk(
+                chunk,
+                order,
+                self.reserve_for(volume),
+            ))));
             if storing.len() > PIPELINE {
                 storing.try_next().await.map_err(io::Error::other)?.transpose()?;
             }
@@ -118,7 +126,7 @@ impl Storage {
             }
         }
         while storing.try_next().await.map_err(io::Error::other)?.transpose()?.is_some() {}
-        Ok(extents)
+        Ok((extents, hold))
     }
 
     async fn read_chunk(&self, content: impl AsyncRead + Unpin, limit: u32) -> Result<Chunk, Error> {
@@ -143,23 +151,31 @@ impl Storage {
         order
     }
 
-    async fn store_chunk(self: Arc<Self>, chunk: Chunk, order: Arc<[NodeId]>) -> Result<(), Error> {
+    async fn store_chunk(
+        self: Arc<Self>,
+        chunk: Chunk,
+        order: Arc<[NodeId]>,
+        reserve: Reserve,
+    ) -> Result<(), Error> {
         let piece = match chunk {
             Chunk::Small(bytes) => {
                 return self
-                    .store(&Payload::Small(small_pieces(vec![bytes.into()])), &order, Room::Check)
+                    .store(&Payload::Small(small_pieces(vec![bytes.into()])), &order, Room::Check(reserve))
                     .await
                     .map(drop);
             }
             Chunk::Large(piece) => piece,
         };
         if !self
-            .store(&Payload::Piece(piece.hash, &piece.path), &order, Room::Check)
+            .store(&Payload::Piece(piece.hash, &piece.path), &order, Room::Check(reserve))
             .await?
             .contains(&self.config.id)
         {
             // A pod on this node may read it soon. It is stored already, so a failure loses nothing.
-            let _ = self.disk.run(move |disk| disk.check_room().and_then(|()| disk.cache(piece))).await;
+            let _ = self
+                .disk
+                .run(move |disk| disk.check_room(Reserve::OwnerAndOthers).and_then(|()| disk.cache(piece)))
+                .await;
         }
         Ok(())
     }
@@ -215,7 +231,8 @@ impl Storage {
         let old = inode.extents[index..].to_vec();
         let first = pieces_of(&inode.extents).next();
         let destination = first.map_or(Destination::Here, |(hash, _)| Destination::Beside(hash));
-        let extents = self.store_content(reader(self.read_extents(old.clone())), destination, &[]).await?;
+        let (extents, _hold) =
+            self.store_content(volume, reader(self.read_extents(old.clone())), destination, &[]).await?;
         self.commit_new(volume, FileOp::Join { ino: inode.ino, index, old, extents }).await
     }
 }

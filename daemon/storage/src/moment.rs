@@ -23,6 +23,11 @@ impl Moment {
         Duration::from_millis(boottime_ms().saturating_sub(self.boottime_ms))
     }
 
+    /// The time from `earlier` to this moment, including suspends.
+    pub fn after(self, earlier: Self) -> Duration {
+        Duration::from_millis(self.boottime_ms.saturating_sub(earlier.boottime_ms))
+    }
+
     pub fn elapsed_awake(self) -> Duration {
         self.awake.elapsed()
     }

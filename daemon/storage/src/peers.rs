@@ -4,11 +4,13 @@
 use crate::Storage;
 use crate::blobs::{Room, SmallPieces, small_pieces};
 use crate::commit::{Applied, Committed, Submission};
-use crate::disk::{CHUNK_BYTES, Received, unless_silent};
+use crate::disk::{CHUNK_BYTES, Received, Reserve, unless_silent};
 use crate::outline;
 use crate::placement::Status;
+use crate::reclaim::Released;
 use crate::served::Served;
 use crate::storage::{blocking, locked};
+use futures::TryFutureExt;
 use gaggle_base::pods::Connection;
 use gaggle_base::served;
 use gaggle_base::wire::{read_frame, write_frame};
@@ -66,6 +68,29 @@ enum Call {
     IsAttached(String),
     /// Answered with the source's answer, or with none if it is not connected to the node.
     AskSource(Served, served::Request),
+    /// The node wants to delete its copies of these pieces. Answered with [`Released`].
+    Release(NodeId, Vec<Hash>),
+    /// A call that stores pieces, and must leave room for other namespaces.
+    Sparing(Store),
+}
+
+/// The calls that store pieces.
+#[derive(Serialize, Deserialize)]
+enum Store {
+    Put(Hash, u32),
+    PutSmall(Vec<ByteBuf>),
+    Pull(Hash, NodeId),
+}
+
+impl Store {
+    fn leaving(self, reserve: Reserve) -> Call {
+        match (reserve, self) {
+            (Reserve::OwnerAndOthers, store) => Call::Sparing(store),
+            (Reserve::Owner, Self::Put(hash, size)) => Call::Put(hash, size),
+            (Reserve::Owner, Self::PutSmall(pieces)) => Call::PutSmall(pieces),
+            (Reserve::Owner, Self::Pull(hash, source)) => Call::Pull(hash, source),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -158,9 +183,15 @@ impl Storage {
         Ok(value)
     }
 
-    pub(crate) async fn put_to(&self, node: NodeId, hash: Hash, path: &Path) -> Result<(), Error> {
+    pub(crate) async fn put_to(
+        &self,
+        node: NodeId,
+        hash: Hash,
+        path: &Path,
+        reserve: Reserve,
+    ) -> Result<(), Error> {
         let (file, size) = open(path).await?;
-        self.put_bytes_to(node, hash, file, size).await
+        self.put_bytes_to(node, hash, file, size, reserve).await
     }
 
     async fn put_bytes_to(
@@ -169,10 +200,12 @@ impl Storage {
         hash: Hash,
         file: impl AsyncRead + Unpin,
         size: u32,
+        reserve: Reserve,
     ) -> Result<(), Error> {
         self.converse(node, async {
             let turn = self.pool.turn_to_send(node).await;
-            let (mut link, needed) = self.begin::<Result<bool, Error>>(node, Call::Put(hash, size)).await?;
+            let (mut link, needed) =
+                self.begin::<Result<bool, Error>>(node, Store::Put(hash, size).leaving(reserve)).await?;
             if needed? {
                 send(file, size, &mut link).await?;
                 drop(turn);
@@ -209,20 +242,38 @@ impl Storage {
         self.call(node, Call::GetRange(hash, range)).await?
     }
 
-    pub(crate) async fn put_small_to(&self, node: NodeId, pieces: &SmallPieces) -> Result<(), Error> {
+    pub(crate) async fn put_small_to(
+        &self,
+        node: NodeId,
+        pieces: &SmallPieces,
+        reserve: Reserve,
+    ) -> Result<(), Error> {
         if self.is_upgraded() {
             return self
-                .call(node, Call::PutSmall(pieces.iter().map(|(_, bytes)| bytes.clone()).collect()))
+                .call(
+                    node,
+                    Store::PutSmall(pieces.iter().map(|(_, bytes)| bytes.clone()).collect()).leaving(reserve),
+                )
                 .await?;
         }
         for (hash, bytes) in pieces.iter() {
-            self.put_bytes_to(node, *hash, &bytes[..], bytes.len() as u32).await?;
+            self.put_bytes_to(node, *hash, &bytes[..], bytes.len() as u32, reserve).await?;
         }
         Ok(())
     }
 
-    pub(crate) async fn pull_to(&self, node: NodeId, hash: Hash, source: NodeId) -> Result<(), Error> {
-        self.call(node, Call::Pull(hash, source)).await?
+    pub(crate) async fn pull_to(
+        &self,
+        node: NodeId,
+        hash: Hash,
+        source: NodeId,
+        reserve: Reserve,
+    ) -> Result<(), Error> {
+        self.call(node, Store::Pull(hash, source).leaving(reserve)).await?
+    }
+
+    pub(crate) async fn ask_release(&self, node: NodeId, hashes: Vec<Hash>) -> Result<Released, Error> {
+        self.call(node, Call::Release(self.config.id, hashes)).await
     }
 
     pub(crate) async fn renew_on(&self, node: NodeId, hashes: Vec<Hash>) -> Result<Vec<Hash>, Error> {
@@ -268,10 +319,33 @@ impl Storage {
     }
 
     /// Answers another node's requests until the connection ends or falls idle.
-    pub async fn serve(&self, mut link: Box<dyn Connection>) -> io::Result<()> {
+    pub async fn serve_node(&self, node: NodeId, link: Box<dyn Connection>) -> io::Result<()> {
+        self.answer(Some(node), link).await
+    }
+
+    /// As [`Self::serve_node`], for an unknown node. What it stores is kept for the grace period even on a full disk.
+    pub async fn serve(&self, link: Box<dyn Connection>) -> io::Result<()> {
+        self.answer(None, link).await
+    }
+
+    async fn answer(&self, peer: Option<NodeId>, mut link: Link) -> io::Result<()> {
         loop {
             match read(&mut link).await? {
-                Call::Put(hash, size) => self.serve_put(&mut link, hash, size).await?,
+                Call::Put(hash, size) => {
+                    self.serve_store(&mut link, Store::Put(hash, size), Reserve::Owner, peer).await?
+                }
+                Call::PutSmall(pieces) => {
+                    self.serve_store(&mut link, Store::PutSmall(pieces), Reserve::Owner, peer).await?
+                }
+                Call::Pull(hash, source) => {
+                    self.serve_store(&mut link, Store::Pull(hash, source), Reserve::Owner, peer).await?
+                }
+                Call::Sparing(store) => {
+                    self.serve_store(&mut link, store, Reserve::OwnerAndOthers, peer).await?
+                }
+                Call::Release(holder, hashes) => {
+                    write_frame(&mut link, &self.release(holder, hashes)).await?
+                }
                 Call::Get(hash) => match self.local_piece(hash).await {
                     Ok(path) => {
                         let (file, size) = open(&path).await?;
@@ -288,11 +362,7 @@ impl Storage {
                 Call::Batch(batch) => {
                     write_frame(&mut link, &self.submit_here(Submission::Batch(batch)).await).await?;
                 }
-                Call::PutSmall(pieces) => {
-                    write_frame(&mut link, &self.keep_small(small_pieces(pieces), Room::Check).await).await?;
-                }
-                Call::Pull(hash, source) => write_frame(&mut link, &self.pull(hash, source).await).await?,
-                Call::Renew(hashes) => write_frame(&mut link, &self.touch_copies(hashes).await).await?,
+                Call::Renew(hashes) => write_frame(&mut link, &self.touch_copies(hashes, peer).await).await?,
                 Call::Status => write_frame(&mut link, &self.status().await).await?,
                 Call::Outline(hash) => write_frame(&mut link, &self.local_outline(hash).await).await?,
                 Call::IsAttached(handle) => {
@@ -323,21 +393,31 @@ impl Storage {
         .await
     }
 
-    async fn pull(&self, hash: Hash, source: NodeId) -> Result<(), Error> {
-        if self.needs_piece(hash).await? {
-            let piece = self.get_from(source, hash).await?;
-            self.disk.run(move |disk| disk.keep(&piece.path, hash)).await?;
-        }
-        Ok(())
-    }
-
-    async fn serve_put(&self, link: &mut Link, hash: Hash, size: u32) -> io::Result<()> {
-        let needed = self.needs_piece(hash).await;
-        write_frame(link, &needed).await?;
-        if needed == Ok(true) {
-            let piece = self.receive(link, hash, size).await.map_err(io::Error::other)?;
-            write_frame(link, &self.disk.run(move |disk| disk.keep(&piece.path, hash)).await).await?;
-        }
-        Ok(())
+    async fn serve_store(
+        &self,
+        link: &mut Link,
+        store: Store,
+        reserve: Reserve,
+        writer: Option<NodeId>,
+    ) -> io::Result<()> {
+        let keep = |piece: Received| self.disk.run(move |disk| disk.keep(&piece.path, piece.hash));
+        let stored = match store {
+            Store::PutSmall(pieces) => {
+                self.keep_small(small_pieces(pieces), Room::Check(reserve), writer).await
+            }
+            Store::Pull(hash, source) => match self.needs_piece(hash, reserve, writer).await {
+                Ok(true) => self.get_from(source, hash).and_then(keep).await,
+                answer => answer.map(drop),
+            },
+            Store::Put(hash, size) => {
+                let needed = self.needs_piece(hash, reserve, writer).await;
+                write_frame(link, &needed).await?;
+                if needed != Ok(true) {
+                    return Ok(());
+                }
+                keep(self.receive(link, hash, size).await.map_err(io::Error::other)?).await
+            }
+        };
+        write_frame(link, &stored).await
     }
 }

@@ -21,6 +21,9 @@ pub struct Status {
     /// It is storing new data for an upload or a pod.
     #[serde(default)]
     pub is_writing: bool,
+    /// What its copies take. Release 0.3.0 does not say.
+    #[serde(default)]
+    pub stored_bytes: Option<u64>,
 }
 
 pub struct Candidate {
@@ -91,7 +94,13 @@ mod tests {
     fn nodes(facts: &[(u64, f64)]) -> Vec<Candidate> {
         let node = |(id, &(free, uptime))| Candidate {
             id: NodeId(id),
-            status: Some(Status { free_bytes: free << 30, uptime, is_leaving: false, is_writing: false }),
+            status: Some(Status {
+                free_bytes: free << 30,
+                uptime,
+                is_leaving: false,
+                is_writing: false,
+                stored_bytes: None,
+            }),
             on_battery: false,
         };
         (0..).zip(facts).map(node).collect()

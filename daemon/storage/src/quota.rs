@@ -100,7 +100,8 @@ impl Storage {
         let used = self.update_usage(namespace, |used| add(used, 0, limit).map(|_| used)).await?;
         // One byte too many shows that the file does not fit.
         let content = content.take((limit.bytes - used.bytes).saturating_add(1));
-        let inode = Inode { extents: self.store_content(content, Destination::Here, &[]).await?, ..inode };
+        let (extents, _hold) = self.store_content(volume, content, Destination::Here, &[]).await?;
+        let inode = Inode { extents, ..inode };
         // This refuses a file that was cut off, even if space has been freed since.
         add(used, inode.size(), limit)?;
         self.update_usage(namespace, |used| add(used, inode.size(), limit)).await?;

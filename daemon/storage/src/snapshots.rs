@@ -34,7 +34,7 @@ impl Storage {
             return Err(Error::Invalid(format!("cannot take a snapshot: {}", Rejection::NeedsUpgrade)));
         } else if records.snapshot(volume, name).is_some() {
             return Err(Error::Invalid(format!("the snapshot {name} exists already; choose another name")));
-        } else if records.file_count() + usage.files.max(0) as usize > MAX_FILES {
+        } else if records.check_files(volume, usage.files.max(0) as usize).is_err() {
             return Err(Error::NoSpace(format!(
                 "a snapshot's {} files count toward the cluster's limit of {MAX_FILES}; remove files or snapshots",
                 usage.files

@@ -69,10 +69,11 @@ impl Storage {
             records.0.get(&node).is_some_and(|node| node.label(ALWAYS_ON_LABEL) == Some("true"))
         });
         let free_bytes = self.disk.run(Disk::free_bytes).await?;
+        let stored_bytes = Some(self.disk.stored_bytes());
         let uptime = if is_always_on { 1.0 } else { locked(&self.statuses.uptime).0.share };
         let recent = WRITING_FOR.min(self.config.grace / 8);
         let is_writing = locked(&self.statuses.last_write).is_some_and(|at| at.elapsed() < recent);
-        Ok(Status { free_bytes, uptime, is_leaving: self.statuses.is_leaving(), is_writing })
+        Ok(Status { free_bytes, uptime, is_leaving: self.statuses.is_leaving(), is_writing, stored_bytes })
     }
 
     /// Whether any node is storing new data. The replica cannot tell: it shows a file only when that is complete.

@@ -2,8 +2,9 @@
 
 use crate::blobs::Transfers;
 use crate::commit::{self, Queued};
-use crate::disk::Disk;
+use crate::disk::{Disk, Reserve};
 use crate::peers::Pool;
+use crate::reclaim::{Claims, Fruitless, Holds};
 use crate::served::Sources;
 use crate::status::Statuses;
 use crate::unapplied::Unapplied;
@@ -48,8 +49,12 @@ pub struct Storage {
     pub(crate) sources: Sources,
     pub(crate) unapplied: Unapplied,
     pub(crate) quotas: crate::quota::Usages,
-    /// Held while deleted volumes are purged to free the disk.
-    pub(crate) making_room: tokio::sync::Mutex<()>,
+    pub(crate) claims: Arc<Claims>,
+    pub(crate) holds: Arc<Holds>,
+    /// Whether pods had mounts when the daemon started.
+    pub(crate) found_mounts: bool,
+    /// Held while the disk is freed.
+    pub(crate) making_room: tokio::sync::Mutex<Fruitless>,
     pub(crate) queue: mpsc::Sender<Queued>,
 }
 
@@ -62,6 +67,9 @@ impl Storage {
         let storage = Arc::new(Self {
             statuses: Statuses::open(&config.dir),
             unapplied: Unapplied::new(config.view.clone()),
+            claims: Claims::new(config.grace).into(),
+            holds: Arc::default(),
+            found_mounts: crate::mount::has_mount_points(&config.dir),
             config,
             disk,
             quotas: Default::default(),
@@ -74,6 +82,7 @@ impl Storage {
         tasks::spawn("volume commits", commit::run(storage.clone(), queued));
         tasks::spawn("volume upkeep", upkeep::run(storage.clone()));
         tasks::spawn("volume disk upkeep", upkeep::keep_disk(storage.clone()));
+        tasks::spawn("volume disk count", upkeep::count_bytes(storage.clone()));
         tasks::spawn("volume scrub", upkeep::scrub(storage.clone()));
         Ok(storage)
     }
@@ -95,6 +104,14 @@ impl Storage {
     /// Whether all nodes know the records and calls that release 0.2.0 lacks.
     pub(crate) fn is_upgraded(&self) -> bool {
         self.read(|records| records.is_upgraded())
+    }
+
+    /// What a write to this volume must leave free. A node of release 0.3.0 cannot be asked for more.
+    pub(crate) fn reserve_for(&self, volume: &str) -> Reserve {
+        let spares = |records: Records| {
+            records.must_spare_disks(volume) && records.nodes_without_served_volumes().is_empty()
+        };
+        if self.read(spares) { Reserve::OwnerAndOthers } else { Reserve::Owner }
     }
 
     pub(crate) fn warn(&self, about: &Key, reason: &str, message: String) {

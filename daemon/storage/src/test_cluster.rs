@@ -6,12 +6,13 @@ use gaggle_sched::claims::SHARED_DRIVER;
 use gaggle_sched::state::{self, Expect, Key, Propose, Refused, Resource, Txn, Unavailable, View, Write};
 use gaggle_sched::storage::{DURABILITY_ANNOTATION, FEATURES_LABEL, NodeId};
 use serde_json::{Value, json};
+use std::collections::HashSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 pub const GRACE: Duration = Duration::from_secs(40);
 const NAMES: [&str; 3] = ["writer", "first", "second"];
@@ -21,9 +22,15 @@ pub struct Network {
     nodes: OnceLock<Vec<Arc<Storage>>>,
     leader: &'static str,
     has_leader: AtomicBool,
+    is_merging: AtomicBool,
+    is_stalled: watch::Sender<bool>,
+    off: Mutex<HashSet<&'static str>>,
     view: View,
     unapplied: Mutex<Option<Txn>>,
 }
+
+/// The network as one node sees it.
+struct Member(NodeId, Arc<Network>);
 
 impl Network {
     pub fn start(dir: &TempDir, leader: &'static str) -> Arc<Self> {
@@ -31,6 +38,9 @@ impl Network {
             nodes: OnceLock::new(),
             leader,
             has_leader: true.into(),
+            is_merging: true.into(),
+            is_stalled: watch::Sender::new(false),
+            off: Mutex::default(),
             view: View::default(),
             unapplied: Mutex::default(),
         });
@@ -43,7 +53,7 @@ impl Network {
                 grace: GRACE,
                 view: network.view.clone(),
                 propose: network.clone(),
-                cluster: network.clone(),
+                cluster: Arc::new(Member(NodeId::of(name), network.clone())),
                 events: mpsc::channel(1).0,
             };
             Storage::start(config).unwrap()
@@ -58,6 +68,21 @@ impl Network {
 
     pub fn set_has_leader(&self, has_leader: bool) {
         self.has_leader.store(has_leader, Ordering::Relaxed);
+    }
+
+    /// At first the nodes are merging, which keeps their own garbage collection out of the tests.
+    pub fn set_is_merging(&self, is_merging: bool) {
+        self.is_merging.store(is_merging, Ordering::Relaxed);
+    }
+
+    /// Proposals wait meanwhile, and are then lost.
+    pub fn set_is_stalled(&self, is_stalled: bool) {
+        self.is_stalled.send_replace(is_stalled);
+    }
+
+    pub fn set_is_off(&self, name: &'static str, is_off: bool) {
+        let mut off = self.off.lock().unwrap();
+        _ = if is_off { off.insert(name) } else { off.remove(name) };
     }
 
     /// The replica applies this transaction only before the next one, as that of a new leader may.
@@ -86,33 +111,33 @@ impl Network {
 }
 
 #[async_trait::async_trait]
-impl Cluster for Network {
+impl Cluster for Member {
     fn peers(&self) -> Vec<Peer> {
         let peer = |name: &str| Peer {
             id: NodeId::of(name),
             name: name.into(),
-            away: None,
+            away: self.1.off.lock().unwrap().contains(name).then_some(Duration::ZERO),
             takes_copies: NAMES.contains(&name),
             on_battery: false,
         };
-        NAMES.into_iter().chain(["stalled"]).map(peer).collect()
+        NAMES.into_iter().chain(Some(self.1.leader).filter(|name| !NAMES.contains(name))).map(peer).collect()
     }
 
     fn leader(&self) -> Option<NodeId> {
-        self.has_leader.load(Ordering::Relaxed).then(|| NodeId::of(self.leader))
+        self.1.has_leader.load(Ordering::Relaxed).then(|| NodeId::of(self.1.leader))
     }
 
-    /// Keeps the nodes' own garbage collection out of the tests.
     fn is_merging(&self) -> bool {
-        true
+        self.1.is_merging.load(Ordering::Relaxed)
     }
 
     async fn connect(&self, id: NodeId) -> io::Result<Box<dyn Connection>> {
-        let Some(node) = self.nodes().iter().find(|node| node.config.id == id).cloned() else {
+        let Some(node) = self.1.nodes().iter().find(|node| node.config.id == id).cloned() else {
             return std::future::pending().await;
         };
         let (near, far) = tokio::io::duplex(1 << 16);
-        tokio::spawn(async move { node.serve(Box::new(far)).await });
+        let caller = self.0;
+        tokio::spawn(async move { node.serve_node(caller, Box::new(far)).await });
         Ok(Box::new(near))
     }
 }
@@ -120,6 +145,10 @@ impl Cluster for Network {
 #[async_trait::async_trait]
 impl Propose for Network {
     async fn propose(&self, txn: Txn) -> Result<Result<state::Applied, Refused>, Unavailable> {
+        if *self.is_stalled.borrow() {
+            _ = self.is_stalled.subscribe().wait_for(|is_stalled| !is_stalled).await;
+            return Err(Unavailable::Never("it was lost".into()));
+        }
         if let Some(earlier) = self.unapplied.lock().unwrap().take() {
             self.view.write(|store| store.apply(&earlier)).unwrap();
         }

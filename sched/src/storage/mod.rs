@@ -15,6 +15,7 @@ mod record;
 mod request;
 mod reservations;
 mod served;
+mod shares;
 mod snapshots;
 mod survey;
 mod tree;
@@ -34,6 +35,7 @@ pub use request::{Attributes, Error, FileOp, Request, Session};
 pub use reservations::Reservations;
 pub use served::FEATURES;
 pub(crate) use served::knows_served_volumes;
+pub use shares::Measure;
 pub use snapshots::VolumeSnapshot;
 pub use survey::{Demand, Garbage, Survey, log_name, rank};
 pub use tree::{Records, Snapshot, Tree, Volume, Walk, is_valid_handle};
@@ -53,7 +55,7 @@ pub const FEATURES_LABEL: &str = "gaggle.dev/volume-features";
 pub const PIECE_BYTES: u32 = 8 << 20;
 /// Content up to this size is stored in the inode.
 pub const INLINE_BYTES: usize = 512;
-/// Files, directories and links per cluster. Every node holds all records in memory.
+/// Files, directories and links per cluster, for the namespace that has the most. Every node holds all records in memory.
 pub const MAX_FILES: usize = 250_000;
 /// Pieces per cluster.
 pub const MAX_PIECES: usize = 500_000;

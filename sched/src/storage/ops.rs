@@ -2,8 +2,8 @@
 
 use super::record::{digest, entry_key, links_key};
 use super::{
-    Attributes, Draft, Error, Extent, FileOp, Hash, INLINE_BYTES, Ino, Inode, Kind, MAX_EXTENTS, MAX_FILES,
-    MAX_NAME_BYTES, MAX_PIECES, Name, NodeId, ROOT, Tree, pieces_of,
+    Attributes, Draft, Error, Extent, FileOp, Hash, INLINE_BYTES, Ino, Inode, Kind, MAX_EXTENTS,
+    MAX_NAME_BYTES, Name, NodeId, ROOT, Tree, pieces_of,
 };
 use std::collections::{HashMap, HashSet};
 
@@ -98,11 +98,8 @@ impl Edit<'_> {
             return Err(Error::TooLarge);
         }
         let records = self.draft.records();
-        if files > 0 && records.file_count() + files > MAX_FILES {
-            return Err(Error::NoSpace(format!(
-                "the cluster holds its limit of {MAX_FILES} files; remove files or snapshots, or pack files into \
-                 archives"
-            )));
+        if files > 0 {
+            records.check_files(self.volume, files)?;
         }
         let placed = self.placed;
         let kept: HashSet<Hash> = pieces_of(old).map(|(hash, _)| hash).collect();
@@ -115,10 +112,8 @@ impl Edit<'_> {
                 "the file was replaced while it was open, and its old content is gone".into(),
             ));
         }
-        if !unrecorded.is_empty() && records.piece_count() + unrecorded.len() > MAX_PIECES {
-            return Err(Error::NoSpace(format!(
-                "the cluster holds its limit of {MAX_PIECES} pieces; remove files"
-            )));
+        if !unrecorded.is_empty() {
+            records.check_pieces(self.volume, unrecorded.len())?;
         }
         for hash in added {
             self.draft.add_holders(hash, placed.get(&hash).copied().unwrap_or_default());

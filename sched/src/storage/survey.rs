@@ -1,11 +1,12 @@
 //! A scan of all metadata: the pieces in use, and the garbage.
 
 use super::record::{
-    ENTRIES, INODES, LINKS, LOCKS, PIECES, SESSIONS, SNAPSHOTS, USAGE, decode, digest, scope, snapshot_of,
+    ENTRIES, INODES, LINKS, LOCKS, PIECES, SESSIONS, SNAPSHOTS, USAGE, decode, digest, encode, piece_key,
+    scope, snapshot_of,
 };
 use super::tree::unreadable;
 use super::{ARTIFACTS, Error, Hash, Inode, LOGS, Name, NodeId, ROOT, Records, pieces_of};
-use crate::state::{Key, Resource, Revision};
+use crate::state::{Expect, Key, Resource, Revision, Write};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// The name of a container's log in the [`LOGS`] volume.
@@ -84,6 +85,31 @@ impl Survey {
             .chain(logs.map(Garbage::Log))
             .chain(unused_artifacts(records))
             .collect()
+    }
+}
+
+impl Records<'_> {
+    /// The write that takes a node out of the record of an unused piece, if that names it. It fails if a file has gained the piece.
+    pub fn withdrawal(self, hash: Hash, node: NodeId) -> Option<Write> {
+        let key = piece_key(hash);
+        let expect = Expect::Revision(self.0.get(&key)?.revision());
+        let mut holders = self.holders(hash).filter(|holders| holders.contains(&node))?;
+        holders.retain(|holder| *holder != node);
+        Some(match holders.is_empty() {
+            true => Write::Delete { key, expect, intent: None },
+            false => Write::Put { key, value: encode(&holders), expect, intent: None },
+        })
+    }
+}
+
+impl Garbage {
+    /// Whether it can go without a grace period: no commit in flight depends on it, or that commit then fails.
+    pub fn is_dispensable(&self) -> bool {
+        match self {
+            Self::Record(key, _) => key.resource == PIECES,
+            Self::Log(_) => true,
+            Self::Artifact(_) => false,
+        }
     }
 }
 

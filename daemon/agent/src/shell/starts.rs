@@ -74,8 +74,11 @@ impl Hands {
             // Why is for this desktop's owner alone, since it tells of his files.
             if let Err(error) = entered.map(|pin| pinned.extend(pin)) {
                 tracing::warn!(%error, volume, container = %spec.name, "a subPath cannot be mounted");
-                let why =
-                    format!("failed to prepare subPath for volumeMount \"{volume}\" of container \"{name}\"");
+                let is_full = error.kind() == io::ErrorKind::StorageFull;
+                let cause = if is_full { ": no space left; `gaggle status` names the limit" } else { "" };
+                let why = format!(
+                    "failed to prepare subPath for volumeMount \"{volume}\" of container \"{name}\"{cause}"
+                );
                 return self.refused(pod, Some(name), CONFIG_ERROR, why).await;
             }
         }

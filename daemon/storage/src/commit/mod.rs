@@ -28,7 +28,7 @@ pub const MIN_SAFE_GRACE: Duration = Duration::from_secs(20);
 pub const BATCH_OPERATIONS: usize = 256;
 /// A message takes no further operation beyond this many extents.
 const BATCH_EXTENTS: usize = 2048;
-const DELETIONS_PER_TRANSACTION: usize = 512;
+pub const DELETIONS_PER_TRANSACTION: usize = 512;
 
 pub enum Submission {
     Batch(Arc<Batch>),
@@ -143,8 +143,10 @@ impl Storage {
         let mut placed: Vec<(Hash, Vec<NodeId>)> = Vec::new();
         let peers = if new.is_empty() { Vec::new() } else { self.config.cluster.peers() };
         let pieces = operations.iter().flat_map(|operation| pieces_of(operation.extents()));
-        let hashes = pieces.map(|(hash, _)| hash).filter(|hash| new.contains(hash));
-        self.confirm_copies(hashes.collect(), &peers).await.ok()?;
+        let hashes: Vec<_> = pieces.map(|(hash, _)| hash).filter(|hash| new.contains(hash)).collect();
+        // Before their holders are read: one that is released by then is forgotten, and none is released afterwards.
+        let mut hold = self.holds.hold(hashes.iter().copied());
+        self.confirm_copies(hashes, &peers).await.ok()?;
         'operations: for (index, operation) in operations.iter().enumerate() {
             let hashes: HashSet<Hash> = pieces_of(operation.extents()).map(|(hash, _)| hash).collect();
             for hash in hashes.into_iter().filter(|hash| new.contains(hash)) {
@@ -166,18 +168,22 @@ impl Storage {
         };
         let session = session.clone();
         let volume = volume.to_owned();
-        if is_upgraded {
+        hold.is_in_doubt = true;
+        let outcome = if is_upgraded {
             let batch = Batch { volume, session, operations: operations.to_vec(), placed, now_ns: now_ns() };
-            return began.within(patience, self.submit_batch(batch.into())).await?;
-        }
-        self.catch_up().await;
-        match self.read(|records| for_older_leader(records.tree(&volume), &operations[0])) {
-            Ok(op) => {
-                let request = Request::Files { volume, session, op, placed, now_ns: now_ns() };
-                began.within(patience, self.submit(Submission::Request(request.into()))).await?
+            began.within(patience, self.submit_batch(batch.into())).await?
+        } else {
+            self.catch_up().await;
+            match self.read(|records| for_older_leader(records.tree(&volume), &operations[0])) {
+                Ok(op) => {
+                    let request = Request::Files { volume, session, op, placed, now_ns: now_ns() };
+                    began.within(patience, self.submit(Submission::Request(request.into()))).await?
+                }
+                Err(rejection) => rejected(rejection),
             }
-            Err(rejection) => rejected(rejection),
-        }
+        };
+        hold.is_in_doubt = outcome.is_none();
+        outcome
     }
 
     /// `None`: the outcome is unknown.

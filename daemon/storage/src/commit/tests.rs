@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::blobs::{Payload, Room};
+use crate::disk::Reserve;
 use crate::packs::hash_of;
 use crate::test_cluster::{GRACE, Network};
 use gaggle_sched::state::{Key, Resource};
@@ -15,7 +16,8 @@ async fn with_stored_piece(dir: &TempDir, leader: &'static str) -> (Vec<Arc<Stor
     std::fs::write(&file, "piece").unwrap();
     let hash = hash_of(b"piece");
     let others = [nodes[1].config.id, nodes[2].config.id];
-    let holders = nodes[0].store(&Payload::Piece(hash, &file), &others, Room::Check).await.unwrap();
+    let holders =
+        nodes[0].store(&Payload::Piece(hash, &file), &others, Room::Check(Reserve::Owner)).await.unwrap();
     assert_eq!(holders, others);
     (nodes, hash)
 }

@@ -4,7 +4,10 @@
 //! hash check, and `incoming/` incomplete pieces. A copy's modification time says when it was last stored, renewed or
 //! scrubbed.
 
+mod room;
 mod segments;
+
+pub use room::Reserve;
 
 use crate::packs::{Pack, Packs};
 use crate::partial::Partials;
@@ -16,6 +19,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 use tempfile::{NamedTempFile, TempPath};
@@ -25,10 +29,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 pub const CHUNK_BYTES: usize = 512 << 10;
 /// A transfer fails after this long without progress.
 pub const SILENCE: Duration = Duration::from_secs(60);
-/// A tenth of the disk is left to the desktop's owner, but no more than this.
-const MAX_RESERVE_BYTES: u64 = 10 << 30;
 const MAX_CACHE_BYTES: u64 = 10 << 30;
-/// The cache keeps this much even within the reserve, or reading would stop.
+/// Less on a disk of under ten times this size.
 const MIN_CACHE_BYTES: u64 = 128 << 20;
 /// Small pieces that wait in memory for their files.
 const MAX_PACKED_BYTES: usize = 16 << 20;
@@ -41,6 +43,8 @@ type Stamp = (u64, u64, i64, i64);
 pub struct Disk {
     dir: PathBuf,
     node: String,
+    /// Of the files in `pieces/`.
+    stored_bytes: AtomicI64,
     packs: Packs,
     packed: Mutex<Packed>,
     verified: Mutex<HashMap<Hash, (Stamp, Instant)>>,
@@ -86,6 +90,11 @@ fn stamp(path: &Path) -> io::Result<Stamp> {
     fs::metadata(path).map(|file| (file.ino(), file.size(), file.mtime(), file.mtime_nsec()))
 }
 
+fn age(file: &fs::Metadata) -> Option<Duration> {
+    // A time far in the future is from a wrong clock.
+    Some(file.modified().ok()?.elapsed().unwrap_or_else(|future| future.duration()))
+}
+
 /// Creates a private directory, or removes the files in it.
 pub fn empty_directory(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
@@ -107,6 +116,7 @@ impl Disk {
         Ok(Self {
             dir: dir.to_owned(),
             node: node.to_owned(),
+            stored_bytes: AtomicI64::new(0),
             packs,
             packed: Mutex::default(),
             verified,
@@ -167,7 +177,9 @@ impl Disk {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return self.sync(hash),
             linked => linked?,
         }
-        self.note_verified(hash, stamp(file)?);
+        let stamp = stamp(file)?;
+        self.count(stamp.1 as i64);
+        self.note_verified(hash, stamp);
         self.sync_names()
     }
 
@@ -196,6 +208,7 @@ impl Disk {
             let mut file = self.incoming()?;
             file.write_all(&bytes)?;
             file.persist(&path)?;
+            self.count(bytes.len() as i64);
         }
         self.note_verified(hash, stamp(&path)?);
         let mut packed = locked(&self.packed);
@@ -273,18 +286,24 @@ impl Disk {
         true
     }
 
-    /// The size of a copy that has not been stored or renewed for this long.
-    pub fn size_if_older(&self, hash: Hash, age: Duration) -> Option<u64> {
-        let file = fs::metadata(self.path("pieces", hash)).ok()?;
-        // A time far in the future is from a wrong clock.
-        let passed = file.modified().ok()?.elapsed().unwrap_or_else(|future| future.duration());
-        (passed > age).then_some(file.len())
+    /// The time since a copy was last stored or renewed.
+    pub fn age(&self, hash: Hash) -> Option<Duration> {
+        age(&fs::metadata(self.path("pieces", hash)).ok()?)
     }
 
-    /// Deletes a copy, unless a write that is under way may count on it.
-    pub fn delete_if_older(&self, hash: Hash, age: Duration) -> io::Result<()> {
-        let _no_renewal = locked(&self.unwanted);
-        self.size_if_older(hash, age).map_or(Ok(()), |_| fs::remove_file(self.path("pieces", hash)))
+    /// The size of a copy that has not been stored or renewed for this long.
+    pub fn size_if_older(&self, hash: Hash, limit: Duration) -> Option<u64> {
+        let file = fs::metadata(self.path("pieces", hash)).ok()?;
+        (age(&file)? > limit).then_some(file.len())
+    }
+
+    /// Deletes a copy, if there is one, and returns its size.
+    pub fn delete(&self, hash: Hash) -> io::Result<u64> {
+        let path = self.path("pieces", hash);
+        match fs::metadata(&path).and_then(|file| fs::remove_file(path).map(|()| file.len())) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+            removed => removed.inspect(|size| self.count(-(*size as i64))),
+        }
     }
 
     /// The file with a piece's verified content.
@@ -340,29 +359,12 @@ impl Disk {
         Ok(path)
     }
 
-    /// The bytes that are left after another piece, outside the owner's reserve. Negative if that piece does not fit.
-    fn headroom(&self) -> io::Result<i64> {
-        let disk = nix::sys::statvfs::statvfs(&self.dir)?;
-        let reserve = (disk.blocks() * disk.fragment_size() / 10).min(MAX_RESERVE_BYTES);
-        Ok((disk.blocks_available() * disk.fragment_size()) as i64
-            - (reserve + u64::from(PIECE_BYTES)) as i64)
-    }
-
-    fn shortage(&self) -> io::Result<u64> {
-        Ok(self.headroom()?.min(0).unsigned_abs())
-    }
-
-    /// The room for more copies, including what the cache would give up.
-    pub fn free_bytes(&self) -> Result<u64, Error> {
-        let evictable = locked(&self.cache).bytes.saturating_sub(MIN_CACHE_BYTES);
-        Ok(evictable.saturating_add_signed(self.headroom()?))
-    }
-
     /// Evicts the least recently used pieces if the cache is too large or the disk too full.
     fn shrink_cache(&self) -> io::Result<()> {
         let shortage = self.shortage()?;
+        let least = self.min_cache_bytes()?;
         let mut cache = locked(&self.cache);
-        let limit = cache.bytes.saturating_sub(shortage).clamp(MIN_CACHE_BYTES, MAX_CACHE_BYTES);
+        let limit = cache.bytes.saturating_sub(shortage).clamp(least, MAX_CACHE_BYTES);
         if cache.bytes <= limit {
             return Ok(());
         }
@@ -380,17 +382,6 @@ impl Disk {
             cache.bytes -= size;
         }
         Ok(())
-    }
-
-    pub fn check_room(&self) -> Result<(), Error> {
-        self.shrink_cache()?;
-        match self.shortage()? {
-            0 => Ok(()),
-            _ => Err(Error::NoSpace(format!(
-                "the disk of node {} is nearly full; free space on it",
-                self.node
-            ))),
-        }
     }
 
     /// The pieces of which this node has a durable copy.
@@ -411,10 +402,7 @@ impl Disk {
         for hash in now_unwanted {
             let mut unwanted = locked(&self.unwanted);
             if unwanted.entry(*hash).or_insert_with(Instant::now).elapsed() > grace {
-                match fs::remove_file(self.path("pieces", *hash)) {
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    removed => removed?,
-                }
+                self.delete(*hash)?;
             }
         }
         Ok(self.shrink_cache()?)

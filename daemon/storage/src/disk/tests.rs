@@ -71,8 +71,12 @@ fn a_copy_that_a_write_has_just_renewed_is_not_deleted_for_room() {
     for (hash, _) in &pieces {
         File::open(disk.path("pieces", *hash)).unwrap().set_modified(SystemTime::now() - 2 * age).unwrap();
     }
-    assert!(disk.renew(pieces[0].0));
-    pieces.iter().for_each(|(hash, _)| disk.delete_if_older(*hash, age).unwrap());
+    let claims = crate::reclaim::Claims::new(age);
+    let seen = [0, 1].map(|index| claims.on(&disk, pieces[index].0));
+    claims.add(&disk, pieces[0].0, None);
+    for ((hash, _), seen) in pieces.iter().zip(&seen) {
+        claims.delete(&disk, *hash, seen).unwrap();
+    }
     assert_eq!(disk.list().unwrap(), HashSet::from([pieces[0].0]));
 }
 

@@ -33,3 +33,8 @@ mod volume;
 pub use pods::PodMounts;
 pub use process::run;
 pub use system::check_support;
+
+/// Whether any pod has a mount point below the storage directory.
+pub(crate) fn has_mount_points(dir: &std::path::Path) -> bool {
+    std::fs::read_dir(dir.join(protocol::MOUNTS)).is_ok_and(|mut pods| pods.next().is_some())
+}

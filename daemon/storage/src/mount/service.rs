@@ -4,7 +4,7 @@ use super::protocol::{Call, Described, Location, Notice, PAGE, Query, Reserved, 
 use super::socket::Stream;
 use crate::Storage;
 use crate::blobs::{PATIENCE, Payload, Room, seed_of, small_pieces};
-use crate::disk::{Disk, hash_file};
+use crate::disk::hash_file;
 use crate::peers::FRAME_BYTES;
 use crate::served::Served;
 use crate::storage::{blocking, new_ino};
@@ -18,6 +18,7 @@ use gaggle_sched::storage::{
 };
 use serde::Serialize;
 use serde_bytes::ByteBuf;
+use std::collections::HashSet;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -197,7 +198,8 @@ impl Mount<'_> {
     }
 
     async fn room(&self, bytes: u64) -> Result<u64, Error> {
-        self.storage.with_room(Disk::check_room).await?;
+        let reserve = self.storage.reserve_for(&self.volume);
+        self.storage.with_room(move |disk| disk.check_room(reserve)).await?;
         self.read(|tree| tree.room(bytes)).map(|(_, free)| free)
     }
 
@@ -220,17 +222,21 @@ impl Mount<'_> {
     async fn store_piece(&self, ino: Ino, name: &str) -> Result<Hash, Error> {
         let path = self.storage.config.dir.join(SCRATCH).join(name);
         let (hash, path) = blocking(move || hash_file(&path).map(|hash| (hash, path))).await?;
-        self.storage
-            .store(&Payload::Piece(hash, &path), &self.order(ino).await, Room::Granted)
-            .await
-            .map(|_| hash)
+        self.store(ino, &Payload::Piece(hash, &path)).await.map(|()| hash)
     }
 
     async fn store_small(&self, ino: Ino, pieces: Vec<ByteBuf>) -> Result<(), Error> {
-        self.storage
-            .store(&Payload::Small(small_pieces(pieces)), &self.order(ino).await, Room::Granted)
-            .await
-            .map(drop)
+        self.store(ino, &Payload::Small(small_pieces(pieces))).await
+    }
+
+    async fn store(&self, ino: Ino, payload: &Payload<'_>) -> Result<(), Error> {
+        let storage = self.storage;
+        let _hold = storage.holds.hold(payload.hashes());
+        storage
+            .store(payload, &self.order(ino).await, Room::Granted(storage.reserve_for(&self.volume)))
+            .await?;
+        storage.holds.hold_for(&self.pod, payload.hashes());
+        Ok(())
     }
 
     /// `operations` are the reservation, and perhaps a lease.
@@ -253,7 +259,10 @@ impl Mount<'_> {
         if let Some(Rejection::Failed(error)) = &outcome.rejection {
             self.storage.report(&self.pod, error);
         }
+        let is_new: HashSet<&Hash> = new.iter().collect();
         for operation in &operations[..outcome.done] {
+            let hashes = pieces_of(operation.extents()).map(|(hash, _)| hash);
+            self.storage.holds.note_committed(&self.pod, hashes.filter(|hash| is_new.contains(hash)));
             if let Operation::File(FileOp::Append { ino, .. }) = operation
                 && let Ok(inode) = self.read(|tree| tree.inode(*ino))
             {

@@ -13,6 +13,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use gaggle_base::health::StorageReport;
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{Error, Inode, Name, Volume};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -29,7 +30,10 @@ const MAX_PATH_BYTES: usize = 4095;
 pub fn routes(storage: Arc<Storage>) -> Router {
     let path = "/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}/files";
     let health = async |State(storage): State<Arc<Storage>>| {
-        storage.health().await.map(Json).map_err(|error| refusal("storage", &error))
+        let report = tokio::try_join!(storage.health(), storage.fullness(None));
+        report
+            .map(|(health, fullness)| Json(StorageReport { health, fullness }))
+            .map_err(|error| refusal("storage", &error))
     };
     Router::new()
         .route(path, get(files).put(files).delete(files))
@@ -71,6 +75,8 @@ struct Parameters {
     snapshots: bool,
     /// GET: list the deleted volumes of this name, or all for `*`.
     deleted: bool,
+    /// GET: tell how full the volume and the cluster are. The volume need not exist.
+    fullness: bool,
     /// GET: the volume may be a served one. Backups and checks leave this out, and so skip those.
     served: bool,
 }
@@ -124,6 +130,9 @@ async fn answer(
     }
     if parameters.deleted && method == Method::GET {
         return Ok(read::deleted_volumes(storage, claim));
+    }
+    if parameters.fullness && method == Method::GET {
+        return Ok(Json(storage.fullness(Some(claim.clone())).await?).into_response());
     }
     if let Some(handle) = storage.read(|records| records.served_handle(claim).map(str::to_owned)) {
         let volume = Served { namespace: claim.namespace.clone(), handle };

@@ -3,6 +3,7 @@
 use super::{Parameters, Place};
 use crate::files::{Destination, Part};
 use crate::listing::{parse_path, unescape};
+use crate::reclaim::Hold;
 use crate::storage::{new_ino, now_ns};
 use axum::body::{BodyDataStream, HttpBody};
 use futures::StreamExt;
@@ -37,10 +38,15 @@ impl Place<'_> {
             return self.link(existing).await;
         }
         let parts = parameters.parts.as_deref().map(parse_parts).transpose()?.unwrap_or_default();
+        let mut _hold = None;
         let (kind, mode, extents) = match (&parameters.target, parameters.directory) {
             (Some(target), _) => (Kind::Symlink, 0o777, vec![Extent::Inline(unescape(target).into())]),
             (None, true) => (Kind::Directory, 0o777, Vec::new()),
-            (None, false) => (Kind::File, 0o644, self.upload(body, &parts).await?),
+            (None, false) => {
+                let (extents, hold) = self.upload(body, &parts).await?;
+                _hold = Some(hold);
+                (Kind::File, 0o644, extents)
+            }
         };
         let mut inode = Inode { extents, ..Inode::new(new_ino(), kind, mode, now_ns()) };
         attributes.apply_to(&mut inode);
@@ -68,7 +74,7 @@ impl Place<'_> {
     }
 
     /// Refuses what cannot fit before it reads the body, and as soon as a body of unknown size grows too large.
-    async fn upload(&self, body: &mut BodyDataStream, parts: &[Part]) -> Result<Vec<Extent>, Error> {
+    async fn upload(&self, body: &mut BodyDataStream, parts: &[Part]) -> Result<(Vec<Extent>, Hold), Error> {
         let replaced = match self.inode() {
             Ok(old) if old.is_directory() => return Err(Error::IsDirectory),
             Err(Error::NotFound) => 0,
@@ -91,7 +97,7 @@ impl Place<'_> {
             }
             io::Result::Ok(chunk)
         });
-        self.storage.store_content(StreamReader::new(chunks), Destination::Anywhere, parts).await
+        self.storage.store_content(&self.tree, StreamReader::new(chunks), Destination::Anywhere, parts).await
     }
 
     pub(super) async fn remove(&self, parameters: &Parameters) -> Result<(), Error> {

@@ -1,6 +1,7 @@
 //! Garbage collection. The leader deletes unused records; each node deletes the files that no record assigns to it.
 //! Both wait a grace period first.
 
+use super::deleted::has_few_records_left;
 use super::repair::Policy;
 use crate::Storage;
 use crate::storage::{load_json, save_json};
@@ -10,6 +11,7 @@ use gaggle_sched::storage::{
 };
 use std::collections::{HashMap, HashSet};
 use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// How long a node spares its unrecorded pieces while commits that it has seen are missing from the cluster's state.
@@ -22,12 +24,16 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// Deletes what has been garbage for the grace period. Whatever fails is found again by the next scan.
+    /// Deletes what has been garbage for the grace period, and more if records are short. Whatever fails is found again by the next scan.
     pub async fn collect(&mut self, storage: &Storage, garbage: Vec<Garbage>) {
         let since = |item| (self.since.get(&item).copied().unwrap_or_else(Instant::now), item);
         let garbage: Vec<(Instant, Garbage)> = garbage.into_iter().map(since).collect();
         let mut deletions = Vec::new();
-        for (_, item) in garbage.iter().filter(|(since, _)| since.elapsed() > storage.config.grace) {
+        let is_crowded = storage.read(has_few_records_left);
+        let is_due = |(since, item): &&(Instant, Garbage)| {
+            since.elapsed() > storage.config.grace || (is_crowded && item.is_dispensable())
+        };
+        for (_, item) in garbage.iter().filter(is_due) {
             match item.clone() {
                 Garbage::Record(key, revision) => {
                     deletions.push(Write::Delete { key, expect: Expect::Revision(revision), intent: None });
@@ -74,7 +80,7 @@ pub fn sweep_disk(
     mut local: HashSet<Hash>,
     policy: &Policy,
 ) -> Result<(), Error> {
-    let complete = local.is_empty() || has_all_seen_commits(storage, &records.clock());
+    let complete = local.is_empty() || has_all_seen_commits(&storage.config.dir, &records.clock());
     local.retain(|hash| match records.holders(*hash) {
         Some(holders) => !holders.contains(&policy.me) && policy.reachable(&holders).count() >= 2,
         None => complete,
@@ -84,8 +90,8 @@ pub fn sweep_disk(
 
 /// Whether the state has every commit that this node has seen before. If it does not, pieces without a record may
 /// belong to files that a merge has yet to bring back.
-fn has_all_seen_commits(storage: &Storage, clock: &Clock) -> bool {
-    let file = storage.config.dir.join("seen.json");
+pub fn has_all_seen_commits(dir: &Path, clock: &Clock) -> bool {
+    let file = dir.join("seen.json");
     let seen: Clock = load_json(&file).unwrap_or_default();
     let age = || fs::metadata(&file).ok()?.modified().ok()?.elapsed().ok();
     if !clock.contains_all(&seen) && age().is_none_or(|age| age < AWAIT_MERGE) {

@@ -1,16 +1,19 @@
 //! Purging deleted volumes: after a day, or when their records or their disk space are needed.
 
-use crate::disk::Disk;
-use crate::storage::{blocking, now_ns};
+use crate::storage::now_ns;
 use crate::{DEFAULT_GRACE, Storage};
+use gaggle_base::health::Gauge;
 use gaggle_sched::storage::{DeletedVolume, Error, Hash, MAX_FILES, MAX_PIECES, Records, Survey};
-use std::collections::HashSet;
-use std::sync::Arc;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 const KEPT_FOR: Duration = Duration::from_hours(24);
-/// Deleted volumes are purged once the cluster has used this share of its files or pieces.
-const CROWDED_PERCENT: usize = 80;
+
+/// Whether the cluster has used most of its files or pieces.
+pub(super) fn has_few_records_left(records: Records) -> bool {
+    let counts = [(records.file_count(), MAX_FILES), (records.piece_count(), MAX_PIECES)];
+    counts.into_iter().any(|(used, limit)| Gauge { used: used as u64, limit: limit as u64 }.is_crowded())
+}
 
 impl Storage {
     /// The leader's part.
@@ -18,10 +21,7 @@ impl Storage {
         // Whoever shortens the grace period wants disks to be freed sooner.
         let kept_for = if self.config.grace < DEFAULT_GRACE { self.config.grace } else { KEPT_FOR };
         for deleted in &self.read(|records| records.deleted_volumes()) {
-            let is_crowded = self.read(|records| {
-                records.file_count() * 100 > MAX_FILES * CROWDED_PERCENT
-                    || records.piece_count() * 100 > MAX_PIECES * CROWDED_PERCENT
-            });
+            let is_crowded = self.read(has_few_records_left);
             let is_expired = now_ns().saturating_sub(deleted.deleted_ns) > kept_for.as_nanos() as i64;
             if !(is_crowded || is_expired) || self.purge(deleted).await.is_err() {
                 break;
@@ -40,58 +40,29 @@ impl Storage {
         Ok(())
     }
 
-    /// Runs disk work. While that lacks room, it purges deleted volumes, the oldest first.
-    pub(crate) async fn with_room<T: Send + 'static>(
-        &self,
-        work: impl Fn(&Disk) -> Result<T, Error> + Send + Sync + 'static,
-    ) -> Result<T, Error> {
-        let work = Arc::new(work);
-        let mut turn = None;
-        loop {
-            let work = work.clone();
-            match self.disk.run(move |disk| work(disk)).await {
-                // Another write may have made room meanwhile.
-                Err(Error::NoSpace(_)) if turn.is_none() => turn = Some(self.making_room.lock().await),
-                Err(Error::NoSpace(_)) if self.make_room().await == Ok(true) => {}
-                done => return done,
-            }
-        }
-    }
-
-    /// Purges the oldest deleted volume that frees space here. Returns whether there was one.
-    async fn make_room(&self) -> Result<bool, Error> {
+    /// Purges the oldest deleted volume that has pieces of its own on this disk. Returns whether there was one.
+    pub(crate) async fn purge_for_room(&self) -> Result<bool, Error> {
         let snapshot = self.snapshot();
         let deleted = Records(&snapshot).deleted_volumes();
-        if deleted.is_empty() || self.config.cluster.leader().is_none() || self.config.cluster.is_merging() {
+        if deleted.is_empty() || !self.is_settled() {
             return Ok(false);
         }
-        let disk = self.disk.clone();
-        let grace = self.config.grace;
-        let chosen = blocking(move || {
+        let chosen = self.disk.run(move |disk| {
             let records = Records(&snapshot);
             let survey = Survey::of(records)?;
             let live = survey.0.iter().filter(|(handle, _)| records.volume(handle).is_some());
             let live: HashSet<&Hash> = live.flat_map(|(_, pieces)| pieces.keys()).collect();
-            let chosen = deleted.into_iter().find_map(|volume| {
-                let hashes = survey.0.get(&volume.handle)?.keys().copied();
-                let freed =
-                    hashes.filter(|hash| !live.contains(hash) && disk.size_if_older(*hash, grace).is_some());
-                Some((volume, freed.collect::<Vec<_>>())).filter(|(_, freed)| !freed.is_empty())
-            });
-            Ok::<_, Error>(chosen)
+            let local = disk.list()?;
+            Ok(deleted.into_iter().find(|volume| {
+                let mut hashes = survey.0.get(&volume.handle).into_iter().flat_map(HashMap::keys);
+                hashes.any(|hash| !live.contains(hash) && local.contains(hash))
+            }))
         });
-        let Some((volume, freed)) = chosen.await? else { return Ok(false) };
-        self.purge(&volume).await?;
-        let snapshot = self.snapshot();
-        self.disk
-            .run(move |disk| {
-                // A file or another deleted volume may share a piece.
-                let used = Survey::of(Records(&snapshot))?.pieces();
-                for hash in freed.into_iter().filter(|hash| !used.contains(hash)) {
-                    disk.delete_if_older(hash, grace)?;
-                }
-                Ok(true)
-            })
-            .await
+        let Some(volume) = chosen.await? else { return Ok(false) };
+        match self.purge(&volume).await {
+            // Another node needs the room too, and was faster.
+            Ok(()) | Err(Error::Stale) => self.pass_barrier().await.map(|()| true),
+            Err(error) => Err(error),
+        }
     }
 }

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 const UNPACK_AFTER: Duration = Duration::from_secs(1);
 /// The kernel writes dirty pages after about this time.
 const RETIRE_PACKS_EVERY: Duration = Duration::from_secs(30);
+const RECOUNT_EVERY: Duration = Duration::from_hours(6);
 /// A copy is read and hashed once it has not been stored or checked for this long.
 const SCRUB_AFTER: Duration = Duration::from_hours(7 * 24);
 const SCRUB_BYTES_PER_SECOND: f64 = 8e6;
@@ -34,6 +35,15 @@ pub async fn keep_disk(storage: Arc<Storage>) {
             tracing::warn!(%error, "cannot write to the storage directory; will retry");
             sleep(RETIRE_PACKS_EVERY).await;
         }
+    }
+}
+
+pub async fn count_bytes(storage: Arc<Storage>) {
+    loop {
+        if let Err(error) = storage.disk.run(Disk::recount).await {
+            tracing::warn!(%error, "cannot count this node's copies; will retry");
+        }
+        sleep(RECOUNT_EVERY).await;
     }
 }
 

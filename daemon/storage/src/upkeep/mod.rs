@@ -5,7 +5,8 @@ mod deleted;
 mod local;
 mod repair;
 
-pub use local::{keep_disk, scrub};
+pub use collect::has_all_seen_commits;
+pub use local::{count_bytes, keep_disk, scrub};
 
 use crate::Storage;
 use crate::storage::blocking;
@@ -52,9 +53,10 @@ async fn pass(
     collector: &mut Collector,
     deferral: &mut Deferral,
 ) -> Result<Duration, Error> {
-    if storage.config.cluster.leader().is_none() || storage.config.cluster.is_merging() {
+    if !storage.is_settled() {
         // All grace periods start again.
         *collector = Collector::default();
+        storage.claims.note_no_quorum();
         return storage
             .disk
             .run(|disk| disk.sweep(&HashSet::new(), Duration::MAX))
@@ -63,7 +65,7 @@ async fn pass(
     }
     storage.forget_old_copies();
     let this = storage.clone();
-    let (repairs, garbage, scan) = blocking(move || {
+    let (repairs, garbage, needs_room, scan) = blocking(move || {
         let began = thread_cpu_time()?;
         let snapshot = this.snapshot();
         let records = Records(&snapshot);
@@ -78,7 +80,9 @@ async fn pass(
             replace_after: this.config.grace / 2,
             is_upgraded: records.is_upgraded(),
         };
-        let repairs = Demand::of(records)?.into_iter().filter_map(|(hash, demand)| {
+        let demands = Demand::of(records)?;
+        let needs_room = this.disk.is_nearly_full()? && local.iter().any(|hash| !demands.contains_key(hash));
+        let repairs = demands.into_iter().filter_map(|(hash, demand)| {
             Some((hash, demand, policy.repair(hash, demand, &records.holders(hash)?, local.contains(&hash))?))
         });
         let mut repairs: Vec<_> = repairs.collect();
@@ -87,12 +91,18 @@ async fn pass(
         repairs.truncate(MAX_REPAIRS);
         collect::sweep_disk(&this, records, local, &policy)?;
         let garbage = if this.is_leader() { Survey::of(records)?.garbage(records) } else { Vec::new() };
-        Ok::<_, Error>((repairs, garbage, thread_cpu_time()? - began))
+        Ok::<_, Error>((repairs, garbage, needs_room, thread_cpu_time()? - began))
     })
     .await?;
     collector.collect(storage, garbage).await;
     if storage.is_leader() {
         storage.expire_deleted_volumes().await;
+    }
+    if needs_room {
+        let _turn = storage.making_room.lock().await;
+        if let Err(error) = storage.reclaim().await {
+            tracing::warn!(%error, "cannot free the disk; will retry");
+        }
     }
     let repaired = repair::run(storage, repairs, deferral).await;
     Ok(if repaired > 0 { Duration::ZERO } else { scan * PAUSE_PER_SCAN })

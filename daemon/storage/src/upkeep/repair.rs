@@ -1,6 +1,7 @@
 //! Keeping enough copies of each piece. Every node decides from its own replica what it has to do.
 
 use crate::blobs::{Payload, Room, WRITTEN_COPIES};
+use crate::disk::Reserve;
 use crate::{Peer, Storage};
 use futures::{StreamExt, stream};
 use gaggle_sched::storage::{Demand, Error, Hash, NodeId, Request, rank};
@@ -161,7 +162,7 @@ impl Storage {
             if peer.id == self.config.id || holders.contains(&peer.id) || !targets.contains(&peer.id) {
                 continue;
             }
-            match self.send(&Payload::Piece(hash, &path), &peer, None, Room::Check).await {
+            match self.send(&Payload::Piece(hash, &path), &peer, None, Room::Check(Reserve::Owner)).await {
                 Ok(()) => {
                     let members = self.config.cluster.peers();
                     holders.retain(|holder| members.iter().all(|member| member.id != *holder));

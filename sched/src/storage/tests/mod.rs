@@ -1,5 +1,6 @@
 mod batches;
 mod locks;
+mod shares;
 mod snapshots;
 
 use super::*;

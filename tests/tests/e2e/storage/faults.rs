@@ -207,7 +207,6 @@ fn a_leaving_node_hands_over_its_last_copies_and_a_full_disk_is_reported() {
         upload("old", 30)?;
         stays.gaggle("volume rm -r old")?.ok()?;
         eventually_says(stays, "volume ls --deleted", "old")?;
-        age_copies(stays)?;
         upload("new", 40)?;
         contains(stays.gaggle("volume restore old")?.refused()?, "no deleted volume is named old")?;
         ensure!(checksum(stays, "only")? == sum, "a piece in use was deleted");
