@@ -61,7 +61,7 @@ struct ClusterStatus {
     capacity: BTreeMap<String, Capacity>,
     /// Sentences of the daemon about what is wrong.
     problems: Vec<String>,
-    storage: gaggle_base::health::Health,
+    storage: gaggle_base::health::StorageReport,
     guests: Vec<String>,
     /// For each node that reaches some others only through relays, how many.
     relayed: BTreeMap<String, u64>,

@@ -54,7 +54,7 @@ impl Output {
 
 pub async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) -> anyhow::Result<()> {
     let claims = take_items(&mut connection.get(&claims::collection(namespace), JSON).await?);
-    let health = fetch_health(connection).await?.unwrap_or_default();
+    let health = fetch_health(connection).await?.unwrap_or_default().health;
     let describe = |claim: &Value| {
         let usage = health.volumes.iter().find(|volume| claim["spec"]["volumeName"] == *volume.volume);
         let deleted = claim["metadata"]["deletionTimestamp"].is_string();

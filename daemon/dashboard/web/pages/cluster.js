@@ -7,6 +7,7 @@ import { bytes, count, naturalOrder, number, quantity, routeTo, sortedByName } f
 import { keyOf, useList, useNow, usePoll } from "../live.js";
 import { PodTable, condition, podState } from "../pods.js";
 import { Badge, Bar, Card, Events, Failure, Heading, Notice } from "../ui.js";
+import { Limits } from "./volumes.js";
 
 const PODS_PER_NODE = 8;
 const ROLES = { leader: "Leader", voter: "Voter", follower: "Non-voting", guest: "Guest" };
@@ -128,6 +129,7 @@ export function Cluster({ namespace }) {
   useNow();
   const { data: status, error } = usePoll("/gaggle/v1/status", 1000);
   const usages = usePoll("/apis/metrics.k8s.io/v1beta1/nodes", 5000).data?.items ?? [];
+  const storage = usePoll("/gaggle/v1/storage", 60000).data;
   const nodes = useList("nodes").data ?? [];
   const pods = useList("pods", namespace, { fieldSelector: "status.phase!=Succeeded,status.phase!=Failed" });
   const events = useList("events", namespace);
@@ -157,6 +159,7 @@ export function Cluster({ namespace }) {
   return html`
     <${Heading} title="Cluster" />
     ${status && html`<${Problems} status=${status} />`}
+    <${Limits} storage=${storage} />
     ${
       error?.code === 403 &&
       html`<${Notice} tone="idle">

@@ -5,7 +5,7 @@ import { download, pathOf, readBytes, request, withQuery } from "../api.js";
 import { Preview, isImage } from "../files.js";
 import { ago, bytes, count, naturalOrder, quantity, route, routeTo, sortedByName } from "../format.js";
 import { keyOf, sleep, useList, usePoll, useSource } from "../live.js";
-import { Action, Badge, Card, Empty, Heading, Table, latestMessage, loaded, namespaceColumn } from "../ui.js";
+import { Action, Badge, Card, Empty, Heading, Notice, Table, latestMessage, loaded, namespaceColumn } from "../ui.js";
 
 const REFRESH_MS = 3000;
 const THUMBNAILS = 12;
@@ -13,6 +13,11 @@ const THUMBNAILS = 12;
 function copyProblem({ unavailable_bytes: lost, single_copy_bytes: single, absent_holders: absent }) {
   const problem = lost ? `${bytes(lost)} cannot be read.` : single > 0 && `${bytes(single)} lacks a second copy.`;
   return problem && (absent.length ? `${problem} Switch on ${absent.join(", ")}.` : problem);
+}
+
+/** The limits that are near, from the answer of `/gaggle/v1/storage`. */
+export function Limits({ storage }) {
+  return (storage?.fullness?.warnings ?? []).map((warning) => html`<${Notice} tone="warn">${warning}<//>`);
 }
 
 export function Volumes({ namespace }) {
@@ -36,6 +41,7 @@ export function Volumes({ namespace }) {
   };
   return html`
     <${Heading} title="Volumes" />
+    <${Limits} storage=${storage} />
     <${Card}>
       ${loaded(claims, (items) =>
         items.length

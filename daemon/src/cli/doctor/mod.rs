@@ -11,6 +11,7 @@ use crate::datadir::peek_remembered;
 use crate::node::firewall::PROBLEM_PREFIX;
 use crate::options::{ROOT_DATA_DIR, UpOptions};
 use crate::remote::checkup::Peer;
+use gaggle_base::health::StorageReport;
 use gaggle_client::connection::{Connection, JSON};
 use gaggle_client::failure::{AlreadyReported, Usage};
 use serde_json::Value;
@@ -20,7 +21,7 @@ use std::path::Path;
 ///
 /// It runs a container with a mount, and checks FUSE, nftables, the disk, the clock, ufw or firewalld, and each port
 /// of each other node. Run it as the user who runs `gaggle up`. It works with or without a running daemon.
-/// With one, it also sends packets as a pod would.
+/// With one, it also sends packets as a pod would, and warns if shared volumes are near a limit.
 ///
 /// Only connections from this machine are tested, so run it on another node to test any other firewall here.
 /// The exit code is 1 if a check fails; warnings do not count.
@@ -94,6 +95,7 @@ pub async fn run(place: &Place, args: DoctorArgs) -> anyhow::Result<()> {
     let ports = status.as_ref().and_then(|status| serde_json::from_value(status["tcp_ports"].clone()).ok());
     show(firewall::check(&options, ports).await);
     if status.is_some() {
+        show(volumes(place).await);
         show(Vec::from_iter(pods::check(place).await));
     }
     show(peers::check(&options, members).await);
@@ -110,6 +112,14 @@ async fn ask_daemon(place: &Place) -> Option<(Value, Vec<Peer>)> {
     let status = connection.get("/gaggle/v1/status", JSON).await.ok()?;
     let peers = connection.get("/gaggle/v1/peers", JSON).await.unwrap_or_default();
     Some((status, serde_json::from_value(peers).unwrap_or_default()))
+}
+
+/// The limits of shared volumes that are near. A daemon that does not answer has been reported already.
+async fn volumes(place: &Place) -> Vec<Finding> {
+    let Ok(connection) = Connection::open(place).await else { return Vec::new() };
+    let answer = connection.get("/gaggle/v1/storage", JSON).await.unwrap_or_default();
+    let report: StorageReport = serde_json::from_value(answer).unwrap_or_default();
+    report.fullness.warnings.into_iter().map(|warning| Verdict::Warn.on("volumes", warning)).collect()
 }
 
 fn without_daemon(place: &Place, options: &UpOptions) -> Vec<Finding> {

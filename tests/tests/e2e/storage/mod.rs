@@ -5,6 +5,7 @@ mod faults;
 mod model;
 mod mounts;
 mod placement;
+mod room;
 mod sharing;
 mod transfer;
 mod undo;

@@ -1,0 +1,49 @@
+//! Full disks: who is refused, who is warned, and when deleted data gives way.
+
+use crate::commands::script;
+use gaggle_tests::bench::on_bench;
+
+/// Ann's pod writes until it is refused. The grace period is the default one, of 20 minutes.
+const RUNAWAY: &str = r#"
+gaggle invite --users 2 --output accounts > /dev/null; set -- accounts/*; ann=$1; ben=$2
+as() { who=$1; shift; gaggle --kubeconfig $who "$@"; }
+stored() { du -sm $GAGGLE_DATA_DIR/storage/pieces | cut -f1; }
+fill() {
+    as $ann apply -f - <<END
+{apiVersion: v1, kind: Pod, metadata: {name: $1}, spec: {restartPolicy: Never, volumes: [{name: v, persistentVolumeClaim: {claimName: out}}],
+ containers: [{name: c, image: busybox, volumeMounts: [{name: v, mountPath: /out}],
+ command: [sh, -c, 'n=0; while dd if=/dev/urandom of=/out/\$n bs=1M count=5; do n=\$((n + 1)); done']}]}}
+END
+    has_ended() { as $ann get pod $1 | grep -E 'Completed|Error|Failed'; }; soon has_ended $1
+}
+ok gaggle status; [ $(grep -c '^!' ~/said) = 0 ]
+as $ann volume create out --size 1Gi; fill first; [ $(stored) -gt 100 ]
+ok as $ann describe pod first; says 'kept for namespaces that store less'
+
+head -c 2M /dev/urandom > input
+ok as $ben map --image busybox -o counted input -- wc -c {input}; says '1 done'
+as $ben volume create own --size 1Gi; head -c 25M /dev/urandom > large; ok as $ben volume put large own:
+ok gaggle status; says 'the disks for shared volumes are' 'The largest users:' '/out (' 'gaggle volume rm'
+gaggle doctor > ~/said || true; says 'WARN  volumes  the disks for shared volumes are'
+
+# Nobody writes, and the disk is freed all the same.
+as $ann volume rm -r out:; is_free() { [ $(stored) -lt 40 ]; }; soon is_free
+ok gaggle status; [ $(grep -c '^!' ~/said) = 0 ]
+
+# A write does not wait for that, also if the data went with its volume, or was never committed.
+fill second; as $ann delete pods --all; as $ann volume rm -r out; soon sh -c "! gaggle get pv | grep /out"
+head -c 100M /dev/urandom > larger; ok as $ben volume put larger own:
+as $ben volume rm own:larger; head -c 300M /dev/urandom > largest
+exits 1 as $ben volume put largest own:; says 'is nearly full'
+head -c 100M /dev/urandom > larger; ok as $ben volume put larger own:
+for name in large larger; do as $ben volume get own:$name - | cmp - $name; done
+"#;
+
+#[test]
+fn a_runaway_writer_is_refused_first_and_its_deleted_files_give_way() {
+    on_bench(2, |bench| {
+        bench.each(|node| node.small_disk(250))?;
+        bench.up()?;
+        script(bench.desktop(1), "runaway", RUNAWAY).map(drop)
+    });
+}
