@@ -130,6 +130,11 @@ impl Records<'_> {
         self.lock_record(&key(volume, ino)).table
     }
 
+    /// The pods that hold a lock on the file.
+    pub fn lock_holders(self, volume: &str, ino: Ino) -> Vec<Key> {
+        self.lock_record(&key(volume, ino)).pods.into_values().map(|(pod, _)| pod).collect()
+    }
+
     fn lock_record(self, key: &Key) -> Record {
         Record::current(self, self.0.get(key).map(AsRef::as_ref))
     }

@@ -54,6 +54,8 @@ struct Edits {
     truncated: Option<u64>,
     /// The size to which it was last set.
     resized: u64,
+    /// Some were whole pages of a memory mapping.
+    is_mapped: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -234,6 +236,10 @@ impl OpenFile {
         Ok(())
     }
 
+    pub fn note_mapping(&mut self) {
+        self.edits.is_mapped = true;
+    }
+
     pub async fn resize(&mut self, size: u64) -> Result<(), Error> {
         self.check_writable().await?;
         if size > self.content.size() {
@@ -345,6 +351,9 @@ impl OpenFile {
         if let Some(truncated) = self.edits.truncated.filter(|truncated| *truncated < size) {
             merged.resize(truncated).await?;
             self.client.notify(Notice::Overwritten(ino));
+        }
+        if self.edits.is_mapped {
+            self.client.notify(Notice::MappedTwice(ino));
         }
         merged.resize(merged.size().max(self.edits.resized)).await?;
         for range in written.into_iter().rev() {

@@ -3,6 +3,7 @@
 //! Every change of a lock is committed behind all that the pod has written. After taking a lock, the mount reloads its
 //! open files. The next holder therefore sees what the last one wrote.
 
+use super::databases::{Databases, guard};
 use super::outbox::Urgency;
 use super::protocol::{Notice, Query, Source};
 use super::volume::Volume;
@@ -11,10 +12,14 @@ use fuser::{INodeNo, Notifier};
 use gaggle_sched::storage::{Error, Ino, Lock, LockFamily, LockMode, LockTable, Operation, Rejection};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Once, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often a lock that another process of this pod holds is tried.
 const RETRY_LOCAL_AFTER: Duration = Duration::from_millis(10);
+
+/// How long a write to a database waits for other pods to close it. They may be waiting for this pod too.
+const AWAIT_READERS: Duration = Duration::from_secs(3);
+const RETRY_GUARD_AFTER: Duration = Duration::from_millis(100);
 
 /// An owner's locks of one family on one file.
 type Holder = (Ino, LockFamily, u64);
@@ -24,6 +29,8 @@ pub enum Attempt {
     /// A process of this pod holds a conflicting lock.
     HeldHere,
     HeldElsewhere,
+    /// Another pod writes to the database.
+    Guarded,
 }
 
 pub struct Locks {
@@ -32,8 +39,12 @@ pub struct Locks {
     held: tokio::sync::Mutex<HashMap<Ino, LockTable>>,
     /// Those who hold or are taking a lock, each with the handle that it used last.
     holders: Mutex<HashMap<Holder, u64>>,
+    pub databases: Mutex<Databases>,
+    /// The modes of this mount's guards, by index. Changed only while `held` is locked.
+    guards: Mutex<HashMap<Ino, LockMode>>,
     pub kernel: OnceLock<Notifier>,
     warning: Once,
+    database_warning: Once,
 }
 
 impl Locks {
@@ -42,8 +53,11 @@ impl Locks {
             volume,
             held: tokio::sync::Mutex::default(),
             holders: Mutex::default(),
+            databases: Mutex::default(),
+            guards: Mutex::default(),
             kernel: OnceLock::new(),
             warning: Once::new(),
+            database_warning: Once::new(),
         }
     }
 
@@ -65,7 +79,19 @@ impl Locks {
         let mut held = self.held.lock().await;
         locked(&self.holders).insert(holder, handle);
         let table = held.entry(ino).or_default();
-        let mut attempt = self.change(ino, table, lock).await;
+        let needs_guard = lock.family == LockFamily::Posix
+            && lock.mode != LockMode::Unlocked
+            && !locked(&self.guards).contains_key(&ino)
+            && locked(&self.databases).is_index(ino);
+        let is_guarded = if needs_guard { self.set_guard(ino, LockMode::Shared).await } else { Ok(true) };
+        let mut attempt = match is_guarded {
+            Ok(true) => self.change(ino, table, lock).await,
+            Ok(false) => {
+                self.warn_of_database(ino);
+                Ok(Attempt::Guarded)
+            }
+            Err(error) => Err(error),
+        };
         // As on Linux, or two who convert their shared locks would wait for each other.
         if lock.family == LockFamily::Flock
             && matches!(attempt, Ok(Attempt::HeldHere | Attempt::HeldElsewhere))
@@ -74,6 +100,9 @@ impl Locks {
         }
         if !table.has_owner_of(&lock) {
             locked(&self.holders).remove(&holder);
+        }
+        if table.is_empty() && locked(&self.guards).contains_key(&ino) {
+            attempt = self.set_guard(ino, LockMode::Unlocked).await.and(attempt);
         }
         held.retain(|_, table| !table.is_empty());
         drop(held);
@@ -101,11 +130,49 @@ impl Locks {
         Ok(Attempt::Done)
     }
 
+    /// Returns whether no other pod's guard prevents it.
+    async fn set_guard(&self, index: Ino, mode: LockMode) -> Result<bool, Error> {
+        let lock = guard(self.volume.client.id, mode);
+        match self.volume.outbox.run(Operation::Lock { ino: index, lock }).await {
+            Err(Rejection::Locked) => return Ok(false),
+            Ok(()) | Err(Rejection::NeedsUpgrade) => {}
+            Err(rejection) => return Err(rejection.into()),
+        }
+        let mut guards = locked(&self.guards);
+        _ = if mode == LockMode::Unlocked { guards.remove(&index) } else { guards.insert(index, mode) };
+        Ok(true)
+    }
+
+    fn warn_of_database(&self, index: Ino) {
+        self.database_warning.call_once(|| self.volume.client.notify(Notice::DatabaseInUse(index)));
+    }
+
+    /// Fails if the file is the log of a database that this pod and another have open.
+    pub async fn check_write(&self, ino: Ino) -> Result<(), Error> {
+        let Some(index) = locked(&self.databases).index_of(ino) else { return Ok(()) };
+        let is_shared = || locked(&self.guards).get(&index) == Some(&LockMode::Shared);
+        let began = Instant::now();
+        while is_shared() {
+            let held = self.held.lock().await;
+            if !is_shared() || self.set_guard(index, LockMode::Exclusive).await? {
+                break;
+            }
+            drop(held);
+            if began.elapsed() > AWAIT_READERS {
+                self.warn_of_database(index);
+                return Err(Error::Io("another pod has the database open".into()));
+            }
+            tokio::time::sleep(RETRY_GUARD_AFTER).await;
+        }
+        Ok(())
+    }
+
     /// Returns when another attempt is worthwhile. The future may be dropped.
     pub async fn wait(&self, ino: Ino, lock: Lock, after: Attempt) -> Result<(), Error> {
         if matches!(after, Attempt::HeldHere) {
             tokio::time::sleep(RETRY_LOCAL_AFTER).await;
         }
+        let lock = if matches!(after, Attempt::Guarded) { guard(lock.mount, LockMode::Shared) } else { lock };
         self.volume.client.ask(Query::AwaitUnlock(ino, lock)).await
     }
 

@@ -9,6 +9,7 @@ mod ahead;
 mod caller;
 mod client;
 mod content;
+mod databases;
 mod file;
 mod fuse;
 #[cfg(test)]

@@ -112,6 +112,10 @@ pub enum Notice {
     Unavailable(String),
     /// A read of a served volume has failed, and so will the task.
     ReadFailed(String),
+    /// This is the index of a database that another pod has open.
+    DatabaseInUse(Ino),
+    /// Pages of a mapped file were written while another pod changed it.
+    MappedTwice(Ino),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -325,6 +325,31 @@ impl Mount<'_> {
             }
         };
         self.storage.warn(&self.pod, reason, message);
+            Notice::DatabaseInUse(index) => {
+                let name = self.name_of(index).unwrap_or_else(|| "a file".into());
+                let pods = self.storage.read(|records| records.lock_holders(&self.volume, index));
+                let others =
+                    pods.iter().filter(|pod| **pod != self.pod).map(|pod| format!(" ({})", pod.name));
+                (
+                    "VolumeDatabaseInUse",
+                    format!(
+                        "another pod{} uses {name}, and an SQLite database in WAL mode cannot be written while two pods have it \
+                         open; run `PRAGMA journal_mode=DELETE` on it once",
+                        others.take(1).collect::<String>()
+                    ),
+                )
+            }
+            Notice::MappedTwice(ino) => {
+                // Only pods that read a database share its index.
+                let Some(name) = self.name_of(ino).filter(|name| !name.ends_with("-shm\"")) else { return };
+                (
+                    "VolumeWriteConflict",
+                    format!(
+                        "this pod changed {name} through a memory mapping while another pod changed it; where both changed \
+                         one page of 4 KiB, only this pod's version stays"
+                    ),
+                )
+            }
     }
 
     fn name_of(&self, ino: Ino) -> Option<String> {

@@ -43,6 +43,62 @@ meet("counted")
 assert [open(name).read() for name in ("reopened", "kept")] == ["90", "090"]
 "#;
 
+/// All three read a database in WAL mode at once. Then they write: whatever is acknowledged must be there at the end.
+const DATABASE: &str = r#"
+import sqlite3
+def connect():
+    return sqlite3.connect("wal.db", timeout=20, isolation_level=None)
+def insert(db):
+    try:
+        db.execute("insert into t values (?)", (me,))
+        return 1
+    except sqlite3.OperationalError:
+        return 0
+if me == 1:
+    db = connect()
+    db.executescript("pragma journal_mode=wal; create table t(n)")
+    db.close()
+meet("made")
+db = connect()
+assert db.execute("select count(*) from t").fetchone() == (0,)
+meet("read")
+assert me != 1 or not insert(db), "it wrote under a reader"
+meet("tried")
+db.close()
+meet("closed")
+db = connect()
+written = insert(db) if me == 1 else 0
+meet("first")
+for _ in range(20 if me == 1 else 1):
+    written += insert(db)
+    time.sleep(0.1)
+db.close()
+meet("written")
+db = connect()
+assert written == db.execute("select count(*) from t where n = ?", (me,)).fetchone()[0] == (21 if me == 1 else written)
+assert db.execute("pragma integrity_check").fetchone() == ("ok",)
+db.close()
+"#;
+
+/// As the Python client of Prometheus does it. Then all three change one page.
+const MAPPINGS: &str = r#"
+import mmap, re
+if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 6):
+    with open(f"metrics-{me}", "a+b") as file:
+        file.truncate(8192)
+        with mmap.mmap(file.fileno(), 8192) as mapped:
+            mapped[4096:4100] = b"text"
+    meet("mapped")
+    assert open(f"metrics-{me % 3 + 1}", "rb").read() == bytes(4096) + b"text" + bytes(4092)
+if me == 1:
+    with open("page", "wb") as file:
+        file.write(bytes(4096))
+meet("page")
+with open("page", "r+b") as file, mmap.mmap(file.fileno(), 4096) as mapped:
+    mapped[me] = me
+    meet("changed")
+"#;
+
 const LOCKS_END: &str = r#"
 file = os.open("ranges", os.O_RDWR | os.O_CREAT)
 fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB, 10, 10 * me)
@@ -188,10 +244,12 @@ pub fn pods_share_files(bench: &Bench) -> Result<()> {
         mounts.paths[node.index() - 1].get_or_init(|| path);
         Ok(())
     })?;
-    for program in [COUNTERS, LOCKS_END, PARTS, REPLACEMENTS, REWRITES, ERRORS] {
+    for program in [COUNTERS, LOCKS_END, PARTS, REPLACEMENTS, REWRITES, ERRORS, DATABASE, MAPPINGS] {
         mounts.python(program)?;
     }
     eventually_says(bench.desktop(1), "describe pod share-1", "rewrote \"contested-")?;
+    eventually_says(bench.desktop(1), "describe pod share-1", "uses \"wal.db-shm\", and an SQLite database")?;
+    eventually_says(bench.desktop(1), "get events", "changed \"page\" through a memory mapping")?;
 
     for script in [LOG, HEADER] {
         let stored = mounts.stored_by(script)?;

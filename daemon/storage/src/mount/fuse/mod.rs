@@ -138,6 +138,10 @@ impl FileSystem {
         self.volume.handle(handle.0).map_err(errno)
     }
 
+    fn note_name(&self, parent: INodeNo, name: &OsStr, ino: Option<Ino>) {
+        locked(&self.locks.databases).note(parent.0, name.as_encoded_bytes(), ino);
+    }
+
     /// The kernel counts every entry as a lookup.
     fn entry(&self, (described, stat): (Described, Stat)) -> EntryResponse {
         locked(&self.volume.inodes).looked_up(described);

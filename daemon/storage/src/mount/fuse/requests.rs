@@ -22,6 +22,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 const BLOCK_BYTES: u32 = 4096;
@@ -30,15 +31,18 @@ const FATE_WITHIN: Duration = Duration::from_secs(1);
 
 impl AsyncFilesystem for FileSystem {
     async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
+        // For files that are open for appending. Linux has it from 6.6 on.
+        _ = config.add_capabilities(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
         let locks = config.add_capabilities(InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS);
         locks.map_err(|missing| io::Error::other(format!("this kernel's FUSE lacks {missing:?}")))
     }
 
     async fn lookup(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
-        let name = name_of(name);
-        Ok(self.entry(
-            self.run(context, parent, |volume| async move { volume.lookup(parent.0, name).await }).await?,
-        ))
+        let wanted = name_of(name);
+        let found =
+            self.run(context, parent, |volume| async move { volume.lookup(parent.0, wanted).await }).await?;
+        self.note_name(parent, name, Some(found.0.inode.ino));
+        Ok(self.entry(found))
     }
 
     async fn forget(&self, forgets: &[Forget]) {
@@ -66,7 +70,11 @@ impl AsyncFilesystem for FileSystem {
         let handle = handle.and_then(|handle| self.handle(handle).ok());
         let writer = handle.filter(|handle| handle.access == Access::Write).map(|handle| handle.file);
         let attributes = attributes_of(&changes);
+        let locks = self.locks.clone();
         self.change(context, ino, |volume| async move {
+            if changes.size.is_some() {
+                locks.check_write(ino.0).await?;
+            }
             volume.set_attributes(ino.0, writer, changes.size, attributes).await
         })
         .await
@@ -144,14 +152,14 @@ impl AsyncFilesystem for FileSystem {
         _: bool,
         owner: Owner,
     ) -> Result<(EntryResponse, OpenResponse)> {
-        let name = name_of(name);
+        let wanted = name_of(name);
         let inode = new_inode(Kind::File, mode, owner);
         let ino = inode.ino;
         match self
             .change(
                 context,
                 parent,
-                |volume| async move { volume.create_and_open(parent.0, name, inode).await },
+                |volume| async move { volume.create_and_open(parent.0, wanted, inode).await },
             )
             .await
         {
@@ -159,6 +167,7 @@ impl AsyncFilesystem for FileSystem {
                 if flags.0 & O_TRUNC != 0 {
                     file.state.lock().await.note_truncation();
                 }
+                self.note_name(parent, name, Some(inode.ino));
                 let opened = self.opened(file, &inode, flags);
                 let created = Described { inode, links: 1 };
                 Ok((self.entry((created.clone(), created.into())), opened))
@@ -173,8 +182,10 @@ impl AsyncFilesystem for FileSystem {
     }
 
     async fn unlink(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<()> {
-        let name = name_of(name);
-        self.change(context, parent, |volume| async move { volume.unlink(parent.0, name).await }).await
+        let wanted = name_of(name);
+        self.change(context, parent, |volume| async move { volume.unlink(parent.0, wanted).await }).await?;
+        self.note_name(parent, name, None);
+        Ok(())
     }
 
     async fn rmdir(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<()> {
@@ -244,13 +255,23 @@ impl AsyncFilesystem for FileSystem {
         let is_mapped = origin.contains(WriteFlags::FUSE_WRITE_CACHE);
         let position =
             if flags.0 & O_APPEND != 0 && !is_mapped { Position::End } else { Position::At(offset) };
-        let write = async move |state: &mut OpenFile| state.write(position, &data).await;
+        let write = async move |state: &mut OpenFile| {
+            if is_mapped {
+                state.note_mapping();
+            }
+            state.write(position, &data).await
+        };
         if is_mapped {
             // The pages may come after the last `flush`, and the program does not wait for the `release`.
             Volume::edit_at_once(&file, write).await.map_err(errno)?;
             self.volume.outbox.commit_with_next(&file);
         } else {
-            self.change(context, ino, |volume| async move { volume.edit(&file, write).await }).await?;
+            let locks = self.locks.clone();
+            let edit = |volume: Arc<Volume>| async move {
+                locks.check_write(ino.0).await?;
+                volume.edit(&file, write).await
+            };
+            self.change(context, ino, edit).await?;
         }
         Ok(size)
     }
