@@ -166,11 +166,16 @@ impl Storage {
             }
             Chunk::Large(piece) => piece,
         };
-        if !self
-            .store(&Payload::Piece(piece.hash, &piece.path), &order, Room::Check(reserve))
-            .await?
-            .contains(&self.config.id)
-        {
+        let payload = Payload::Piece(piece.hash, &piece.path);
+        // Pods can write only while their own node has room, so the last of a disk is used last.
+        let preferred = if self.can_spare() { Reserve::OwnerAndOthers } else { reserve };
+        let holders = match self.store(&payload, &order, Room::Check(preferred)).await {
+            Err(Error::NoSpace(_)) if preferred != reserve => {
+                self.store(&payload, &order, Room::Check(reserve)).await
+            }
+            stored => stored,
+        };
+        if !holders?.contains(&self.config.id) {
             // A pod on this node may read it soon. It is stored already, so a failure loses nothing.
             let _ = self
                 .disk

@@ -16,6 +16,7 @@ use gaggle_sched::state::{Key, Propose, View};
 use gaggle_sched::storage::{Error, NodeId, Records, Snapshot};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -51,6 +52,8 @@ pub struct Storage {
     pub(crate) quotas: crate::quota::Usages,
     pub(crate) claims: Arc<Claims>,
     pub(crate) holds: Arc<Holds>,
+    /// The pods that fail since they were refused space, each with its UID and that error.
+    pub(crate) refused_pods: Mutex<HashMap<Key, (String, Error)>>,
     /// Whether pods had mounts when the daemon started.
     pub(crate) found_mounts: bool,
     /// Held while the disk is freed.
@@ -69,6 +72,7 @@ impl Storage {
             unapplied: Unapplied::new(config.view.clone()),
             claims: Claims::new(config.grace).into(),
             holds: Arc::default(),
+            refused_pods: Mutex::default(),
             found_mounts: crate::mount::has_mount_points(&config.dir),
             config,
             disk,
@@ -106,12 +110,15 @@ impl Storage {
         self.read(|records| records.is_upgraded())
     }
 
-    /// What a write to this volume must leave free. A node of release 0.3.0 cannot be asked for more.
+    /// A node of release 0.3.0 cannot be asked to keep room for others.
+    pub(crate) fn can_spare(&self) -> bool {
+        self.read(|records| records.nodes_without_served_volumes().is_empty())
+    }
+
+    /// What a write to this volume must leave free.
     pub(crate) fn reserve_for(&self, volume: &str) -> Reserve {
-        let spares = |records: Records| {
-            records.must_spare_disks(volume) && records.nodes_without_served_volumes().is_empty()
-        };
-        if self.read(spares) { Reserve::OwnerAndOthers } else { Reserve::Owner }
+        let spares = self.read(|records| records.must_spare_disks(volume)) && self.can_spare();
+        if spares { Reserve::OwnerAndOthers } else { Reserve::Owner }
     }
 
     pub(crate) fn warn(&self, about: &Key, reason: &str, message: String) {

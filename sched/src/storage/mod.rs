@@ -47,6 +47,9 @@ pub const ARTIFACTS: &str = "_artifacts";
 /// The annotation in which a workflow's pod lists its artifacts.
 pub const TASK_ANNOTATION: &str = "gaggle.dev/workflow-task";
 
+/// With `true`, a pod that was once refused space commits nothing more, and fails. Its program may have ignored the error.
+pub const FAIL_WHEN_FULL: &str = "gaggle.dev/fail-when-full";
+
 /// The label of nodes that know link counts, locks, snapshots and deleted volumes. Their records are written only while
 /// every node has it.
 pub const FEATURES_LABEL: &str = "gaggle.dev/volume-features";

@@ -12,6 +12,7 @@ use gaggle_base::pods::LARGE_SHM;
 use gaggle_sched::images::{PINS, Pins};
 use gaggle_sched::required_paths::REQUIRE;
 use gaggle_sched::scheduler::{READS, USER};
+use gaggle_sched::storage::FAIL_WHEN_FULL;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::api::core::v1::{
     Container, EnvVar, Pod, PodSpec, ResourceRequirements, Volume, VolumeMount,
@@ -173,6 +174,7 @@ impl Parts {
         }
         // With this annotation, reads of included files and of results also wait for nodes that are off.
         self.annotations.insert(READS.into(), String::new());
+        self.annotations.insert(FAIL_WHEN_FULL.into(), "true".into());
     }
 
     /// `name` is the script's `$0`. It follows [`Self::complete`], so that the init container gets no arguments.

@@ -55,16 +55,16 @@ impl Disk {
         Ok(self.headroom()?.min(0).unsigned_abs())
     }
 
-    /// The room for more copies, including what the cache would give up.
+    /// The room for more copies while the cache has its least size.
     pub fn free_bytes(&self) -> Result<u64, Error> {
-        let evictable = locked(&self.cache).bytes.saturating_sub(self.min_cache_bytes()?);
-        Ok(evictable.saturating_add_signed(self.headroom()?))
+        let cached = locked(&self.cache).bytes;
+        Ok(cached.saturating_add_signed(self.headroom()?).saturating_sub(self.min_cache_bytes()?))
     }
 
     /// The cache keeps this much even within the reserve, or reading would stop.
     pub(super) fn min_cache_bytes(&self) -> io::Result<u64> {
         let disk = nix::sys::statvfs::statvfs(&self.dir)?;
-        Ok((disk.blocks() * disk.fragment_size() / 10).clamp(4 * u64::from(PIECE_BYTES), MIN_CACHE_BYTES))
+        Ok((disk.blocks() * disk.fragment_size() / 10).clamp(3 * u64::from(PIECE_BYTES), MIN_CACHE_BYTES))
     }
 
     /// Whether about nine tenths of the room for copies are taken.

@@ -7,14 +7,14 @@ use crate::blobs::{PATIENCE, Payload, Room, seed_of, small_pieces};
 use crate::disk::hash_file;
 use crate::peers::FRAME_BYTES;
 use crate::served::Served;
-use crate::storage::{blocking, new_ino};
+use crate::storage::{blocking, locked, new_ino};
 use gaggle_base::storage::INPUT_OFFLINE;
 use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_sched::scheduler::READS;
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{
-    Durability, Error, Extent, FileOp, Hash, Ino, Inode, Kind, Lock, Name, NodeId, Operation, Outcome,
-    Rejection, Session, Tree, pieces_of,
+    Durability, Error, Extent, FAIL_WHEN_FULL, FileOp, Hash, Ino, Inode, Kind, Lock, Name, NodeId, Operation,
+    Outcome, Rejection, Session, Tree, pieces_of,
 };
 use serde::Serialize;
 use serde_bytes::ByteBuf;
@@ -138,9 +138,25 @@ impl Mount<'_> {
 
     async fn answer<T: Serialize>(&self, to: &mut Stream, answer: Result<T, Error>) -> io::Result<()> {
         if let Err(error) = &answer {
-            self.storage.report(&self.pod, error);
+            self.report(error);
         }
         write_frame(to, &answer).await
+    }
+
+    fn report(&self, error: &Error) {
+        self.storage.report(&self.pod, error);
+        if !matches!(error, Error::NoSpace(_)) {
+            return;
+        }
+        let state = self.storage.snapshot();
+        let Some(pod) = state.get(&self.pod).filter(|pod| pod.annotation(FAIL_WHEN_FULL) == Some("true"))
+        else {
+            return;
+        };
+        let mut refused = locked(&self.storage.refused_pods);
+        refused
+            .retain(|key, (uid, _)| state.get(key).is_some_and(|pod| pod.uid() == uid && !pod.is_finished()));
+        refused.entry(self.pod.clone()).or_insert_with(|| (pod.uid().to_owned(), error.clone()));
     }
 
     fn read<T>(&self, read: impl FnOnce(Tree) -> T) -> T {
@@ -255,9 +271,13 @@ impl Mount<'_> {
     }
 
     async fn commit(&self, session: Session, operations: &[Operation], new: &[Hash]) -> Outcome {
+        let refusal = locked(&self.storage.refused_pods).get(&self.pod).cloned();
+        if let Some((_, error)) = refusal.filter(|(uid, _)| *uid == session.pod_uid) {
+            return Outcome { done: 0, rejection: Some(error.into()) };
+        }
         let outcome = self.storage.commit_all(&self.volume, Some(session), operations, new).await;
         if let Some(Rejection::Failed(error)) = &outcome.rejection {
-            self.storage.report(&self.pod, error);
+            self.report(error);
         }
         let is_new: HashSet<&Hash> = new.iter().collect();
         for operation in &operations[..outcome.done] {
@@ -305,26 +325,6 @@ impl Mount<'_> {
                     format!("this pod rewrote {name} while another pod changed it; this pod's version stays"),
                 )
             }
-            Notice::LocalLocks => {
-                ("VolumeNeedsUpgrade", format!("locks hold only within this pod: {upgrade}"))
-            }
-            Notice::NoHardLinks => ("VolumeNeedsUpgrade", format!("cannot create a hard link: {upgrade}")),
-            Notice::Blocked(why) => (
-                "VolumeError",
-                format!(
-                    "a file could not be saved ({why}); until the pod is replaced, it can only read and remove files"
-                ),
-            ),
-            Notice::ReadFailed(why) => {
-                ("VolumeError", format!("{why}; the task will fail, and saves no more files"))
-            }
-            Notice::Unavailable(why) => (INPUT_OFFLINE, why),
-            Notice::Waiting(ino, nodes) => {
-                let name = self.name_of(ino).unwrap_or_else(|| "a file".into());
-                (INPUT_OFFLINE, format!("{name} is on nodes that are off: switch on {}", nodes.join(" or ")))
-            }
-        };
-        self.storage.warn(&self.pod, reason, message);
             Notice::DatabaseInUse(index) => {
                 let name = self.name_of(index).unwrap_or_else(|| "a file".into());
                 let pods = self.storage.read(|records| records.lock_holders(&self.volume, index));
@@ -350,6 +350,26 @@ impl Mount<'_> {
                     ),
                 )
             }
+            Notice::LocalLocks => {
+                ("VolumeNeedsUpgrade", format!("locks hold only within this pod: {upgrade}"))
+            }
+            Notice::NoHardLinks => ("VolumeNeedsUpgrade", format!("cannot create a hard link: {upgrade}")),
+            Notice::Blocked(why) => (
+                "VolumeError",
+                format!(
+                    "a file could not be saved ({why}); until the pod is replaced, it can only read and remove files"
+                ),
+            ),
+            Notice::ReadFailed(why) => {
+                ("VolumeError", format!("{why}; the task will fail, and saves no more files"))
+            }
+            Notice::Unavailable(why) => (INPUT_OFFLINE, why),
+            Notice::Waiting(ino, nodes) => {
+                let name = self.name_of(ino).unwrap_or_else(|| "a file".into());
+                (INPUT_OFFLINE, format!("{name} is on nodes that are off: switch on {}", nodes.join(" or ")))
+            }
+        };
+        self.storage.warn(&self.pod, reason, message);
     }
 
     fn name_of(&self, ino: Ino) -> Option<String> {
