@@ -5,14 +5,14 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `cli` | Turns the command line into a `Spec`, and chooses the store and the runner |
+//! | `cli` | Turns the command line into a `Spec`, and chooses the store and the runner. Also the leader's round over all volumes |
 //! | `session` | Carries out one run |
 //! | `report` | The summary, and the only code that prints |
 //! | `runner` | Installs packages; submits, follows and stops Workflows or Jobs |
 //! | `inputs` | Reads lists, tables, packages and files, and hashes them |
 //! | `output` | The local directory of results, and its receipts |
 //! | `run` | The description, plan and volume of a run |
-//! | `store` | Files in shared volumes or claims |
+//! | `store` | Files in shared volumes or claims, and their removal |
 //! | `cluster` | Requests to the API, and the helper pod on Kubernetes |
 //! | `manifest` | Workflows, Jobs, pods and their scripts. Pure |
 //! | `plan` | Tasks and keys; what is up to date, what to submit and what to accept. Pure |
@@ -35,7 +35,10 @@ mod spec;
 mod store;
 
 pub use cli::args::MapArgs;
+pub use cli::janitor::{Janitor, KEEP_RESULTS, Tended};
 pub use cli::run::run;
+pub use plan::retention::{Amount, Selection, StoredRun};
+pub use store::{MapVolume, Pruned};
 
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,7 @@ mod addresses;
 mod descriptors;
 mod facts;
 
+mod janitor;
 pub(crate) mod join;
 mod leave;
 mod name;

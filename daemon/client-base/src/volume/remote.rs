@@ -9,6 +9,7 @@ use anyhow::Context;
 use axum::body::Body;
 use axum::http::{Method, Request, header};
 use futures::{StreamExt, TryStreamExt};
+use gaggle_base::health::Fullness;
 use gaggle_base::listing::{Details, Entry, Kept, Listed, escape, unescape};
 use gaggle_base::platform::{to_bytes, to_path};
 use gaggle_sched::storage::is_valid_handle;
@@ -185,6 +186,17 @@ impl<'a> Remote<'a> {
     /// As [`Remote::list`], and empty if the path does not exist.
     pub async fn list_if_present(&self, depth: u32) -> anyhow::Result<Vec<Entry>> {
         empty_if_absent(self.list(depth).await)
+    }
+
+    /// As [`Remote::list_if_present`] to any depth, for these names in the directory. They must have no comma. Needs release 0.4.
+    pub async fn list_named(&self, names: &[&str]) -> anyhow::Result<Vec<Entry>> {
+        empty_if_absent(self.list_with(self.query().with("names", names.join(",")), u32::MAX).await)
+    }
+
+    /// How close the volume and the cluster are to their limits. Needs release 0.4.
+    pub async fn fullness(&self) -> anyhow::Result<Fullness> {
+        let url = self.url(&Query::default().with("fullness", "true"));
+        Ok(serde_json::from_value(self.connection.get(&url, JSON).await?)?)
     }
 
     /// The nodes that store this file, if it exists.

@@ -4,6 +4,7 @@ mod check;
 mod copy;
 mod health;
 mod ls;
+mod results;
 mod serving;
 mod undo;
 
@@ -45,6 +46,7 @@ Examples:
   gaggle volume snapshot data monday
   gaggle volume rm -r data:input
   gaggle volume restore data@monday:input
+  gaggle volume results                 what gaggle map has stored, and how to prune it
   gaggle volume check                   which files lack copies, and which nodes to switch on
 
 put and get skip files whose content is already there, so repeat an interrupted one.";
@@ -86,6 +88,8 @@ enum Verb {
     },
     /// Name the files that cannot be read or lack copies; exits with 1 if there are any
     Check(check::CheckArgs),
+    /// Show what gaggle map has stored by run, user and age, and prune it
+    Results(results::ResultsArgs),
     /// Keep the volume's present state; ls, get and rm then take VOLUME@SNAPSHOT
     Snapshot {
         volume: OsString,
@@ -130,6 +134,7 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
         Verb::Get { source, target } => copy::get(&remote(&source)?, &target).await,
         Verb::Serve { directory, name } => serving::run(&connection, &namespace, &directory, &name).await,
         Verb::Check(args) => check::run(&connection, &namespace, args).await,
+        Verb::Results(args) => results::run(&connection, &namespace, args).await,
         Verb::Snapshot { volume, name } => undo::snapshot(&remote(&volume)?, name).await,
         Verb::Snapshots { volume, output } => {
             ls::kept(&remote(&volume)?.snapshots().await?, "TAKEN", &output)

@@ -13,6 +13,7 @@ use gaggle_client_base::query::Query;
 use gaggle_client_base::volume::serve::ServedClaim;
 use gaggle_client_base::workflow::Client;
 use k8s_openapi::Resource;
+use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, Pod, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
@@ -104,6 +105,20 @@ impl Api<'_> {
         }
     }
 
+    /// The user's name. Those who share the administrator's credential differ by their login, which is then given too.
+    pub(crate) async fn user(&self) -> Result<(String, Option<String>)> {
+        let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
+        let review = self
+            .client
+            .connection
+            .write(Method::POST, path, JSON, &json!(SelfSubjectReview::default()))
+            .await?;
+        let review: SelfSubjectReview = serde_json::from_value(review)?;
+        let user = review.status.and_then(|status| status.user_info).unwrap_or_default();
+        let is_shared = user.groups.iter().flatten().any(|group| group == "system:masters");
+        Ok((user.username.unwrap_or_default(), self.spec.host.login.clone().filter(|_| is_shared)))
+    }
+
     /// The latest warning about the object of this name.
     pub(crate) async fn warning(&self, name: &str) -> Result<Option<Event>> {
         let events: Vec<Event> = self.list("", &format!("involvedObject.name={name},type=Warning")).await?;
@@ -141,6 +156,12 @@ impl Api<'_> {
 /// The reason with which the API has refused a request, such as `AlreadyExists`.
 pub(crate) fn reason<T>(answer: &Result<T>) -> Option<&str> {
     Some(answer.as_ref().err()?.downcast_ref::<RequestError>()?.reason())
+}
+
+/// Whether a node of an earlier release has refused a request for its parameters.
+pub(crate) fn is_unknown_parameter<T>(answer: &Result<T>) -> bool {
+    let refusal = answer.as_ref().err().and_then(|error| error.downcast_ref());
+    matches!(refusal, Some(RequestError::Refused(status)) if status.code == 400 && status.message.contains("unknown field"))
 }
 
 pub(crate) fn is_transient(error: &anyhow::Error) -> bool {

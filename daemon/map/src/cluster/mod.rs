@@ -2,10 +2,12 @@
 
 mod api;
 mod helper;
+mod lock;
 mod outage;
 pub(crate) mod status;
 
-pub(crate) use api::{Api, JOB_NAME, is_transient, reason, unique_name};
+pub(crate) use api::{Api, JOB_NAME, is_transient, is_unknown_parameter, reason, unique_name};
 pub(crate) use helper::pod::Helper;
 pub(crate) use helper::shell::{Error, Request};
+pub(crate) use lock::{ABANDONED_AFTER, Lock};
 pub(crate) use outage::QUORUM_WITHIN;

@@ -46,6 +46,7 @@ pub(crate) struct Sizes {
     pub all: u64,
     /// Of those whose hash is not in the cache.
     pub unknown: u64,
+    pub largest: u64,
 }
 
 /// Of the inputs and references that are uploaded. Reads no content.
@@ -57,6 +58,7 @@ pub(crate) fn sizes(spec: &Spec, items: &[Item], references: &[Arc<Input>]) -> S
     for (path, file) in paths.iter().filter_map(|(path, _)| Some((path, fs::metadata(path).ok()?))) {
         let is_known = cache.and_then(|cache| Note::of(cache, path, &file)?.recall()).is_some();
         sizes.all = sizes.all.saturating_add(file.len());
+        sizes.largest = sizes.largest.max(file.len());
         sizes.unknown = sizes.unknown.saturating_add(if is_known { 0 } else { file.len() });
     }
     sizes

@@ -1,4 +1,5 @@
-//! Moving a run: results in the output directory that another cluster has computed count on this one too.
+//! Results in the output directory count although the volume lacks them, because another cluster has computed
+//! them or they were pruned.
 //!
 //! They stay local. Only the reduce step needs them, and gets them as inputs.
 
@@ -14,7 +15,7 @@ use gaggle_client_base::platform::is_executable;
 use gaggle_client_base::volume::content::has_content;
 use gaggle_client_base::volume::{Local, path_of, printable};
 use std::cell::RefCell;
-use std::collections::{HashMap, hash_map};
+use std::collections::{HashMap, HashSet, hash_map};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -44,12 +45,17 @@ pub(crate) fn receipt(results: &Results<'_>, (task, stored): &Delivery<'_>) -> O
     Some((name(*task), receipt))
 }
 
-/// Adds the intact results of other clusters.
-pub(crate) async fn adopt(run: &Run<'_>, results: &RefCell<Results<'_>>, receipts: &Receipts) -> Result<()> {
+/// Adds the intact results of other clusters, and those of this one that are not stored. A `damaged` key is to run again.
+pub(crate) async fn adopt(
+    run: &Run<'_>,
+    results: &RefCell<Results<'_>>,
+    receipts: &Receipts,
+    damaged: &HashSet<String>,
+) -> Result<()> {
     let Run { spec, plan, events, .. } = run;
     let output = &spec.output;
     let groups = receipts.foreign.take();
-    if groups.is_empty() {
+    if groups.is_empty() && receipts.own.is_empty() {
         return Ok(());
     }
     let by_name = groups.iter().flat_map(|Group { producer, receipts }| {
@@ -59,36 +65,53 @@ pub(crate) async fn adopt(run: &Run<'_>, results: &RefCell<Results<'_>>, receipt
     let own = &receipts.producer.image;
     let mut verdicts = HashMap::new();
     let mut adopted = 0;
+    let mut pruned = 0;
     let mut refused = Vec::new();
     let _shown =
         events.begin(Activity::Counting { verb: "checking", noun: "local results", total: plan.tasks.len() });
     for task in plan.tasks.iter().map(Some).chain([None]) {
         events.send(Event::Counted(1));
-        let Some((image, receipt)) = by_name.get(name(task).as_str()) else { continue };
+        let name = name(task);
+        let is_stored = || {
+            task.map_or_else(
+                || results.borrow().reduced().is_some(),
+                |task| results.borrow().of(task).is_some(),
+            )
+        };
+        let foreign = by_name.get(name.as_str()).copied();
+        let unstored = || receipts.own.get(&name).filter(|_| !is_stored()).map(|receipt| (own, receipt));
+        let Some((image, receipt)) = foreign.or_else(unstored) else { continue };
         if results.borrow().portable_key(task).as_ref() != Some(&receipt.key) {
             continue;
         }
         let key = task.map(|task| task.key.clone()).or_else(|| results.borrow().reduce_key());
-        let Some(key) = key else { continue };
+        let Some(key) = key.filter(|key| foreign.is_some() || !damaged.contains(key)) else { continue };
         let stored = Stored::new(&key, &receipt.workflow, receipt.entries.clone());
         let paths: Vec<_> = files(task, &stored).map(|(_, path)| output.join(path)).collect();
-        if let hash_map::Entry::Vacant(verdict) = verdicts.entry(*image) {
-            verdict.insert(is_same_image(own.clone(), (*image).clone(), spec.host.docker.as_deref()).await);
+        if let hash_map::Entry::Vacant(verdict) = verdicts.entry(image) {
+            verdict.insert(is_same_image(own.clone(), image.clone(), spec.host.docker.as_deref()).await);
         }
         if !verdicts[image] {
             let is_repeated = task.is_some_and(|task| results.borrow().of(task).is_none());
-            refused.extend((is_repeated && paths.iter().any(|path| path.exists())).then_some(*image));
+            refused.extend((is_repeated && paths.iter().any(|path| path.exists())).then_some(image));
             continue;
         }
         let packs = plan.command.reduce.is_some();
         if let Some(stored) = tokio::task::spawn_blocking(move || verify(stored, paths, packs)).await? {
             results.borrow_mut().insert(stored);
-            adopted += usize::from(task.is_some());
+            *if foreign.is_some() { &mut adopted } else { &mut pruned } += usize::from(task.is_some());
         }
     }
     if adopted > 0 {
         let count = plan.count(adopted);
         events.note(format!("{} has the results of {count} from another cluster", printable(output)));
+    }
+    if pruned > 0 {
+        let count = plan.count(pruned);
+        events.note(format!(
+            "{} has the results of {count}, which the volume no longer has",
+            printable(output)
+        ));
     }
     if let Some(image) = refused.first() {
         let count = plan.count(refused.len());

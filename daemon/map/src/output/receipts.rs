@@ -54,6 +54,8 @@ pub(crate) struct Receipts {
     names: Vec<String>,
     /// Those of other clusters.
     pub foreign: RefCell<Vec<Group>>,
+    /// Those of this cluster and image, by name. They count where the stored result was pruned.
+    pub own: BTreeMap<String, Receipt>,
 }
 
 impl Receipts {
@@ -79,8 +81,10 @@ impl Receipts {
         let own = groups.iter().filter(|group| group.producer == producer).flat_map(|group| &group.receipts);
         let recorded = own.map(|(name, receipt)| fingerprint(name, receipt)).collect();
         let names = groups.iter().flat_map(|group| group.receipts.keys().cloned()).collect();
-        groups.retain(|group| group.producer.cluster != producer.cluster);
-        Ok(Self { path, producer, recorded, names, foreign: groups.into() })
+        let own = groups.extract_if(.., |group| group.producer.cluster == producer.cluster);
+        let own = own.filter(|group| producer.image.is_same(&group.producer.image));
+        let own = own.flat_map(|group| group.receipts).collect();
+        Ok(Self { path, producer, recorded, names, own, foreign: groups.into() })
     }
 
     /// The receipts of tasks that have none of these names.

@@ -14,6 +14,11 @@ pub(crate) fn digest<T: AsRef<[u8]>>(parts: impl IntoIterator<Item = T>) -> Stri
     hasher.finalize().to_hex()[..DIGITS].into()
 }
 
+/// Whether a name is such a hash.
+pub(crate) fn is_digest(name: &str) -> bool {
+    name.len() == DIGITS && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
 /// The content of a file or link in a volume, by the hashes of its parts.
 pub(crate) fn of_entry(entry: &Entry) -> String {
     digest(entry.parts.iter().map(|(size, hash)| format!("{size} {}", hash.as_deref().unwrap_or_default())))

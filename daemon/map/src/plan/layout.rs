@@ -17,6 +17,8 @@
 //! | `environments/HASH.lock` | A user's [lock](super::packages) for one list of packages |
 //! | `environments/HASH.image` | The name of the image in which a user has installed a lock |
 //! | `environments/JOB/` | The files of an installing pod, while it exists |
+//! | `runs/WORKFLOW` | A link whose target is its [record](super::retention::RunRecord) |
+//! | `pins/NAME.pin` | What a Workflow or a running command [needs](super::retention::Pin) |
 //! | `partial/`, `tasks/.attempts/` | Unfinished uploads and outputs, in a Kubernetes claim |
 //!
 //! Once its pod is known to have succeeded, a result is sealed: `done-WORKFLOW` becomes a link to the hash of the output.
@@ -43,9 +45,12 @@ pub(crate) const JOURNAL: &str = ".journal";
 pub(crate) const LOGS: &str = ".logs";
 pub(crate) const ORIGINS: &str = "origins";
 pub(crate) const ENVIRONMENTS: &str = "environments";
+pub(crate) const RUNS: &str = "runs";
+pub(crate) const PINS: &str = "pins";
+pub(crate) const PIN: &str = ".pin";
 /// All that a run writes at the top of its volume.
-pub(crate) const OWN: [&str; 9] =
-    [INPUTS, REFERENCES, INCLUDES, TASKS, BATCHES, ORIGINS, SURVEYS, ENVIRONMENTS, "partial"];
+pub(crate) const OWN: [&str; 11] =
+    [INPUTS, REFERENCES, INCLUDES, TASKS, BATCHES, ORIGINS, SURVEYS, ENVIRONMENTS, RUNS, PINS, "partial"];
 /// The name of the reduce step's `{output}`.
 pub(crate) const REDUCED: &str = "reduced";
 /// Inputs and results of batches up to about this size are packed into scripts and journals.

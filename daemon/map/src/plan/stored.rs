@@ -21,7 +21,7 @@ pub(crate) struct Stored {
     pub entries: Vec<Entry>,
     /// The content of its only file, if that is small and has no copy in the volume, as in a batch's journal.
     pub packed: Option<Vec<u8>>,
-    /// Set if it is from another cluster, and only in the output directory: its files there, unless it is packed.
+    /// Set if it is from another cluster or was pruned, and so is only in the output directory: its files there, unless it is packed.
     pub local: Option<Vec<Local>>,
     /// Set if it had a pod of its own, after release 0.3.0.
     pub facts: Option<Facts>,

@@ -88,7 +88,15 @@ impl Pods {
     }
 }
 
-impl Work<'_> {
+impl<'a> Work<'a> {
+    /// The key and the tasks of each pod, without the reduce step.
+    pub(crate) fn pods(&self) -> Vec<(String, Vec<&'a Task>)> {
+        match self.pods {
+            Pods::Batches => (0..).map(batch_key).zip(self.groups.clone()).collect(),
+            _ => self.groups.iter().flatten().map(|task| (task.key.clone(), vec![*task])).collect(),
+        }
+    }
+
     pub(crate) fn members(&self) -> Members {
         let keys = self.groups.iter().map(|tasks| tasks.iter().map(|task| task.key.clone()).collect());
         keys.chain(self.reduce.iter().map(|reduce| vec![reduce.key.clone()])).collect()

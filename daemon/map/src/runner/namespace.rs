@@ -1,7 +1,7 @@
 //! The lock, which is a Lease, and the Secrets, served claims and logs of submissions.
 
 use super::interface::Namespace;
-use crate::cluster::{Api, reason, unique_name};
+use crate::cluster::{ABANDONED_AFTER, Api, Lock, reason};
 use crate::manifest::job::CONTAINER;
 use crate::plan::Submission;
 use anyhow::{Context, Result};
@@ -11,98 +11,60 @@ use futures::TryStreamExt;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::volume::serve::{Link, NamedFile, NamedFiles};
 use k8s_openapi::ByteString;
-use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, Preconditions};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 const NAME: &str = "gaggle-map-submit";
-const RETRY_AFTER: Duration = Duration::from_millis(100);
 const EXPLAIN_AFTER: Duration = Duration::from_secs(2);
-/// A holder makes only a few requests. Timed on the waiter's clock, since the clocks of two computers may differ.
-const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 const MAX_BYTES_PER_LINE: usize = 100 << 10;
 /// The node that has a log may be off.
 const LOG_WITHIN: Duration = Duration::from_secs(20);
 
 pub(crate) struct ApiNamespace<'a> {
     api: Api<'a>,
-    holder: String,
+    lock: Lock<'a>,
     /// From just before the Lease is created until it is deleted.
     may_hold: Cell<bool>,
 }
 
 impl<'a> ApiNamespace<'a> {
     pub(crate) fn new(api: Api<'a>) -> Self {
-        Self { api, holder: unique_name("map"), may_hold: Cell::new(false) }
-    }
-
-    async fn lease(&self) -> Result<Option<Lease>> {
-        self.api.get(NAME).await.with_context(|| format!("cannot read the Lease {NAME}"))
-    }
-
-    /// Leaves a later Lease of that name alone.
-    async fn delete_lease(&self, lease: Lease) -> Result<()> {
-        let preconditions = Some(Preconditions { uid: lease.metadata.uid, resource_version: None });
-        let deleted =
-            self.api.delete::<Lease>(NAME, DeleteOptions { preconditions, ..Default::default() }).await;
-        if reason(&deleted) == Some("Conflict") { Ok(()) } else { deleted }
+        Self { api, lock: Lock::new(api.client, NAME), may_hold: Cell::new(false) }
     }
 }
 
 #[async_trait(?Send)]
 impl Namespace for ApiNamespace<'_> {
     async fn lock(&self) -> Result<()> {
-        let mut lease = Lease::default();
-        lease.metadata.name = Some(NAME.into());
-        lease.spec.get_or_insert_default().holder_identity = Some(self.holder.clone());
         let mut explain_at = Some(Instant::now() + EXPLAIN_AFTER);
-        let mut other: Option<(Option<String>, Instant)> = None;
-        self.may_hold.set(true);
-        loop {
-            let created = self.api.create(&lease).await.map(drop);
-            match (reason(&created), &created) {
-                (Some("AlreadyExists"), _) => {}
-                (Some("Forbidden"), Err(error)) => {
-                    self.may_hold.set(false);
-                    let warning = "do not start this command twice at once, since it has no lock";
-                    self.api.events.warn(format!("{warning}: {}", error.root_cause()));
-                    return Ok(());
-                }
-                _ => {
-                    // The waves of a head start share this lock, and another may have released it meanwhile.
-                    self.may_hold.set(true);
-                    return created;
-                }
-            }
-            let Some(found) = self.lease().await? else { continue };
-            other.take_if(|(uid, _)| *uid != found.metadata.uid);
-            let (_, since) = other.get_or_insert_with(|| (found.metadata.uid.clone(), Instant::now()));
-            if since.elapsed() > ABANDONED_AFTER {
-                self.delete_lease(found).await?;
-            }
+        let waiting = || {
             if explain_at.take_if(|at| Instant::now() > *at).is_some() {
                 self.api.events.note("waiting for another gaggle map, which is submitting its tasks");
             }
-            tokio::time::sleep(RETRY_AFTER).await;
+        };
+        self.may_hold.set(true);
+        let acquired = self.lock.acquire(waiting).await;
+        if let (Some("Forbidden"), Err(error)) = (reason(&acquired), &acquired) {
+            self.may_hold.set(false);
+            let warning = "do not start this command twice at once, since it has no lock";
+            self.api.events.warn(format!("{warning}: {}", error.root_cause()));
+            return Ok(());
         }
+        // The waves of a head start share this lock, and another may have released it meanwhile.
+        self.may_hold.set(true);
+        acquired
     }
 
     async fn unlock(&self) {
         if !self.may_hold.get() {
             return;
         }
-        let is_own =
-            |lease: &Lease| lease.spec.iter().any(|spec| spec.holder_identity.as_ref() == Some(&self.holder));
-        let released = async {
-            let Some(lease) = self.lease().await?.filter(is_own) else { return Ok(()) };
-            self.delete_lease(lease).await
-        };
         let seconds = ABANDONED_AFTER.as_secs();
-        match released.await {
+        match self.lock.release().await {
             Ok(()) => self.may_hold.set(false),
             Err(error) => self.api.events.warn(format!("the next gaggle map waits {seconds} s: {error:#}")),
         }

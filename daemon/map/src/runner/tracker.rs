@@ -98,7 +98,8 @@ impl Followed<'_> {
         running.sort();
         let ages = running.iter().map(|(since, key)| (self.title(key), now.duration_since(*since).as_secs()));
         let slowest = ages.take(MAX_SLOWEST).filter(|(_, seconds)| *seconds >= SLOW_SECONDS).collect();
-        let upload = tracker.upload.as_ref().and_then(|bar| Some((bar.position(), bar.length()?)));
+        let upload =
+            tracker.upload.as_ref().and_then(|bar| Some((bar.position().min(bar.length()?), bar.length()?)));
         let running = count(|stage| matches!(stage, Stage::Running(_)));
         let only_reduces = self.submission.keys.is_empty() && self.submission.reduce.is_some();
         TaskProgress { counts, running, upload, slowest, only_reduces }

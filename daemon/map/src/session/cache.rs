@@ -32,7 +32,7 @@ pub(crate) struct Cache<'a> {
     namespace: &'a dyn Namespace,
     pub results: RefCell<Results<'a>>,
     /// Keys whose broken seal was reported.
-    damaged: RefCell<HashSet<String>>,
+    pub damaged: RefCell<HashSet<String>>,
 }
 
 impl<'a> Cache<'a> {
@@ -44,7 +44,10 @@ impl<'a> Cache<'a> {
     pub(crate) async fn refresh(&self) -> Result<()> {
         let Run { plan, volume, .. } = self.run;
         let is_missing = |key: &str| self.results.borrow().get(key).is_none();
-        self.admit(async || volume.list(|key| plan.task(key).is_some() && is_missing(key)).await).await?;
+        let missing: BTreeSet<_> =
+            plan.tasks.iter().flat_map(Task::keys).filter(|key| is_missing(key)).collect();
+        let missing = Vec::from_iter(missing);
+        self.admit(async || volume.list(&missing).await).await?;
         self.read_journals(&mut Vec::new()).await?;
         let reduce = self.results.borrow().reduce_key();
         let Some(key) = reduce.filter(|key| is_missing(key)) else { return Ok(()) };

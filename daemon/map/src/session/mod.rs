@@ -7,6 +7,8 @@ pub(crate) mod head_start;
 pub(crate) mod in_place;
 mod logs;
 pub(crate) mod other_files;
+mod pace;
+pub(crate) mod pins;
 pub(crate) mod room;
 pub(crate) mod setting;
 pub(crate) mod shell;

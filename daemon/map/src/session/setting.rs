@@ -3,6 +3,7 @@
 use super::cache::Cache;
 use super::delivery::Deliverer;
 use super::other_files::OtherFiles;
+use super::pins::Pins;
 use super::steps::Session;
 use crate::event::Events;
 use crate::output::directory::Directory;
@@ -52,11 +53,13 @@ impl Setting<'_> {
         let volume = Volume { store, root: Location::root(&spec.volume) };
         let run = &Run { spec, plan, events, batches: Batches::new(&volume, &plan.recipe), volume };
         let cache = &Cache::new(run, runner, namespace);
+        let pins = &Pins::new(run);
         let session = Session {
             run,
             runner,
             namespace,
             cache,
+            pins,
             deliverer: Deliverer { run, cache, directory, receipts, progress, names },
             other_files: OtherFiles::new(run, cache),
             secrets,
@@ -64,6 +67,6 @@ impl Setting<'_> {
             known: RefCell::default(),
             history: RefCell::default(),
         };
-        Box::pin(act(&session)).await
+        pins.during(Box::pin(act(&session))).await
     }
 }

@@ -1,5 +1,6 @@
 //! `--shell`: uploads what one task needs, and attaches the terminal to a pod like that task's.
 
+use super::pins::Pins;
 use super::setting::Backend;
 use super::start::Gathered;
 use super::upload::Upload;
@@ -62,7 +63,10 @@ async fn enter(api: Api<'_>, backend: Backend<'_>, mut gathered: Gathered<'_>, n
     };
     let volume = Volume { store, root: Location::root(&spec.volume) };
     let run = &Run { spec, plan, events, batches: Batches::new(&volume, &plan.recipe), volume };
-    Upload::begin(run, &work).await?.finish().await?;
+    // It is left to expire.
+    let pins = &Pins::new(run);
+    pins.hold_work(&work).await?;
+    Upload::begin(run, pins, &work).await?.finish().await?;
     let has_tty = io::stdin().is_terminal();
     let pod = api.create(&interactive::pod(spec, plan, &work, runner.pod_profile(), has_tty)).await?;
     let uid = pod.metadata.uid.unwrap_or_default();

@@ -14,6 +14,7 @@ use crate::output::receipts::{Producer, Receipts};
 use crate::plan::{Command, Image, Input, Item, Plan, cache_name};
 use crate::spec::{Mode, Spec};
 use anyhow::Result;
+use futures::FutureExt;
 use gaggle_client_base::failure::{Killed, Signal};
 use gaggle_client_base::volume::Local;
 use k8s_openapi::ByteString;
@@ -76,7 +77,13 @@ impl<'a> Gathered<'a> {
 
     /// `interrupt` returns at each Ctrl-C.
     pub(crate) async fn run(self, backend: Backend<'_>, mut interrupt: impl AsyncFnMut()) -> Result<()> {
+        let events = self.events;
+        let said = allow(&mut interrupt, room::warn(backend.store, &[], events).map(Ok)).await?;
         let ended = Box::pin(self.open_and_run(backend, &mut interrupt)).await;
+        // A task that runs into a limit sees only ENOSPC.
+        if ended.as_ref().is_err_and(|error| !error.is::<Killed>()) {
+            allow(&mut interrupt, room::warn(backend.store, &said, events).map(Ok)).await?;
+        }
         ended.and(allow(&mut interrupt, backend.runner.close()).await)
     }
 

@@ -5,6 +5,8 @@ use super::delivery::Deliverer;
 use super::in_place::Supplier;
 use super::logs::Logs;
 use super::other_files::OtherFiles;
+use super::pace::Pace;
+use super::pins::Pins;
 use super::supervisor::Supervisor;
 use super::upload::Upload;
 use crate::cluster::{reason, unique_name};
@@ -41,6 +43,7 @@ pub(crate) struct Session<'a> {
     pub runner: &'a dyn Runner,
     pub namespace: &'a dyn Namespace,
     pub cache: &'a Cache<'a>,
+    pub pins: &'a Pins<'a>,
     pub deliverer: Deliverer<'a>,
     pub other_files: OtherFiles<'a>,
     pub secrets: &'a BTreeMap<String, ByteString>,
@@ -88,11 +91,29 @@ impl<'a> Session<'a> {
 
     /// Finds what is up to date.
     pub(crate) async fn begin(&self) -> Result<()> {
+        self.pins.hold_results(None).await?;
         self.cache.refresh().await?;
-        moving::adopt(self.run, &self.cache.results, self.deliverer.receipts).await?;
+        let damaged = self.cache.damaged.borrow().clone();
+        moving::adopt(self.run, &self.cache.results, self.deliverer.receipts, &damaged).await?;
+        self.hold_reduced().await?;
         self.other_files.note_finished();
         let before = origins::check(self.run, &self.cache.results).await?;
         outdated::explain(self.run, &self.cache.results, &before).await
+    }
+
+    /// Its key is known only once the results are, so it is looked up again after it is pinned.
+    async fn hold_reduced(&self) -> Result<()> {
+        let reduced = self.cache.results.borrow().reduced().cloned();
+        let Some(reduced) =
+            reduced.filter(|it| it.local.is_none() && self.run.volume.store.map_volume().is_some())
+        else {
+            return Ok(());
+        };
+        self.pins.hold_results(Some(&reduced.key)).await?;
+        if self.run.volume.get(&reduced.key).await?.is_none() {
+            self.cache.results.borrow_mut().remove(&reduced.key);
+        }
+        Ok(())
     }
 
     /// Breaks if it has left a submission running, which only `--detach` does.
@@ -170,7 +191,9 @@ impl<'a> Session<'a> {
             }
             let awaited = decide::awaited(&self.cache.results.borrow(), &submission);
             let rest = match awaited {
-                Some(work) => Some(Upload::begin(self.run, &work).await?).filter(|rest| !rest.is_empty()),
+                Some(work) => {
+                    Some(Upload::begin(self.run, self.pins, &work).await?).filter(|rest| !rest.is_empty())
+                }
                 None => None,
             };
             if spec.policy.mode == Mode::Detach {
@@ -257,6 +280,7 @@ impl<'a> Session<'a> {
     /// Returns the part of the upload that the pods will wait for.
     async fn upload(&self, kind: Kind, work: &mut Work<'a>) -> Result<Option<Upload<'a>>> {
         let Run { spec, plan, volume, batches, .. } = self.run;
+        self.pins.hold_work(work).await?;
         if kind == Kind::Job || work.pods == Pods::Batches {
             batches.write_members(&work.name, &work.members()).await?;
         }
@@ -265,7 +289,7 @@ impl<'a> Session<'a> {
             volume.store.write(&list, job::task_list(spec, plan, work)).await?;
         }
         self.other_files.record(work).await?;
-        let rest = Upload::begin(self.run, work).await?;
+        let rest = Upload::begin(self.run, self.pins, work).await?;
         work.awaits_inputs &= !rest.is_empty();
         if work.awaits_inputs { Ok(Some(rest)) } else { rest.finish().await.map(|()| None) }
     }
@@ -284,6 +308,7 @@ impl<'a> Session<'a> {
         let created = created.await;
         self.namespace.unlock().await;
         let Some(mut created) = created? else { return Ok(None) };
+        self.pins.pass_on(&work.name);
         if created.recipe.is_some() {
             created.set_members(work.members());
         }
@@ -291,6 +316,11 @@ impl<'a> Session<'a> {
             && let Err(error) = self.namespace.create_secret(&created, self.secrets).await
         {
             return self.stop().await.and(Err(error));
+        }
+        if let Err(error) = self.run.volume.store.record_run(&work.name, &self.run.plan.recipe).await {
+            self.run
+                .events
+                .warn(format!("`gaggle volume results` will not know whose run {} is: {error:#}", work.name));
         }
         Ok(Some(created))
     }
@@ -317,6 +347,8 @@ impl<'a> Session<'a> {
             history: &self.history,
             followed,
         };
+        let pace =
+            rest.as_ref().map_or_else(|| Pace::new(run, self.pins, name).into(), |rest| rest.pace.clone());
         let uploading = async {
             if let Some(rest) = rest {
                 tracker.borrow_mut().upload = Some(rest.progress.bar.clone());
@@ -332,6 +364,8 @@ impl<'a> Session<'a> {
             let _end = end.drop_guard_ref();
             tokio::select! {
                 biased;
+                // Before the upload begins, which must know that it can wait for pods.
+                never = pace.follow(tracker) => match never {},
                 Err(error) = future::try_join(uploading, supplying) => {
                     // Its remaining tasks would wait for ever. This error is the one to act on.
                     _ = self.stop().await.inspect_err(|error| events.warn(format!("cannot stop {name}: {error:#}")));
@@ -351,6 +385,10 @@ impl<'a> Session<'a> {
         events.send(Event::Tasks(followed.progress(Timestamp::now())));
         supervisor.add_logs(&mut history).await;
         self.clean_up(submission).await?;
+        if let Some(key) = &submission.reduce {
+            self.pins.hold_results(Some(key)).await?;
+        }
+        self.pins.remove(name).await;
         self.cache.refresh().await?;
         history.open_batches(&self.cache.results.borrow(), submission);
         // What a submission leaves undone that was being stopped already, or had lost its inputs, is for this run to do.

@@ -1,9 +1,12 @@
 //! The upload of what a submission needs and the volume lacks.
 
+use super::pace::Pace;
+use super::pins::Pins;
 use super::room::LONG_UPLOAD;
 use crate::event::{Activity, Event};
 use crate::manifest::{batch, script};
-use crate::plan::layout::{INCLUDES, INPUTS, LIST, REFERENCES, SCRIPT, UNPACK, batch_key};
+use crate::plan::layout::{INCLUDES, INPUTS, LIST, REFERENCES, SCRIPT, UNPACK};
+use crate::plan::window::Portion;
 use crate::plan::{Placed, Plan, Pods, Task, Work, digest};
 use crate::run::Run;
 use crate::store::{Deferred, Location, Tree, Trees, Volume};
@@ -37,6 +40,8 @@ struct Signal<'a> {
 struct Inputs<'a> {
     trees: Vec<Tree>,
     signals: Vec<Signal<'a>>,
+    /// For each pod, without their sizes.
+    portions: Vec<Portion>,
     /// The sizes of those that travel in scripts.
     packed: Vec<u64>,
     seen: HashSet<PathBuf>,
@@ -51,18 +56,17 @@ impl<'a> Inputs<'a> {
             let dir = run.batches.root.join(&work.name);
             let present: HashSet<_> =
                 store.list(&dir, 1).await?.into_iter().map(|entry| entry.path).collect();
-            let named =
-                work.groups.iter().enumerate().map(|(index, tasks)| (batch_key(index) + SCRIPT, tasks));
-            for (name, tasks) in named.filter(|(name, _)| !present.contains(name)) {
+            let named = work.pods().into_iter().map(|(pod, tasks)| (pod.clone() + SCRIPT, pod, tasks));
+            for (name, pod, tasks) in named.filter(|(name, ..)| !present.contains(name)) {
                 inputs.packed.extend(tasks.iter().filter_map(|task| Some(plan.packed_input(task)?.1.size)));
                 let unpacked = tasks.iter().filter(|task| plan.packed_input(task).is_none());
-                let added = inputs.add(top, unpacked.flat_map(|task| plan.uploads(task)))?;
-                inputs.signals.push(Signal { at: dir.join(name), inputs: added, tasks: Some(tasks.clone()) });
+                let added = inputs.add(pod, top, unpacked.flat_map(|task| plan.uploads(task)))?;
+                inputs.signals.push(Signal { at: dir.join(name), inputs: added, tasks: Some(tasks) });
             }
             return Ok(inputs);
         }
         for task in work.groups.iter().flatten() {
-            let added = inputs.add(top, plan.uploads(task))?;
+            let added = inputs.add(task.key.clone(), top, plan.uploads(task))?;
             let markers: BTreeSet<_> = plan.uploads(task).filter_map(|placed| placed.marker()).collect();
             let markers = markers.into_iter().filter(|_| work.awaits_inputs && !added.is_empty());
             inputs.signals.extend(markers.map(|path| Signal {
@@ -75,11 +79,17 @@ impl<'a> Inputs<'a> {
     }
 
     /// Returns the indexes of those that are new.
-    fn add<'p>(&mut self, top: &Location, places: impl Iterator<Item = Placed<'p>>) -> Result<Range<usize>> {
+    fn add<'p>(
+        &mut self,
+        pod: String,
+        top: &Location,
+        places: impl Iterator<Item = Placed<'p>>,
+    ) -> Result<Range<usize>> {
         let first = self.trees.len();
         for placed in places.filter(|placed| self.seen.insert(placed.path.clone())) {
             self.trees.push(tree(top, &placed)?);
         }
+        self.portions.push(Portion { pod, inputs: first..self.trees.len(), bytes: 0 });
         Ok(first..self.trees.len())
     }
 }
@@ -94,14 +104,15 @@ pub(crate) struct Upload<'a> {
     deferred: Deferred<'a>,
     signals: Vec<Signal<'a>>,
     pub progress: Rc<Progress>,
+    pub pace: Rc<Pace<'a>>,
     has_files: bool,
 }
 
 impl<'a> Upload<'a> {
     /// Uploads all except the signals, and the inputs that the store defers.
-    pub(crate) async fn begin(run: &'a Run<'a>, work: &Work<'a>) -> Result<Self> {
+    pub(crate) async fn begin(run: &'a Run<'a>, pins: &'a Pins<'a>, work: &Work<'a>) -> Result<Self> {
         let Run { plan, volume: Volume { store, root }, .. } = run;
-        let Inputs { trees: inputs, signals, packed, .. } = Inputs::of(run, work).await?;
+        let Inputs { trees: inputs, signals, mut portions, packed, .. } = Inputs::of(run, work).await?;
         let includes =
             plan.files.includes.as_ref().map(|(hash, files)| (root.join(INCLUDES).join(hash), files));
         let results = work.reduce.iter().flat_map(|reduce| reduce.elsewhere.values());
@@ -122,8 +133,21 @@ impl<'a> Upload<'a> {
         let progress = Rc::new(run.events.transfer());
         progress.bar.inc_length(packed.iter().sum());
         let _shown = run.events.begin(Activity::Transfer(progress.bar.clone()));
-        let deferred =
-            advising(run, &progress.bar, store.upload(Trees { inputs, others }, progress.clone())).await?;
+        let size = |(_, files): &Tree| {
+            files.iter().filter(|it| it.metadata.is_file()).map(|it| it.metadata.len()).sum()
+        };
+        let sizes: Vec<u64> = inputs.iter().map(size).collect();
+        let pace = Rc::new(Pace::new(run, pins, &work.name));
+        let upload = store.upload(Trees { inputs, others }, progress.clone(), pace.clone());
+        let deferred = advising(run, &progress.bar, upload).await?;
+        for Portion { inputs, bytes, .. } in &mut portions {
+            *bytes = inputs
+                .clone()
+                .filter(|index| deferred.0.binary_search(index).is_ok())
+                .map(|index| sizes[index])
+                .sum();
+        }
+        pace.set_portions(portions);
         if let Some((top, _)) = includes {
             for (name, target) in script::reference_links(plan) {
                 store.link(&top.join(name), &target).await?;
@@ -139,7 +163,7 @@ impl<'a> Upload<'a> {
         let signals =
             stream::iter(signals).map(|signal| unless_given(run, signal, &deferred.0)).buffered(PARALLEL);
         let signals = signals.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
-        Ok(Self { run, deferred, signals, progress, has_files })
+        Ok(Self { run, deferred, signals, progress, pace, has_files })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -157,16 +181,22 @@ impl<'a> Upload<'a> {
     }
 
     async fn send_rest(self) -> Result<()> {
-        let Self { run, deferred: (owners, mut sent), progress, .. } = self;
+        let Self { run, deferred: (owners, mut sent), progress, pace, .. } = self;
         let Run { spec, plan, events, volume, .. } = run;
         let mut unsent = BTreeSet::from_iter(0..owners.len());
-        // The inputs of the next signals keep the link busy meanwhile.
-        for Signal { at, inputs, tasks } in self.signals {
-            while unsent.first().is_some_and(|first| owners[*first] < inputs.end)
+        // Returns once the inputs before this index are stored.
+        let mut send_until = async |end: usize| {
+            while unsent.first().is_some_and(|first| owners[*first] < end)
                 && let Some(index) = sent.try_next().await?
             {
                 unsent.remove(&index);
+                pace.stored.set(unsent.first().map_or(usize::MAX, |first| owners[*first]));
             }
+            anyhow::Ok(())
+        };
+        // The inputs of the next signals keep the link busy meanwhile.
+        for Signal { at, inputs, tasks } in self.signals {
+            send_until(inputs.end).await?;
             let Some(tasks) = tasks else {
                 volume.store.write(&at, Vec::new()).await?;
                 continue;
@@ -179,7 +209,7 @@ impl<'a> Upload<'a> {
                 progress.copied(content.len() as u64);
             }
         }
-        while sent.try_next().await?.is_some() {}
+        send_until(usize::MAX).await?;
         let summary = progress.summary();
         if self.has_files {
             events.note(format!("upload: {summary}"));

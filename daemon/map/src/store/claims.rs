@@ -1,6 +1,6 @@
 //! The store on Kubernetes: claims. Uploads and downloads are verified by SHA-256, and continue where a lost connection left them.
 
-use super::interface::{Deferred, Location, Store, Trees};
+use super::interface::{Deferred, Gate, Location, Store, Trees};
 use crate::cluster::{Error, Helper, Request};
 use crate::event::{Activity, Event};
 use crate::manifest::script::VOLUMES_DIRECTORY;
@@ -122,7 +122,12 @@ impl Store for Claims<'_> {
         self.ask(at, self.request("remove", at)).await.map(drop)
     }
 
-    async fn upload(&self, trees: Trees, progress: Rc<Progress>) -> Result<Deferred<'_>> {
+    async fn upload<'s>(
+        &'s self,
+        trees: Trees,
+        progress: Rc<Progress>,
+        _: Rc<dyn Gate + 's>,
+    ) -> Result<Deferred<'s>> {
         let trees = trees.others.iter().chain(&trees.inputs);
         let files = trees.flat_map(|(top, files)| files.iter().map(move |file| (top, file)));
         let sizes = files.clone().map(|(_, file)| &file.metadata).filter(|file| file.is_file());

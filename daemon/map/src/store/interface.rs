@@ -1,5 +1,6 @@
 //! What a run needs from a cluster's volumes.
 
+use super::upkeep::MapVolume;
 use crate::plan::of_entry;
 use anyhow::Result;
 use async_trait::async_trait;
@@ -27,6 +28,16 @@ pub(crate) type Tree = (Location, Vec<Local>);
 pub(crate) struct Trees {
     pub inputs: Vec<Tree>,
     pub others: Vec<Tree>,
+}
+
+/// Holds deferred uploads back while room is short.
+#[async_trait(?Send)]
+pub(crate) trait Gate {
+    /// Returns once the input of this index may be sent. The indexes come in order.
+    async fn pass(&self, input: usize);
+
+    /// Tries to make room for a file that was refused. Returns whether it is worth sending again.
+    async fn relieve(&self, bytes: u64) -> bool;
 }
 
 /// Uploads that a store has left for later: the index among the `inputs` that each is part of, in order, and a stream that
@@ -62,6 +73,16 @@ pub(crate) trait Store {
         Ok(None)
     }
 
+    /// Set if files may be removed from the run's volume while it works.
+    fn map_volume(&self) -> Option<MapVolume<'_>> {
+        None
+    }
+
+    /// Notes who has submitted a Workflow of this recipe.
+    async fn record_run(&self, _name: &str, _recipe: &str) -> Result<()> {
+        Ok(())
+    }
+
     /// Whether `--in-place` is possible.
     fn can_serve(&self) -> bool {
         false
@@ -70,6 +91,11 @@ pub(crate) trait Store {
     /// The entry at this path, then those up to `depth` levels below it, parents first. Empty if the path does not
     /// exist. Hashes and link targets may be missing until [`Self::complete`].
     async fn list(&self, at: &Location, depth: u32) -> Result<Vec<Entry>>;
+
+    /// As [`Self::list`] to any depth, for these names in the directory. It may return others too.
+    async fn list_named(&self, at: &Location, _names: &[&str]) -> Result<Vec<Entry>> {
+        self.list(at, u32::MAX).await
+    }
 
     /// Adds hashes and link targets to entries that were listed at this path.
     async fn complete(&self, _at: &Location, _entries: &mut [Entry]) -> Result<()> {
@@ -96,7 +122,12 @@ pub(crate) trait Store {
     async fn remove(&self, at: &Location) -> Result<()>;
 
     /// Copies the files that are not there yet.
-    async fn upload(&self, trees: Trees, progress: Rc<Progress>) -> Result<Deferred<'_>>;
+    async fn upload<'s>(
+        &'s self,
+        trees: Trees,
+        progress: Rc<Progress>,
+        gate: Rc<dyn Gate + 's>,
+    ) -> Result<Deferred<'s>>;
 }
 
 impl Location {

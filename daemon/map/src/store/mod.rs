@@ -5,10 +5,13 @@ mod claims;
 mod interface;
 mod shared;
 pub(crate) mod surveys;
+mod upkeep;
 mod volume;
 
 pub(crate) use batches::Batches;
 pub(crate) use claims::Claims;
-pub(crate) use interface::{Deferred, Location, Room, Store, Tree, Trees};
+pub(crate) use interface::{Deferred, Gate, Location, Room, Store, Tree, Trees};
 pub(crate) use shared::SharedVolumes;
+pub use upkeep::{MapVolume, Pruned};
+pub(crate) use upkeep::{PIN_LIFETIME, pin_path};
 pub(crate) use volume::{Volume, contents};

@@ -1,7 +1,10 @@
 //! The store on gaggle: shared volumes.
 
-use super::interface::{Deferred, Location, Room, Store, Tree, Trees};
-use crate::cluster::{Api, reason};
+use super::interface::{Deferred, Gate, Location, Room, Store, Tree, Trees};
+use super::upkeep::MapVolume;
+use crate::cluster::{Api, is_unknown_parameter, reason};
+use crate::plan::layout::RUNS;
+use crate::plan::retention::RunRecord;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use axum::http::Method;
@@ -9,7 +12,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::health::Health;
 use gaggle_base::listing::{Entry, escape};
 use gaggle_client_base::connection::JSON;
-use gaggle_client_base::volume::{PARALLEL, Progress, Remote, Source, Sources, Upload, claims, list_uploads};
+use gaggle_client_base::volume::{
+    PARALLEL, Progress, Remote, Source, Sources, Upload, claims, list_uploads, printable,
+};
 use gaggle_sched::scheduler::quantity;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use std::io::Write;
@@ -20,6 +25,10 @@ use std::rc::Rc;
 const SIZE: &str = "1Ti";
 /// A node takes a while to count what volumes hold, so it is asked only before an upload of this part of the limit.
 const NOTABLE_PART: u64 = 100;
+/// They fit a URL.
+const NAMES_PER_LISTING: usize = 1000;
+/// A record stays within the size of a link.
+const MAX_OUTPUT_CHARS: usize = 300;
 
 #[derive(Clone, Copy)]
 pub(crate) struct SharedVolumes<'a>(pub Api<'a>);
@@ -48,6 +57,15 @@ impl<'a> SharedVolumes<'a> {
     pub(crate) fn remote(&self, at: &Location) -> Result<Remote<'a>> {
         Ok(Remote::parse(&self.0.client.connection, &self.0.client.namespace, at.volume.as_ref())?
             .join(&at.path))
+    }
+
+    async fn send(&self, upload: &Upload<'_>, progress: &Progress, gate: &dyn Gate) -> Result<()> {
+        loop {
+            let sent = self.0.ride_out(async || upload.send(progress).await).await;
+            if reason(&sent) != Some("InsufficientStorage") || !gate.relieve(upload.bytes()).await {
+                return sent;
+            }
+        }
     }
 
     async fn uploads(&self, trees: Vec<Tree>) -> Result<Vec<Upload<'a>>> {
@@ -87,12 +105,36 @@ impl Store for SharedVolumes<'_> {
         }))
     }
 
+    fn map_volume(&self) -> Option<MapVolume<'_>> {
+        Some(MapVolume::new(self.0.client, &self.0.spec.volume))
+    }
+
+    async fn record_run(&self, name: &str, recipe: &str) -> Result<()> {
+        let spec = self.0.spec;
+        let (user, login) = self.0.ride_out(async || self.0.user().await).await?;
+        let output = printable(&std::path::absolute(&spec.output)?).chars().take(MAX_OUTPUT_CHARS).collect();
+        let record = RunRecord { user: login.unwrap_or(user), output, recipe: recipe.into() };
+        self.link(&Location::root(&spec.volume).join(RUNS).join(name), &serde_json::to_vec(&record)?).await
+    }
+
     fn can_serve(&self) -> bool {
         true
     }
 
     async fn list(&self, at: &Location, depth: u32) -> Result<Vec<Entry>> {
         self.0.ride_out(async || self.remote(at)?.list_if_present(depth).await).await
+    }
+
+    async fn list_named(&self, at: &Location, names: &[&str]) -> Result<Vec<Entry>> {
+        let mut entries = Vec::new();
+        for names in names.chunks(NAMES_PER_LISTING) {
+            let listed = self.0.ride_out(async || self.remote(at)?.list_named(names).await).await;
+            if is_unknown_parameter(&listed) {
+                return self.list(at, u32::MAX).await;
+            }
+            entries.extend(listed?);
+        }
+        Ok(entries)
     }
 
     async fn read(&self, at: &Location, part: Option<Range<u64>>) -> Result<Vec<u8>> {
@@ -128,29 +170,36 @@ impl Store for SharedVolumes<'_> {
         if reason(&removed) == Some("NotFound") { Ok(()) } else { removed }
     }
 
-    async fn upload(&self, trees: Trees, progress: Rc<Progress>) -> Result<Deferred<'_>> {
-        let owners: Vec<_> = trees
-            .inputs
-            .iter()
-            .enumerate()
-            .flat_map(|(index, (_, files))| vec![index; files.len()])
-            .collect();
+    async fn upload<'s>(
+        &'s self,
+        trees: Trees,
+        progress: Rc<Progress>,
+        gate: Rc<dyn Gate + 's>,
+    ) -> Result<Deferred<'s>> {
+        let owners = trees.inputs.iter().enumerate().flat_map(|(index, (_, files))| vec![index; files.len()]);
+        let owners: Vec<_> = owners.collect();
         let mut first = self.uploads(trees.inputs).await?;
-        let owners = owners
-            .into_iter()
-            .zip(&first)
-            .filter(|(_, upload)| upload.is_new())
-            .map(|(index, _)| index)
-            .collect();
+        let owners =
+            owners.into_iter().zip(&first).filter(|(_, upload)| upload.is_new()).map(|(index, _)| index);
+        let owners: Vec<_> = owners.collect();
         let later: Vec<_> = first.extract_if(.., |upload| upload.is_new()).collect();
         first.extend(self.uploads(trees.others).await?);
         progress.bar.inc_length(first.iter().chain(&later).map(Upload::bytes).sum());
-        let send = async |upload: &Upload<'_>| self.0.ride_out(async || upload.send(&progress).await).await;
-        stream::iter(&first).map(Ok).try_for_each_concurrent(PARALLEL, &send).await?;
+        let send = |upload| self.send(upload, &progress, &*gate);
+        stream::iter(&first).map(Ok).try_for_each_concurrent(PARALLEL, send).await?;
 
-        let sends = stream::iter(later).enumerate().map(move |(index, upload)| {
+        let keeper = gate.clone();
+        let passed = stream::iter(later.into_iter().zip(owners.clone())).then(move |(upload, owner)| {
+            let gate = keeper.clone();
+            async move {
+                gate.pass(owner).await;
+                upload
+            }
+        });
+        let sends = passed.enumerate().map(move |(index, upload)| {
             let progress = progress.clone();
-            async move { self.0.ride_out(async || upload.send(&progress).await).await.map(|()| index) }
+            let gate = gate.clone();
+            async move { self.send(&upload, &progress, &*gate).await.map(|()| index) }
         });
         Ok((owners, sends.buffer_unordered(PARALLEL).boxed_local()))
     }

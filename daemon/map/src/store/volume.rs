@@ -22,12 +22,13 @@ impl Volume<'_> {
         self.task(key).join(OUTPUT)
     }
 
-    /// The results whose keys are wanted.
-    pub(crate) async fn list(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Stored>> {
+    /// The results with these keys.
+    pub(crate) async fn list(&self, keys: &[&str]) -> Result<Vec<Stored>> {
+        let wanted: HashSet<_> = keys.iter().collect();
         let dir = self.root.join(TASKS);
-        let mut entries = self.store.list(&dir, u32::MAX).await?;
+        let mut entries = self.store.list_named(&dir, keys).await?;
         let paths = entries.iter().filter_map(|entry| entry.path.split_once('/'));
-        let marked = paths.filter(|(key, path)| path.starts_with(DONE) && is_wanted(key));
+        let marked = paths.filter(|(key, path)| path.starts_with(DONE) && wanted.contains(key));
         let marked: HashSet<_> = marked.map(|(key, _)| key.to_owned()).collect();
         entries.retain(|entry| entry.path.split_once('/').is_some_and(|(key, _)| marked.contains(key)));
         self.store.complete(&dir, &mut entries).await?;

@@ -48,6 +48,8 @@ struct Parameters {
     path: String,
     /// GET: list this many levels instead of sending the content.
     depth: Option<usize>,
+    /// GET with `depth`: only these entries of the directory, separated by commas.
+    names: Option<String>,
     /// DELETE: also what is in a directory.
     recursive: bool,
     /// PUT: create a directory.
@@ -160,7 +162,7 @@ async fn answer(
                 place.tree = storage.find_snapshot(handle, name)?.tree(handle);
             }
             match parameters.depth {
-                Some(depth) => place.list(depth),
+                Some(depth) => place.list(depth, parameters.names.as_deref()),
                 None => place.download(claim.clone(), parameters).await,
             }
         }

@@ -2,7 +2,7 @@
 
 use super::{Parameters, Place};
 use crate::health::shortage;
-use crate::listing::{Details, Entry, Kept, Listed};
+use crate::listing::{Details, Entry, Kept, Listed, unescape};
 use crate::{Peer, Storage};
 use axum::Json;
 use axum::body::Body;
@@ -10,7 +10,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_sched::state::Key;
-use gaggle_sched::storage::{Error, Kind, Records, Usage, Walk, pieces_of};
+use gaggle_sched::storage::{Error, Ino, Inode, Kind, Name, Records, Snapshot, Usage, Walk, pieces_of};
 
 fn kept(name: String, volume: String, time_ns: i64, capacity: u64, usage: Usage) -> Kept {
     Kept {
@@ -21,6 +21,28 @@ fn kept(name: String, volume: String, time_ns: i64, capacity: u64, usage: Usage)
         bytes: usage.bytes.max(0) as u64,
         files: usage.files.max(0) as u64,
     }
+}
+
+/// As [`Walk`], for those of the `names` that the directory has.
+fn walk_named(
+    state: &Snapshot,
+    tree: &str,
+    directory: Ino,
+    names: &str,
+    depth: usize,
+) -> impl Iterator<Item = (Vec<Name>, Inode)> + use<> {
+    let found = names.split(',').map(unescape).filter_map(|name| {
+        Some((Records(state).tree(tree).lookup(directory, &name).ok()?, Name::from(name)))
+    });
+    let found: Vec<_> = found.collect();
+    let state = state.clone();
+    let tree = tree.to_owned();
+    found.into_iter().flat_map(move |(inode, name)| {
+        let below = (depth > 1 && inode.is_directory())
+            .then(|| Walk::new(state.clone(), &tree, inode.ino, depth - 1));
+        let all = [(Vec::new(), inode)].into_iter().chain(below.into_iter().flatten());
+        all.map(move |(path, inode)| ([vec![name.clone()], path].concat(), inode))
+    })
 }
 
 pub(super) fn deleted_volumes(storage: &Storage, claim: &Key) -> Response {
@@ -52,13 +74,17 @@ impl Place<'_> {
         Json(snapshots.collect::<Vec<_>>()).into_response()
     }
 
-    pub(super) fn list(&self, depth: usize) -> Result<Response, Error> {
+    pub(super) fn list(&self, depth: usize, names: Option<&str>) -> Result<Response, Error> {
         let state = self.storage.snapshot();
         let tree = self.tree.clone();
         let top = Records(&state).tree(&tree).resolve(&self.path)?;
         let wanted = Records(&state).copies(&self.volume);
         let peers = self.storage.config.cluster.peers();
-        let below = (depth > 0).then(|| Walk::new(state.clone(), &tree, top.ino, depth));
+        let below = (depth > 0).then(|| match names {
+            Some(names) => Box::new(walk_named(&state, &tree, top.ino, names, depth))
+                as Box<dyn Iterator<Item = _> + Send>,
+            None => Box::new(Walk::new(state.clone(), &tree, top.ino, depth)),
+        });
         let lines =
             [(Vec::new(), top)].into_iter().chain(below.into_iter().flatten()).map(move |(path, inode)| {
                 let records = Records(&state);

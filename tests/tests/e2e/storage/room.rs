@@ -25,6 +25,8 @@ ok as $ben map --image busybox -o counted input -- wc -c {input}; says '1 done'
 as $ben volume create own --size 1Gi; head -c 25M /dev/urandom > large; ok as $ben volume put large own:
 ok gaggle status; says 'the disks for shared volumes are' 'The largest users:' '/out (' 'gaggle volume rm'
 gaggle doctor > ~/said || true; says 'WARN  volumes  the disks for shared volumes are'
+ok as $ben map --image busybox -o counted input -- wc -c {input}; says '% full' 'other namespaces ('
+[ $(grep -c '/out' ~/said) = 0 ]
 
 # Nobody writes, and the disk is freed all the same.
 as $ann volume rm -r out:; is_free() { [ $(stored) -lt 40 ]; }; soon is_free
@@ -32,10 +34,10 @@ ok gaggle status; [ $(grep -c '^!' ~/said) = 0 ]
 
 # A write does not wait for that, also if the data went with its volume, or was never committed.
 fill second; as $ann delete pods --all; as $ann volume rm -r out; soon sh -c "! gaggle get pv | grep /out"
-head -c 100M /dev/urandom > larger; ok as $ben volume put larger own:
+head -c 70M /dev/urandom > larger; ok as $ben volume put larger own:
 as $ben volume rm own:larger; head -c 300M /dev/urandom > largest
 exits 1 as $ben volume put largest own:; says 'is nearly full'
-head -c 100M /dev/urandom > larger; ok as $ben volume put larger own:
+head -c 70M /dev/urandom > larger; ok as $ben volume put larger own:
 for name in large larger; do as $ben volume get own:$name - | cmp - $name; done
 "#;
 

@@ -11,15 +11,11 @@ use crate::plan::{Environment, Identity, Image, digest};
 use crate::spec::Packages;
 use crate::store::{Location, SharedVolumes, Store};
 use anyhow::{Context, Result, bail};
-use axum::http::Method;
-use gaggle_client_base::connection::JSON;
 use gaggle_client_base::file::read_file;
 use gaggle_client_base::volume::printable;
 use gaggle_model::format::document::decode;
 use gaggle_sched::environments::{BASE_IMAGE, BUILDER_LABEL};
-use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use serde_json::json;
 use std::path::Path;
 use std::time::Instant;
 
@@ -37,7 +33,8 @@ impl<'a> Environments<'a> {
     /// `base` is the build of `--image`, if there is one.
     pub(crate) async fn open(api: Api<'a>, packages: &'a Packages, base: Option<Image>) -> Result<Self> {
         let base = base.unwrap_or_else(|| Image { id: BASE_IMAGE.into(), ..Image::default() });
-        Ok(Self { api, packages, base, user: api.ride_out(async || user(api).await).await? })
+        let (name, login) = api.ride_out(async || api.user().await).await?;
+        Ok(Self { api, packages, base, user: format!("{name}/{}", login.unwrap_or_default()) })
     }
 
     /// The image that a run would use, if it exists. Changes nothing.
@@ -201,16 +198,4 @@ fn read_lock(file: &Path) -> Result<Option<Lock>> {
     let parse = || anyhow::Ok(Lock::parse(decode(&bytes).map_err(anyhow::Error::msg)?.as_str())?);
     let lock = (!bytes.is_empty()).then(parse).transpose();
     lock.with_context(|| format!("cannot use {} as --lock; name another file", printable(file)))
-}
-
-/// Those who share the administrator's credential differ by their login.
-async fn user(api: Api<'_>) -> Result<String> {
-    let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
-    let review =
-        api.client.connection.write(Method::POST, path, JSON, &json!(SelfSubjectReview::default())).await?;
-    let review: SelfSubjectReview = serde_json::from_value(review)?;
-    let user = review.status.and_then(|status| status.user_info).unwrap_or_default();
-    let is_shared = user.groups.iter().flatten().any(|group| group == "system:masters");
-    let login = api.spec.host.login.as_deref().filter(|_| is_shared).unwrap_or_default();
-    Ok(format!("{}/{login}", user.username.unwrap_or_default()))
 }

@@ -10,7 +10,7 @@ use crate::plan::{
 use crate::runner::interface::{Namespace, Runner};
 use crate::runner::tracker::{Followed, INDEX};
 use crate::spec::Spec;
-use crate::store::{Deferred, Location, Store, Trees};
+use crate::store::{Deferred, Gate, Location, Store, Trees};
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use futures::{StreamExt, stream};
@@ -185,7 +185,12 @@ impl Store for Client<'_> {
         Ok(())
     }
 
-    async fn upload(&self, trees: Trees, _: Rc<Progress>) -> Result<Deferred<'_>> {
+    async fn upload<'s>(
+        &'s self,
+        trees: Trees,
+        _: Rc<Progress>,
+        _: Rc<dyn Gate + 's>,
+    ) -> Result<Deferred<'s>> {
         let files = |trees: Vec<(Location, Vec<Local>)>| -> Vec<(Location, PathBuf, usize)> {
             let files = trees
                 .iter()

@@ -45,13 +45,15 @@ ok map -o out stock:ref -- ls {input}/index; is x out/ref
 /// Hashing the sparse file would take minutes.
 const LARGE: &str = r#"
 echo 1 > first; truncate -s 900G huge; truncate -s 2T vast
-exits 1 map -o none --volume unmade first vast -- cat {input}; says 'the inputs are 2.00 TiB, and the volume unmade holds at most 1.00 TiB' --in-place
+exits 1 map -o none --volume unmade first vast -- cat {input}; says 'the largest input is 2.00 TiB, and the volume unmade holds at most 1.00 TiB' --in-place
 start -o out --cpu 100m first huge -- cat {input}; soon is 1 out/first; interrupt
 says 'With --in-place' 'while the remaining files are hashed' 'repeat the command to continue'
 ok map -o out first -- cat {input}; says '1 up to date'
 gaggle volume create small --size 3Mi; head -c 2MiB /dev/urandom > a; head -c 2MiB /dev/urandom > b
 ok map -o fitted --volume small a -- wc -c {input}; never_says Warning
-exits 1 map -o fitted --volume small b -- wc -c {input}; says '2.00 MiB of the inputs look new, and the volume small has 10'
+ok map -o fitted --volume small b -- wc -c {input}; says '1 done'
+exits 1 map -o both --volume small --detach a b -- wc {input}; says 'the inputs are 4.00 MiB, and the volume small holds at most 3.00 MiB'
+ok map -o both --volume small a b -- wc {input}; says '2 done'
 "#;
 
 const STOCK: &str = "gaggle volume create stock; store() { gaggle volume put files/ stock:; }";

@@ -11,6 +11,7 @@ pub mod overnight;
 mod packages;
 mod pipeline;
 mod root;
+mod storage;
 
 use super::{script, scripts};
 use anyhow::Result;
@@ -127,7 +128,8 @@ ok gaggle map --image $registry/pulled:1 -o out --reduce 'cat "{inputs}"; id -un
 is "$(printf '1\nnobody')" out/reduced
 ok gaggle delete workflows -l gaggle.dev/map=gaggle-map; ok gaggle volume rm -r gaggle-map
 is_gone() { ! gaggle get pvc gaggle-map; }; soon is_gone
-ok gaggle map --image $registry/pulled:1 -o out f -- cat {input}; says '1 done'
+ok gaggle map --image $registry/pulled:1 -o out f -- cat {input}; says '1 up to date'
+ok gaggle map --image $registry/pulled:1 -o anew f -- cat {input}; says '1 done'
 "#;
 
 /// The client program, with only a user's kubeconfig. Its results are those of `gaggle map`.

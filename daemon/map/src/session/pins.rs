@@ -1,0 +1,141 @@
+//! Keeps what a run needs in the volume from being evicted or pruned.
+//!
+//! A session has a pin for its results, and each submission one for these and its inputs. Without a pin the run goes on:
+//! nothing is removed from a volume that has a Workflow without one.
+
+use crate::cluster::unique_name;
+use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
+use crate::plan::retention::Pin;
+use crate::plan::{Plan, Task, Work};
+use crate::run::Run;
+use crate::store::{MapVolume, PIN_LIFETIME, pin_path};
+use anyhow::Result;
+use axum::http::Method;
+use k8s_openapi::jiff::Timestamp;
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashSet};
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// A pin that cannot be removed in this time is left to expire.
+const REMOVED_WITHIN: Duration = Duration::from_secs(3);
+
+pub(crate) struct Pins<'a> {
+    run: &'a Run<'a>,
+    /// Those that no Workflow keeps alive.
+    own: RefCell<BTreeSet<String>>,
+}
+
+fn of_results(plan: &Plan, reduce: Option<&str>) -> Pin {
+    let mut pin = Pin::default();
+    pin.add(None, BATCHES, &plan.recipe);
+    plan.tasks.iter().flat_map(Task::keys).chain(reduce).for_each(|key| pin.add(None, TASKS, key));
+    pin
+}
+
+fn of_work(plan: &Plan, work: &Work<'_>) -> Pin {
+    let mut pin = of_results(plan, work.reduce.as_ref().map(|reduce| reduce.key.as_str()));
+    plan.files.includes.iter().for_each(|(hash, _)| pin.add(None, INCLUDES, hash));
+    plan.uploaded_references().for_each(|placed| pin.add(None, REFERENCES, &placed.hash));
+    if let Some(reduce) = &work.reduce {
+        pin.add(None, INPUTS, &reduce.list);
+        let local = reduce.elsewhere.values().filter(|stored| stored.packed.is_none());
+        local.for_each(|stored| pin.add(None, INPUTS, &stored.hash()));
+    }
+    for (pod, tasks) in work.pods() {
+        let places = tasks.iter().flat_map(|task| plan.uploads(task));
+        places.for_each(|placed| pin.add(Some(&pod), INPUTS, &placed.hash));
+    }
+    pin
+}
+
+impl<'a> Pins<'a> {
+    pub(crate) fn new(run: &'a Run<'a>) -> Self {
+        Self { run, own: RefCell::default() }
+    }
+
+    fn volume(&self) -> Option<MapVolume<'a>> {
+        self.run.volume.store.map_volume()
+    }
+
+    /// Comes before these results are looked up. With `reduce`, only that of the reduce step is pinned.
+    pub(crate) async fn hold_results(&self, reduce: Option<&str>) -> Result<()> {
+        let pin = reduce.map_or_else(
+            || of_results(self.run.plan, None),
+            |key| {
+                let mut pin = Pin::default();
+                pin.add(None, TASKS, key);
+                pin
+            },
+        );
+        self.hold(&unique_name("command"), &pin).await
+    }
+
+    /// Comes before the upload.
+    pub(crate) async fn hold_work(&self, work: &Work<'_>) -> Result<()> {
+        self.hold(&work.name, &of_work(self.run.plan, work)).await
+    }
+
+    async fn hold(&self, name: &str, pin: &Pin) -> Result<()> {
+        let Some(volume) = self.volume() else { return Ok(()) };
+        if !self.run.volume.store.is_writable().await? {
+            return Ok(());
+        }
+        self.own.borrow_mut().insert(name.to_owned());
+        // A full volume must still give its results, and the upload names the limit.
+        if self.write(name, pin).await.is_ok() {
+            // A user who may not read Leases has only the pin.
+            _ = volume.await_removers().await;
+        }
+        Ok(())
+    }
+
+    async fn write(&self, name: &str, pin: &Pin) -> Result<()> {
+        let volume = &self.run.volume;
+        volume.store.write(&volume.root.join(pin_path(name)), pin.to_text().into()).await
+    }
+
+    /// From now on the pin lasts as long as its Workflow runs.
+    pub(crate) fn pass_on(&self, submission: &str) {
+        self.own.borrow_mut().remove(submission);
+    }
+
+    /// Unpins the inputs that only these pods of a submission have needed.
+    pub(crate) async fn release_inputs(&self, submission: &str, ended: &HashSet<String>) -> Result<()> {
+        let Some(volume) = self.volume() else { return Ok(()) };
+        let mut pin = Pin::parse(&String::from_utf8_lossy(&volume.at(&pin_path(submission))?.read().await?));
+        if pin.release(ended) { self.write(submission, &pin).await } else { Ok(()) }
+    }
+
+    pub(crate) async fn remove(&self, name: &str) {
+        if let Some(volume) = self.volume() {
+            _ = timeout(REMOVED_WITHIN, volume.remove(&pin_path(name))).await;
+        }
+    }
+
+    /// Keeps this command's pins alive while `work` goes on, and then removes them.
+    pub(crate) async fn during<T>(&self, work: impl Future<Output = T>) -> T {
+        let done = tokio::select! {
+            biased;
+            done = work => done,
+            never = self.renew() => match never {},
+        };
+        let own = self.own.take();
+        futures::future::join_all(own.iter().map(|name| self.remove(name))).await;
+        done
+    }
+
+    async fn renew(&self) -> Infallible {
+        let Some(volume) = self.volume() else { return std::future::pending().await };
+        loop {
+            sleep(PIN_LIFETIME / 12).await;
+            let own = self.own.borrow().clone();
+            for at in own.iter().filter_map(|name| volume.at(&pin_path(name)).ok()) {
+                let now = Timestamp::now().as_nanosecond().to_string();
+                // The next round makes up for a failure.
+                _ = at.change(Method::PUT, at.query().with("attributes", "true").with("mtime_ns", now)).await;
+            }
+        }
+    }
+}

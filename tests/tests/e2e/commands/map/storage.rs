@@ -1,0 +1,75 @@
+//! What `gaggle map` stores: inputs as a cache, and results that are pruned.
+
+use super::cases::run;
+use gaggle_tests::bench::on_bench;
+
+/// The three disks hold about 130 MB twice, and the inputs are 400 MB.
+const PASSING: &str = r#"
+mkdir in; for n in $(seq 10 49); do head -c 10M /dev/urandom > in/$n; done
+(cd in; md5sum *) > sums
+sum() { gaggle map --image busybox --cpu 100m "$@" in/* -- sh -c "cd \$(dirname {input}); md5sum \$(basename {input}) # $edit"; }
+edit=first; exits 1 sum -o none --detach; says 'the inputs are 400.00 MiB, and the disks hold at most' --detach
+ok sum -o out --reduce 'cat {inputs}'; says '40 done'; diff sums out/reduced
+edit=second; ok sum -o batched --batch 2; says '40 done'; cat batched/* | diff sums -
+[ -z "$(gaggle volume ls -o json gaggle-map:pins | grep path)" ]
+
+# Another volume needs the room, and the leader evicts the inputs for it. No result goes.
+cached() { gaggle volume results -o json | python3 -c 'import json, sys; print(json.load(sys.stdin)["cached"]["bytes"] >> 20)'; }
+gaggle volume create other; before=$(cached); [ $before -gt 50 ]
+for n in $(seq 10 17); do head -c 10M /dev/urandom > new; soon gaggle volume put new other:$n; done
+is_evicted() { [ $(cached) -lt 30 ]; }; soon is_evicted
+edit=first; ok sum -o again; says '40 up to date'
+"#;
+
+const PRUNED: &str = r#"
+for name in ann ben; do gaggle kubeconfig --user $name --role edit -n default > $name.kubeconfig; done
+mkdir in; for n in 1 2 3; do seq $n 2000 > in/$n; done
+as() { who=$1; shift; gaggle --kubeconfig $who.kubeconfig map --image busybox --volume kept --cpu 100m "$@"; }
+results() { gaggle --kubeconfig ann.kubeconfig volume results kept "$@"; }
+count() { as ann -o ${out:-counts} --reduce "$1" in/* -- wc -l {input}; }
+ok count 'cat {inputs}'; ok as ben -o heads --batch 2 in/* -- head -n 1 {input}
+exits 1 as ben -o failed in/1 -- sh -c 'false {input}'
+gaggle volume put in/1 kept:inputs/own; gaggle volume put in/1 kept:tasks/own/; gaggle volume put in/1 kept:runs/own; gaggle volume put in/1 kept:pins/own
+ok results; says "$PWD/counts" "$PWD/heads" '(failed tasks)' 'ann: ' 'ben: ' 'stay until they are pruned'
+exits 2 results --prune; exits 1 results --prune --run absent; says 'no run absent'
+ok results --older-than 1h --prune; says 'Pruned 0 B in 0 files'
+ok results --user ann --prune --dry-run; says 'Would prune'; never_says heads
+out=fresh ok count 'cat {inputs}'; says '3 up to date'
+
+# A run that reduces needs the results of an earlier one.
+ok as ann -o slow --detach --reduce 'sleep 600; cat {inputs}' in/* -- wc -l {input}
+ok results --user ann --prune; says 'stay, since runs that are unfinished'
+out=fresher ok count 'wc -l {inputs}'; says '3 up to date'
+gaggle delete workflows -l gaggle.dev/map=kept
+ok results --user ann --prune; never_says 'stay, since'; ok results; never_says ann; says ben
+
+# What is unchanged in the output directory counts, also for a new reduce step.
+ok count 'cat {inputs}'; says '0 done, 3 up to date'; never_says workflow
+echo edited > counts/2; ok count 'sort -n {inputs}'; says '1 done, 2 up to date'; [ $(wc -l < counts/reduced) = 3 ]
+ok as ben -o heads --batch 2 in/* -- head -n 1 {input}; says '3 up to date'
+
+exits 2 results --keep 90; ok results --keep 1s; says 'once they are 1s old'
+is_empty() { results -o json | grep '"runs": \[\]'; }; soon is_empty
+ok gaggle volume ls -R kept:; says inputs/own tasks/own/1 runs/own pins/own; never_says output; never_says batches/.*/
+ok results --keep forever; says 'stay until'
+ok as ben -o heads --batch 2 in/* -- head -n 1 {input}; says '3 up to date'
+ok as ben -o new-heads in/* -- head -n 1 {input}; says '3 done'
+"#;
+
+/// busybox ignores a failure to write its standard output.
+const REFUSED: &str = r#"
+gaggle volume create tiny --size 100Ki
+for batch in '' '--batch 2'; do
+    exits 1 gaggle map --image busybox --volume tiny -o out $batch --param n=1 -- sh -c 'seq 100000 || true # {n}'
+    says '1 failed' 'the volume holds at most 100Ki'; [ -z "$(ls out)" ]
+done
+"#;
+
+#[test]
+fn a_dataset_passes_through_small_disks_and_results_are_pruned() {
+    on_bench(3, |bench| {
+        bench.each(|node| node.small_disk(140))?;
+        bench.up()?;
+        run(bench.desktop(1), &[("passing", PASSING), ("pruned", PRUNED), ("refused", REFUSED)])
+    });
+}
