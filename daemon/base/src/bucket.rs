@@ -20,7 +20,7 @@ use reqwest::Certificate;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use transport::Transport;
 
@@ -32,10 +32,20 @@ const MAX_PARTS: u64 = 9_000;
 const PARTS_AT_ONCE: usize = 2;
 /// How long a transfer may stall, or one part may take.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// They take about two seconds. Workflows wait longer, with [`web::through_outages`].
+/// They take about two seconds. Workflows and backups wait longer, with [`web::through_outages`].
 const RETRIES: usize = 8;
 
 pub struct Bucket(Arc<dyn ObjectStore>);
+
+/// What a listing says of an object.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Object {
+    pub key: String,
+    pub size: u64,
+    /// By the server's clock.
+    pub modified: SystemTime,
+}
 
 impl Bucket {
     /// As [`Self::with_client`], for a node without a pod network.
@@ -120,6 +130,24 @@ impl Bucket {
             .filter(|(key, size)| !key.ends_with('/') && (**size > 0 || !is_marker(key)))
             .map(|(key, _)| key.clone())
             .collect())
+    }
+
+    /// All objects under a directory, however many, and including markers of directories.
+    pub async fn objects(&self, directory: &str) -> io::Result<Vec<Object>> {
+        let objects = self.0.list(Some(&path(directory)?)).map_ok(|object| Object {
+            key: transport::unescape(object.location.as_ref()),
+            size: object.size,
+            modified: object.last_modified.into(),
+        });
+        objects.try_collect().await.map_err(failed)
+    }
+
+    /// Succeeds also if there is no such object.
+    pub async fn delete(&self, key: &str) -> io::Result<()> {
+        match self.0.delete(&path(key)?).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(failed(error)),
+        }
     }
 
     /// Stores the next `size` bytes of `content`. The object appears only when it is complete.
@@ -212,6 +240,8 @@ fn s3_store(
     let builder = AmazonS3Builder::new()
         .with_http_connector(Transport { client: client.with_idle_timeout(IDLE_TIMEOUT), signer })
         .with_retry(retry())
+        // Not every server that speaks S3 has the request that deletes several objects.
+        .with_disable_bulk_delete(true)
         .with_endpoint(endpoint)
         .with_region(region)
         .with_bucket_name(bucket)

@@ -37,6 +37,16 @@ async fn folder_markers_are_skipped_and_a_double_slash_is_kept() {
 }
 
 #[tokio::test]
+async fn objects_have_sizes_and_times_and_are_deleted_one_by_one() {
+    let bucket = bucket(Origin::User).await;
+    let objects = bucket.objects("d").await.unwrap();
+    let object = objects.iter().find(|object| object.key == "d/a").unwrap();
+    assert_eq!((object.size, object.modified), (1, SystemTime::UNIX_EPOCH + Duration::from_secs(1577836800)));
+    bucket.delete("d/a").await.unwrap();
+    bucket.delete("secret").await.unwrap_err();
+}
+
+#[tokio::test]
 async fn a_busy_server_is_an_outage_and_a_refusal_is_not() {
     let bucket = bucket(Origin::User).await;
     for error in [bucket.get("busy").await.err(), bucket.put("busy", 1, &b"x"[..]).await.err()] {
