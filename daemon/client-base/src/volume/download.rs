@@ -6,7 +6,7 @@ use super::progress::Progress;
 use super::remote::{Remote, below, path_of, printable, receive};
 use crate::platform;
 use anyhow::Context;
-use cap_std::fs::Dir;
+use cap_std::fs::{Dir, DirBuilder};
 use futures::{StreamExt, stream};
 use gaggle_base::listing::{Entry, Kind};
 use gaggle_base::platform::DistinctNames;
@@ -101,7 +101,7 @@ impl<S: Source> Download<'_, S> {
         self.progress.bar.set_message(printable(self.path));
         let size = if self.entry.kind == Kind::File { self.entry.size } else { 0 };
         match self.entry.kind {
-            Kind::Directory => match self.dir.create_dir_all(self.path) {
+            Kind::Directory => match self.create_directory() {
                 Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
                     anyhow::bail!(
                         "a file, or a link that leads out of the target, has that name; move it away"
@@ -119,6 +119,20 @@ impl<S: Source> Download<'_, S> {
         Ok(())
     }
 
+    /// A new directory is no more open to others than its source. Its owner can always use it.
+    fn create_directory(&self) -> std::io::Result<()> {
+        self.create_parent()?;
+        let mut builder = DirBuilder::new();
+        #[cfg(unix)]
+        cap_std::fs::DirBuilderExt::mode(&mut builder, u32::from(self.entry.mode) & 0o777 | 0o700);
+        self.dir.create_dir_with(self.path, builder.recursive(true))
+    }
+
+    fn create_parent(&self) -> std::io::Result<()> {
+        let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        parent.map_or(Ok(()), |parent| self.dir.create_dir_all(parent))
+    }
+
     async fn is_present(&self) -> anyhow::Result<bool> {
         if let Some(target) = &self.entry.target {
             return Ok(self.dir.read_link_contents(self.path).is_ok_and(|link| link == path_of(target)));
@@ -131,9 +145,7 @@ impl<S: Source> Download<'_, S> {
     }
 
     async fn replace(&self) -> anyhow::Result<()> {
-        if let Some(parent) = self.path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            self.dir.create_dir_all(parent)?;
-        }
+        self.create_parent()?;
         // The name depends on the file alone, so that the next run removes what an interrupted one left.
         let name = blake3::hash(self.path.as_os_str().as_encoded_bytes()).to_hex();
         let partial = self.path.with_file_name(format!(".gaggle-{}.part", &name[..16]));
