@@ -1,22 +1,24 @@
-//! Reading a backup without a cluster.
+//! Taking files out of a backup, without a cluster.
 
-use super::manifest::Manifest;
+use super::fault::{Outage, is_damage, remedy};
+use super::index::Index;
+use super::manifest::{File, Manifest};
 use super::repository::Repository;
-use super::save::hashes;
+use super::warnings;
 use crate::failure::Tally;
-use crate::volume::{PARALLEL, Progress, Source, below, download_each_into, path_of};
-use crate::{platform, say};
+use crate::platform;
+use crate::volume::{Progress, Source, below, download_each_into, path_of, printable};
 use anyhow::{Context, ensure};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use gaggle_base::files::{self, Flush};
-use gaggle_base::listing::Entry;
+use gaggle_base::listing::{Entry, Kind};
 use gaggle_base::platform::{to_bytes, to_path};
 use serde_json::json;
 use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::fmt;
 use std::io::Write;
 use std::path::{Component, Path, PathBuf};
+use std::{fmt, fs};
 
 /// The bytes of these parts of a file.
 pub fn content(
@@ -27,7 +29,7 @@ pub fn content(
         let repository = repository.clone();
         async move {
             match hash {
-                Some(hash) => repository.read_piece(&hash).await,
+                Some(hash) => Ok(repository.read_piece(&hash).await??),
                 None => Ok(vec![0; u32::try_from(size)? as usize]),
             }
         }
@@ -60,7 +62,7 @@ impl Source for SavedFile<'_> {
 /// `only` is `[NAMESPACE/]VOLUME[:PATH]`.
 pub async fn run(
     repository: &Repository,
-    manifest: &Manifest,
+    index: &Index,
     dir: &Path,
     only: Option<&OsStr>,
 ) -> anyhow::Result<()> {
@@ -72,34 +74,67 @@ pub async fn run(
     let is_wanted = |escaped: &str| path_of(escaped).starts_with(&path);
     let progress = Progress::new(0);
     let mut tally = Tally::default();
+    let mut is_damaged = false;
     let mut is_found = only.is_none();
-    for volume in &manifest.volumes {
-        let top = format!("{}/{}", volume.namespace, volume.name);
+    for volume in &index.manifest.volumes {
+        let top = volume.full_name();
         if only.is_some() && chosen != top && chosen != volume.name {
             continue;
         }
         volume.report_missing(is_wanted, &mut tally);
-        let files = volume.files(repository).await?;
-        let copies = files.iter().filter(|(entry, _)| is_wanted(&entry.path)).map(|(entry, _)| {
-            let source = SavedFile { repository, entry, name: volume.describe(&entry.path) };
-            (source, entry, below(top.as_ref(), &path_of(&entry.path)))
-        });
-        let copies: Vec<_> = copies.collect();
-        is_found |= !copies.is_empty();
-        // One damaged piece must not cost the other files.
-        download_each_into(dir, &copies, &progress, |copied| {
-            tally.note(copied);
-            Ok(())
-        })
-        .await?;
+        // Damage must not cost the other files, or the other volumes.
+        let mut judge = |outcome: anyhow::Result<()>| match outcome {
+            Err(error) if error.is::<Outage>() => Err(error),
+            outcome => {
+                is_damaged |= outcome.as_ref().is_err_and(is_damage);
+                tally.note(outcome);
+                Ok(())
+            }
+        };
+        let copy = async {
+            let files = index.files(repository, volume).await?;
+            if !files.iter().any(|(entry, _)| is_wanted(&entry.path)) {
+                return Ok(false);
+            }
+            // The directories above the path come too, since their modes protect it.
+            let files_and_parents = files
+                .iter()
+                .filter(|(entry, _)| is_wanted(&entry.path) || path.starts_with(path_of(&entry.path)));
+            let copies = files_and_parents.map(|(entry, _)| {
+                let source = SavedFile { repository, entry, name: volume.describe(&entry.path) };
+                (source, entry, below(top.as_ref(), &path_of(&entry.path)))
+            });
+            download_each_into(dir, &copies.collect::<Vec<_>>(), &progress, &mut judge).await?;
+            let root = dir.join(&top);
+            let strangers = strangers(&root, &path, &files);
+            progress.bar.suspend(|| warnings::if_mixed(&printable(&root), &strangers));
+            anyhow::Ok(true)
+        };
+        let copied = copy.await.with_context(|| format!("cannot restore the volume {top}"));
+        is_found |= !matches!(copied, Ok(false));
+        judge(copied.map(drop))?;
     }
     ensure!(is_found, "the backup has no {}", only.unwrap_or_default().display());
     if only.is_none() {
-        write_objects(manifest, dir)
+        index.manifest.claims_without_files().for_each(warnings::claim_has_no_files);
+        write_objects(&index.manifest, dir)
             .with_context(|| format!("cannot write objects.json in {}", dir.display()))?;
     }
     progress.finish()?;
+    ensure!(!is_damaged, "the files named above are not restored; {}", remedy(repository));
     tally.finish()
+}
+
+/// What lies in the listed directories at or below `path`, and is not listed.
+fn strangers(root: &Path, path: &Path, files: &[File]) -> Vec<PathBuf> {
+    let listed: HashSet<PathBuf> = files.iter().map(|(entry, _)| path_of(&entry.path)).collect();
+    let directories = files.iter().filter(|(entry, _)| entry.kind == Kind::Directory);
+    let directories = directories.map(|(entry, _)| path_of(&entry.path)).filter(|dir| dir.starts_with(path));
+    let present = directories.flat_map(|dir| {
+        let entries = fs::read_dir(root.join(&dir)).into_iter().flatten().flatten();
+        entries.map(move |entry| dir.join(entry.file_name()))
+    });
+    present.filter(|file| !listed.contains(file)).collect()
 }
 
 /// Only its owner can read the file, which holds Secrets.
@@ -108,27 +143,6 @@ fn write_objects(manifest: &Manifest, dir: &Path) -> anyhow::Result<()> {
     let items: Vec<_> = manifest.objects.iter().map(|saved| &saved.object).collect();
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
     files::replace(&dir.join("objects.json"), &serde_json::to_vec_pretty(&list)?, Flush::Nothing)?;
+    warnings::if_public(&dir.join("objects.json"));
     Ok(platform::give_to_invoker(dir, ["objects.json".as_ref()])?)
-}
-
-pub async fn verify(repository: &Repository, manifest: &Manifest) -> anyhow::Result<()> {
-    let mut tally = Tally::default();
-    for volume in &manifest.volumes {
-        volume.report_missing(|_| true, &mut tally);
-        let files = volume.files(repository).await?;
-        let mut seen = HashSet::new();
-        let parts = files.iter().flat_map(|(entry, _)| hashes(entry).map(move |hash| (entry, hash)));
-        let progress = Progress::new(volume.bytes);
-        let read = async |(entry, hash): (&Entry, &str)| {
-            repository.read_piece(hash).await.with_context(|| volume.describe(&entry.path))
-        };
-        let mut reads =
-            stream::iter(parts.filter(|(_, hash)| seen.insert(*hash))).map(read).buffer_unordered(PARALLEL);
-        while let Some(bytes) = reads.next().await {
-            progress.bar.inc(tally.note(bytes).map_or(0, |bytes| bytes.len() as u64));
-        }
-    }
-    tally.finish()?;
-    say("all files are intact");
-    Ok(())
 }

@@ -1,22 +1,27 @@
 //! Filling a cluster from a backup. It replaces nothing that a client has written there.
 
 use super::extract::content;
-use super::manifest::{Manifest, Volume};
+use super::fault::{Outage, is_damage, remedy};
+use super::fetch::is_unreadable;
+use super::index::Index;
+use super::manifest::{File, Manifest, Volume};
+use super::mounts::held_back;
 use super::objects::{Saved, Stage, is_managed};
 use super::repository::Repository;
-use super::save::is_unreadable;
+use super::warnings;
 use crate::connection::{Connection, JSON};
-use crate::failure::Tally;
+use crate::failure::{self, Tally};
 use crate::say;
 use crate::target::Query;
 use crate::volume::{PARALLEL, Progress, Remote, claims, path_of};
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail};
 use axum::body::Body;
 use axum::http::Method;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::{Details, Entry, Kind};
 use gaggle_sched::storage::PIECE_BYTES;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// How long a new definition or namespace may take to be served.
@@ -31,11 +36,36 @@ struct Counts {
     finished: usize,
 }
 
+/// Whether volumes were left incomplete, and why.
+#[derive(Default)]
+struct Failures {
+    count: usize,
+    has_damage: bool,
+}
+
+impl Failures {
+    /// Prints an error that concerns one file or volume, and returns one that ends the restore.
+    fn note(&mut self, outcome: anyhow::Result<()>) -> anyhow::Result<()> {
+        match outcome {
+            Err(error) if !error.is::<Outage>() => {
+                self.count += 1;
+                self.has_damage |= is_damage(&error);
+                failure::print(&error);
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+}
+
+/// With `all_workloads`, it also creates those that mount an incomplete volume.
 pub async fn run(
     connection: &Connection,
     repository: &Repository,
-    manifest: &Manifest,
+    index: &Index,
+    all_workloads: bool,
 ) -> anyhow::Result<()> {
+    let manifest = &index.manifest;
     let mut tally = Tally::default();
     let mut counts = Counts::default();
     let mut objects: Vec<&Saved> = manifest.objects.iter().collect();
@@ -46,23 +76,34 @@ pub async fn run(
     for saved in early {
         tally.note(create(connection, saved, manifest, &mut counts).await);
     }
-    let mut are_filled = true;
+    manifest.claims_without_files().for_each(warnings::claim_has_no_files);
+    let mut failures = Failures::default();
+    let mut incomplete = Vec::new();
     for volume in &manifest.volumes {
         volume.report_missing(|_| true, &mut tally);
-        let filled = fill_volume(connection, repository, volume, &mut tally).await;
-        let filled =
-            filled.with_context(|| format!("cannot fill the volume {}/{}", volume.namespace, volume.name));
-        are_filled &= tally.note(filled).is_some();
+        let before = failures.count;
+        let filled = fill_volume(connection, repository, index, volume, &mut failures).await;
+        failures.note(filled.with_context(|| format!("cannot fill the volume {}", volume.full_name())))?;
+        incomplete.extend((failures.count > before).then_some(volume));
     }
-    ensure!(
-        are_filled,
-        "no workload was created; repeat the command, or choose an older backup with --backup"
-    );
-    for saved in late {
+    let held = if all_workloads { Vec::new() } else { held_back(&manifest.objects, &incomplete) };
+    for saved in late.iter().filter(|saved| !held.iter().any(|other| std::ptr::eq(*other, **saved))) {
         tally.note(create(connection, saved, manifest, &mut counts).await);
     }
     let Counts { created, present, finished } = counts;
     say(&format!("objects: {created} created, {present} already there, {finished} finished and left out"));
+    if !held.is_empty() {
+        let names: Vec<_> = held.iter().map(|saved| saved.describe()).collect();
+        failure::print(&anyhow!(
+            "held back, because they need an incomplete volume: {}; --all-workloads creates them",
+            names.join(", ")
+        ));
+    }
+    if !incomplete.is_empty() {
+        let names: Vec<_> = incomplete.iter().map(|volume| volume.full_name()).collect();
+        let advice = if failures.has_damage { remedy(repository) } else { "repeat the command".into() };
+        bail!("incomplete volumes: {}; {advice}", names.join(", "));
+    }
     tally.finish()
 }
 
@@ -123,14 +164,19 @@ fn with_attributes(query: Query, entry: &Entry, details: &Details) -> Query {
 async fn fill_volume(
     connection: &Connection,
     repository: &Repository,
+    index: &Index,
     volume: &Volume,
-    tally: &mut Tally,
+    failures: &mut Failures,
 ) -> anyhow::Result<()> {
     claims::await_binding(connection, &volume.namespace, &volume.name).await?;
     let root = Remote::parse(connection, &volume.namespace, volume.name.as_ref())?;
-    let present: HashMap<String, (Entry, Details)> =
+    let present: HashMap<String, File> =
         root.list_in_detail().await?.into_iter().map(|file| (file.0.path.clone(), file)).collect();
-    let files = volume.files(repository).await?;
+    let files = index.files(repository, volume).await?;
+    let listed: HashSet<&String> = files.iter().map(|(entry, _)| &entry.path).collect();
+    let strangers: Vec<_> =
+        present.keys().filter(|path| !listed.contains(path)).map(|path| path_of(path)).collect();
+    warnings::if_mixed(&format!("the volume {}", volume.full_name()), &strangers);
     let progress = Progress::new(volume.bytes);
     let mut first_names = HashMap::new();
     let mut directories = Vec::new();
@@ -161,21 +207,28 @@ async fn fill_volume(
     for (entry, _) in directories.iter().filter(|(entry, _)| !present.contains_key(&entry.path)) {
         at(entry).change(Method::PUT, at(entry).query().with("directory", "true")).await?;
     }
-    let send = async |(entry, details): &(Entry, Details)| {
+    let send = async |(entry, details): &File| {
         let sent = upload(repository, &at(entry), entry, details).await;
         progress.bar.inc(entry.size);
         sent.map(|()| progress.copied(entry.size))
             .with_context(|| format!("cannot restore {}", volume.describe(&entry.path)))
     };
-    let mut failures = 0;
-    let mut uploads = stream::iter(originals).map(&send).buffer_unordered(PARALLEL);
-    while let Some(sent) = uploads.next().await {
-        failures += usize::from(tally.note(sent).is_none());
-    }
-    if failures > 0 {
-        bail!("files that could not be restored: {failures}");
+    let mut lost = HashSet::new();
+    let uploads = stream::iter(originals).map(async |file| (&file.0.path, send(file).await));
+    let mut uploads = uploads.buffer_unordered(PARALLEL);
+    while let Some((path, sent)) = uploads.next().await {
+        lost.extend(sent.is_err().then_some(path));
+        progress.bar.suspend(|| failures.note(sent))?;
     }
     for (entry, first) in links {
+        if lost.contains(first) {
+            let name = volume.describe(&entry.path);
+            failures.note(Err(anyhow!(
+                "cannot restore {name}: it is a hard link to {}",
+                volume.describe(first)
+            )))?;
+            continue;
+        }
         at(entry).change(Method::PUT, at(entry).query().with("link", first)).await?;
         progress.copied(0);
     }
@@ -188,7 +241,7 @@ async fn fill_volume(
             )
             .await?;
     }
-    say(&format!("volume {}/{}: {}", volume.namespace, volume.name, progress.summary()));
+    say(&format!("volume {}: {}", volume.full_name(), progress.summary()));
     Ok(())
 }
 
@@ -213,5 +266,12 @@ async fn upload(
         parts.retain(|(_, hash)| hash.is_some());
     }
     let length = parts.iter().map(|(size, _)| size).sum();
-    target.upload(query, length, Body::from_stream(content(repository.clone(), parts))).await
+    // The request's own error would bury the cause under those of the connection.
+    let (sender, causes) = mpsc::channel();
+    let body = content(repository.clone(), parts).map_err(move |cause| {
+        _ = sender.send(cause);
+        anyhow!("the backup cannot be read")
+    });
+    let sent = target.upload(query, length, Body::from_stream(body)).await;
+    sent.map_err(|error| causes.try_recv().unwrap_or(error))
 }

@@ -1,19 +1,24 @@
-//! What one backup consists of.
+//! What one backup consists of. Pure.
 
 use super::objects::Saved;
-use super::repository::Repository;
 use crate::failure::Tally;
 use crate::volume::{path_of, printable};
-use anyhow::{Context, anyhow, ensure};
-use gaggle_base::listing::{Details, Entry, Listed};
+use anyhow::anyhow;
+use gaggle_base::listing::{Details, Entry, Kind, Listed};
 use indicatif::HumanBytes;
 use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
 
 pub const FORMAT: u32 = 1;
+
+/// A line of a volume's listing.
+pub type File = (Entry, Details);
 
 #[derive(Serialize, Deserialize)]
 pub struct Manifest {
     pub format: u32,
+    /// `None` for the whole cluster.
+    pub namespace: Option<String>,
     pub objects: Vec<Saved>,
     pub volumes: Vec<Volume>,
 }
@@ -30,40 +35,38 @@ pub struct Volume {
 }
 
 impl Manifest {
-    pub async fn read(repository: &Repository, name: &str) -> anyhow::Result<Self> {
-        #[derive(Deserialize)]
-        struct Header {
-            format: u32,
-        }
-        let bytes = repository.read_backup(name).await?;
-        let damaged =
-            || format!("the backup {name} in {repository} is damaged; choose another with --backup");
-        let Header { format } = serde_json::from_slice(&bytes).with_context(damaged)?;
-        ensure!(
-            format == FORMAT,
-            "the backup {name} has format {format}, and this release reads {FORMAT}; upgrade gaggle"
-        );
-        serde_json::from_slice(&bytes).with_context(damaged)
-    }
-
     pub fn summary(&self) -> String {
         let bytes = HumanBytes(self.volumes.iter().map(|volume| volume.bytes).sum());
         let missing: usize = self.volumes.iter().map(|volume| volume.missing.len()).sum();
         let incomplete =
             if missing > 0 { format!(", INCOMPLETE: files missing: {missing}") } else { String::new() };
-        format!("objects: {}, volumes: {} ({bytes}){incomplete}", self.objects.len(), self.volumes.len())
+        let scope = self.namespace.as_ref().map(|name| format!(", only the namespace {name}"));
+        format!(
+            "objects: {}, volumes: {} ({bytes}){incomplete}{}",
+            self.objects.len(),
+            self.volumes.len(),
+            scope.unwrap_or_default()
+        )
+    }
+
+    /// The claims that had files, but not in a shared volume.
+    pub fn claims_without_files(&self) -> impl Iterator<Item = &Saved> {
+        let claims = self.objects.iter().filter(|saved| saved.is_bound_claim());
+        claims.filter(|claim| {
+            !self.volumes.iter().any(|it| it.namespace == claim.namespace() && it.name == claim.name())
+        })
     }
 }
 
 impl Volume {
-    pub async fn files(&self, repository: &Repository) -> anyhow::Result<Vec<(Entry, Details)>> {
-        let listed: Vec<Listed> = serde_json::from_slice(&repository.read_piece(&self.listing).await?)?;
-        Ok(listed.into_iter().map(|listed| (listed.entry, listed.details.unwrap_or_default())).collect())
+    /// `NAMESPACE/NAME`.
+    pub fn full_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
     }
 
     /// A file of the volume, for messages.
     pub fn describe(&self, path: &str) -> String {
-        format!("{}/{}:{}", self.namespace, self.name, printable(&path_of(path)))
+        format!("{}:{}", self.full_name(), printable(&path_of(path)))
     }
 
     /// Reports the wanted files that the backup lacks.
@@ -75,4 +78,26 @@ impl Volume {
             )));
         }
     }
+}
+
+/// The hashes and sizes of a file's pieces.
+pub fn pieces_of(entry: &Entry) -> impl Iterator<Item = (&str, u64)> {
+    let parts = entry.parts.iter().filter(|_| entry.kind == Kind::File);
+    parts.filter_map(|(size, hash)| Some((hash.as_deref()?, *size)))
+}
+
+pub fn all_pieces(files: &[File]) -> impl Iterator<Item = (&str, u64)> {
+    files.iter().flat_map(|(entry, _)| pieces_of(entry))
+}
+
+pub fn encode_listing(files: Vec<File>) -> serde_json::Result<Vec<u8>> {
+    // Inode numbers differ between snapshots. Without them, an unchanged volume has an unchanged listing.
+    let mut numbers = HashMap::new();
+    let listed = files.into_iter().map(|(entry, mut details)| {
+        let next = numbers.len() as u64;
+        details.linked = details.linked.map(|inode| *numbers.entry(inode).or_insert(next));
+        details.shortage = None;
+        Listed { entry, details: Some(details) }
+    });
+    serde_json::to_vec(&listed.collect::<Vec<_>>())
 }

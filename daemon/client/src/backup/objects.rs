@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// They describe the running cluster, whoever wrote them.
-const TRANSIENT: [&str; 4] = ["Event", "Node", "Lease", "CertificateSigningRequest"];
+const TRANSIENT: [&str; 5] = ["Event", "Node", "Lease", "CertificateSigningRequest", "ComponentStatus"];
 const WORKLOADS: [&str; 10] = [
     "Pod",
     "ReplicationController",
@@ -52,6 +52,14 @@ pub fn is_managed(object: &Value) -> bool {
     object["metadata"]["managedFields"].as_array().is_some_and(|managers| !managers.is_empty())
 }
 
+/// The namespace that all objects are in, or are. A whole cluster has several.
+pub fn only_namespace(objects: &[Saved]) -> Option<&str> {
+    let mut names = objects
+        .iter()
+        .map(|saved| if saved.kind() == "Namespace" { saved.name() } else { saved.namespace() });
+    names.next().filter(|first| !first.is_empty() && names.all(|name| name == *first))
+}
+
 fn remove(object: &mut Value, pointer: &str, is_removed: impl Fn(&str) -> bool) {
     if let Some(fields) = object.pointer_mut(pointer).and_then(Value::as_object_mut) {
         fields.retain(|name, _| !is_removed(name));
@@ -69,6 +77,12 @@ impl Saved {
 
     pub fn namespace(&self) -> &str {
         self.object["metadata"]["namespace"].as_str().unwrap_or_default()
+    }
+
+    /// `KIND [NAMESPACE/]NAME`, for messages.
+    pub fn describe(&self) -> String {
+        let slash = if self.namespace().is_empty() { "" } else { "/" };
+        format!("{} {}{slash}{}", self.kind(), self.namespace(), self.name())
     }
 
     /// Whether a new cluster would not get it from a controller. The claims of a StatefulSet count, for their files.

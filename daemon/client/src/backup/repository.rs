@@ -1,30 +1,59 @@
-//! The directory or bucket that holds backups.
-//!
-//! | Key | Contents |
-//! |---|---|
-//! | `pieces/H/HASH` | A part of a file, or a volume's list of files, named by its BLAKE3 hash. `H` is the hash's first digit |
-//! | `backups/TIME.json` | A [`Manifest`](super::manifest::Manifest). It is written last |
+//! The directory or bucket that holds backups. docs/backup.md describes its keys.
 
+use super::fault::{Fault, Outage, Unusable};
 use crate::failure::Usage;
 use crate::platform;
 use anyhow::{Context, bail, ensure};
 use futures::TryStreamExt;
 use gaggle_base::bucket::Bucket;
 use gaggle_base::files::{self, Flush};
-use std::collections::HashSet;
+use gaggle_base::web::{self, Waiting, through_outages};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeSet, HashMap};
 use std::ffi::OsStr;
-use std::fs;
+use std::fs::{self, DirEntry, Metadata};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
+use std::time::SystemTime;
 use std::{fmt, io};
 
-const DIGITS: &str = "0123456789abcdef";
+/// The second copies of indexes and listings. Release 0.3.0 does not look there.
+pub const COPIES: &str = "copies";
+pub const LOCKS: &str = "locks";
+const INDEXES: &str = "backups";
 
 #[derive(Clone)]
 pub enum Repository {
     Directory(PathBuf),
     Bucket { bucket: Arc<Bucket>, name: String, prefix: String },
+}
+
+/// What is known of a file without reading it. Writing to the file changes it; decay of the disk does not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    pub size: u64,
+    pub modified: (u64, u32),
+    /// The inode's time, which a program cannot set back.
+    changed: (i64, i64),
+}
+
+impl Stamp {
+    fn new(size: u64, modified: SystemTime) -> Self {
+        let modified = modified.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        Self { size, modified: (modified.as_secs(), modified.subsec_nanos()), changed: (0, 0) }
+    }
+
+    fn of(file: &Metadata) -> io::Result<Self> {
+        #[cfg(unix)]
+        use std::os::unix::fs::MetadataExt;
+        Ok(Self {
+            #[cfg(unix)]
+            changed: (file.ctime(), file.ctime_nsec()),
+            ..Self::new(file.len(), file.modified()?)
+        })
+    }
 }
 
 impl fmt::Display for Repository {
@@ -36,9 +65,29 @@ impl fmt::Display for Repository {
     }
 }
 
-fn piece_key(hash: &str) -> anyhow::Result<String> {
-    ensure!(blake3::Hash::from_hex(hash).is_ok(), "the backup names {hash:?}, which is not a hash");
-    Ok(format!("pieces/{}/{hash}", &hash[..1]))
+pub fn is_hash(name: &str) -> bool {
+    blake3::Hash::from_hex(name).is_ok()
+}
+
+pub fn piece_key(hash: &str) -> String {
+    format!("pieces/{}/{hash}", hash.get(..1).unwrap_or_default())
+}
+
+pub fn index_keys(name: &str) -> [String; 2] {
+    [INDEXES, COPIES].map(|dir| format!("{dir}/{name}.json"))
+}
+
+pub fn listing_keys(hash: &str) -> [String; 2] {
+    [piece_key(hash), format!("{COPIES}/{hash}")]
+}
+
+fn piece_directories() -> impl Iterator<Item = String> {
+    (0..16).map(|digit| format!("pieces/{digit:x}"))
+}
+
+/// All that hold content.
+fn directories() -> impl Iterator<Item = String> {
+    piece_directories().chain(["pieces", INDEXES, COPIES].map(Into::into))
 }
 
 impl Repository {
@@ -62,8 +111,7 @@ impl Repository {
         let Self::Directory(top) = self else { return Ok(()) };
         let parent = top.parent().unwrap_or(top);
         ensure!(parent.is_dir(), "there is no directory {}; mount its disk, or create it", parent.display());
-        let dirs = DIGITS.chars().map(|digit| format!("pieces/{digit}")).chain(["backups".into()]);
-        for dir in dirs.map(|dir| top.join(dir)) {
+        for dir in directories().chain([LOCKS.into()]).map(|dir| top.join(dir)) {
             platform::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         }
         Ok(())
@@ -71,88 +119,101 @@ impl Repository {
 
     /// The names of the backups, oldest first.
     pub async fn backups(&self) -> anyhow::Result<Vec<String>> {
-        let files = self.list("backups").await?;
-        // A Mac leaves files named `._NAME` on a foreign disk.
-        let files = files.iter().filter(|file| !file.starts_with('.'));
-        let mut names: Vec<String> =
-            files.filter_map(|file| file.strip_suffix(".json").map(Into::into)).collect();
-        names.sort();
-        Ok(names)
-    }
-
-    pub async fn read_backup(&self, name: &str) -> anyhow::Result<Vec<u8>> {
-        self.get(&format!("backups/{name}.json")).await
-    }
-
-    /// Finishes a backup, once its pieces are durable.
-    pub async fn write_backup(&self, name: &str, manifest: Vec<u8>) -> anyhow::Result<()> {
-        self.sync(
-            DIGITS.chars().map(|digit| format!("pieces/{digit}")).chain(["pieces".into(), String::new()]),
-        )?;
-        self.put(&format!("backups/{name}.json"), manifest).await?;
-        self.sync(["backups".into()])
-    }
-
-    pub async fn pieces(&self) -> anyhow::Result<HashSet<String>> {
-        let mut hashes = HashSet::new();
-        for digit in DIGITS.chars() {
-            hashes.extend(self.list(&format!("pieces/{digit}")).await?);
+        let mut names = BTreeSet::new();
+        for dir in [INDEXES, COPIES] {
+            // A Mac leaves files named `._NAME` on a foreign disk.
+            let files = self.list(dir).await?.into_keys().filter(|file| !file.starts_with('.'));
+            names.extend(files.filter_map(|file| file.strip_suffix(".json").map(String::from)));
         }
-        Ok(hashes)
+        Ok(names.into_iter().collect())
     }
 
-    pub async fn read_piece(&self, hash: &str) -> anyhow::Result<Vec<u8>> {
-        let key = piece_key(hash)?;
-        let bytes = self.get(&key).await?;
-        ensure!(
-            blake3::hash(&bytes).to_hex().as_str() == hash,
-            "{key} in {self} is damaged; delete it, so that the next backup writes it again"
-        );
-        Ok(bytes)
+    /// By their hashes.
+    pub async fn pieces(&self) -> anyhow::Result<HashMap<String, Stamp>> {
+        let mut pieces = HashMap::new();
+        for dir in piece_directories() {
+            let files = self.list(&dir).await?.into_iter();
+            pieces.extend(files.filter(|(name, _)| is_hash(name) && dir.ends_with(&name[..1])));
+        }
+        Ok(pieces)
     }
 
-    pub async fn write_piece(&self, hash: &str, bytes: Vec<u8>) -> anyhow::Result<()> {
-        self.put(&piece_key(hash)?, bytes).await
+    /// The keys of the temporary files of writes that are under way, or were killed.
+    pub fn temporary_files(&self) -> anyhow::Result<Vec<String>> {
+        let Self::Directory(top) = self else { return Ok(Vec::new()) };
+        let mut keys = Vec::new();
+        for dir in directories() {
+            let files = entries(&top.join(&dir)).with_context(|| format!("cannot list {dir} in {self}"))?;
+            let names = files.iter().map(name_of).filter(|name| name.starts_with(".tmp"));
+            keys.extend(names.map(|name| format!("{dir}/{name}")));
+        }
+        Ok(keys)
     }
 
-    async fn list(&self, dir: &str) -> anyhow::Result<Vec<String>> {
-        let names = match self {
-            Self::Directory(top) => match fs::read_dir(top.join(dir)) {
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-                entries => entries.and_then(|entries| {
-                    entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-                }),
-            },
+    /// The files directly in a directory, by their names.
+    pub async fn list(&self, dir: &str) -> anyhow::Result<HashMap<String, Stamp>> {
+        let files = match self {
+            Self::Directory(top) => {
+                let dir = top.join(dir);
+                let file = |entry: &DirEntry| {
+                    let stamp = fs::metadata(entry.path()).and_then(|file| Stamp::of(&file));
+                    (name_of(entry), stamp.unwrap_or_default())
+                };
+                tokio::task::spawn_blocking(move || Ok(entries(&dir)?.iter().map(file).collect())).await?
+            }
             Self::Bucket { bucket, prefix, .. } => {
-                let keys = bucket.list(&format!("{prefix}{dir}")).await;
-                keys.map(|keys| {
-                    keys.iter().filter_map(|key| key.rsplit('/').next().map(Into::into)).collect()
+                let dir = format!("{prefix}{dir}/");
+                patiently(|| bucket.objects(&dir)).await?.map(|objects| {
+                    let files = objects.iter().filter_map(|object| {
+                        let name = object.key.strip_prefix(&dir)?;
+                        let is_file = !name.is_empty() && !name.contains('/');
+                        is_file.then(|| (name.into(), Stamp::new(object.size, object.modified)))
+                    });
+                    files.collect()
                 })
             }
         };
-        names.with_context(|| format!("cannot list {dir} in {self}"))
+        files.with_context(|| format!("cannot list {dir} in {self}"))
     }
 
-    async fn get(&self, key: &str) -> anyhow::Result<Vec<u8>> {
-        let bytes = async {
-            match self {
-                Self::Directory(top) => tokio::fs::read(top.join(key)).await,
-                Self::Bucket { bucket, prefix, .. } => {
-                    bucket
-                        .get(&format!("{prefix}{key}"))
-                        .await?
-                        .ok_or(ErrorKind::NotFound)?
-                        .1
-                        .try_concat()
-                        .await
-                }
+    /// The inner error concerns this file alone; after the outer one, there is no point in reading others.
+    pub async fn get(&self, key: &str) -> anyhow::Result<Result<Vec<u8>, Unusable>> {
+        let bytes = match self {
+            Self::Directory(top) => tokio::fs::read(top.join(key)).await,
+            Self::Bucket { bucket, prefix, .. } => {
+                let key = format!("{prefix}{key}");
+                patiently(|| async {
+                    bucket.get(&key).await?.ok_or(ErrorKind::NotFound)?.1.try_concat().await
+                })
+                .await?
             }
         };
-        bytes.await.with_context(|| format!("cannot read {key} in {self}"))
+        let fault = |error: io::Error| match (self, error.kind()) {
+            (_, ErrorKind::NotFound) => Fault::Missing,
+            (Self::Bucket { .. }, _) | (_, ErrorKind::PermissionDenied) => Fault::Refused(error.to_string()),
+            _ => Fault::Unreadable(error.to_string()),
+        };
+        Ok(bytes.map_err(|error| fault(error).of(key)))
+    }
+
+    /// As [`Self::get`], for content with this hash.
+    pub async fn get_checked(&self, key: &str, hash: &str) -> anyhow::Result<Result<Vec<u8>, Unusable>> {
+        if !is_hash(hash) {
+            return Ok(Err(Fault::Missing.of(key)));
+        }
+        let check = |bytes: Vec<u8>| match blake3::hash(&bytes).to_hex().as_str() == hash {
+            true => Ok(bytes),
+            false => Err(Fault::Damaged.of(key)),
+        };
+        Ok(self.get(key).await?.and_then(check))
+    }
+
+    pub async fn read_piece(&self, hash: &str) -> anyhow::Result<Result<Vec<u8>, Unusable>> {
+        self.get_checked(&piece_key(hash), hash).await
     }
 
     /// The key appears only with its whole content.
-    async fn put(&self, key: &str, bytes: Vec<u8>) -> anyhow::Result<()> {
+    pub async fn put(&self, key: &str, bytes: Vec<u8>) -> anyhow::Result<()> {
         let written = match self {
             Self::Directory(top) => {
                 let top = top.clone();
@@ -160,15 +221,32 @@ impl Repository {
                 tokio::task::spawn_blocking(move || write_file(&top, &key, &bytes)).await?
             }
             Self::Bucket { bucket, prefix, .. } => {
-                bucket.put(&format!("{prefix}{key}"), bytes.len() as u64, &bytes[..]).await
+                let key = format!("{prefix}{key}");
+                patiently(|| bucket.put(&key, bytes.len() as u64, &bytes[..])).await?
             }
         };
         written.with_context(|| format!("cannot write {key} in {self}"))
     }
 
-    fn sync(&self, dirs: impl IntoIterator<Item = String>) -> anyhow::Result<()> {
+    /// Succeeds also if there is no such file.
+    pub async fn delete(&self, key: &str) -> anyhow::Result<()> {
+        let deleted = match self {
+            Self::Directory(top) => tokio::fs::remove_file(top.join(key)).await,
+            Self::Bucket { bucket, prefix, .. } => {
+                let key = format!("{prefix}{key}");
+                patiently(|| bucket.delete(&key)).await?
+            }
+        };
+        match deleted {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            deleted => deleted.with_context(|| format!("cannot delete {key} in {self}")),
+        }
+    }
+
+    /// Makes all writes and deletions so far durable.
+    pub fn sync(&self) -> anyhow::Result<()> {
         let Self::Directory(top) = self else { return Ok(()) };
-        for dir in dirs {
+        for dir in directories().chain([String::new()]) {
             match platform::sync_directory(&top.join(dir)) {
                 // Windows and some network file systems cannot sync a directory.
                 Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {}
@@ -179,8 +257,64 @@ impl Repository {
     }
 }
 
-/// Only its owner can read the file.
+/// Repeats a request to a bucket while its server is away or busy. The inner error is any other.
+async fn patiently<T, F>(request: impl Fn() -> F) -> Result<io::Result<T>, Outage>
+where
+    F: Future<Output = io::Result<T>>,
+{
+    static WARNING: Once = Once::new();
+    let is_away = AtomicBool::new(false);
+    let attempt = || async {
+        let answer = request().await;
+        let outage = answer.as_ref().err().filter(|error| web::Error::is_outage(*error));
+        is_away.store(outage.is_some(), Ordering::Relaxed);
+        if let Some(error) = outage {
+            WARNING.call_once(|| eprintln!("Warning: {error}; retrying for up to 10 minutes"));
+        }
+        answer
+    };
+    match through_outages(&Waiting::default(), attempt).await {
+        Err(error) if is_away.load(Ordering::Relaxed) => Err(Outage(error)),
+        answer => Ok(answer),
+    }
+}
+
+fn entries(dir: &Path) -> io::Result<Vec<DirEntry>> {
+    match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.collect(),
+    }
+}
+
+fn name_of(entry: &DirEntry) -> String {
+    entry.file_name().to_string_lossy().into_owned()
+}
+
+/// Only its owner can read the file, if the file system has modes.
 fn write_file(top: &Path, key: &Path, bytes: &[u8]) -> io::Result<()> {
-    files::replace(&top.join(key), bytes, Flush::Data)?;
+    let path = top.join(key);
+    // A check of the file system can leave an empty directory in the place of a file.
+    if path.is_dir() && !path.is_symlink() {
+        fs::remove_dir(&path)?;
+    }
+    files::replace(&path, bytes, Flush::Data)?;
     platform::give_to_invoker(top, [key])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_busy_bucket_is_asked_again_and_a_refusing_one_is_not() {
+        for (error, is_repeated) in
+            [(web::Error::Unavailable("SlowDown".into()), true), (web::Error::Failed("denied".into()), false)]
+        {
+            let has_failed = AtomicBool::new(false);
+            let request = || async {
+                if has_failed.swap(true, Ordering::Relaxed) { Ok(()) } else { Err(error.clone().into()) }
+            };
+            assert_eq!(patiently(request).await.unwrap().is_ok(), is_repeated);
+        }
+    }
 }

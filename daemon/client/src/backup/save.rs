@@ -1,20 +1,22 @@
 //! Making a backup.
 
-use super::manifest::{FORMAT, Manifest, Volume};
+use super::fetch::copy_pieces;
+use super::index::Index;
+use super::lock::{Lock, has_purpose};
+use super::manifest::{FORMAT, File, Manifest, Volume, all_pieces, encode_listing, pieces_of};
 use super::objects::{self, Saved};
-use super::repository::Repository;
+use super::pieces::{Pieces, REREAD_BYTES, Reading};
+use super::repository::{Repository, index_keys};
+use super::warnings;
 use crate::connection::{Connection, JSON, RequestError};
 use crate::discovery::Catalogue;
 use crate::failure::Tally;
 use crate::output::take_items;
 use crate::say;
-use crate::volume::{PARALLEL, Progress, Remote, claims, path_of, receive, time_name};
-use anyhow::{Context, anyhow, bail, ensure};
+use crate::volume::{Remote, claims, time_name};
+use anyhow::{Context, anyhow};
 use axum::http::Method;
-use futures::{StreamExt, stream};
-use gaggle_base::listing::{Details, Entry, Kind, Listed};
 use indicatif::HumanBytes;
-use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 pub async fn run(
@@ -24,33 +26,66 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     let objects = read_objects(connection, namespace).await?;
     repository.prepare()?;
-    let mut backup =
-        Backup { repository, present: repository.pieces().await?, added_bytes: 0, tally: Tally::default() };
-    let mut volumes = Vec::new();
-    for claim in objects.iter().filter(|saved| saved.is_bound_claim()) {
-        let root = Remote::parse(connection, claim.namespace(), claim.name().as_ref())?;
-        match backup.save_volume(&root, claim.namespace()).await {
-            Err(error) if claims::is_not_shared(&error) => eprintln!(
-                "Warning: the files of {}/{} are not in the backup: it is not a shared volume",
-                claim.namespace(),
-                claim.name()
-            ),
-            volume => volumes.push(volume?),
+    Lock::hold(repository, "backup", async |lock| {
+        lock.await_pruning().await?;
+        lock.remove_temporary_files().await?;
+        let pieces = Pieces::open(repository, Reading::ChangedAnd(REREAD_BYTES)).await?;
+        let mut backup = Backup { pieces, tally: Tally::default() };
+        let volumes = backup.save_volumes(connection, &objects).await?;
+        // The lock may have expired while this computer slept.
+        lock.await_pruning().await?;
+        backup.pieces.finish().await?;
+        let manifest = Manifest { format: FORMAT, namespace: namespace.map(Into::into), objects, volumes };
+        let name = write_index(repository, &manifest).await?;
+        report(&name, &manifest, &backup.pieces);
+        backup.tally.finish()
+    })
+    .await
+}
+
+/// Returns the backup's name, which no other has, even one that ends in the same second.
+pub async fn write_index(repository: &Repository, manifest: &Manifest) -> anyhow::Result<String> {
+    loop {
+        let name = time_name();
+        let write = async |lock: &Lock| {
+            if lock.others().await?.iter().any(|other| has_purpose(other, &name)) {
+                return Ok(false);
+            }
+            let earlier = repository.backups().await?;
+            if earlier.contains(&name) {
+                return Ok(false);
+            }
+            if let Some(last) = earlier.last().filter(|last| **last > time_name()) {
+                eprintln!(
+                    "Warning: the backup {last} counts as newer than this one; check this computer's clock"
+                );
+            }
+            Index::write(repository, &name, manifest).await.map(|()| true)
+        };
+        if Lock::hold(repository, &name, write).await? {
+            return Ok(name);
         }
+        tokio::time::sleep(Duration::from_millis(rand::random_range(100..600))).await;
     }
-    let manifest = Manifest { format: FORMAT, objects, volumes };
-    let earlier = repository.backups().await?;
-    while earlier.contains(&time_name()) {
-        tokio::time::sleep(Duration::from_millis(200)).await;
+}
+
+fn report(name: &str, manifest: &Manifest, pieces: &Pieces) {
+    let repository = pieces.repository;
+    if let Repository::Directory(top) = repository {
+        warnings::if_public(&top.join(&index_keys(name)[0]));
     }
-    let name = time_name();
-    repository.write_backup(&name, serde_json::to_vec(&manifest)?).await?;
-    say(&format!(
-        "backup {name} in {repository}: {}; {} copied",
-        manifest.summary(),
-        HumanBytes(backup.added_bytes)
-    ));
-    backup.tally.finish()
+    if pieces.replaced > 0 {
+        eprintln!(
+            "Warning: damaged pieces that were written again: {}; `gaggle backup {repository} --repair` checks all others",
+            pieces.replaced
+        );
+    }
+    let unread = match pieces.unread_bytes() {
+        0 => String::new(),
+        bytes => format!("; {} reused without reading it (--repair reads everything)", HumanBytes(bytes)),
+    };
+    let copied = HumanBytes(pieces.written_bytes());
+    say(&format!("backup {name} in {repository}: {}; {copied} copied{unread}", manifest.summary()));
 }
 
 async fn read_objects(connection: &Connection, namespace: Option<&str>) -> anyhow::Result<Vec<Saved>> {
@@ -91,38 +126,44 @@ async fn read_objects(connection: &Connection, namespace: Option<&str>) -> anyho
     Ok(objects)
 }
 
-/// A part that the repository lacks, and a file that has it.
-struct Wanted<'a> {
-    hash: &'a str,
-    file: &'a (Entry, Details),
-    offset: u64,
-    size: u64,
-}
-
 struct Backup<'a> {
-    repository: &'a Repository,
-    /// The hashes of the repository's pieces.
-    present: HashSet<String>,
-    added_bytes: u64,
+    pieces: Pieces<'a>,
     tally: Tally,
 }
 
-/// The hashes of a file's content.
-pub fn hashes(entry: &Entry) -> impl Iterator<Item = &str> {
-    entry.parts.iter().filter(|_| entry.kind == Kind::File).filter_map(|(_, hash)| hash.as_deref())
-}
-
 impl Backup<'_> {
+    async fn save_volumes(
+        &mut self,
+        connection: &Connection,
+        objects: &[Saved],
+    ) -> anyhow::Result<Vec<Volume>> {
+        let mut volumes = Vec::new();
+        for claim in objects.iter().filter(|saved| saved.is_bound_claim()) {
+            let root = Remote::parse(connection, claim.namespace(), claim.name().as_ref())?;
+            match self.save_volume(&root, claim.namespace()).await {
+                Err(error) if claims::is_not_shared(&error) => eprintln!(
+                    "Warning: the files of {}/{} are not in the backup: it is not a shared volume",
+                    claim.namespace(),
+                    claim.name()
+                ),
+                volume => volumes.push(volume?),
+            }
+        }
+        Ok(volumes)
+    }
+
     /// Reads from a snapshot, so that pods can go on writing.
     async fn save_volume(&mut self, root: &Remote<'_>, namespace: &str) -> anyhow::Result<Volume> {
         let files = root.list_in_detail().await?;
         // The name depends on the repository alone, so that the next run removes what a killed one left.
-        let name = format!("backup-{}", &blake3::hash(self.repository.to_string().as_bytes()).to_hex()[..8]);
+        let name =
+            format!("backup-{}", &blake3::hash(self.pieces.repository.to_string().as_bytes()).to_hex()[..8]);
         let snapshot = root.at(Some(&name));
         if root.snapshots().await?.iter().any(|kept| kept.name == name) {
             self.remove_snapshot(&snapshot).await;
         }
-        if self.wanted(&files).is_empty() {
+        self.pieces.check(&root.volume, all_pieces(&files)).await?;
+        if all_pieces(&files).all(|(hash, _)| self.pieces.fault(hash).is_none()) {
             return self.save_files(root, namespace, files).await;
         }
         if let Err(error) = snapshot.change(Method::PUT, snapshot.query()).await {
@@ -143,60 +184,15 @@ impl Backup<'_> {
         self.tally.note(removed.with_context(|| format!("cannot remove the snapshot {snapshot}")));
     }
 
-    fn wanted<'a>(&self, files: &'a [(Entry, Details)]) -> Vec<Wanted<'a>> {
-        let mut seen = HashSet::new();
-        let mut wanted = Vec::new();
-        // A part that several files share is read from one that is readable.
-        let mut files: Vec<_> = files.iter().filter(|(entry, _)| entry.kind == Kind::File).collect();
-        files.sort_by_key(|(_, details)| is_unreadable(details));
-        for file in files {
-            let mut offset = 0;
-            for (size, hash) in &file.0.parts {
-                if let Some(hash) =
-                    hash.as_deref().filter(|hash| !self.present.contains(*hash) && seen.insert(*hash))
-                {
-                    wanted.push(Wanted { hash, file, offset, size: *size });
-                }
-                offset += size;
-            }
-        }
-        wanted
-    }
-
-    /// A file that cannot be read is reported and left out. A failure of the repository ends the backup.
+    /// A file that cannot be read is reported and left out.
     async fn save_files(
         &mut self,
         root: &Remote<'_>,
         namespace: &str,
-        files: Vec<(Entry, Details)>,
+        mut files: Vec<File>,
     ) -> anyhow::Result<Volume> {
-        let wanted = self.wanted(&files);
-        let progress = Progress::new(wanted.iter().map(|part| part.size).sum());
-        progress.bar.set_message(root.volume.clone());
-        let repository = self.repository;
-        let copy = async |part: &Wanted| match fetch(root, part).await {
-            Ok(bytes) => repository.write_piece(part.hash, bytes).await.map(|()| None),
-            Err(error) if matches!(error.downcast_ref(), Some(RequestError::Unreachable { .. })) => {
-                Err(error)
-            }
-            Err(error) => Ok(Some(format!("{error:#}"))),
-        };
-        let mut copies =
-            stream::iter(&wanted).map(async |part| (part, copy(part).await)).buffer_unordered(PARALLEL);
-        let mut failures: HashMap<String, String> = HashMap::new();
-        while let Some((part, failure)) = copies.next().await {
-            progress.bar.inc(part.size);
-            match failure? {
-                Some(why) => drop(failures.insert(part.hash.into(), why)),
-                None => {
-                    self.present.insert(part.hash.into());
-                    self.added_bytes += part.size;
-                }
-            }
-        }
-        drop(copies);
-        progress.bar.finish_and_clear();
-
+        self.pieces.check(&root.volume, all_pieces(&files)).await?;
+        let failures = copy_pieces(&mut self.pieces, root, &files).await?;
         let mut volume = Volume {
             namespace: namespace.into(),
             name: root.volume.clone(),
@@ -204,48 +200,14 @@ impl Backup<'_> {
             bytes: 0,
             missing: Vec::new(),
         };
-        let mut listing = Vec::new();
-        for (entry, mut details) in files {
-            if let Some(why) = hashes(&entry).find_map(|hash| failures.get(hash)) {
-                self.tally.note::<()>(Err(anyhow!("cannot back up {}: {why}", volume.describe(&entry.path))));
-                volume.missing.push(entry.path.clone());
-                continue;
-            }
-            details.shortage = None;
-            volume.bytes += entry.size;
-            listing.push(Listed { entry, details: Some(details) });
-        }
-        number_links(&mut listing);
-        let listing = serde_json::to_vec(&listing)?;
-        volume.listing = blake3::hash(&listing).to_string();
-        if self.present.insert(volume.listing.clone()) {
-            repository.write_piece(&volume.listing, listing).await?;
-        }
+        files.retain(|(entry, _)| {
+            let Some(why) = pieces_of(entry).find_map(|(hash, _)| failures.get(hash)) else { return true };
+            self.tally.note::<()>(Err(anyhow!("cannot back up {}: {why}", volume.describe(&entry.path))));
+            volume.missing.push(entry.path.clone());
+            false
+        });
+        volume.bytes = files.iter().map(|(entry, _)| entry.size).sum();
+        volume.listing = self.pieces.store_listing(&encode_listing(files)?).await?;
         Ok(volume)
     }
-}
-
-/// Inode numbers differ between snapshots. Without them, an unchanged volume has an unchanged list.
-fn number_links(listing: &mut [Listed]) {
-    let mut numbers = HashMap::new();
-    for linked in listing.iter_mut().filter_map(|listed| listed.details.as_mut()?.linked.as_mut()) {
-        let next = numbers.len() as u64;
-        *linked = *numbers.entry(*linked).or_insert(next);
-    }
-}
-
-pub fn is_unreadable(details: &Details) -> bool {
-    details.shortage.as_ref().is_some_and(|shortage| shortage.copies == 0)
-}
-
-async fn fetch(root: &Remote<'_>, part: &Wanted<'_>) -> anyhow::Result<Vec<u8>> {
-    let (entry, details) = part.file;
-    if is_unreadable(details) {
-        bail!("no running node has a copy; `gaggle volume check` names the nodes to switch on");
-    }
-    let file = root.join(path_of(&entry.path));
-    let mut bytes = Vec::new();
-    receive(&file, file.download_part(part.offset, part.size), &mut bytes).await?;
-    ensure!(blake3::hash(&bytes).to_hex().as_str() == part.hash, "it changed during the backup");
-    Ok(bytes)
 }

@@ -2,7 +2,7 @@
 
 use super::{at_home, contains};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Image, Outcome, Up, poll};
+use gaggle_tests::bench::{Bench, Desktop, Image, Outcome, Up, on_bench, poll};
 use gaggle_tests::kube::SOON;
 
 const OBJECTS: &str = r#"
@@ -83,4 +83,15 @@ pub fn a_volume_outlives_all_disks(bench: &Bench, volume: &str) -> Result<()> {
     let restored = node.log_of_succeeded("check")?;
     ensure!(restored == described, "{restored}is not\n{described}");
     Ok(())
+}
+
+#[test]
+fn damaged_backups_are_noticed_restored_repaired_and_pruned() {
+    on_bench(1, |bench| {
+        let node = bench.desktop(1);
+        node.start_daemon(&Up::default())?;
+        bench.assembled(&[1])?;
+        node.make_kubeconfig()?;
+        crate::commands::script(node, "backup", include_str!("backup.sh")).map(drop)
+    });
 }

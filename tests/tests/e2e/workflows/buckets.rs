@@ -64,6 +64,13 @@ const STEPS: &[Line] = &[
          gaggle restore s3://lab/copies --to restored && cmp long restored/default/data/long",
         &["14.20 MiB copied", "; 0 B copied"],
     ),
+    line(
+        "export AWS_ACCESS_KEY_ID=ann AWS_SECRET_ACCESS_KEY=let-me-in AWS_ENDPOINT_URL=http://s3.test:9000; \
+         g() { gaggle --kubeconfig $KUBECONFIG \"$@\"; }; g volume rm data:long && g backup s3://lab/copies && \
+         g backup s3://lab/copies --repair && gaggle backup s3://lab/copies --prune --keep 1 && \
+         gaggle restore s3://lab/copies --verify",
+        &["14.20 MiB intact", "14.20 MiB freed; backups kept: 1", "all files are intact"],
+    ),
     refused("gaggle restore s3://lab/copies --list", &["set AWS_ACCESS_KEY_ID"]),
     without(
         "kubectl get wf,pods,events -o yaml",

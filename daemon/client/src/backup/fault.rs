@@ -1,0 +1,68 @@
+//! Why a file of a repository cannot be used.
+
+use super::repository::Repository;
+use std::{fmt, io};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    Missing,
+    Damaged,
+    /// The disk fails to deliver it.
+    Unreadable(String),
+    /// It may well be intact.
+    Refused(String),
+}
+
+impl Fault {
+    pub fn of(self, key: &str) -> Unusable {
+        Unusable { key: key.into(), fault: self }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unusable {
+    pub key: String,
+    pub fault: Fault,
+}
+
+impl Unusable {
+    pub fn is_refused(&self) -> bool {
+        matches!(self.fault, Fault::Refused(_))
+    }
+}
+
+impl fmt::Display for Unusable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = &self.key;
+        match &self.fault {
+            Fault::Missing => write!(f, "{key} is missing"),
+            Fault::Damaged => write!(f, "{key} is damaged"),
+            Fault::Unreadable(why) | Fault::Refused(why) => write!(f, "cannot read {key}: {why}"),
+        }
+    }
+}
+
+impl std::error::Error for Unusable {}
+
+/// A bucket's server has stayed away for so long that the command gives up.
+#[derive(Debug)]
+pub struct Outage(pub io::Error);
+
+impl fmt::Display for Outage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; repeat the command when the server is back", self.0)
+    }
+}
+
+impl std::error::Error for Outage {}
+
+/// Whether an error is one that [`remedy`] answers.
+pub fn is_damage(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<Unusable>().is_some_and(|file| !file.is_refused())
+}
+
+pub fn remedy(repository: &Repository) -> String {
+    format!(
+        "`gaggle backup {repository} --repair` repairs the damage, as far as a cluster still has the files"
+    )
+}
