@@ -20,6 +20,7 @@ use gaggle_base::storage::PodStorage;
 use gaggle_sched::admission::security::Policy;
 use gaggle_sched::confinement::{Confinement, check_claims};
 use gaggle_sched::state::Store;
+use gaggle_sched::storage::FAIL_WHEN_FULL;
 use k8s_openapi::api::core::v1::Pod;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -49,6 +50,8 @@ pub struct PodMounts {
     policy: ChangePolicy,
     /// The node is confined, or the pod's namespace enforces Pod Security.
     is_confined: bool,
+    /// See [`FAIL_WHEN_FULL`].
+    pub fails_when_full: bool,
     /// Its input artifacts, if it is a workflow's.
     pub inputs: Inputs,
     /// Cancelled when the pod no longer needs its mounts.
@@ -69,11 +72,15 @@ impl PodMounts {
         let is_confined = confined.is_some()
             || pod.is_some_and(|pod| Policy::enforced(store, &PodId::of(pod).namespace).is_some());
         let inputs = pod.map(Inputs::of).unwrap_or_default();
+        let annotations = pod.and_then(|pod| pod.metadata.annotations.as_ref());
+        let fails_when_full =
+            annotations.and_then(|all| all.get(FAIL_WHEN_FULL)).is_some_and(|it| it == "true");
         Self {
             mounter,
             volumes: allowed.and(volumes.map_err(|error| error.to_string())),
             policy,
             is_confined,
+            fails_when_full,
             inputs,
             cancel,
         }

@@ -11,6 +11,7 @@ use crate::identity::{self, PodId};
 use crate::mounts::{PodMounts, propagation};
 use crate::planner::PodNote;
 use crate::spec::{MessageFile, Needs, Source, SpecError, SubPath, Volume};
+use gaggle_base::storage::DrainError;
 use k8s_openapi::jiff::Timestamp;
 use std::io;
 use std::path::PathBuf;
@@ -79,6 +80,10 @@ impl Hands {
                 let why = format!(
                     "failed to prepare subPath for volumeMount \"{volume}\" of container \"{name}\"{cause}"
                 );
+                if is_full && mounts.fails_when_full {
+                    let result = Err(DrainError::Failed(why.clone()));
+                    self.report(Report::Drained { uid: pod.uid.clone(), result }).await;
+                }
                 return self.refused(pod, Some(name), CONFIG_ERROR, why).await;
             }
         }

@@ -49,3 +49,28 @@ fn a_runaway_writer_is_refused_first_and_its_deleted_files_give_way() {
         script(bench.desktop(1), "runaway", RUNAWAY).map(drop)
     });
 }
+
+/// Snapshots reach the limit fastest.
+const FILES: &str = r#"
+mkdir many more; (cd many; seq 9990 | xargs touch); (cd more; seq 10300 | xargs touch); for n in 1 2 3 4 5 6; do echo $n > f$n; done
+count() { timeout 100 gaggle map --image busybox -o ${out:-out} "$@" -- wc -l {input}; }
+ok count f1; gaggle volume create other; gaggle volume put many other:
+for n in $(seq 23); do gaggle volume snapshot other s$n; done
+ok gaggle status; says '95% of its limit of files' 'The largest users: default/other (239,784)'
+exits 1 gaggle volume put more other:; says 'its limit of 250000 files'
+ok count f1; says '1 up to date' 'of its limit of files'
+gaggle volume rm $(seq -f other:many/%g 30)
+exits 1 count f[1-6]; says 'of its limit of files' 'default/other ('
+
+echo '{apiVersion: v1, kind: Namespace, metadata: {name: small}}' | gaggle apply -f -
+out=small ok count -n small f[1-6]; says '6 done'
+gaggle volume rm other@s1; ok count f[1-6]; says '0 failed'
+"#;
+
+#[test]
+fn full_the_limit_of_files_is_announced_and_spares_smaller_namespaces() {
+    on_bench(1, |bench| {
+        bench.up()?;
+        script(bench.desktop(1), "files", FILES).map(drop)
+    });
+}
