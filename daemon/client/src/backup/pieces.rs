@@ -126,9 +126,9 @@ impl<'a> Pieces<'a> {
         Ok(())
     }
 
-    /// Keys that may only add to a bucket are enough for a backup. In a directory, the piece is another user's.
+    /// Keys that may only add to a bucket are enough for a backup, and so is a directory with another user's pieces.
     fn after_refusal(&mut self, file: &Unusable) -> anyhow::Result<State> {
-        if self.reading == Reading::All || matches!(self.repository, Repository::Directory(_)) {
+        if self.reading == Reading::All {
             bail!("{file}; run the command as a user who may read all of {}", self.repository);
         }
         if !std::mem::replace(&mut self.has_warned, true) {
