@@ -57,7 +57,7 @@ pub struct Storage {
     /// Whether pods had mounts when the daemon started.
     pub(crate) found_mounts: bool,
     /// Held while the disk is freed.
-    pub(crate) making_room: tokio::sync::Mutex<Fruitless>,
+    pub(crate) making_room: tokio::sync::Mutex<Option<Fruitless>>,
     pub(crate) queue: mpsc::Sender<Queued>,
 }
 

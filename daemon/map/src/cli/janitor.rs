@@ -3,13 +3,15 @@
 use crate::plan::retention::{Amount, Selection};
 use crate::store::MapVolume;
 use anyhow::{Context, Result};
+use gaggle_base::health::{Gauge, StorageReport};
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::duration;
-use gaggle_client_base::json::items;
-use gaggle_client_base::volume::claims;
+use gaggle_client_base::json::{items, text};
 use gaggle_client_base::workflow::Client;
+use gaggle_sched::scheduler::quantity;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde::Deserialize;
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -36,46 +38,57 @@ pub struct Janitor {
 impl Janitor {
     /// One round over all namespaces, which needs the administrator's access. Returns the volumes that changed or failed.
     pub async fn tend(&mut self, connection: &Connection) -> Result<Vec<Tended>> {
-        let all = Client::on(connection.clone(), None)?;
+        let StorageReport { health, mut fullness } =
+            serde_json::from_value(connection.get("/gaggle/v1/storage", JSON).await?)?;
         let list = connection.get("/api/v1/persistentvolumeclaims", JSON).await?;
-        let mut applied = HashMap::new();
-        let mut tended = Vec::new();
+        let mut claims = HashMap::new();
         for claim in items(&list["items"]) {
-            let metadata = PersistentVolumeClaim::deserialize(claim)?.metadata;
-            let client = all.within(metadata.namespace.as_deref().unwrap_or_default());
-            let name = metadata.name.unwrap_or_default();
-            let claim = format!("{}/{name}", client.namespace);
+            let metadata = &claim["metadata"];
+            claims.insert(format!("{}/{}", text(&metadata["namespace"]), text(&metadata["name"])), claim);
+        }
+        self.applied.retain(|claim, _| claims.contains_key(claim));
+        let mut volumes = health.volumes;
+        volumes.sort_by_key(|volume| Reverse(volume.bytes));
+        let mut tended = Vec::new();
+        for volume in volumes {
+            let Some(claim) = claims.get(&volume.claim) else { continue };
+            let PersistentVolumeClaim { metadata, status, .. } = PersistentVolumeClaim::deserialize(*claim)?;
+            let size = status.and_then(|status| quantity::units(&status.capacity?.get("storage")?.0).ok());
+            fullness.volume =
+                size.and_then(|size| Some(Gauge { used: volume.bytes, limit: size.try_into().ok()? }));
+            let is_short = Amount::excess(&fullness, 0) != Amount::default();
             let rule = metadata.annotations.and_then(|mut annotations| annotations.remove(KEEP_RESULTS));
-            let mut last = self.applied.get(&claim).copied();
-            let outcome = tend(MapVolume::new(&client, &name), rule.as_deref(), &mut last).await;
-            applied.extend(last.map(|last| (claim.clone(), last)));
-            match &outcome {
-                Ok(amounts) if *amounts == Default::default() => {}
-                Err(error) if claims::is_not_shared(error) => {}
-                _ => tended.push(Tended { claim, outcome }),
+            let client = Client::on(connection.clone(), metadata.namespace)?;
+            let name = metadata.name.unwrap_or_default();
+            let files = MapVolume::new(&client, &name);
+            let outcome = async {
+                let evicted = if is_short { evict(files).await? } else { Amount::default() };
+                let Some(rule) = rule else { return Ok((Amount::default(), evicted)) };
+                Ok((self.apply(&rule, files, &volume.claim).await?, evicted))
+            };
+            let outcome = outcome.await;
+            if !outcome.as_ref().is_ok_and(|amounts| *amounts == Default::default()) {
+                tended.push(Tended { claim: volume.claim, outcome });
             }
         }
-        self.applied = applied;
         Ok(tended)
+    }
+
+    async fn apply(&mut self, rule: &str, volume: MapVolume<'_>, claim: &str) -> Result<Amount> {
+        let age = duration::parse_with_unit(rule)
+            .with_context(|| format!("cannot use its annotation {KEEP_RESULTS}"))?;
+        if self.applied.get(claim).is_some_and(|at| at.elapsed() < MAX_RULE_INTERVAL.min(age / 10)) {
+            return Ok(Amount::default());
+        }
+        let runs = volume.runs(&Selection { older_than: Some(age), ..Selection::default() }).await?;
+        let pruned = volume.prune(&runs, &|_| ()).await?;
+        self.applied.insert(claim.to_owned(), Instant::now());
+        Ok(pruned.removed)
     }
 }
 
-async fn tend(
-    volume: MapVolume<'_>,
-    rule: Option<&str>,
-    applied: &mut Option<Instant>,
-) -> Result<(Amount, Amount)> {
-    let is_used = volume.is_used_by_map().await?;
-    let fullness = if is_used { volume.fullness().await? } else { None };
-    let excess = fullness.map(|fullness| Amount::excess(&fullness, 0)).unwrap_or_default();
-    let evicted = volume.evict(excess).await?;
-    let Some(rule) = rule else { return Ok((Amount::default(), evicted)) };
-    let age = duration::parse_with_unit(rule)
-        .with_context(|| format!("cannot use its annotation {KEEP_RESULTS}"))?;
-    if applied.is_some_and(|at| at.elapsed() < MAX_RULE_INTERVAL.min(age / 10)) {
-        return Ok((Amount::default(), evicted));
-    }
-    *applied = Some(Instant::now());
-    let runs = volume.runs(&Selection { older_than: Some(age), ..Selection::default() }).await?;
-    Ok((volume.prune(&runs, &|_| ()).await?.removed, evicted))
+/// It asks again how much, since the volumes before this one may have made room.
+async fn evict(volume: MapVolume<'_>) -> Result<Amount> {
+    let fullness = if volume.is_used_by_map().await? { volume.fullness().await? } else { None };
+    volume.evict(fullness.map(|fullness| Amount::excess(&fullness, 0)).unwrap_or_default()).await
 }

@@ -20,6 +20,7 @@ use gaggle_client_base::workflow::{Client, WORKFLOWS, is_finished};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
+use tokio::time::timeout;
 
 const LOCK: &str = "gaggle-map-prune";
 /// Runs wait for the lock, and take it for abandoned after 30 s.
@@ -87,7 +88,11 @@ impl<'a> MapVolume<'a> {
     }
 
     pub(crate) async fn is_used_by_map(&self) -> Result<bool> {
-        Ok(!self.list(ORIGINS, 0).await?.is_empty())
+        Ok(self
+            .list(ORIGINS, 1)
+            .await?
+            .iter()
+            .any(|note| note.path.strip_suffix(".json").is_some_and(is_digest)))
     }
 
     pub(crate) async fn remove(&self, path: &str) -> Result<()> {
@@ -160,7 +165,8 @@ impl<'a> MapVolume<'a> {
                 needs.expired.push(path);
                 continue;
             }
-            let read = self.at(&path)?.read().await;
+            let read = timeout(LOCKED_FOR, self.at(&path)?.read()).await;
+            let read = read.context("the nodes that store its pin do not answer").and_then(|read| read);
             if reason(&read) != Some("NotFound") {
                 let bytes = read.with_context(|| format!("cannot tell which files {name} needs"))?;
                 needs.pinned.extend(Pin::parse(&String::from_utf8_lossy(&bytes)).into_paths());

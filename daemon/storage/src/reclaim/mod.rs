@@ -38,7 +38,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const COMMIT_WITHIN: Duration = Duration::from_secs(10);
 /// Of a change to records that another node changes too.
 const MAX_ATTEMPTS: usize = 4;
-/// After a search that found no room, writes fail at once for this long, unless the replica changes.
+/// If the replica has not changed.
 const SEARCH_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// A writer's answer.
@@ -48,8 +48,20 @@ pub struct Released {
     running_for: Duration,
 }
 
-/// When the last search for room has failed.
-pub type Fruitless = Option<(Revision, Instant)>;
+/// A search that has found no room.
+pub struct Fruitless {
+    revision: Revision,
+    ended: Instant,
+    took: Duration,
+}
+
+impl Fruitless {
+    /// Whether a write should fail without another search. One that reads many records must not run all the time.
+    fn is_recent(&self, revision: Revision) -> bool {
+        let unchanged = if revision == self.revision { SEARCH_AGAIN_AFTER } else { Duration::ZERO };
+        self.ended.elapsed() < unchanged.max(self.took).min(ANSWER_WITHIN)
+    }
+}
 
 impl Storage {
     /// Runs disk work. While that lacks room, it deletes unused pieces, and then deleted volumes.
@@ -76,15 +88,20 @@ impl Storage {
         }
     }
 
-    async fn make_room(&self, fruitless: &mut Fruitless) -> bool {
+    async fn make_room(&self, fruitless: &mut Option<Fruitless>) -> bool {
         self.catch_up().await;
         let revision = || self.config.view.revision();
-        if fruitless.is_some_and(|(then, at)| then == revision() && at.elapsed() < SEARCH_AGAIN_AFTER) {
+        if fruitless.as_ref().is_some_and(|last| last.is_recent(revision())) {
             return false;
         }
+        let began = Instant::now();
         let made = async { Ok::<_, Error>(self.reclaim().await? > 0 || self.purge_for_room().await?) }.await;
         let is_made = made.inspect_err(|error| tracing::warn!(%error, "cannot free the disk")) == Ok(true);
-        *fruitless = (!is_made).then(|| (revision(), Instant::now()));
+        *fruitless = (!is_made).then(|| Fruitless {
+            revision: revision(),
+            ended: Instant::now(),
+            took: began.elapsed(),
+        });
         is_made
     }
 
