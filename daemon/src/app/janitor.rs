@@ -8,7 +8,7 @@ use gaggle_sched::storage::{Clock, Records};
 use std::collections::HashSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 /// Between two rounds while files change. After a long round it is longer, which bounds the CPU share.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -17,16 +17,18 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Results also grow old, and disks fill, while no file changes.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
 
-/// On a thread of its own, since the futures of a client are not `Send`.
-pub fn spawn(view: View, flock: Flock, data_dir: PathBuf) -> std::io::Result<()> {
-    let runtime = Handle::current();
+/// Returns only if a round panics.
+pub async fn tend_forever(view: View, flock: Flock, data_dir: PathBuf) {
     let place = Place { data_dir: Some(data_dir), kubeconfig: None };
     let mut janitor = Janitor::default();
     let mut last: Option<(Clock, Instant)> = None;
     let mut problems = HashSet::new();
     let mut pause = PAUSE;
-    let rounds = move || loop {
-        std::thread::sleep(std::mem::replace(&mut pause, PAUSE));
+    loop {
+        tokio::time::sleep(std::mem::replace(&mut pause, PAUSE)).await;
+        if flock.lead.borrow().is_none() {
+            continue;
+        }
         let clock = view.read(|store| {
             let records = Records(store.objects());
             records
@@ -36,17 +38,42 @@ pub fn spawn(view: View, flock: Flock, data_dir: PathBuf) -> std::io::Result<()>
         });
         let is_due =
             |clock: &Clock| last.as_ref().is_none_or(|(then, at)| then != clock || at.elapsed() > IDLE_PAUSE);
-        let Some(clock) = clock.filter(|clock| flock.lead.borrow().is_some() && is_due(clock)) else {
-            continue;
-        };
+        let Some(clock) = clock.filter(is_due) else { continue };
         let began = Instant::now();
         last = Some((clock, began));
-        let now = runtime.block_on(round(&mut janitor, &place));
+        let now = match start_round(std::mem::take(&mut janitor), place.clone()) {
+            Ok(ended) => {
+                let Ok((used, problems)) = ended.await else { return };
+                janitor = used;
+                problems
+            }
+            Err(error) => [format!("cannot start the upkeep of map's volumes: {error}")].into(),
+        };
         now.difference(&problems).for_each(|problem| tracing::warn!("{problem}"));
         problems = now;
         pause = (began.elapsed() * PAUSE_PER_ROUND).clamp(PAUSE, MAX_PAUSE);
+    }
+}
+
+/// On a thread of its own, since the futures of a client are not `Send`. It ends when the receiver is dropped.
+fn start_round(
+    mut janitor: Janitor,
+    place: Place,
+) -> std::io::Result<oneshot::Receiver<(Janitor, HashSet<String>)>> {
+    let (mut sender, ended) = oneshot::channel();
+    let work = move || {
+        let problems = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime.block_on(async {
+                tokio::select! {
+                    problems = round(&mut janitor, &place) => problems,
+                    () = sender.closed() => HashSet::new(),
+                }
+            }),
+            Err(error) => [format!("cannot start the upkeep of map's volumes: {error}")].into(),
+        };
+        _ = sender.send((janitor, problems));
     };
-    std::thread::Builder::new().name("map upkeep".into()).spawn::<_, ()>(rounds).map(drop)
+    std::thread::Builder::new().name("map upkeep".into()).spawn(work).map(|_| ended)
 }
 
 /// Returns what has failed.

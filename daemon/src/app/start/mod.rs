@@ -57,7 +57,12 @@ impl Daemon {
         let workloads = Workloads::start(&setup, &cluster, &endpoint, &guard).await?;
         let api = endpoint.serve(&setup, &cluster, &workloads)?;
         workloads.spawn_tasks(&setup, &cluster);
-        super::janitor::spawn(cluster.view.clone(), cluster.flock.clone(), options.data_dir.clone())?;
+        let tending = super::janitor::tend_forever(
+            cluster.view.clone(),
+            cluster.flock.clone(),
+            options.data_dir.clone(),
+        );
+        gaggle_common::tasks::spawn_forever("map upkeep", tending);
         cluster.spawn_tasks(&setup, api.certificate.authority().certificate_pem().into(), events);
 
         let mut offer = Offer::new(&options, started_ms, api.port);
