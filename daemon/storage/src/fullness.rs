@@ -134,7 +134,7 @@ impl Storage {
     pub(crate) async fn fullness(&self, claim: Option<Key>) -> Result<Fullness, Error> {
         let peers = self.config.cluster.peers();
         let asked = peers.into_iter().filter(|peer| peer.is_reachable()).map(async |peer| {
-            let status = self.status_of(peer.id, ANSWER_WITHIN).await?;
+            let status = self.recent_status(peer.id, ANSWER_WITHIN).await?;
             let used = status.stored_bytes?;
             let bytes = Gauge { used, limit: used + status.free_bytes };
             Some(NodeDisk { id: peer.id, name: peer.name, takes_copies: peer.takes_copies, bytes })

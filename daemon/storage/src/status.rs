@@ -31,6 +31,8 @@ pub struct Statuses {
     last_write: Mutex<Option<Instant>>,
     /// When each node was last asked, and its answer.
     answers: tokio::sync::Mutex<HashMap<NodeId, (Instant, Option<Status>)>>,
+    /// The last answer of each node to [`Storage::recent_status`].
+    known: Mutex<HashMap<NodeId, Status>>,
 }
 
 fn wall_clock() -> Duration {
@@ -45,6 +47,7 @@ impl Statuses {
             uptime: Mutex::new((uptime, Instant::now())),
             is_leaving: AtomicBool::new(false),
             last_write: Mutex::default(),
+            known: Mutex::default(),
             answers: tokio::sync::Mutex::default(),
         }
     }
@@ -108,6 +111,14 @@ impl Storage {
             }
             false => None,
         }
+    }
+
+    /// As [`Self::status_of`], or the last answer of a node that is too busy.
+    pub(crate) async fn recent_status(&self, node: NodeId, within: Duration) -> Option<Status> {
+        let answer = self.status_of(node, within).await;
+        let mut known = locked(&self.statuses.known);
+        known.extend(answer.map(|status| (node, status)));
+        known.get(&node).copied()
     }
 
     /// The reachable nodes in the order in which they should get the copies of a file; see [`placement::order`].
