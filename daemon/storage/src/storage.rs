@@ -12,7 +12,7 @@ use crate::{Cluster, LastCopies, upkeep};
 use gaggle_base::files::{self, Flush};
 use gaggle_common::tasks;
 use gaggle_sched::controller::Note;
-use gaggle_sched::state::{Key, Propose, View};
+use gaggle_sched::state::{Key, Propose, Resource, View};
 use gaggle_sched::storage::{Error, NodeId, Records, Snapshot};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -25,6 +25,8 @@ use tokio::sync::mpsc;
 
 /// See [`Config::grace`].
 pub const DEFAULT_GRACE: Duration = Duration::from_secs(20 * 60);
+/// With `true` on the Namespace `kube-system`, the namespace that stores the most must leave some of each disk to the others.
+const FAIR_DISKS: &str = "gaggle.dev/fair-disks";
 /// Operations that wait for the leader's next transaction. Further ones wait to be queued.
 const QUEUED_OPERATIONS: usize = 256;
 
@@ -115,9 +117,16 @@ impl Storage {
         self.read(|records| records.nodes_without_served_volumes().is_empty())
     }
 
+    pub(crate) fn has_fair_disks(&self) -> bool {
+        let key = Key::new(Resource::fixed("namespaces"), "", "kube-system");
+        self.read(|records| records.0.get(&key).is_some_and(|it| it.annotation(FAIR_DISKS) == Some("true")))
+    }
+
     /// What a write to this volume must leave free.
     pub(crate) fn reserve_for(&self, volume: &str) -> Reserve {
-        let spares = self.read(|records| records.must_spare_disks(volume)) && self.can_spare();
+        let spares = self.has_fair_disks()
+            && self.read(|records| records.must_spare_disks(volume))
+            && self.can_spare();
         if spares { Reserve::OwnerAndOthers } else { Reserve::Owner }
     }
 

@@ -17,7 +17,11 @@ END
     has_ended() { as $ann get pod $1 | grep -E 'Completed|Error|Failed'; }; soon has_ended $1
 }
 ok gaggle status; [ $(grep -c '^!' ~/said) = 0 ]
-as $ann volume create out --size 1Gi; fill first; [ $(stored) -gt 100 ]
+as $ann volume create out --size 1Gi; fill unfair
+ok as $ann describe pod unfair; says 'is nearly full; remove files'; [ $(grep -c 'kept for' ~/said) = 0 ]
+as $ann volume rm -r out:
+kubectl --kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig annotate namespace kube-system gaggle.dev/fair-disks=true
+fill first; [ $(stored) -gt 100 ]
 ok as $ann describe pod first; says 'kept for namespaces that store less'
 
 head -c 2M /dev/urandom > input
