@@ -257,7 +257,7 @@ impl Storage {
         writer: Option<NodeId>,
     ) -> Result<(), Error> {
         let claims = self.claims.clone();
-        self.with_room(move |disk| {
+        self.with_room(room.reserve(), move |disk| {
             if let Room::Check(reserve) = room {
                 disk.check_room(reserve)?;
             }
@@ -275,7 +275,7 @@ impl Storage {
         writer: Option<NodeId>,
     ) -> Result<bool, Error> {
         let claims = self.claims.clone();
-        self.with_room(move |disk| {
+        self.with_room(reserve, move |disk| {
             claims.add(disk, hash, writer);
             match disk.renew(hash) {
                 true => disk.sync(hash).map(|()| false),

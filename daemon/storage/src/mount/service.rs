@@ -215,7 +215,7 @@ impl Mount<'_> {
 
     async fn room(&self, bytes: u64) -> Result<u64, Error> {
         let reserve = self.storage.reserve_for(&self.volume);
-        self.storage.with_room(move |disk| disk.check_room(reserve)).await?;
+        self.storage.with_room(reserve, move |disk| disk.check_room(reserve)).await?;
         self.read(|tree| tree.room(bytes)).map(|(_, free)| free)
     }
 

@@ -18,7 +18,7 @@ pub use holds::{Hold, Holds};
 
 use crate::Storage;
 use crate::commit::DELETIONS_PER_TRANSACTION;
-use crate::disk::Disk;
+use crate::disk::{Disk, Reserve};
 use crate::moment::Moment;
 use crate::storage::blocking;
 use crate::upkeep::has_all_seen_commits;
@@ -53,6 +53,7 @@ pub struct Fruitless {
     revision: Revision,
     ended: Instant,
     took: Duration,
+    could_purge: bool,
 }
 
 impl Fruitless {
@@ -64,9 +65,10 @@ impl Fruitless {
 }
 
 impl Storage {
-    /// Runs disk work. While that lacks room, it deletes unused pieces, and then deleted volumes.
+    /// Runs disk work that leaves this reserve. While that lacks room, it deletes unused pieces, and then deleted volumes.
     pub(crate) async fn with_room<T: Send + 'static>(
         &self,
+        reserve: Reserve,
         work: impl Fn(&Disk) -> Result<T, Error> + Send + Sync + 'static,
     ) -> Result<T, Error> {
         let work = Arc::new(work);
@@ -82,25 +84,34 @@ impl Storage {
                 turn = Some(self.making_room.lock().await);
                 continue;
             };
-            if !self.make_room(fruitless).await {
+            // An upload that only prefers another disk is no reason to give up a volume.
+            let may_purge = reserve == Reserve::Owner || self.has_fair_disks();
+            if !self.make_room(fruitless, may_purge).await {
                 return done;
             }
         }
     }
 
-    async fn make_room(&self, fruitless: &mut Option<Fruitless>) -> bool {
+    async fn make_room(&self, fruitless: &mut Option<Fruitless>, may_purge: bool) -> bool {
         self.catch_up().await;
         let revision = || self.config.view.revision();
-        if fruitless.as_ref().is_some_and(|last| last.is_recent(revision())) {
+        if fruitless
+            .as_ref()
+            .is_some_and(|last| (last.could_purge || !may_purge) && last.is_recent(revision()))
+        {
             return false;
         }
         let began = Instant::now();
-        let made = async { Ok::<_, Error>(self.reclaim().await? > 0 || self.purge_for_room().await?) }.await;
+        let made = async {
+            Ok::<_, Error>(self.reclaim().await? > 0 || (may_purge && self.purge_for_room().await?))
+        }
+        .await;
         let is_made = made.inspect_err(|error| tracing::warn!(%error, "cannot free the disk")) == Ok(true);
         *fruitless = (!is_made).then(|| Fruitless {
             revision: revision(),
             ended: Instant::now(),
             took: began.elapsed(),
+            could_purge: may_purge,
         });
         is_made
     }

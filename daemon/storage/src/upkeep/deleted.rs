@@ -1,6 +1,5 @@
 //! Purging deleted volumes: after a day, or when their records or their disk space are needed.
 
-use crate::disk::Reserve;
 use crate::storage::now_ns;
 use crate::{DEFAULT_GRACE, Storage};
 use gaggle_base::health::Gauge;
@@ -48,12 +47,7 @@ impl Storage {
         if deleted.is_empty() || !self.is_settled() {
             return Ok(false);
         }
-        // An upload that only prefers another disk is no reason to give up a volume.
-        let reserve = if self.has_fair_disks() { Reserve::OwnerAndOthers } else { Reserve::Owner };
         let chosen = self.disk.run(move |disk| {
-            if disk.check_room(reserve).is_ok() {
-                return Ok(None);
-            }
             let records = Records(&snapshot);
             let survey = Survey::of(records)?;
             let live = survey.0.iter().filter(|(handle, _)| records.volume(handle).is_some());
