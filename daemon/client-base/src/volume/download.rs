@@ -21,14 +21,25 @@ pub async fn download_into<S: Source>(
     copies: &[(S, &Entry, PathBuf)],
     progress: &Progress,
 ) -> anyhow::Result<()> {
-    download_each_into(root, copies, progress, |copied| copied).await
+    copy_into(root, copies, progress, |_| 0o777, |copied| copied).await
 }
 
-/// As [`download_into`]. It goes on after a file for which `judge` returns no error.
-pub async fn download_each_into<S: Source>(
+/// As [`download_into`], but a new directory is no more open to others than its source. It goes on after a file for which
+/// `judge` returns no error.
+pub async fn restore_into<S: Source>(
     root: &Path,
     copies: &[(S, &Entry, PathBuf)],
     progress: &Progress,
+    judge: impl FnMut(anyhow::Result<()>) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    copy_into(root, copies, progress, |entry| u32::from(entry.mode) & 0o777 | 0o700, judge).await
+}
+
+async fn copy_into<S: Source>(
+    root: &Path,
+    copies: &[(S, &Entry, PathBuf)],
+    progress: &Progress,
+    directory_mode: fn(&Entry) -> u32,
     mut judge: impl FnMut(anyhow::Result<()>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let mut names = DistinctNames::default();
@@ -41,7 +52,7 @@ pub async fn download_each_into<S: Source>(
     let files = copies.iter().map(|(_, entry, _)| entry).filter(|entry| entry.kind == Kind::File);
     progress.bar.inc_length(files.map(|entry| entry.size).sum());
     let copy = async |(source, entry, path): &(S, &Entry, PathBuf)| {
-        let copied = Download { source, entry, dir: &dir, path, progress }.run().await;
+        let copied = Download { source, entry, dir: &dir, path, progress }.run(directory_mode(entry)).await;
         copied.with_context(|| {
             format!(
                 "cannot copy {source} to {}",
@@ -97,11 +108,11 @@ impl Drop for Partial<'_> {
 }
 
 impl<S: Source> Download<'_, S> {
-    async fn run(self) -> anyhow::Result<()> {
+    async fn run(self, directory_mode: u32) -> anyhow::Result<()> {
         self.progress.bar.set_message(printable(self.path));
         let size = if self.entry.kind == Kind::File { self.entry.size } else { 0 };
         match self.entry.kind {
-            Kind::Directory => match self.create_directory() {
+            Kind::Directory => match self.create_directory(directory_mode) {
                 Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
                     anyhow::bail!(
                         "a file, or a link that leads out of the target, has that name; move it away"
@@ -119,12 +130,11 @@ impl<S: Source> Download<'_, S> {
         Ok(())
     }
 
-    /// A new directory is no more open to others than its source. Its owner can always use it.
-    fn create_directory(&self) -> std::io::Result<()> {
+    fn create_directory(&self, #[cfg_attr(not(unix), expect(unused))] mode: u32) -> std::io::Result<()> {
         self.create_parent()?;
         let mut builder = DirBuilder::new();
         #[cfg(unix)]
-        cap_std::fs::DirBuilderExt::mode(&mut builder, u32::from(self.entry.mode) & 0o777 | 0o700);
+        cap_std::fs::DirBuilderExt::mode(&mut builder, mode);
         self.dir.create_dir_with(self.path, builder.recursive(true))
     }
 

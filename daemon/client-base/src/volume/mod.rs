@@ -8,7 +8,7 @@ mod remote;
 pub mod serve;
 mod upload;
 
-pub use download::{Source, download_each_into, download_into};
+pub use download::{Source, download_into, restore_into};
 pub use progress::{Progress, counter};
 pub use remote::{Remote, below, own_name, path_of, printable, receive};
 pub use upload::{Local, Sources, Upload, is_unchanged, list_uploads, send_all, walk};

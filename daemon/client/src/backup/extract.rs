@@ -7,7 +7,7 @@ use super::repository::Repository;
 use super::warnings;
 use crate::failure::Tally;
 use crate::platform;
-use crate::volume::{Progress, Source, below, download_each_into, path_of, printable};
+use crate::volume::{Progress, Source, below, path_of, printable, restore_into};
 use anyhow::{Context, ensure};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use gaggle_base::files::{self, Flush};
@@ -104,7 +104,7 @@ pub async fn run(
                 let source = SavedFile { repository, entry, name: volume.describe(&entry.path) };
                 (source, entry, below(top.as_ref(), &path_of(&entry.path)))
             });
-            download_each_into(dir, &copies.collect::<Vec<_>>(), &progress, &mut judge).await?;
+            restore_into(dir, &copies.collect::<Vec<_>>(), &progress, &mut judge).await?;
             let root = dir.join(&top);
             let strangers = strangers(&root, &path, &files);
             progress.bar.suspend(|| warnings::if_mixed(&printable(&root), &strangers));
