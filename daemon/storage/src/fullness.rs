@@ -5,9 +5,7 @@ use crate::storage::blocking;
 use futures::future::join_all;
 use gaggle_base::health::{Fullness, Gauge};
 use gaggle_sched::state::Key;
-use gaggle_sched::storage::{
-    ARTIFACTS, Error, LOGS, MAX_FILES, MAX_PIECES, Measure, NodeId, PIECE_BYTES, Records, Survey,
-};
+use gaggle_sched::storage::{ARTIFACTS, Error, LOGS, Measure, NodeId, PIECE_BYTES, Records, Survey};
 use indicatif::{HumanBytes, HumanCount};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -83,8 +81,10 @@ fn assess(records: Records, disks: &[NodeDisk], claim: Option<&Key>) -> Fullness
     const REMEDY: &str = "Free some with `gaggle volume results --prune` or `gaggle volume rm`";
     let mut fullness = Fullness::default();
     fullness.bytes = disks.iter().any(|disk| disk.takes_copies).then(|| total(disks));
-    fullness.files = Gauge { used: records.file_count() as u64, limit: MAX_FILES as u64 };
-    fullness.pieces = Gauge { used: records.piece_count() as u64, limit: MAX_PIECES as u64 };
+    let limits = records.limits();
+    let raising = limits.remedy.map(|remedy| format!(". {remedy}")).unwrap_or_default();
+    fullness.files = Gauge { used: records.file_count() as u64, limit: limits.files as u64 };
+    fullness.pieces = Gauge { used: records.piece_count() as u64, limit: limits.pieces as u64 };
     let users = |measure| largest_users(records, measure, claim.map(|claim| claim.namespace.as_str()));
     let in_bytes = |gauge: Gauge| {
         format!("{}% full ({} of {})", gauge.percent(), HumanBytes(gauge.used), HumanBytes(gauge.limit))
@@ -109,7 +109,7 @@ fn assess(records: Records, disks: &[NodeDisk], claim: Option<&Key>) -> Fullness
             let [used, limit] = [gauge.used, gauge.limit].map(HumanCount);
             let percent = gauge.percent();
             format!(
-                "the cluster has {percent}% of its limit of {noun} ({used} of {limit}).{} {REMEDY}",
+                "the cluster has {percent}% of its limit of {noun} ({used} of {limit}).{} {REMEDY}{raising}",
                 users(measure)
             )
         }));

@@ -3,8 +3,7 @@
 use crate::Storage;
 use crate::storage::{blocking, new_ino, now_ns};
 use gaggle_sched::storage::{
-    Error, MAX_FILES, Name, Operation, Records, Rejection, Snapshot, Version, VolumeSnapshot,
-    is_valid_handle, mirror,
+    Error, Name, Operation, Records, Rejection, Snapshot, Version, VolumeSnapshot, is_valid_handle, mirror,
 };
 use std::time::Instant;
 
@@ -36,8 +35,9 @@ impl Storage {
             return Err(Error::Invalid(format!("the snapshot {name} exists already; choose another name")));
         } else if records.check_files(volume, usage.files.max(0) as usize).is_err() {
             return Err(Error::NoSpace(format!(
-                "a snapshot's {} files count toward the cluster's limit of {MAX_FILES}; remove files or snapshots",
-                usage.files
+                "a snapshot's {} files count toward the cluster's limit of {}; remove files or snapshots",
+                usage.files,
+                records.limits().files
             )));
         }
         let snapshot = VolumeSnapshot {

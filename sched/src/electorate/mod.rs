@@ -15,6 +15,5 @@ mod tenure;
 mod voters;
 
 pub use steadiness::{Steadiness, SteadinessRules};
-pub(crate) use tenure::NEVER_VOTED_AFTER_MS;
 pub use tenure::{Own, Tenure, TenureRules, Theirs};
 pub use voters::{Candidate, Input, Need, VoterChange, VoterRules, next_change, size_for};

@@ -5,7 +5,11 @@
 //! change of the voters that is committed has voted anybody out. One that is in a log and not committed may be replaced by
 //! another leader's, who then counts on every voter of before.
 
-pub(crate) const NEVER_VOTED_AFTER_MS: u64 = 60_000;
+use crate::state::Store;
+
+const NEVER_VOTED_AFTER_MS: u64 = 60_000;
+/// A snapshot of so many crosses a link of 100 Mbit/s in a quarter of that time.
+const OBJECTS_PER_PATIENCE: usize = 1_000_000;
 
 /// How patient to be before a part that is not named is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +23,14 @@ pub struct TenureRules {
 impl Default for TenureRules {
     fn default() -> Self {
         Self { voted_out_after_ms: 500, never_voted_after_ms: NEVER_VOTED_AFTER_MS }
+    }
+}
+
+impl TenureRules {
+    /// With the time that a newcomer needs to receive this state.
+    pub fn for_state(store: &Store) -> Self {
+        let factor = store.objects().len().div_ceil(OBJECTS_PER_PATIENCE).max(1);
+        Self { never_voted_after_ms: NEVER_VOTED_AFTER_MS * factor as u64, ..Self::default() }
     }
 }
 

@@ -3,7 +3,6 @@
 use super::group::GroupError;
 use super::network::Links;
 use super::types::{NodeId, Raft, RaftPeer, node_id};
-use crate::electorate::NEVER_VOTED_AFTER_MS;
 use openraft::{ChangeMembers, RaftMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,15 +10,16 @@ use tokio::time::Instant;
 
 /// Time to take newcomers that did not catch up back out of the membership.
 const CLEAN_UP: Duration = Duration::from_secs(1);
-/// The longest wait for newcomers that make progress. By then they give up themselves.
-const MAX_CATCH_UP: Duration = Duration::from_millis(NEVER_VOTED_AFTER_MS);
 
 /// Makes exactly `voters` the voters. Only on a leader that hears a quorum.
+///
+/// `max_catch_up` is the longest wait for newcomers that make progress. By then they give up themselves.
 pub(super) async fn set_voters(
     raft: &Raft,
     links: &Links,
     voters: &BTreeSet<String>,
     limit: Duration,
+    max_catch_up: Duration,
 ) -> Result<(), GroupError> {
     let wanted: BTreeMap<NodeId, RaftPeer> =
         voters.iter().map(|peer| (node_id(peer), RaftPeer { peer: peer.clone() })).collect();
@@ -37,7 +37,7 @@ pub(super) async fn set_voters(
             for (id, node) in &newcomers {
                 within(deadline, "adding a learner", raft.add_learner(*id, node.clone(), false)).await?;
             }
-            caught_up(raft, links, &newcomers, limit).await?;
+            caught_up(raft, links, &newcomers, limit, max_catch_up).await?;
         }
         let ids: BTreeSet<NodeId> = wanted.keys().copied().collect();
         within(Instant::now() + limit, "changing the voters", raft.change_membership(ids, false)).await
@@ -97,6 +97,7 @@ async fn caught_up(
     links: &Links,
     newcomers: &BTreeMap<NodeId, RaftPeer>,
     patience: Duration,
+    longest: Duration,
 ) -> Result<(), GroupError> {
     let began = Instant::now();
     let goal = raft.metrics().borrow().last_log_index;
@@ -110,7 +111,7 @@ async fn caught_up(
         let metrics = raft.metrics().borrow().clone();
         let behind = newcomers.iter().filter(|(id, _)| !matched(&metrics, id));
         let Some(slowest) = behind.clone().map(|(id, _)| links.last_progress(*id)).min() else { break };
-        deadline = slowest.map_or(began, |progress| progress + patience).min(began + MAX_CATCH_UP);
+        deadline = slowest.map_or(began, |progress| progress + patience).min(began + longest);
         if deadline <= Instant::now() || matches!(error, GroupError::Stopped) {
             let peers: Vec<&str> = behind.map(|(_, node)| node.peer.as_str()).collect();
             return Err(GroupError::NotCaughtUp(peers.join(", ")));

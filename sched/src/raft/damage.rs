@@ -51,7 +51,7 @@ impl Group {
         let of = |record: &snapshot::Record| Lineage { group: record.group.to_string(), epoch: record.epoch };
         let lineage = identity.map(|identity| identity.lineage()).or(record.as_ref().map(of));
         let state = record.filter(|record| lineage.as_ref() == Some(&of(record)));
-        let state = state.map(|record| Store::from_snapshot(record.state));
+        let state = state.map(|record| record.state.into_store());
         let storage: Arc<dyn Storage> = Arc::new(FileSystem);
         // Whatever of the vote can still be read goes on, as do those of parts that were given up before.
         if let Err(error) = left::note(&storage, dir, &dir.join(LOG_FILE)) {

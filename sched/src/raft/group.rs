@@ -14,6 +14,7 @@ use super::snapshot::{SnapshotError, SnapshotFault, SnapshotFile};
 use super::status::{Pulse, Role, Status, derive};
 use super::storage::{Storage, off_thread};
 use super::types::{Ballot, GroupId, Meta, Raft, RaftPeer, node_id};
+use crate::electorate::TenureRules;
 use crate::state::{Applied, Lineage, MAX_DEPTH, Propose, Refused, Store, Txn, Unavailable, View};
 use futures::future::BoxFuture;
 use gaggle_common::tasks::supervised;
@@ -385,9 +386,11 @@ impl Group {
         }
         let Ok(_changing) = self.inner.changing.try_lock() else { return Err(GroupError::Changing) };
         let limit = self.inner.config.timings.change_deadline;
+        let catch_up =
+            Duration::from_millis(self.inner.view.read(TenureRules::for_state).never_voted_after_ms);
         tokio::select! {
             () = self.inner.stop.cancelled() => Err(GroupError::Stopped),
-            changed = change::set_voters(&self.inner.raft, &self.inner.links, &voters, limit) => changed,
+            changed = change::set_voters(&self.inner.raft, &self.inner.links, &voters, limit, catch_up) => changed,
         }
     }
 

@@ -10,6 +10,7 @@ use openraft::storage::RaftStateMachine;
 use openraft::{
     AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageIOError,
 };
+use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
 use std::io::Cursor;
 use std::time::Instant;
@@ -40,7 +41,7 @@ impl Machine {
     pub fn from_snapshot(view: View, lineage: Lineage, file: SnapshotFile, newest: Option<Record>) -> Self {
         let has_state = newest.is_some();
         let (store, meta) = match newest {
-            Some(record) => (Store::from_snapshot(record.state), record.meta),
+            Some(record) => (record.state.into_store(), record.meta),
             None => (blank(lineage.epoch), Meta::default()),
         };
         // A new voter's empty state must not replace the replica, which may still be that of an earlier epoch.
@@ -207,9 +208,9 @@ impl RaftStateMachine<Types> for Machine {
         let (file, covers) = (self.file.clone(), meta.last_log_id);
         let install = move || {
             let bytes = data.into_inner();
-            let record = file.decode(&bytes)?;
+            let record: Record = file.decode(&bytes)?;
             file.write(covers, &bytes)?;
-            Ok(Store::from_snapshot(record.state))
+            Ok(record.state.into_store())
         };
         let store = blocking(&*self.file.storage, install, unwritable).await?;
         self.applied = meta.last_log_id;
@@ -221,7 +222,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, Failure> {
         let file = self.file.clone();
-        let found = blocking(&*self.file.storage, move || file.read(), unreadable).await?;
+        let found = blocking(&*self.file.storage, move || file.read::<IgnoredAny>(), unreadable).await?;
         // The founder's origin covers no entry: it is where a replay begins, not a snapshot of the log.
         let found = found.filter(|(record, _)| record.meta.last_log_id.is_some());
         Ok(found

@@ -12,7 +12,7 @@ use super::files;
 use super::item::Item;
 use super::persist::{PersistError, PersistFault};
 use super::snapshot::{BorrowedState, MAX_SNAPSHOT_BYTES};
-use crate::state::{Change, Lineage, Seen, Snapshot, Store, View};
+use crate::state::{Change, Lineage, Loaded, Seen, Store, View};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -29,7 +29,7 @@ const MIN_FRAME_BYTES: usize = 4 << 20;
 #[derive(Deserialize)]
 struct Record {
     lineage: Lineage,
-    state: Snapshot,
+    state: Loaded,
 }
 
 /// [`Record`] without owning anything.
@@ -144,7 +144,7 @@ pub fn load_view(path: &Path) -> Result<Option<Store>, PersistError> {
     let (mut last, mut rest) = bytes.split_at(sealed_length(&bytes));
     let record: Record = unseal(KIND, last).map_err(|error| failure(path, error))?;
     let mut store = Store::default();
-    store.replace(Store::from_snapshot(record.state), record.lineage);
+    store.replace(record.state.into_store(), record.lineage);
     while let Some((length, after)) = rest.split_first_chunk()
         && let Some((sealed, after)) = after.split_at_checked(u32::from_be_bytes(*length) as usize)
         && let Ok(body) = codec::check(&last[..CHECKSUM_BYTES], sealed)

@@ -75,7 +75,7 @@ fn beginning(record: Option<(Record, Vec<u8>)>, epoch: u64) -> (Store, u64) {
     match record {
         Some((record, _)) => {
             let first = record.meta.last_log_id.map_or(0, |id| id.index + 1);
-            (Store::from_snapshot(record.state), first)
+            (record.state.into_store(), first)
         }
         None => (blank(epoch), 0),
     }

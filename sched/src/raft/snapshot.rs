@@ -6,16 +6,19 @@ use super::codec::{CodecError, seal_in, unseal};
 use super::files;
 use super::storage::Storage;
 use super::types::{GroupId, Id, Meta};
-use crate::state::{Frozen, Gaps, Heads, Object, Place, Revision, Snapshot, Store, TxnId};
-use serde::{Deserialize, Serialize};
+use crate::state::{ByKey, Frozen, Gaps, Heads, Loaded, Object, Place, Revision, Store, TxnId};
+use serde::de::DeserializeOwned;
+use serde::ser::SerializeSeq;
+use serde::{Deserialize, Serialize, Serializer};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 
-/// The largest snapshot that is read or received: half a million objects, and far from filling a desktop's memory.
-pub(super) const MAX_SNAPSHOT_BYTES: u64 = 512 << 20;
+/// The largest snapshot that is read or received. Release 0.3.0 takes 512 MiB, for a quarter of the largest
+/// [limits](crate::storage::Limits).
+pub(super) const MAX_SNAPSHOT_BYTES: u64 = 2 << 30;
 
 /// How much larger than the last one a snapshot is hardly ever: see [`Retention`](super::Retention).
 const ROOM: u64 = 4;
@@ -56,12 +59,15 @@ impl SnapshotFault {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Record {
+pub(super) struct Record<State = Loaded> {
     pub group: GroupId,
     pub epoch: u64,
     pub meta: Meta,
-    pub state: Snapshot,
+    pub state: State,
 }
+
+/// A snapshot, and its bytes.
+type Saved<State> = (Record<State>, Vec<u8>);
 
 /// [`Record`] without owning the objects.
 #[derive(Serialize)]
@@ -72,23 +78,31 @@ struct Borrowed<'a> {
     state: BorrowedState<'a>,
 }
 
-/// [`Snapshot`] without owning the objects.
+/// A [`Snapshot`](crate::state::Snapshot) without owning the objects.
 #[derive(Serialize)]
 pub(super) struct BorrowedState<'a> {
     revision: Revision,
-    objects: Vec<(Place<'a>, Revision, &'a Object)>,
+    #[serde(serialize_with = "list_objects")]
+    objects: &'a ByKey<Arc<Object>>,
     adopted: Vec<(Place<'a>, &'a Heads)>,
     ordered: &'a [(TxnId, Revision)],
     term: u64,
     gaps: &'a Gaps,
 }
 
+fn list_objects<S: Serializer>(objects: &ByKey<Arc<Object>>, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut list = serializer.serialize_seq(Some(objects.len()))?;
+    for (place, object) in objects.slots(None) {
+        list.serialize_element(&(place, object.revision(), object))?;
+    }
+    list.end()
+}
+
 impl<'a> From<&'a Frozen> for BorrowedState<'a> {
     fn from(state: &'a Frozen) -> Self {
-        let objects = state.objects.iter().map(|(place, object)| (place, object.revision(), &**object));
         Self {
             revision: state.revision,
-            objects: objects.collect(),
+            objects: &state.objects,
             adopted: state.adopted.iter().map(|(place, heads)| (place, &**heads)).collect(),
             ordered: &state.ordered,
             term: state.term,
@@ -141,8 +155,8 @@ impl SnapshotFile {
     }
 
     /// Checks bytes from the disk or from a peer, and takes them apart.
-    pub fn decode(&self, bytes: &[u8]) -> Result<Record, SnapshotError> {
-        let record: Record = unseal(KIND, bytes).map_err(|error| self.error(error))?;
+    pub fn decode<S: DeserializeOwned>(&self, bytes: &[u8]) -> Result<Record<S>, SnapshotError> {
+        let record: Record<S> = unseal(KIND, bytes).map_err(|error| self.error(error))?;
         if (&record.group, record.epoch) != (&self.group, self.epoch) {
             return Err(self.error(SnapshotFault::Foreign { group: record.group, epoch: record.epoch }));
         }
@@ -173,7 +187,7 @@ impl SnapshotFile {
     }
 
     /// The bytes of the newest one and what they say, if there is one.
-    pub fn read(&self) -> Result<Option<(Record, Vec<u8>)>, SnapshotError> {
+    pub fn read<S: DeserializeOwned>(&self) -> Result<Option<Saved<S>>, SnapshotError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let bytes = self.storage.read(&self.path, MAX_SNAPSHOT_BYTES).map_err(|error| self.error(error))?;
         let Some(bytes) = bytes else { return Ok(None) };

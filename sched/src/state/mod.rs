@@ -3,6 +3,7 @@
 //! Pure and deterministic: the same transactions in the same order give the same store on every node. It knows
 //! objects as JSON with Kubernetes metadata, and nothing of what any kind means.
 
+mod blocks;
 mod by_key;
 mod depth;
 mod gaps;
@@ -10,6 +11,7 @@ mod history;
 mod key;
 mod object;
 mod ordered;
+mod records;
 mod store;
 mod tracked;
 mod txn;
@@ -21,6 +23,8 @@ pub use gaps::Gaps;
 pub use history::HISTORY_LIMIT;
 pub use key::{Key, Resource, resource_of};
 pub use object::{Object, is_final_phase};
+pub(crate) use records::{Stored, record_value};
+pub(crate) use store::Loaded;
 pub use store::{Change, Claim, Expired, Frozen, Lineage, Snapshot, Store};
 pub use tracked::{Index, Tracked};
 pub use txn::{Adopted, Applied, Expect, Heads, Propose, Refused, Txn, TxnId, Unavailable, Write};

@@ -72,6 +72,19 @@ impl Object {
         self.tree.get().map_or_else(|| Cow::Owned(self.unpack()), Cow::Borrowed)
     }
 
+    /// The JSON tree with at least its `metadata`. For a large object, that is much faster than [`Object::decoded`].
+    pub fn head(&self) -> Cow<'_, Value> {
+        #[derive(serde::Deserialize)]
+        struct Head {
+            metadata: Value,
+        }
+        let packed = self.packed.as_ref().filter(|_| self.tree.get().is_none());
+        match packed.and_then(|packed| rmp_serde::from_slice(&packed.bytes).ok()) {
+            Some(Head { metadata }) => Cow::Owned(Value::from_iter([("metadata", metadata)])),
+            None => self.decoded(),
+        }
+    }
+
     fn unpack(&self) -> Value {
         let packed = self.packed.as_ref().expect("an object without a tree is packed");
         rmp_serde::from_slice(&packed.bytes).expect("an object is shallower than the decoder's limit")

@@ -1,9 +1,14 @@
 //! The store itself: objects by key, their indexes, and the recent history that watches read.
 
+mod load;
 mod memory;
 
+pub(crate) use load::Loaded;
+
+use super::by_key::Slot;
 use super::history::History;
 use super::ordered::Ordered;
+use super::records;
 use super::{
     Adopted, Applied, ByKey, Expect, Gaps, Heads, Key, Object, Place, Refused, Resource, Revision, Seen, Txn,
     TxnId, Write, resource_of,
@@ -124,7 +129,7 @@ impl Store {
             generation: 0,
             claim: 0,
             owned: false,
-            objects: ByKey::default(),
+            objects: ByKey::encoding_records(records::CODEC),
             by_owner: HashMap::new(),
             ownerless: ByKey::default(),
             by_node: HashMap::new(),
@@ -138,24 +143,13 @@ impl Store {
         }
     }
 
-    pub fn from_snapshot(snapshot: Snapshot) -> Self {
-        let mut store = Self::starting_at(snapshot.revision);
-        for (key, revision, value) in snapshot.objects {
-            store.set(&key, Some(Arc::new(Object::new(revision, value)).compact()));
-        }
-        store.adopt(snapshot.adopted.into_iter().map(|(key, heads)| (key, Arc::new(heads))).collect());
-        store.ordered = snapshot.ordered.into_iter().collect();
-        store.term = snapshot.term;
-        store.gaps = snapshot.gaps;
-        store
-    }
-
     /// As [`Store::from_snapshot`], of what is in memory already: the objects are shared.
     pub fn from_frozen(frozen: Frozen) -> Self {
         let mut store = Self::starting_at(frozen.revision);
-        for (place, object) in frozen.objects.iter() {
-            store.set(&place.key(), Some(object.clone()));
+        for (place, object) in frozen.objects.slots(None).filter(|(place, _)| !place.resource.is_record()) {
+            store.set(&place.key(), Some(object.load()));
         }
+        store.objects = frozen.objects;
         store.adopt(frozen.adopted);
         store.ordered = frozen.ordered.into_iter().collect();
         store.term = frozen.term;
@@ -164,7 +158,7 @@ impl Store {
     }
 
     pub fn snapshot(&self) -> Snapshot {
-        let objects = self.objects.iter();
+        let objects = self.objects.slots(None);
         let adopted = self.adopted.iter();
         Snapshot {
             revision: self.revision,
@@ -286,6 +280,11 @@ impl Store {
 
     pub fn get(&self, key: &Key) -> Option<&Arc<Object>> {
         self.objects.get(key)
+    }
+
+    /// As [`Store::get`], for a key that may be a record's.
+    fn current(&self, key: &Key) -> Option<Arc<Object>> {
+        self.objects.slot(key).map(Slot::load)
     }
 
     /// An object as its Kubernetes type; `namespace` is empty for cluster-scoped kinds.
@@ -421,7 +420,7 @@ impl Store {
     }
 
     fn before(&self, key: &Key) -> Before {
-        Before { key: key.clone(), object: self.get(key).cloned(), heads: self.adopted.get(key).cloned() }
+        Before { key: key.clone(), object: self.current(key), heads: self.adopted.get(key).cloned() }
     }
 
     fn undo(&mut self, before: Before) {
@@ -456,7 +455,7 @@ impl Store {
 
     fn write(&mut self, write: &Write) -> Result<(), Refused> {
         let key = write.key();
-        let current = self.get(key).cloned();
+        let current = self.current(key);
         match write {
             Write::Put { value, expect, intent, .. } => {
                 check(key, current.as_deref(), expect)?;

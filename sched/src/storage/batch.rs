@@ -205,7 +205,9 @@ impl Edit<'_> {
             }
             Operation::Lease { mount, id, directory } => {
                 // Near the limit, each file is asked for, so that its `open` can fail.
-                let has_room = self.draft.records().file_count() < MAX_FILES - MAX_FILES / 20;
+                let records = self.draft.records();
+                let is_far_from = |limit: usize| records.file_count() < limit - limit / 20;
+                let has_room = is_far_from(MAX_FILES) || is_far_from(records.limits().files);
                 let is_granted = has_room && reservations.lease(self.volume, *directory, *mount, *id);
                 return is_granted.then_some(()).ok_or(Rejection::Locked);
             }

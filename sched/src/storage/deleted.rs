@@ -23,7 +23,7 @@ fn key(handle: &str) -> Key {
 impl Records<'_> {
     /// Oldest first.
     pub fn deleted_volumes(self) -> Vec<DeletedVolume> {
-        let all = self.0.of(&DELETED, None).filter_map(|(_, object)| decode::<DeletedVolume>(object));
+        let all = self.0.slots_of(&DELETED, None).filter_map(|(_, object)| decode::<DeletedVolume>(&object));
         let mut all: Vec<_> = all.filter(|deleted| self.volume(&deleted.handle).is_none()).collect();
         all.sort_by_key(|deleted| deleted.deleted_ns);
         all
@@ -54,7 +54,7 @@ impl Records<'_> {
         let scope = scope(&deleted.handle);
         let Some(first) = self.deletion(key(&deleted.handle)) else { return Vec::new() };
         let resources = [SNAPSHOTS, ENTRIES, INODES, LINKS, USAGE];
-        let records = resources.iter().flat_map(|resource| self.0.of(resource, Some(&scope)));
+        let records = resources.iter().flat_map(|resource| self.0.slots_of(resource, Some(&scope)));
         [first].into_iter().chain(records.filter_map(|(key, _)| self.deletion(key.key()))).collect()
     }
 }

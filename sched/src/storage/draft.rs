@@ -45,8 +45,10 @@ impl Draft {
     pub fn finish(self) -> Option<Txn> {
         let writes = self.edited.into_iter().filter_map(|(key, before)| {
             let expect = before.map_or(Expect::Absent, Expect::Revision);
-            match self.snapshot.get(&key) {
-                Some(object) => Some(Write::Put { key, value: object.value().clone(), expect, intent: None }),
+            match self.snapshot.slot(&key) {
+                Some(object) => {
+                    Some(Write::Put { key, value: object.decoded().into_owned(), expect, intent: None })
+                }
                 None => before.map(|_| Write::Delete { key, expect, intent: None }),
             }
         });
@@ -128,7 +130,7 @@ impl Draft {
 
     /// `wanted` if no inode of the volume has that number, else a free number derived from it.
     pub(super) fn free_ino(&self, volume: &str, mut wanted: Ino) -> Ino {
-        while wanted <= ROOT || self.snapshot.get(&inode_key(volume, wanted)).is_some() {
+        while wanted <= ROOT || self.snapshot.slot(&inode_key(volume, wanted)).is_some() {
             wanted = digest(&wanted.to_be_bytes()) >> 1;
         }
         wanted

@@ -5,7 +5,7 @@
 
 use super::record::{LOCKS, decode, scope, tree_key};
 use super::{Draft, Error, Ino, Records, Rejection, Session};
-use crate::state::{Key, Object};
+use crate::state::{Key, Stored};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -106,7 +106,7 @@ struct Record {
 
 impl Record {
     /// Without the locks of pods that have ended.
-    fn current(records: Records, object: Option<&Object>) -> Self {
+    fn current(records: Records, object: Option<&Stored>) -> Self {
         let mut record: Self = object.and_then(decode).unwrap_or_default();
         record.retain(|_, pod, uid| records.is_running(pod, uid));
         record
@@ -136,10 +136,10 @@ impl Records<'_> {
     }
 
     fn lock_record(self, key: &Key) -> Record {
-        Record::current(self, self.0.get(key).map(AsRef::as_ref))
+        Record::current(self, self.0.slot(key).as_ref())
     }
 
-    pub(super) fn has_only_ended_locks(self, object: &Object) -> bool {
+    pub(super) fn has_only_ended_locks(self, object: &Stored) -> bool {
         Record::current(self, Some(object)).table.is_empty()
     }
 }
@@ -169,7 +169,8 @@ impl Draft {
 
     pub(super) fn release_earlier_locks(&mut self, volume: &str, session: &Session) {
         let scope = scope(volume);
-        let keys: Vec<Key> = self.records().0.of(&LOCKS, Some(&scope)).map(|(key, _)| key.key()).collect();
+        let keys: Vec<Key> =
+            self.records().0.slots_of(&LOCKS, Some(&scope)).map(|(key, _)| key.key()).collect();
         for key in keys {
             let mut record = self.records().lock_record(&key);
             let before = record.table.0.len();

@@ -6,6 +6,7 @@
 mod batch;
 mod deleted;
 mod draft;
+mod limits;
 mod locks;
 mod merge;
 mod mirror;
@@ -23,6 +24,7 @@ mod tree;
 pub use batch::{Batch, Operation, Outcome, Rejection};
 pub use deleted::DeletedVolume;
 pub use draft::Draft;
+pub use limits::Limits;
 pub use locks::{Lock, LockFamily, LockMode, LockTable};
 pub use merge::{CONFLICTS_PREFIX, merge};
 pub use mirror::mirror;
@@ -58,9 +60,9 @@ pub const FEATURES_LABEL: &str = "gaggle.dev/volume-features";
 pub const PIECE_BYTES: u32 = 8 << 20;
 /// Content up to this size is stored in the inode.
 pub const INLINE_BYTES: usize = 512;
-/// Files, directories and links per cluster, for the namespace that has the most. Every node holds all records in memory.
+/// The files, directories and links that any cluster can have. Its [`Limits`] may be higher.
 pub const MAX_FILES: usize = 250_000;
-/// Pieces per cluster.
+/// The same for pieces.
 pub const MAX_PIECES: usize = 500_000;
 /// Extents per file, so that its inode and piece records fit one transaction.
 pub const MAX_EXTENTS: usize = 16_384;

@@ -1,12 +1,10 @@
 //! The stored form of volume metadata.
 //!
-//! A record's value is one string: the format version `1`, then positional MessagePack in base64. That takes a
-//! fraction of the memory of a JSON tree. Changing a field here is a format change.
+//! A record's value is one string: the format version `1`, then positional MessagePack in base64.
+//! Changing a field here is a format change.
 
 use super::PIECE_BYTES;
-use crate::state::{Key, Object, Resource};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
+use crate::state::{Key, Resource, Stored, record_value};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -36,7 +34,6 @@ pub(super) const SNAPSHOTS: Resource = Resource::fixed("_snapshots.storage.gaggl
 /// Volume to a [`super::DeletedVolume`].
 pub(super) const DELETED: Resource = Resource::fixed("_deleted.storage.gaggle.dev");
 
-const FORMAT: char = '1';
 /// More small extents than this at the end of a file are joined.
 const MAX_SMALL_EXTENTS: usize = 64;
 
@@ -216,13 +213,11 @@ pub struct Usage {
 }
 
 pub(super) fn encode(record: &impl Serialize) -> Value {
-    let bytes = rmp_serde::to_vec(record).expect("records are plain data");
-    Value::String(format!("{FORMAT}{}", STANDARD_NO_PAD.encode(bytes)))
+    record_value(&rmp_serde::to_vec(record).expect("records are plain data"))
 }
 
-pub(super) fn decode<T: DeserializeOwned>(object: &Object) -> Option<T> {
-    let bytes = STANDARD_NO_PAD.decode(object.value().as_str()?.strip_prefix(FORMAT)?).ok()?;
-    rmp_serde::from_slice(&bytes).ok()
+pub(super) fn decode<T: DeserializeOwned>(record: &Stored) -> Option<T> {
+    rmp_serde::from_slice(&record.payload()?).ok()
 }
 
 /// The key namespace of a volume's records. No Kubernetes namespace has this name, so none takes them along when it

@@ -4,7 +4,8 @@ use super::{FEATURES_LABEL, Records};
 use crate::claims::{SERVED_DRIVER, VOLUMES};
 use crate::state::{Key, Resource};
 
-/// This release's value of [`FEATURES_LABEL`]. From 3 on, a node knows served volumes, and keeps room for small namespaces.
+/// This release's value of [`FEATURES_LABEL`]. From 3 on, a node knows served volumes, keeps room for small namespaces,
+/// and has [limits](super::Limits) that follow memory.
 pub const FEATURES: u32 = 3;
 
 /// Whether a node with this value of [`FEATURES_LABEL`] knows served volumes.

@@ -68,27 +68,29 @@ impl<'a> Records<'a> {
 
     /// Fails unless this volume or snapshot may add so many files to the cluster.
     pub fn check_files(self, tree: &str, added: usize) -> Result<(), Error> {
-        let remedy = "remove files or snapshots, or pack files into archives";
-        self.check(tree, Measure::Files, (self.file_count() + added, MAX_FILES), "files", remedy)
+        let count = self.file_count() + added;
+        if count <= MAX_FILES { Ok(()) } else { self.check(tree, Measure::Files, count) }
     }
 
     pub(super) fn check_pieces(self, tree: &str, added: usize) -> Result<(), Error> {
-        self.check(tree, Measure::Pieces, (self.piece_count() + added, MAX_PIECES), "pieces", "remove files")
+        let count = self.piece_count() + added;
+        if count <= MAX_PIECES { Ok(()) } else { self.check(tree, Measure::Pieces, count) }
     }
 
-    fn check(
-        self,
-        tree: &str,
-        measure: Measure,
-        (count, limit): (usize, usize),
-        noun: &str,
-        remedy: &str,
-    ) -> Result<(), Error> {
+    fn check(self, tree: &str, measure: Measure, count: usize) -> Result<(), Error> {
+        let limits = self.limits();
+        let (limit, noun, remedy) = match measure {
+            Measure::Files => {
+                (limits.files, "files", "remove files or snapshots, or pack files into archives")
+            }
+            _ => (limits.pieces, "pieces", "remove files"),
+        };
         if count <= limit || (count <= limit + limit / OTHERS_PART && !self.holds_most(tree, measure)) {
             return Ok(());
         }
+        let raising = limits.remedy.map(|remedy| format!(". {remedy}")).unwrap_or_default();
         Err(Error::NoSpace(format!(
-            "the cluster holds its limit of {limit} {noun}; {remedy}. `gaggle status` names the largest volumes"
+            "the cluster holds its limit of {limit} {noun}; {remedy}. `gaggle status` names the largest volumes{raising}"
         )))
     }
 }

@@ -34,8 +34,11 @@ pub(super) fn snapshot_key(volume: &str, name: &str) -> Key {
 impl Records<'_> {
     /// Oldest first.
     pub fn snapshots(self, volume: &str) -> Vec<VolumeSnapshot> {
-        let mut all: Vec<VolumeSnapshot> =
-            self.0.of(&SNAPSHOTS, Some(&scope(volume))).filter_map(|(_, object)| decode(object)).collect();
+        let mut all: Vec<VolumeSnapshot> = self
+            .0
+            .slots_of(&SNAPSHOTS, Some(&scope(volume)))
+            .filter_map(|(_, object)| decode(&object))
+            .collect();
         all.sort_by_key(|snapshot| snapshot.taken_ns);
         all
     }
@@ -51,7 +54,8 @@ impl Records<'_> {
             listed.and_then(|_| self.deletion(snapshot_key(volume, &snapshot.name))).into_iter().collect();
         for resource in [ENTRIES, INODES, LINKS] {
             let first = tree_key(resource, &snapshot.tree(volume), format_args!(""));
-            let names = self.0.starting_at(&first).take_while(|(name, _)| name.starts_with(&first.name));
+            let names =
+                self.0.slots_starting_at(&first).take_while(|(name, _)| name.starts_with(&first.name));
             writes.extend(
                 names.filter_map(|(name, _)| self.deletion(Key { name: name.into(), ..first.clone() })),
             );
@@ -61,7 +65,7 @@ impl Records<'_> {
 
     /// The write that deletes a record if it is still as it is here.
     pub(super) fn deletion(self, key: Key) -> Option<Write> {
-        let expect = Expect::Revision(self.0.get(&key)?.revision());
+        let expect = Expect::Revision(self.0.slot(&key)?.revision());
         Some(Write::Delete { key, expect, intent: None })
     }
 }

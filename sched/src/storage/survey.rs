@@ -38,8 +38,8 @@ impl Survey {
         let mut volumes = BTreeMap::new();
         for handle in records.handles() {
             let mut pieces = HashMap::new();
-            for (_, object) in records.0.of(&INODES, Some(&scope(handle))) {
-                pieces.extend(pieces_of(&decode::<Inode>(object).ok_or_else(unreadable)?.extents));
+            for (_, object) in records.0.slots_of(&INODES, Some(&scope(handle))) {
+                pieces.extend(pieces_of(&decode::<Inode>(&object).ok_or_else(unreadable)?.extents));
             }
             volumes.insert(handle.to_owned(), pieces);
         }
@@ -51,8 +51,6 @@ impl Survey {
     }
 
     pub fn garbage(&self, records: Records) -> Vec<Garbage> {
-        let pods: HashSet<&str> =
-            records.0.of(&Resource::fixed("pods"), None).map(|(_, pod)| pod.uid()).collect();
         let handles = records.volumes().map(|volume| volume.handle);
         let handles = handles.chain(records.deleted_volumes().into_iter().map(|deleted| deleted.handle));
         // The IDs of the listed snapshots, by the key namespace of each volume that is kept.
@@ -65,34 +63,49 @@ impl Survey {
             .collect();
         let used = self.pieces();
         let resources = [ENTRIES, INODES, LINKS, USAGE, SNAPSHOTS];
-        let files = resources.into_iter().flat_map(|resource| records.0.of(&resource, None));
+        let files = resources.into_iter().flat_map(|resource| records.0.slots_of(&resource, None));
         let files = files.filter(|(key, _)| match volumes.get(key.namespace) {
             Some(ids) => snapshot_of(key.name).is_some_and(|id| !ids.contains(id)),
             None => true,
         });
-        let locks = records.0.of(&LOCKS, None).filter(|(_, object)| records.has_only_ended_locks(object));
-        let pieces = records.0.of(&PIECES, None);
+        let locks =
+            records.0.slots_of(&LOCKS, None).filter(|(_, object)| records.has_only_ended_locks(object));
+        let pieces = records.0.slots_of(&PIECES, None);
         let pieces =
             pieces.filter(|(key, _)| Hash::from_hex(key.name).is_some_and(|hash| !used.contains(&hash)));
-        let is_of_no_pod =
-            |name: &str, mark| name.rsplit_once(mark).is_some_and(|(uid, _)| !pods.contains(uid));
-        let sessions = records.0.of(&SESSIONS, None).filter(|(key, _)| is_of_no_pod(key.name, '/'));
-        let logs = records.tree(LOGS).entries(ROOT, b"").map(|(name, ..)| name);
-        let logs = logs.filter(|name| is_of_no_pod(&String::from_utf8_lossy(name), '_'));
+        let pods = records.pod_uids();
+        let sessions =
+            records.0.slots_of(&SESSIONS, None).filter(|(key, _)| is_of_no_pod(&pods, key.name, '/'));
         let unused = files.chain(pieces).chain(sessions).chain(locks);
         unused
             .map(|(key, object)| Garbage::Record(key.key(), object.revision()))
-            .chain(logs.map(Garbage::Log))
-            .chain(unused_artifacts(records))
+            .chain(records.leftovers())
             .collect()
     }
 }
 
-impl Records<'_> {
+/// `name` is a pod's UID, the mark, and the rest.
+fn is_of_no_pod(pods: &HashSet<&str>, name: &str, mark: char) -> bool {
+    name.rsplit_once(mark).is_some_and(|(uid, _)| !pods.contains(uid))
+}
+
+impl<'a> Records<'a> {
+    fn pod_uids(self) -> HashSet<&'a str> {
+        self.0.of(&Resource::fixed("pods"), None).map(|(_, pod)| pod.uid()).collect()
+    }
+
+    /// The garbage that is a [file](Garbage::file).
+    pub fn leftovers(self) -> impl Iterator<Item = Garbage> + use<'a> {
+        let pods = self.pod_uids();
+        let logs = self.tree(LOGS).entries(ROOT, b"").map(|(name, ..)| name);
+        let logs = logs.filter(move |name| is_of_no_pod(&pods, &String::from_utf8_lossy(name), '_'));
+        logs.map(Garbage::Log).chain(unused_artifacts(self))
+    }
+
     /// The write that takes a node out of the record of an unused piece, if that names it. It fails if a file has gained the piece.
     pub fn withdrawal(self, hash: Hash, node: NodeId) -> Option<Write> {
         let key = piece_key(hash);
-        let expect = Expect::Revision(self.0.get(&key)?.revision());
+        let expect = Expect::Revision(self.0.slot(&key)?.revision());
         let mut holders = self.holders(hash).filter(|holders| holders.contains(&node))?;
         holders.retain(|holder| *holder != node);
         Some(match holders.is_empty() {
@@ -103,6 +116,15 @@ impl Records<'_> {
 }
 
 impl Garbage {
+    /// The volume and the name of a log or an artifact.
+    pub fn file(&self) -> Option<(&'static str, &Name)> {
+        match self {
+            Self::Record(..) => None,
+            Self::Log(name) => Some((LOGS, name)),
+            Self::Artifact(name) => Some((ARTIFACTS, name)),
+        }
+    }
+
     /// Whether it can go without a grace period: no commit in flight depends on it, or that commit then fails.
     pub fn is_dispensable(&self) -> bool {
         match self {
@@ -130,8 +152,8 @@ impl Demand {
         let mut demands: HashMap<Hash, Self> = HashMap::new();
         for handle in records.handles() {
             let copies = records.volume(handle).map_or(0, |volume| records.copies(&volume));
-            for (_, object) in records.0.of(&INODES, Some(&scope(handle))) {
-                let Inode { extents, mtime_ns, .. } = decode(object).ok_or_else(unreadable)?;
+            for (_, object) in records.0.slots_of(&INODES, Some(&scope(handle))) {
+                let Inode { extents, mtime_ns, .. } = decode(&object).ok_or_else(unreadable)?;
                 let mut first = None;
                 for (hash, _) in pieces_of(&extents) {
                     let first = *first.get_or_insert(hash);

@@ -55,7 +55,7 @@ pub struct Records<'a>(pub &'a Snapshot);
 
 impl<'a> Records<'a> {
     pub(super) fn get<T: DeserializeOwned>(self, key: &Key) -> Option<T> {
-        decode(self.0.get(key)?)
+        decode(&self.0.slot(key)?)
     }
 
     pub fn tree(self, volume: &'a str) -> Tree<'a> {
@@ -97,7 +97,7 @@ impl<'a> Records<'a> {
     }
 
     pub fn clock(self) -> Clock {
-        let versions = self.0.of(&CLOCKS, None).filter_map(|(_, object)| decode::<Version>(object));
+        let versions = self.0.slots_of(&CLOCKS, None).filter_map(|(_, object)| decode::<Version>(&object));
         Clock(versions.map(|version| (version.writer, version.number)).collect())
     }
 
@@ -126,8 +126,8 @@ pub struct Tree<'a> {
 
 impl<'a> Tree<'a> {
     pub fn inode(self, ino: Ino) -> Result<Inode, Error> {
-        match self.records.0.get(&inode_key(self.volume, ino)) {
-            Some(object) => decode(object).ok_or_else(unreadable),
+        match self.records.0.slot(&inode_key(self.volume, ino)) {
+            Some(object) => decode(&object).ok_or_else(unreadable),
             // The root has no record until it changes, so a new volume needs no set-up.
             None if ino == ROOT => Ok(Inode::new(ROOT, Kind::Directory, 0o777, 0)),
             None => Err(Error::Stale),
@@ -170,9 +170,9 @@ impl<'a> Tree<'a> {
     pub fn entries(self, parent: Ino, after: &[u8]) -> impl Iterator<Item = (Name, Ino, Kind)> + use<'a> {
         let prefix = entry_key(self.volume, parent, b"").name;
         let first = entry_key(self.volume, parent, &[after, b"\0"].concat());
-        self.records.0.starting_at(&first).map_while(move |(key, object)| {
+        self.records.0.slots_starting_at(&first).map_while(move |(key, object)| {
             let name: Vec<u8> = key.strip_prefix(&prefix)?.chars().map(|byte| byte as u8).collect();
-            let (ino, kind) = decode(object)?;
+            let (ino, kind) = decode(&object)?;
             Some((name.into(), ino, kind))
         })
     }
@@ -195,7 +195,7 @@ impl<'a> Tree<'a> {
     pub fn usage(self) -> Usage {
         let scope = scope(self.volume);
         let shards =
-            self.records.0.of(&USAGE, Some(&scope)).filter_map(|(_, object)| decode::<Usage>(object));
+            self.records.0.slots_of(&USAGE, Some(&scope)).filter_map(|(_, object)| decode::<Usage>(&object));
         shards.fold(Usage::default(), |sum, shard| Usage {
             bytes: sum.bytes + shard.bytes,
             files: sum.files + shard.files,

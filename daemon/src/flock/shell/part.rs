@@ -190,7 +190,7 @@ impl Shell {
         let (names, led) = (own.voters.contains(&me), own.leader.is_some());
         let learns = self.part.borrow().as_ref().is_some_and(Group::learns);
         let own = Own { names, learns, led, named_at: own.named_at };
-        if self.tenure.is_over(own, theirs, &TenureRules::default(), millis(self.started)) {
+        if self.tenure.is_over(own, theirs, &self.view.read(TenureRules::for_state), millis(self.started)) {
             tracing::info!("no longer a voter");
             self.stop_following();
             self.drop_part().await;

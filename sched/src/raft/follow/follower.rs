@@ -5,7 +5,7 @@ use super::super::item::Item;
 use super::super::snapshot::MAX_SNAPSHOT_BYTES;
 use super::super::status::Status;
 use super::frame::{self, Hello, IsAlive, Message};
-use crate::state::{Claim, Lineage, Revision, Store, View};
+use crate::state::{Claim, Lineage, Loaded, Revision, Store, View};
 use std::convert::Infallible;
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -169,7 +169,7 @@ async fn receive<S: AsyncRead + Unpin>(
     if bytes.len() as u64 != len {
         return Err(FollowError::Protocol("a snapshot is longer than announced".into()));
     }
-    let decoded = tokio::task::spawn_blocking(move || codec::decode(&bytes).map(Store::from_snapshot)).await;
+    let decoded = tokio::task::spawn_blocking(move || codec::decode(&bytes).map(Loaded::into_store)).await;
     let decoded = decoded.map_err(|error| FollowError::Protocol(error.to_string()))?;
     decoded.map_err(|error| FollowError::Protocol(error.to_string()))
 }

@@ -120,3 +120,26 @@ async fn what_is_ordered_late_is_acknowledged_only_by_a_leader_that_may_still_ac
     assert!(late.to_string().contains("lease expired"), "{late}");
     bench.end([leader, voter]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_a_snapshot_above_the_limit_of_earlier_releases_is_sent_and_read_again() {
+    const MEBIBYTES: usize = 560;
+    let mut bench = Bench::new();
+    bench.view("a").write(|store| {
+        for n in 0..MEBIBYTES {
+            store.apply(&large(&format!("x{n}"), 1024)).unwrap();
+        }
+    });
+    let mut config = bench.config("a");
+    config.timings.change_deadline = PATIENCE;
+    let leader = Group::found(config, bench.hub.port("a"), bench.view("a"), group_id(), 1).await.unwrap();
+    bench.hub.put("a", &leader);
+    until(&leader, |status| status.quorum).await;
+    let newcomer = bench.join("b", "a").await;
+    leader.set_voters(set(&["a", "b"])).await.unwrap();
+    let last = format!("x{}", MEBIBYTES - 1);
+    assert!(has(&bench.view("b"), &last));
+    let saved = snapshot::salvage(&bench.dir("b").join(group::SNAPSHOT_FILE)).unwrap();
+    assert!(has(&View::new(saved.state.into_store()), &last));
+    bench.end([leader, newcomer]).await;
+}

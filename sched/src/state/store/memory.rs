@@ -1,6 +1,6 @@
 //! Bounds on the store's memory: its history, and the decoded caches of its objects.
 
-use super::Store;
+use super::{Key, Resource, Slot, Store};
 
 /// Readers fill the caches of old objects again. After this many writes, as many objects in turn lose theirs.
 const SWEEP_BATCH: usize = 64;
@@ -12,7 +12,7 @@ impl Store {
     pub(super) fn trim(&mut self) {
         for history in [&mut self.history, &mut self.record_history] {
             history.trim(|change| {
-                let current = self.objects.get(&change.key);
+                let current = self.objects.slot(&change.key).and_then(Slot::plain);
                 if let Some(object) = current.filter(|it| it.revision() == change.revision && it.is_cached())
                 {
                     self.objects.insert(&change.key, object.compact());
@@ -24,10 +24,13 @@ impl Store {
             return;
         }
         let batch = std::mem::take(writes);
-        if self.objects.resources().map(|resource| self.objects.count(resource)).sum::<usize>() < SWEEP_FROM {
+        if self.objects.len() < SWEEP_FROM {
             return;
         }
-        let mut objects = self.objects.iter_from(next.take());
+        // Records have no caches, and sort before all other objects.
+        let first = next.take().unwrap_or_else(|| Key::new(Resource::fixed("a"), "", ""));
+        let mut objects =
+            self.objects.slots(Some(first)).filter_map(|(place, slot)| Some((place, slot.plain()?)));
         let cached = objects.by_ref().take(batch).filter(|(_, object)| object.is_cached());
         let compact: Vec<_> = cached.map(|(place, object)| (place.key(), object.compact())).collect();
         *next = objects.next().map(|(place, _)| place.key());
@@ -42,7 +45,9 @@ impl Store {
 #[cfg(test)]
 impl Store {
     pub(crate) fn drop_caches(&mut self) {
-        self.objects = self.objects.iter().map(|(place, object)| (place.key(), object.compact())).collect();
+        for (place, object) in self.objects.clone().slots(None) {
+            self.objects.insert(&place.key(), object.load().compact());
+        }
     }
 
     pub(crate) fn cached_objects(&self) -> usize {

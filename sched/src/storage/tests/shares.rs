@@ -46,3 +46,46 @@ fn at_the_limit_of_files_the_other_namespaces_get_a_tenth_more() {
     assert!(records.check_pieces(VOLUME, MAX_PIECES + 1).unwrap_err().to_string().contains("500000 pieces"));
     assert_eq!(records.check_pieces("second", MAX_PIECES + 1), Ok(()));
 }
+
+#[test]
+fn the_limits_follow_the_smallest_node_once_all_are_upgraded() {
+    let mut store = cluster("a", VOLUME);
+    let mut with_node = |name: &str, features: u32, memory: &str| {
+        let labels = json!({FEATURES_LABEL: features.to_string()});
+        let node = json!({"metadata": {"labels": labels}, "status": {"capacity": {"memory": memory}}});
+        put(&mut store, "nodes", "", name, node);
+        let records = Records(store.objects());
+        let Limits { files, pieces, .. } = records.limits();
+        assert_eq!(
+            (records.check_files(VOLUME, files), records.check_pieces(VOLUME, pieces)),
+            (Ok(()), Ok(()))
+        );
+        assert!(pieces == 2 * files && records.check_pieces(VOLUME, pieces + 1).is_err());
+        (files, records.check_files(VOLUME, files + 1).unwrap_err().to_string())
+    };
+    let (files, refusal) = with_node("large", FEATURES, "512Gi");
+    assert!(files == 1_000_000 && refusal.ends_with("names the largest volumes"), "{refusal}");
+    let (files, refusal) = with_node("small", FEATURES, "7900Mi");
+    assert!(files == 500_000 && refusal.ends_with("8 GiB of memory that node small offers"), "{refusal}");
+    assert_eq!(with_node("small", FEATURES, "512Mi").0, MAX_FILES);
+    let (files, refusal) = with_node("small", 2, "64Gi");
+    assert!(files == MAX_FILES && refusal.ends_with("once node small is upgraded"), "{refusal}");
+}
+
+/// A decoded block takes several times the memory, and stays until it changes.
+#[test]
+fn no_read_of_records_leaves_them_decoded() {
+    let mut store = cluster("a", VOLUME);
+    for number in 0..100 {
+        write(&mut store, &format!("directory/{number}"), "text");
+    }
+    write_piece(&mut store, "piece", 1, 1000).unwrap();
+    write_piece(&mut store, "garbage", 2, 1000).unwrap();
+    remove(&mut store, "garbage");
+    let records = Records(store.objects());
+    assert_eq!(Walk::new(store.objects().clone(), VOLUME, ROOT, usize::MAX).count(), 102);
+    assert_eq!(Survey::of(records).unwrap().garbage(records).len(), 1);
+    assert_eq!((Demand::of(records).unwrap().len(), records.holdings().count()), (1, 3));
+    assert_eq!(next_epoch(&store).snapshot().objects, store.snapshot().objects);
+    assert_eq!(store.objects().cached_blocks(), 0);
+}
