@@ -3,7 +3,7 @@
 use crate::disk::Reserve;
 use crate::moment::Moment;
 use crate::packs::hash_of;
-use crate::storage::locked;
+use crate::storage::{locked, prune};
 use crate::{Peer, Storage};
 use futures::future::join_all;
 use gaggle_sched::storage::{Error, Hash, Ino, NodeId};
@@ -386,8 +386,10 @@ impl Storage {
 
     /// To be called with quorum only: without it no node collects, and a waiting write still needs its holders.
     pub(crate) fn forget_old_copies(&self) {
-        locked(&self.transfers.copies).retain(|_, (_, at)| at.elapsed_awake() < self.config.grace + PATIENCE);
-        locked(&self.transfers.orders).retain(|_, (_, at)| self.is_recent(at.elapsed()));
+        prune(&mut locked(&self.transfers.copies), |(_, at)| {
+            at.elapsed_awake() < self.config.grace + PATIENCE
+        });
+        prune(&mut locked(&self.transfers.orders), |(_, at)| self.is_recent(at.elapsed()));
         if self.claims.expire() {
             self.holds.expire(self.config.grace + PATIENCE);
         }

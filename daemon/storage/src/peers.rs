@@ -344,7 +344,7 @@ impl Storage {
                     self.serve_store(&mut link, store, Reserve::OwnerAndOthers, peer).await?
                 }
                 Call::Release(holder, hashes) => {
-                    write_frame(&mut link, &self.release(holder, hashes)).await?
+                    write_frame(&mut link, &self.release(holder, hashes).await).await?
                 }
                 Call::Get(hash) => match self.local_piece(hash).await {
                     Ok(path) => {

@@ -145,6 +145,12 @@ impl Storage {
     }
 }
 
+/// Removes entries, and returns their memory. A map would otherwise stay as large as it was after the largest burst of writes.
+pub(crate) fn prune<K: Eq + std::hash::Hash, V>(map: &mut HashMap<K, V>, keep: impl Fn(&V) -> bool) {
+    map.retain(|_, value| keep(value));
+    map.shrink_to_fit();
+}
+
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,7 +11,7 @@ pub use room::Reserve;
 
 use crate::packs::{Pack, Packs};
 use crate::partial::Partials;
-use crate::storage::{blocking, locked};
+use crate::storage::{blocking, locked, prune};
 use gaggle_sched::storage::{Error, Hash, PIECE_BYTES};
 use serde_bytes::ByteBuf;
 use std::collections::{HashMap, HashSet};
@@ -397,7 +397,7 @@ impl Disk {
     /// Deletes the copies that every call during `grace` has named as unwanted.
     pub fn sweep(&self, now_unwanted: &HashSet<Hash>, grace: Duration) -> Result<(), Error> {
         self.partials.remove_unused();
-        locked(&self.verified).retain(|_, (_, at)| at.elapsed() < VERIFIED_FOR);
+        prune(&mut locked(&self.verified), |(_, at)| at.elapsed() < VERIFIED_FOR);
         locked(&self.unwanted).retain(|hash, _| now_unwanted.contains(hash));
         for hash in now_unwanted {
             let mut unwanted = locked(&self.unwanted);

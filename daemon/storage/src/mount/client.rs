@@ -1,5 +1,6 @@
 //! One mount's connection to the daemon. While the daemon is away, calls wait and are repeated.
 
+use super::in_use::InUse;
 use super::protocol::{Call, Described, Notice, Query, Source, pod_key};
 use super::socket::Socket;
 use crate::packs::SMALL_BYTES;
@@ -22,6 +23,7 @@ pub struct Client {
     pod: PodRef,
     volume: String,
     pub id: u64,
+    pub in_use: Arc<InUse>,
     /// The numbers of the last operation sent and of the last one committed.
     numbers: Mutex<(u64, u64)>,
     /// Why data written to this mount was lost. Shells ignore a failed `close`, so the pod has to fail for it.
@@ -40,6 +42,7 @@ impl Client {
             pod,
             volume,
             id: rand::random(),
+            in_use: Arc::default(),
             numbers: Mutex::default(),
             failure: Mutex::default(),
             untold: Mutex::default(),

@@ -2,6 +2,7 @@
 
 use super::ahead::ReadAhead;
 use super::client::Client;
+use super::in_use::User;
 use super::layout;
 use super::protocol::{Location, Notice, Query};
 use crate::files::PIPELINE;
@@ -75,11 +76,13 @@ pub struct Content {
     /// Local copies of the pieces read so far.
     located: HashMap<Hash, Located>,
     ahead: ReadAhead,
+    user: User,
 }
 
 impl Content {
     pub fn new(client: Arc<Client>, ino: Ino, extents: Vec<Extent>) -> Self {
         let mut content = Self {
+            user: client.in_use.add_user(),
             client,
             ino,
             segments: Vec::new(),
@@ -90,7 +93,17 @@ impl Content {
             ahead: ReadAhead::default(),
         };
         extents.into_iter().for_each(|extent| content.push(extent));
+        content.note_pieces();
         content
+    }
+
+    /// To be called after a commit. Until then, the daemon holds the new pieces.
+    pub fn note_pieces(&self) {
+        let piece = |segment: &Segment| match segment.data {
+            Data::Stored(Extent::Piece(hash, _)) => Some(hash),
+            _ => None,
+        };
+        self.user.set(self.segments.iter().filter_map(piece).collect());
     }
 
     fn push(&mut self, extent: Extent) {

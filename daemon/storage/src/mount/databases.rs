@@ -10,6 +10,10 @@ use std::collections::HashMap;
 const INDEX: &[u8] = b"-shm";
 const LOG: &[u8] = b"-wal";
 
+pub fn is_index_name(name: &[u8]) -> bool {
+    name.ends_with(INDEX)
+}
+
 /// A lock on a byte that no program can name.
 pub fn guard(mount: u64, mode: LockMode) -> Lock {
     Lock { mount, owner: u64::MAX, pid: 0, family: LockFamily::Posix, mode, start: u64::MAX, end: u64::MAX }
@@ -31,7 +35,7 @@ impl Databases {
         let Some(database) = name.strip_suffix(INDEX).or_else(|| name.strip_suffix(LOG)) else { return };
         let key = (parent, database.to_vec());
         let files = self.0.entry(key.clone()).or_default();
-        *if name.ends_with(INDEX) { &mut files.index } else { &mut files.log } = ino;
+        *if is_index_name(name) { &mut files.index } else { &mut files.log } = ino;
         if files.index.is_none() && files.log.is_none() {
             self.0.remove(&key);
         }

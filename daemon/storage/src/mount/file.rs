@@ -326,6 +326,7 @@ impl OpenFile {
         std::mem::take(&mut self.attributes).apply_to(&mut self.committed.inode);
         self.committed.size = self.content.size();
         self.content.new.clear();
+        self.content.note_pieces();
         self.change = Change::None;
         self.edits = Edits::default();
         self.life = Life::Committed;

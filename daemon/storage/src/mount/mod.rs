@@ -14,6 +14,7 @@ mod file;
 mod fuse;
 #[cfg(test)]
 mod fuzz;
+mod in_use;
 mod inodes;
 mod layout;
 mod lease;
@@ -32,6 +33,7 @@ mod tests;
 mod volume;
 
 pub use pods::PodMounts;
+pub(crate) use pods::open_pieces;
 pub use process::run;
 pub use system::check_support;
 

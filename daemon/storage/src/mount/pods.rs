@@ -10,13 +10,13 @@ use gaggle_base::pods::{ByteStream, PodRef};
 use gaggle_base::storage::{ArtifactError, DrainError, PodStorage};
 use gaggle_common::tasks;
 use gaggle_common::ticks;
-use gaggle_sched::storage::{Error, is_valid_handle};
+use gaggle_sched::storage::{Error, Hash, is_valid_handle};
 use serde::de::DeserializeOwned;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -157,6 +157,13 @@ impl PodMounts {
         *locked(&self.child) = Some(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?);
         Ok(())
     }
+}
+
+/// Those of these pieces that pods have open. None if no mount process runs, or if it is one of release 0.3.0.
+pub(crate) async fn open_pieces(dir: &Path, hashes: &[Hash]) -> HashSet<Hash> {
+    let command = Command::OpenPieces(hashes.iter().copied().collect());
+    let answer = async { Socket::new(dir, MOUNTS_SOCKET)?.call::<Result<_, Error>>(&command).await };
+    answer.await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Whether the pod's end is a result.

@@ -12,8 +12,8 @@ use crate::storage::{blocking, locked};
 use futures::FutureExt;
 use gaggle_base::pods::PodRef;
 use gaggle_base::wire::{read_frame, write_frame};
-use gaggle_sched::storage::{Error, Operation};
-use std::collections::HashMap;
+use gaggle_sched::storage::{Error, Hash, Operation};
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
@@ -134,6 +134,9 @@ impl Process {
                 Command::Drain { uid } => write_frame(&mut stream, &self.drain(&uid).await).await,
                 Command::Unmount { uid } => write_frame(&mut stream, &self.unmount(&uid).await).await,
                 Command::Broken => write_frame(&mut stream, &Ok::<_, Error>(self.broken().await)).await,
+                Command::OpenPieces(hashes) => {
+                    write_frame(&mut stream, &Ok::<_, Error>(self.open_pieces(&hashes).await)).await
+                }
             }?;
         }
     }
@@ -231,6 +234,14 @@ impl Process {
             }
         }
         Ok(())
+    }
+
+    async fn open_pieces(&self, hashes: &HashSet<Hash>) -> HashSet<Hash> {
+        let of = |mount: &Mount| match mount {
+            Mount::Live(live, _) => live.client().in_use.among(hashes),
+            Mount::Dead | Mount::Gone => Vec::new(),
+        };
+        self.mounts.lock().await.values().flat_map(of).collect()
     }
 
     async fn broken(&self) -> HashMap<String, String> {

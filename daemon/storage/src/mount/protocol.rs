@@ -10,6 +10,7 @@ use gaggle_sched::storage::{FileOp, Hash, Ino, Inode, Lock, Name, Operation, Ses
 use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use std::collections::HashSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -57,6 +58,8 @@ pub enum Command {
         /// A read that fails then fails the pod, and nothing more is committed to its shared volumes.
         is_task: bool,
     },
+    /// Answered with those of the pieces that belong to an open file. Release 0.3.0 lacks this.
+    OpenPieces(HashSet<Hash>),
 }
 
 /// From a mount to the daemon. Every call may be repeated, and is answered with a `Result<_, Error>`.
@@ -78,6 +81,15 @@ pub struct Described {
 pub struct Reserved {
     pub directory: Inode,
     pub is_leased: bool,
+}
+
+/// The volume's bytes, and the cluster's files.
+#[derive(Serialize, Deserialize)]
+pub struct Space {
+    pub capacity: u64,
+    pub free_bytes: u64,
+    pub files: u64,
+    pub max_files: u64,
 }
 
 /// How current an answer must be.
@@ -126,8 +138,8 @@ pub enum Query {
     Describe(Ino, Source),
     /// Answered with a page of the entries after the name.
     List(Ino, Name),
-    /// Answered with the capacity, the free bytes and the cluster's number of files.
-    Usage,
+    /// Answered with [`Space`].
+    Space,
     /// Answered with the claim's `Durability`.
     Durability,
     /// Checks that the volume has room for so many more bytes and the disk for a piece. Answered with the free bytes.
@@ -160,6 +172,9 @@ pub enum Query {
     Notify(Notice),
     /// One attempt of a request to a served volume. Answered with the source's `Answer`.
     Served(gaggle_base::served::Request),
+
+    /// From release 0.3.0 or earlier. Answered with the capacity, the free bytes and the cluster's number of files.
+    Usage,
 
     // Only a mount process of release 0.2.0 sends the following.
     /// Answered with the inode, its content replaced by zeros of the same size.

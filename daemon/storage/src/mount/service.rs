@@ -1,6 +1,7 @@
 //! The daemon's answers to the mount process.
 
-use super::protocol::{Call, Described, Location, Notice, PAGE, Query, Reserved, SCRATCH, Source};
+use super::databases::is_index_name;
+use super::protocol::{Call, Described, Location, Notice, PAGE, Query, Reserved, SCRATCH, Source, Space};
 use super::socket::Stream;
 use crate::Storage;
 use crate::blobs::{PATIENCE, Payload, Room, seed_of, small_pieces};
@@ -58,13 +59,9 @@ impl Mount<'_> {
                 self.answer(to, self.describe(source, |tree| tree.inode(ino)).await).await
             }
             Query::List(ino, after) => self.answer(to, self.list(ino, &after).await).await,
+            Query::Space => self.answer(to, self.space()).await,
             Query::Usage => {
-                let files = storage.read(|records| records.file_count());
-                self.answer(
-                    to,
-                    self.read(|tree| tree.room(0)).map(|(capacity, free)| (capacity, free, files)),
-                )
-                .await
+                self.answer(to, self.space().map(|it| (it.capacity, it.free_bytes, it.files))).await
             }
             Query::Durability => self.answer(to, Ok(self.durability())).await,
             Query::Room(bytes) => self.answer(to, self.room(bytes).await).await,
@@ -207,6 +204,14 @@ impl Mount<'_> {
         })
     }
 
+    fn space(&self) -> Result<Space, Error> {
+        self.storage.read(|records| {
+            let (capacity, free_bytes) = records.tree(&self.volume).room(0)?;
+            let [files, max_files] = [records.file_count(), records.limits().files].map(|count| count as u64);
+            Ok(Space { capacity, free_bytes, files, max_files })
+        })
+    }
+
     fn durability(&self) -> Durability {
         self.storage
             .read(|records| records.volume(&self.volume).map(|volume| records.durability(&volume)))
@@ -341,7 +346,8 @@ impl Mount<'_> {
             }
             Notice::MappedTwice(ino) => {
                 // Only pods that read a database share its index.
-                let Some(name) = self.name_of(ino).filter(|name| !name.ends_with("-shm\"")) else { return };
+                let Some(name) = self.entry_of(ino).filter(|name| !is_index_name(name)) else { return };
+                let name = quoted(&name);
                 (
                     "VolumeWriteConflict",
                     format!(
@@ -372,11 +378,19 @@ impl Mount<'_> {
         self.storage.warn(&self.pod, reason, message);
     }
 
-    fn name_of(&self, ino: Ino) -> Option<String> {
-        let (name, ..) =
-            self.read(|tree| tree.entries(tree.inode(ino).ok()?.parent, b"").find(|entry| entry.1 == ino))?;
-        Some(format!("{:?}", String::from_utf8_lossy(&name)))
+    fn entry_of(&self, ino: Ino) -> Option<Name> {
+        self.read(|tree| {
+            Some(tree.entries(tree.inode(ino).ok()?.parent, b"").find(|entry| entry.1 == ino)?.0)
+        })
     }
+
+    fn name_of(&self, ino: Ino) -> Option<String> {
+        self.entry_of(ino).as_ref().map(quoted)
+    }
+}
+
+fn quoted(name: &Name) -> String {
+    format!("{:?}", String::from_utf8_lossy(name))
 }
 
 fn without_content(Described { inode, .. }: Described) -> Inode {

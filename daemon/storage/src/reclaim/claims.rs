@@ -2,7 +2,7 @@
 
 use crate::disk::Disk;
 use crate::moment::Moment;
-use crate::storage::locked;
+use crate::storage::{locked, prune};
 use gaggle_sched::storage::{Hash, NodeId};
 use std::collections::HashMap;
 use std::io;
@@ -91,7 +91,7 @@ impl Claims {
         let is_due = state.quorum_since.elapsed() > self.grace;
         if is_due {
             state.is_complete = true;
-            state.pieces.retain(|_, claim| claim.last.elapsed() < self.grace);
+            prune(&mut state.pieces, |claim| claim.last.elapsed() < self.grace);
         }
         is_due
     }

@@ -3,13 +3,14 @@
 //! That period protects pieces whose commit has yet to come. A node that needs room asks the writers instead:
 //!
 //! 1. It notes which nodes have [claimed](claims) each of its unused pieces.
-//! 2. Each node answers which of them it still [holds]. For the others it forgets this node's copy, and so never commits it.
+//! 2. Each node answers which of them it still [holds] or has open. For the others it forgets this node's copy, and so never commits it.
 //! 3. After a commit of its own, its replica shows all that those nodes have committed.
 //! 4. It leaves the records of the pieces that are still unused, by compare-and-set.
 //! 5. It deletes those that nobody has claimed since step 1.
 
 mod claims;
 mod holds;
+mod leftovers;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ use crate::Storage;
 use crate::commit::DELETIONS_PER_TRANSACTION;
 use crate::disk::{Disk, Reserve};
 use crate::moment::Moment;
+use crate::mount::open_pieces;
 use crate::storage::blocking;
 use crate::upkeep::has_all_seen_commits;
 use claims::Claim;
@@ -65,7 +67,8 @@ impl Fruitless {
 }
 
 impl Storage {
-    /// Runs disk work that leaves this reserve. While that lacks room, it deletes unused pieces, and then deleted volumes.
+    /// Runs disk work that leaves this reserve. While that lacks room, it deletes unused pieces, then the logs and
+    /// artifacts of deleted objects, and then deleted volumes.
     pub(crate) async fn with_room<T: Send + 'static>(
         &self,
         reserve: Reserve,
@@ -102,8 +105,10 @@ impl Storage {
             return false;
         }
         let began = Instant::now();
+        let before = self.snapshot();
         let made = async {
-            Ok::<_, Error>(self.reclaim().await? > 0 || (may_purge && self.purge_for_room().await?))
+            let is_made = self.reclaim().await? > 0 || self.remove_leftovers().await?;
+            Ok::<_, Error>(is_made || (may_purge && self.purge_for_room(before).await?))
         }
         .await;
         let is_made = made.inspect_err(|error| tracing::warn!(%error, "cannot free the disk")) == Ok(true);
@@ -175,7 +180,7 @@ impl Storage {
         let hashes = Vec::from_iter(pieces.keys().copied());
         let me = self.config.id;
         let ask = async |node: NodeId| match node == me {
-            true => Some((node, self.release(me, hashes.clone()))),
+            true => Some((node, self.release(me, hashes.clone()).await)),
             false => {
                 Some((node, timeout(ANSWER_WITHIN, self.ask_release(node, hashes.clone())).await.ok()?.ok()?))
             }
@@ -196,16 +201,18 @@ impl Storage {
     }
 
     /// The answer to a node that wants to delete its copies of these pieces.
-    pub(crate) fn release(&self, holder: NodeId, hashes: Vec<Hash>) -> Released {
+    pub(crate) async fn release(&self, holder: NodeId, mut hashes: Vec<Hash>) -> Released {
         let running_for = self.holds.running_for();
         // Its unmerged files may have any piece.
         if self.config.cluster.is_merging() {
             return Released { held: hashes.into_iter().collect(), running_for };
         }
+        let open = open_pieces(&self.config.dir, &hashes).await;
+        hashes.retain(|hash| !open.contains(hash));
         let snapshot = self.snapshot();
         let is_running = |pod: &Key| snapshot.get(pod).is_some_and(|pod| !pod.is_finished());
         let held = self.holds.release(hashes, is_running, |hash| self.transfers.forget_copy(hash, holder));
-        Released { held: held.into_iter().collect(), running_for }
+        Released { held: held.into_iter().chain(open).collect(), running_for }
     }
 
     /// Returns once the replica shows all that was committed before, even by an earlier leader.

@@ -7,7 +7,7 @@ use crate::Storage;
 use crate::storage::{load_json, save_json};
 use gaggle_sched::state::{Expect, Write};
 use gaggle_sched::storage::{
-    ARTIFACTS, CONFLICTS_PREFIX, Clock, Error, FileOp, Garbage, Hash, Ino, LOGS, ROOT, Records, Request,
+    CONFLICTS_PREFIX, Clock, Error, FileOp, Garbage, Hash, Ino, ROOT, Records, Request,
 };
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -38,12 +38,7 @@ impl Collector {
                 Garbage::Record(key, revision) => {
                     deletions.push(Write::Delete { key, expect: Expect::Revision(revision), intent: None });
                 }
-                Garbage::Log(name) | Garbage::Artifact(name) => {
-                    let op = FileOp::Remove { parent: ROOT, name, directory: false };
-                    let volume = if matches!(item, Garbage::Log(_)) { LOGS } else { ARTIFACTS };
-                    let (volume, placed) = (volume.into(), Vec::new());
-                    storage.try_commit(Request::Files { volume, session: None, op, placed, now_ns: 0 }).await;
-                }
+                Garbage::Log(_) | Garbage::Artifact(_) => _ = storage.remove_file_of(item).await,
             }
         }
         if storage.is_leader() {
@@ -71,6 +66,17 @@ impl Collector {
                 }
             }
         }
+    }
+}
+
+impl Storage {
+    /// Returns whether this was a log or an artifact, and is gone.
+    pub(crate) async fn remove_file_of(&self, item: &Garbage) -> bool {
+        let Some((volume, name)) = item.file() else { return false };
+        let op = FileOp::Remove { parent: ROOT, name: name.clone(), directory: false };
+        let request =
+            Request::Files { volume: volume.into(), session: None, op, placed: Vec::new(), now_ns: 0 };
+        matches!(self.try_commit(request).await, Some(Ok(()) | Err(Error::NotFound)))
     }
 }
 

@@ -3,15 +3,18 @@
 use crate::storage::now_ns;
 use crate::{DEFAULT_GRACE, Storage};
 use gaggle_base::health::Gauge;
-use gaggle_sched::storage::{DeletedVolume, Error, Hash, MAX_FILES, MAX_PIECES, Records, Survey};
+use gaggle_sched::storage::{DeletedVolume, Error, Hash, Records, Snapshot, Survey};
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 const KEPT_FOR: Duration = Duration::from_hours(24);
+/// Another node's purge takes several commits.
+const AWAIT_PURGE: Duration = Duration::from_secs(2);
 
 /// Whether the cluster has used most of its files or pieces.
 pub(super) fn has_few_records_left(records: Records) -> bool {
-    let counts = [(records.file_count(), MAX_FILES), (records.piece_count(), MAX_PIECES)];
+    let limits = records.limits();
+    let counts = [(records.file_count(), limits.files), (records.piece_count(), limits.pieces)];
     counts.into_iter().any(|(used, limit)| Gauge { used: used as u64, limit: limit as u64 }.is_crowded())
 }
 
@@ -40,8 +43,30 @@ impl Storage {
         Ok(())
     }
 
+    /// Returns whether a deleted volume has gone since `before`, by this call or because another node needs room too.
+    pub(crate) async fn purge_for_room(&self, before: Snapshot) -> Result<bool, Error> {
+        if self.purge_oldest().await? {
+            return Ok(true);
+        }
+        let before = Records(&before);
+        let unlisted: Vec<_> = before.handles().filter(|handle| before.volume(handle).is_none()).collect();
+        let is_midway = |records: Records| {
+            let deleted = records.deleted_volumes();
+            let is_kept = |handle: &str| deleted.iter().any(|volume| volume.handle == handle);
+            records.handles().any(|handle| unlisted.contains(&handle) && !is_kept(handle))
+        };
+        let mut revisions = self.config.view.subscribe();
+        let ended = async { while self.read(is_midway) && revisions.changed().await.is_ok() {} };
+        // Files without a volume may also be garbage in its grace period.
+        _ = tokio::time::timeout(AWAIT_PURGE, ended).await;
+        Ok(self.read(|now| {
+            now.file_count() < before.file_count()
+                || unlisted.iter().any(|it| now.handles().all(|kept| kept != *it))
+        }))
+    }
+
     /// Purges the oldest deleted volume that has pieces of its own on this disk. Returns whether there was one.
-    pub(crate) async fn purge_for_room(&self) -> Result<bool, Error> {
+    async fn purge_oldest(&self) -> Result<bool, Error> {
         let snapshot = self.snapshot();
         let deleted = Records(&snapshot).deleted_volumes();
         if deleted.is_empty() || !self.is_settled() {

@@ -5,7 +5,7 @@ use super::convert::{attr, attributes_of, errno, file_type, lock_response, name_
 use crate::mount::caller::{Fate, fate, while_wanted};
 use crate::mount::file::{OpenFile, Position};
 use crate::mount::outbox::Urgency;
-use crate::mount::protocol::{Described, Query, Source};
+use crate::mount::protocol::{Described, Query, Source, Space};
 use crate::mount::volume::{Access, Handle, Volume};
 use crate::storage::locked;
 use fuser::asynchronous::{
@@ -16,7 +16,7 @@ use fuser::{
     Errno, FallocateFlags, FileHandle, FileType, FopenFlags, Forget, INodeNo, InitFlags, KernelConfig,
     LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, WriteFlags,
 };
-use gaggle_sched::storage::{Extent, FileOp, Inode, Kind, LockFamily, MAX_FILES, MAX_NAME_BYTES};
+use gaggle_sched::storage::{Extent, FileOp, Inode, Kind, LockFamily, MAX_NAME_BYTES};
 use nix::libc::{O_APPEND, O_EXCL, O_TRUNC};
 use std::ffi::OsStr;
 use std::io;
@@ -439,12 +439,12 @@ impl AsyncFilesystem for FileSystem {
     }
 
     async fn statfs(&self, context: &RequestContext, ino: INodeNo) -> Result<StatfsResponse> {
-        let (capacity, free, files): (u64, u64, u64) =
-            self.run(context, ino, |volume| async move { volume.client.ask(Query::Usage).await }).await?;
+        let Space { capacity, free_bytes: free, files, max_files } =
+            self.run(context, ino, |volume| async move { volume.client.ask(Query::Space).await }).await?;
         let (mut usage, block) = (StatfsResponse::default(), u64::from(BLOCK_BYTES));
         (usage.bsize, usage.frsize, usage.namelen) = (BLOCK_BYTES, BLOCK_BYTES, MAX_NAME_BYTES as u32);
         (usage.blocks, usage.bfree, usage.bavail) = (capacity / block, free / block, free / block);
-        (usage.files, usage.ffree) = (MAX_FILES as u64, (MAX_FILES as u64).saturating_sub(files));
+        (usage.files, usage.ffree) = (max_files, max_files.saturating_sub(files));
         Ok(usage)
     }
 }
