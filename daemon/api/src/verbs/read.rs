@@ -106,8 +106,9 @@ pub async fn list(
         None => Bound::Unbounded,
     };
     let listed = listing.range((start, Bound::Unbounded));
+    let compared = if selector.has_only_labels() { Object::head } else { Object::decoded };
     let mut matching =
-        listed.filter(|(_, object)| selector.is_empty() || selector.matches(&object.decoded()));
+        listed.filter(|(_, object)| selector.is_empty() || selector.matches(&compared(object)));
     let page: Vec<_> = match limit {
         0 => matching.by_ref().collect(),
         limit => matching.by_ref().take(limit).collect(),
@@ -123,7 +124,8 @@ pub async fn list(
         }
     }
     let written = || {
-        let objects: Vec<_> = page.iter().map(|(_, object)| object.decoded()).collect();
+        let shown = if matches!(form, Form::Partial) { Object::head } else { Object::decoded };
+        let objects: Vec<_> = page.iter().map(|(_, object)| shown(object)).collect();
         let objects = objects.iter().map(|object| &**object);
         let shown = form.list(&target.kind, objects, metadata, crate::model::now());
         json_response(200, &with_nodes(&state.view, &target.kind, form, shown))

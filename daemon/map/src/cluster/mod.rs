@@ -3,6 +3,7 @@
 mod api;
 mod helper;
 mod lock;
+pub(crate) mod names;
 mod outage;
 pub(crate) mod status;
 

@@ -31,7 +31,7 @@ pub(crate) trait Runner {
         None
     }
 
-    /// The submissions that use the volume.
+    /// The submissions that use the volume. It may leave out those that ended before the first call and need no clean-up.
     async fn list(&self) -> Result<Vec<Submission>>;
 
     /// The tasks of a submission that have begun. Empty if it was deleted, or if a marker is proof of success.

@@ -3,8 +3,7 @@
 //! A remover takes a lock and then reads the pins. A run writes its pin, waits for whoever has that lock, and only then looks at
 //! what the volume has. So either the remover sees the pin, or the run sees what is gone.
 
-use crate::cluster::{Lock, is_unknown_parameter, reason};
-use crate::manifest::pod::LABEL;
+use crate::cluster::{Lock, is_unknown_parameter, names, reason};
 use crate::plan::is_digest;
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, ORIGINS, PIN, PINS, REFERENCES, RUNS, SURVEYS, TASKS};
 use crate::plan::retention::{self, Amount, Pin, Selection, StoredRun, Unit};
@@ -13,10 +12,8 @@ use axum::http::Method;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::health::Fullness;
 use gaggle_base::listing::Entry;
-use gaggle_client_base::json::text;
-use gaggle_client_base::query::Query;
 use gaggle_client_base::volume::{PARALLEL, Remote, path_of};
-use gaggle_client_base::workflow::{Client, WORKFLOWS, is_finished};
+use gaggle_client_base::workflow::Client;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -145,12 +142,9 @@ impl<'a> MapVolume<'a> {
         let pins = self.list(PINS, 1).await?;
         let pins: HashMap<_, _> =
             pins.iter().filter_map(|pin| Some((pin.path.strip_suffix(PIN)?, pin.mtime_ns))).collect();
-        let query = Query::default().with("labelSelector", format!("{LABEL}={}", self.name));
-        let workflows = self.client.list(WORKFLOWS, query).await?;
-        let ended: HashMap<_, _> =
-            workflows.iter().map(|it| (text(&it["metadata"]["name"]), is_finished(it))).collect();
+        let ended = names::workflows(self.client, self.name).await?;
         let unfinished: HashSet<_> =
-            ended.iter().filter(|(_, has_ended)| !**has_ended).map(|(name, _)| name.to_string()).collect();
+            ended.iter().filter(|(_, has_ended)| !**has_ended).map(|(name, _)| name.clone()).collect();
         if let Some(name) = unfinished.iter().find(|name| !pins.contains_key(name.as_str())) {
             bail!(
                 "the Workflow {name} is unfinished, and does not say which files it needs, as those of release 0.3.0 do not; \

@@ -4,8 +4,7 @@ use super::environment::Environments;
 use super::install::Installer;
 use super::preflight::Preflight;
 use super::{image, status, stopping};
-use crate::cluster::{Api, reason};
-use crate::manifest::pod::LABEL;
+use crate::cluster::{Api, names, reason};
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::decide::Division;
 use crate::plan::layout::INPUTS;
@@ -24,8 +23,10 @@ use gaggle_client_base::usage;
 use gaggle_client_base::workflow::{WORKFLOWS, is_finished};
 use gaggle_workflow::names::WORKFLOW;
 use gaggle_workflow::submit::Change;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// Requests at a time.
 const PARALLEL: usize = 8;
@@ -38,11 +39,32 @@ pub(crate) struct Workflows<'a> {
     installer: Installer<'a>,
     /// The run's image, once tasks were followed.
     used: RefCell<Option<Image>>,
+    /// The Workflows that had finished before the first list, and left nothing to clean up. They are never read.
+    settled: RefCell<Option<HashSet<String>>>,
 }
 
 impl<'a> Workflows<'a> {
     pub(crate) fn new(api: Api<'a>) -> Self {
-        Self { api, preflight: Preflight::new(api), installer: Installer::new(api), used: RefCell::default() }
+        Self {
+            api,
+            preflight: Preflight::new(api),
+            installer: Installer::new(api),
+            used: RefCell::default(),
+            settled: RefCell::default(),
+        }
+    }
+
+    /// A Workflow's Secret and served claim have its name. If the user may not list those, any Workflow may have one.
+    async fn find_settled(&self, workflows: &BTreeMap<String, bool>) -> HashSet<String> {
+        let finished = workflows.iter().filter(|(_, has_finished)| **has_finished);
+        let mut settled: HashSet<_> = finished.map(|(name, _)| name.clone()).collect();
+        for path in [self.api.collection::<Secret>(), self.api.collection::<PersistentVolumeClaim>()] {
+            match names::all(self.api.client, &path).await {
+                Ok(names) => names.iter().for_each(|name| _ = settled.remove(name)),
+                Err(_) => settled.clear(),
+            }
+        }
+        settled
     }
 
     /// The nodes that store a task's first input already.
@@ -86,9 +108,28 @@ impl Runner for Workflows<'_> {
     }
 
     async fn list(&self) -> Result<Vec<Submission>> {
-        let query = Query::default().with("labelSelector", format!("{LABEL}={}", self.api.spec.volume));
-        let listed = self.api.ride_out(async || self.api.client.list(WORKFLOWS, query.clone()).await).await?;
-        Ok(listed.iter().map(status::submission).collect())
+        let client = self.api.client;
+        let all = self.api.ride_out(async || names::workflows(client, &self.api.spec.volume).await).await?;
+        let known = self.settled.take();
+        let mut settled = match known {
+            Some(settled) => settled,
+            None => self.find_settled(&all).await,
+        };
+        settled.retain(|name| all.get(name) == Some(&true));
+        let others: Vec<_> = all.keys().filter(|name| !settled.contains(*name)).collect();
+        self.settled.replace(Some(settled));
+        let read = async |name: &String| {
+            let found = self.api.ride_out(async || client.summary(name).await).await;
+            if reason(&found) == Some("NotFound") {
+                Ok(None)
+            } else {
+                found.map(|it| Some(status::submission(&it)))
+            }
+        };
+        let read: Vec<_> = stream::iter(others).map(read).buffered(PARALLEL).try_collect().await?;
+        let mut submissions: Vec<_> = read.into_iter().flatten().collect();
+        submissions.sort_by_key(|submission| Reverse(submission.created));
+        Ok(submissions)
     }
 
     async fn states(&self, name: &str) -> Result<HashMap<String, State>> {

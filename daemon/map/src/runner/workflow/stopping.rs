@@ -3,14 +3,11 @@
 //! A workflow that is terminated or deleted ends before its pods do. Until a pod has ended, it may still write to the
 //! directory of its task, or empty it.
 
-use crate::cluster::Api;
-use crate::manifest::pod::LABEL;
+use crate::cluster::{Api, names};
 use crate::plan::Plan;
 use crate::plan::layout::{BATCHES, TASKS};
 use anyhow::Result;
-use gaggle_client_base::json::text;
-use gaggle_client_base::query::Query;
-use gaggle_client_base::workflow::{POLL, WORKFLOWS, is_finished};
+use gaggle_client_base::workflow::POLL;
 use gaggle_workflow::names::WORKFLOW;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, Pod, PodSpec};
 use std::collections::BTreeSet;
@@ -41,11 +38,9 @@ pub(crate) async fn wait(api: Api<'_>, plan: &Plan, reduce: Option<&str>) -> Res
 
 /// The unfinished pods of all workflows, except those that `gaggle map` still runs in this volume.
 async fn list(api: Api<'_>) -> Result<Vec<PodSpec>> {
-    let query = Query::default().with("labelSelector", format!("{LABEL}={}", api.spec.volume));
-    let workflows = api.client.list(WORKFLOWS, query).await?;
-    let running = workflows.iter().filter(|workflow| !is_finished(workflow));
-    let exceptions: String =
-        running.map(|workflow| format!(",{WORKFLOW}!={}", text(&workflow["metadata"]["name"]))).collect();
+    let workflows = names::workflows(api.client, &api.spec.volume).await?;
+    let running = workflows.iter().filter(|(_, has_finished)| !**has_finished);
+    let exceptions: String = running.map(|(name, _)| format!(",{WORKFLOW}!={name}")).collect();
     let fields = "status.phase!=Succeeded,status.phase!=Failed";
     let pods: Vec<Pod> = api.list(&format!("{WORKFLOW}{exceptions}"), fields).await?;
     Ok(pods.into_iter().filter_map(|pod| pod.spec).collect())
