@@ -11,7 +11,9 @@ mod load;
 mod measure;
 mod network;
 mod owner;
+mod results;
 mod transfer;
+mod year;
 
 use clap::Parser;
 use std::process::{ExitCode, Termination};
@@ -35,7 +37,9 @@ enum Benchmark {
     Measure(measure::Arguments),
     Network(network::Arguments),
     Owner(owner::Arguments),
+    Results(results::Arguments),
     Transfer(transfer::Arguments),
+    Year(year::Arguments),
 }
 
 fn main() -> ExitCode {
@@ -51,6 +55,8 @@ fn main() -> ExitCode {
         Benchmark::Measure(arguments) => measure::main(arguments),
         Benchmark::Network(arguments) => network::main(arguments).report(),
         Benchmark::Owner(arguments) => owner::main(arguments).report(),
+        Benchmark::Results(arguments) => results::main(arguments).report(),
         Benchmark::Transfer(arguments) => transfer::main(arguments).report(),
+        Benchmark::Year(arguments) => year::main(arguments).report(),
     }
 }

@@ -1,7 +1,9 @@
 //! Full disks: who is refused, who is warned, and when deleted data gives way.
 
 use crate::commands::script;
-use gaggle_tests::bench::on_bench;
+use gaggle_tests::bench::{Up, on_bench};
+use gaggle_tests::year;
+use std::time::Duration;
 
 /// Ann's pod writes until it is refused. The grace period is the default one, of 20 minutes.
 const RUNAWAY: &str = r#"
@@ -45,12 +47,34 @@ head -c 70M /dev/urandom > larger; ok as $ben volume put larger own:
 for name in large larger; do as $ben volume get own:$name - | cmp - $name; done
 "#;
 
+/// Each step needs the room of what the one before has deleted.
+const DELETED: &str = r#"
+as $ben volume rm -r own:
+as $ann workflow submit --wait - <<END
+{apiVersion: argoproj.io/v1alpha1, kind: Workflow, metadata: {name: large}, spec: {entrypoint: main, templates: [{name: main,
+ container: {image: busybox, command: [sh, -c, 'head -c 100000000 /dev/urandom > /tmp/f']}, outputs: {artifacts: [{name: f, path: /tmp/f}]}}]}}
+END
+as $ann workflow delete large; head -c 100M /dev/urandom > hundred
+soon as $ben volume put hundred own:
+
+# A pod reads the rest of a deleted file, on a disk that was full meanwhile.
+as $ben apply -f - <<END
+{apiVersion: v1, kind: Pod, metadata: {name: reader}, spec: {restartPolicy: Never, volumes: [{name: v, persistentVolumeClaim: {claimName: own}}],
+ containers: [{name: c, image: busybox, workingDir: /v, volumeMounts: [{name: v, mountPath: /v}],
+ command: [sh, -c, 'exec 3< hundred; rm hundred; echo removed; until [ -e go ]; do sleep 0.2; done; md5sum <&3']}]}}
+END
+has_said() { as $ben logs reader | grep -F "$1"; }; soon has_said removed
+head -c 100M /dev/urandom > next; exits 1 as $ben volume put next own:; says 'is nearly full'
+touch go; as $ben volume put go own:; soon has_said "$(md5sum < hundred)"
+soon as $ben volume put next own:
+"#;
+
 #[test]
 fn a_runaway_writer_is_refused_first_and_its_deleted_files_give_way() {
     on_bench(2, |bench| {
         bench.each(|node| node.small_disk(250))?;
         bench.up()?;
-        script(bench.desktop(1), "runaway", RUNAWAY).map(drop)
+        script(bench.desktop(1), "runaway", &[RUNAWAY, DELETED].concat()).map(drop)
     });
 }
 
@@ -61,7 +85,7 @@ count() { timeout 100 gaggle map --image busybox -o ${out:-out} "$@" -- wc -l {i
 ok count f1; gaggle volume create other; gaggle volume put many other:
 for n in $(seq 23); do gaggle volume snapshot other s$n; done
 ok gaggle status; says '95% of its limit of files' 'The largest users: default/other (239,784)'
-exits 1 gaggle volume put more other:; says 'its limit of 250000 files'
+exits 1 gaggle volume put more other:; says 'its limit of 250000 files' 'the 4 GiB of memory that node'
 ok count f1; says '1 up to date' 'of its limit of files'
 gaggle volume rm $(seq -f other:many/%g 30)
 exits 1 count f[1-6]; says 'of its limit of files' 'default/other ('
@@ -71,10 +95,30 @@ out=small ok count -n small f[1-6]; says '6 done'
 gaggle volume rm other@s1; ok count f[1-6]; says '0 failed'
 "#;
 
+const MORE_MEMORY: &str = r#"
+is_roomy() { ! gaggle status | grep 'limit of files'; }; soon is_roomy
+for n in $(seq 24 40); do gaggle volume snapshot other s$n; done
+ok gaggle status; says 'of 500,000)' 'the 8 GiB of memory that node'
+"#;
+
 #[test]
 fn full_the_limit_of_files_is_announced_and_spares_smaller_namespaces() {
     on_bench(1, |bench| {
-        bench.up()?;
-        script(bench.desktop(1), "files", FILES).map(drop)
+        let node = bench.desktop(1);
+        node.start_daemon(&Up::default().arg("--memory=4Gi"))?;
+        bench.assembled(&[1])?;
+        script(node, "files", FILES)?;
+        node.stop_daemon()?;
+        node.start_daemon(&Up::default().arg("--memory=8Gi"))?;
+        bench.assembled(&[1])?;
+        script(node, "files", MORE_MEMORY).map(drop)
+    });
+}
+
+#[test]
+fn full_a_year_of_daily_use_levels_off() {
+    on_bench(year::NODES, |bench| {
+        let samples = year::run(bench, 120, Duration::from_secs(4))?;
+        year::check_level(&samples).map(drop)
     });
 }

@@ -48,7 +48,7 @@ impl Desktop {
     }
 
     /// As [`Desktop::failing_disk`], of any size. Does nothing if the node has such a disk.
-    pub(crate) fn own_disk(&self, megabytes: u64) -> Result<()> {
+    pub fn own_disk(&self, megabytes: u64) -> Result<()> {
         if self.disk_file().exists() {
             return Ok(());
         }
