@@ -6,7 +6,9 @@ use anyhow::{Context, bail};
 use axum::http::Method;
 use gaggle_base::files::{self, Flush};
 use gaggle_client_base::flags::{parse_cpu, parse_memory};
+use gaggle_sched::storage::{MAX_VOLUME_BYTES, MAX_VOLUME_FILES};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -29,6 +31,12 @@ pub struct AttendeeArgs {
     /// The memory that the pods of one attendee may request
     #[arg(long, value_name = "SIZE", value_parser = parse_memory, requires = "users", default_value = "8Gi")]
     memory: String,
+    /// The most that the volumes of one attendee may hold
+    #[arg(long, value_name = "SIZE", value_parser = parse_memory, requires = "users")]
+    storage: Option<String>,
+    /// The most files in the volumes of one attendee
+    #[arg(long, value_name = "N", requires = "users")]
+    files: Option<u32>,
     /// The directory for the kubeconfigs
     #[arg(short, long, value_name = "DIR", requires = "users", default_value = "attendees")]
     output: PathBuf,
@@ -84,8 +92,15 @@ pub async fn create(place: &Place, args: &AttendeeArgs, server: &str) -> anyhow:
 fn objects(name: &str, args: &AttendeeArgs) -> [(String, Value); 3] {
     let path = format!("/api/v1/namespaces/{name}");
     let labels = json!({LABEL: "true", "pod-security.kubernetes.io/enforce": "baseline"});
-    let namespace =
+    let stored =
+        [(MAX_VOLUME_BYTES, args.storage.clone()), (MAX_VOLUME_FILES, args.files.map(|it| it.to_string()))];
+    let stored: BTreeMap<_, _> =
+        stored.into_iter().filter_map(|(name, limit)| Some((name, limit?))).collect();
+    let mut namespace =
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}});
+    if !stored.is_empty() {
+        namespace["metadata"]["annotations"] = json!(stored);
+    }
     // The last three would take ports of other people's laptops.
     let hard = json!({
         "requests.cpu": args.cpu, "requests.memory": args.memory, "pods": "50",

@@ -5,7 +5,9 @@ use crate::storage::blocking;
 use futures::future::join_all;
 use gaggle_base::health::{Fullness, Gauge};
 use gaggle_sched::state::Key;
-use gaggle_sched::storage::{ARTIFACTS, Error, LOGS, Measure, NodeId, PIECE_BYTES, Records, Survey};
+use gaggle_sched::storage::{
+    ARTIFACTS, Error, LOGS, MAX_VOLUME_BYTES, Measure, NodeId, PIECE_BYTES, Records, Survey,
+};
 use indicatif::{HumanBytes, HumanCount};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -115,16 +117,18 @@ fn assess(records: Records, disks: &[NodeDisk], claim: Option<&Key>) -> Fullness
         }));
     }
     if let Some((claim, volume)) = claim.and_then(|claim| Some((claim, records.volume_of_claim(claim)?))) {
-        let gauge =
-            Gauge { used: Measure::Bytes.of(records.tree(&volume.handle).usage()), limit: volume.capacity };
+        let tree = records.tree(&volume.handle);
+        let used = Measure::Bytes.of(tree.usage());
+        let allowed =
+            records.allowance(&volume.handle, Measure::Bytes, 0).map_or(0, |left| left.saturating_add(used));
+        let gauge = Gauge { used, limit: volume.capacity.min(allowed) };
+        let limit = match allowed < volume.capacity {
+            true => format!("have the namespace's {MAX_VOLUME_BYTES} raised"),
+            false => "raise the claim's storage request".to_owned(),
+        };
         fullness.volume = Some(gauge);
-        fullness.warnings.extend(gauge.is_crowded().then(|| {
-            format!(
-                "the volume {} is {}. {REMEDY}, or raise the claim's storage request",
-                claim.name,
-                in_bytes(gauge)
-            )
-        }));
+        let warning = || format!("the volume {} is {}. {REMEDY}, or {limit}", claim.name, in_bytes(gauge));
+        fullness.warnings.extend(gauge.is_crowded().then(warning));
     }
     fullness
 }

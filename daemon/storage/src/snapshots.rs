@@ -33,12 +33,8 @@ impl Storage {
             return Err(Error::Invalid(format!("cannot take a snapshot: {}", Rejection::NeedsUpgrade)));
         } else if records.snapshot(volume, name).is_some() {
             return Err(Error::Invalid(format!("the snapshot {name} exists already; choose another name")));
-        } else if records.check_files(volume, usage.files.max(0) as usize).is_err() {
-            return Err(Error::NoSpace(format!(
-                "a snapshot's {} files count toward the cluster's limit of {}; remove files or snapshots",
-                usage.files,
-                records.limits().files
-            )));
+        } else if let Err(Error::NoSpace(why)) = records.check_files(volume, usage.files.max(0) as usize) {
+            return Err(Error::NoSpace(format!("a snapshot's {} files count too, and {why}", usage.files)));
         }
         let snapshot = VolumeSnapshot {
             name: name.into(),

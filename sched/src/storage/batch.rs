@@ -3,12 +3,15 @@
 use super::ops::Edit;
 use super::record::{SESSIONS, clock_key, piece_key};
 use super::{
-    Attributes, Draft, Error, Extent, FileOp, Hash, Ino, Lock, MAX_FILES, Name, NodeId, Records, Request,
-    Reservations, Session, VolumeSnapshot, fingerprint,
+    Attributes, Draft, Error, Extent, FileOp, Hash, Ino, Lock, MAX_FILES, Measure, Name, NodeId, Records,
+    Request, Reservations, Session, VolumeSnapshot, fingerprint,
 };
 use crate::state::Key;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
+
+/// More than a mount creates during one lease.
+const FILES_PER_LEASE: u64 = 1000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Batch {
@@ -207,7 +210,8 @@ impl Edit<'_> {
                 // Near the limit, each file is asked for, so that its `open` can fail.
                 let records = self.draft.records();
                 let is_far_from = |limit: usize| records.file_count() < limit - limit / 20;
-                let has_room = is_far_from(MAX_FILES) || is_far_from(records.limits().files);
+                let has_room = (is_far_from(MAX_FILES) || is_far_from(records.limits().files))
+                    && records.allowance(self.volume, Measure::Files, FILES_PER_LEASE).is_ok();
                 let is_granted = has_room && reservations.lease(self.volume, *directory, *mount, *id);
                 return is_granted.then_some(()).ok_or(Rejection::Locked);
             }

@@ -3,6 +3,7 @@
 //! The metadata is a set of internal records in the store, changed by ordinary compare-and-set writes. The Raft and
 //! snapshot formats therefore know nothing of volumes, and a node of an older release replicates them unread.
 
+mod allowance;
 mod batch;
 mod deleted;
 mod draft;
@@ -21,6 +22,7 @@ mod snapshots;
 mod survey;
 mod tree;
 
+pub use allowance::{MAX_VOLUME_BYTES, MAX_VOLUME_FILES};
 pub use batch::{Batch, Operation, Outcome, Rejection};
 pub use deleted::DeletedVolume;
 pub use draft::Draft;

@@ -68,6 +68,7 @@ impl<'a> Records<'a> {
 
     /// Fails unless this volume or snapshot may add so many files to the cluster.
     pub fn check_files(self, tree: &str, added: usize) -> Result<(), Error> {
+        self.allowance(tree, Measure::Files, added as u64)?;
         let count = self.file_count() + added;
         if count <= MAX_FILES { Ok(()) } else { self.check(tree, Measure::Files, count) }
     }

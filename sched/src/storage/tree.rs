@@ -4,8 +4,8 @@ use super::record::{
     CLOCKS, ENTRIES, INODES, PIECES, USAGE, decode, entry_key, inode_key, links_key, piece_key, scope,
 };
 use super::{
-    ARTIFACTS, Clock, Error, FEATURES_LABEL, FileOp, Hash, Ino, Inode, Kind, LOGS, MAX_NAME_BYTES, Name,
-    NodeId, Operation, ROOT, Usage, Version,
+    ARTIFACTS, Clock, Error, FEATURES_LABEL, FileOp, Hash, Ino, Inode, Kind, LOGS, MAX_NAME_BYTES, Measure,
+    Name, NodeId, Operation, ROOT, Usage, Version,
 };
 use crate::claims::SHARED_DRIVER;
 use crate::scheduler::quantity;
@@ -202,7 +202,7 @@ impl<'a> Tree<'a> {
         })
     }
 
-    /// The volume's capacity and its free bytes, or an error if fewer than `needed` are free.
+    /// The volume's capacity and its free bytes within its namespace's limit, or an error if fewer than `needed` are free.
     pub fn room(self, needed: u64) -> Result<(u64, u64), Error> {
         let deleted = || Error::Io(format!("the volume {} has been deleted", self.volume));
         let capacity = match self.volume.split_once('@') {
@@ -211,7 +211,11 @@ impl<'a> Tree<'a> {
         };
         let capacity = capacity.ok_or_else(deleted)?;
         match capacity.saturating_sub(self.usage().bytes.max(0) as u64) {
-            free if free >= needed => Ok((capacity, free)),
+            // A snapshot shares the bytes of its volume.
+            free if self.volume.contains('@') => Ok((capacity, free)),
+            free if free >= needed => {
+                Ok((capacity, free.min(self.records.allowance(self.volume, Measure::Bytes, needed)?)))
+            }
             _ => Err(Error::NoSpace(format!(
                 "the volume holds at most {}; remove files or raise the claim's storage request",
                 quantity::written(i128::from(capacity) * 1_000_000_000, quantity::Format::of("1Ki"))

@@ -89,3 +89,37 @@ fn no_read_of_records_leaves_them_decoded() {
     assert_eq!(next_epoch(&store).snapshot().objects, store.snapshot().objects);
     assert_eq!(store.objects().cached_blocks(), 0);
 }
+
+#[test]
+fn a_namespaces_own_limits_cover_all_its_volumes() {
+    let mut store = cluster("a", VOLUME);
+    add_namespace(&mut store, "second", 5000);
+    let limit = |store: &mut Store, bytes: &str| {
+        let annotations = json!({MAX_VOLUME_BYTES: bytes, MAX_VOLUME_FILES: "3"});
+        put(store, "namespaces", "", "default", json!({"metadata": {"annotations": annotations}}));
+    };
+    limit(&mut store, "1k");
+    write_piece(&mut store, "first", 1, 600).unwrap();
+    let refusal = write_piece(&mut store, "second", 2, 600).unwrap_err().to_string();
+    assert!(refusal.contains("namespace default may hold 1k bytes") && refusal.ends_with(MAX_VOLUME_BYTES));
+    let records = Records(store.objects());
+    assert_eq!(records.tree(VOLUME).room(400), Ok((1 << 20, 400)));
+    assert_eq!(records.tree("second").room(0), Ok((1 << 20, (1 << 20) - 5000)));
+    assert!(
+        records.check_files(VOLUME, 2).is_ok() && records.check_files(&format!("{VOLUME}@1"), 3).is_err()
+    );
+
+    let spec = json!({
+        "csi": {"driver": crate::claims::SHARED_DRIVER, "volumeHandle": "sibling"},
+        "capacity": {"storage": "1Ti"},
+        "claimRef": {"namespace": "default", "name": "sibling"},
+    });
+    put(&mut store, "persistentvolumes", "", "sibling", json!({"spec": spec}));
+    assert_eq!(Records(store.objects()).tree("sibling").room(0), Ok((1 << 40, 400)));
+
+    limit(&mut store, "ten gigabytes");
+    assert!(
+        write_piece(&mut store, "third", 3, 600).unwrap_err().to_string().contains("set it to a quantity")
+    );
+    remove(&mut store, "first");
+}

@@ -69,12 +69,23 @@ touch go; as $ben volume put go own:; soon has_said "$(md5sum < hundred)"
 soon as $ben volume put next own:
 "#;
 
+/// Ann's claim asks for more than she may store.
+const LIMITED: &str = r#"
+as $ben volume rm -r own:; gaggle invite --users 1 --storage 30Mi --files 300 --output accounts
+as $ann volume create out --size 1Gi; fill limited
+ok as $ann describe pod limited; says 'attendee-01 may hold 30Mi bytes'
+as $ann volume rm -r out:; mkdir many; (cd many; seq 301 | xargs touch)
+exits 1 as $ann volume put many out:; says 'may hold 300 files'; as $ann volume rm -r out:
+for n in $(seq 8); do head -c 6M /dev/urandom > part$n; done
+ok as $ann map --image busybox -o parts part? -- wc -c {input}; says '8 done'
+"#;
+
 #[test]
 fn a_runaway_writer_is_refused_first_and_its_deleted_files_give_way() {
     on_bench(2, |bench| {
         bench.each(|node| node.small_disk(250))?;
         bench.up()?;
-        script(bench.desktop(1), "runaway", &[RUNAWAY, DELETED].concat()).map(drop)
+        script(bench.desktop(1), "runaway", &[RUNAWAY, DELETED, LIMITED].concat()).map(drop)
     });
 }
 
