@@ -6,7 +6,6 @@
 use crate::bench::{Bench, Desktop, Image, Up};
 use crate::seed::Seed;
 use anyhow::{Context, Result, ensure};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The nodes that [`run`] needs.
@@ -167,13 +166,16 @@ impl<'a> Lab<'a> {
                 [format!("head -n 2 out-{user}/{number:04}"), right].map(|line| self.shell(&line));
             ensure!(found? == right?, "the result is wrong");
         }
-        self.shorten_week(Path::new(&account))
+        self.let_time_pass(user)
     }
 
-    /// Puts the Workflows' time to live on the fast calendar.
-    fn shorten_week(&self, account: &Path) -> Result<()> {
+    /// Puts the week of Workflows, and the hour of Events, on the fast calendar.
+    fn let_time_pass(&self, user: usize) -> Result<()> {
+        let admin = self.home().data_dir().join("admin.kubeconfig");
+        let namespace = format!("attendee-{:02}", user + 1);
         let seconds = (self.pace * WORKFLOWS_KEPT_FOR).as_secs();
-        let kubectl = format!("kubectl --kubeconfig {}", account.display());
+        let kubectl = format!("kubectl --kubeconfig '{}' -n {namespace}", admin.display());
+        self.shell(&format!("{kubectl} delete --raw /api/v1/namespaces/{namespace}/events"))?;
         let patch = format!(
             r#"{{"metadata": {{"labels": {{"fast": "true"}}}}, "spec": {{"ttlStrategy": {{"secondsAfterCompletion": {seconds}}}}}}}"#
         );
