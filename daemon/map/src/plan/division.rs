@@ -13,15 +13,32 @@ const LARGE_BYTES: u64 = 8 << 20;
 /// With `auto`, so that a fast node can take over from a slow one.
 const BATCHES_PER_PLACE: usize = 2;
 
+/// What the sizes of the inputs mean for batches.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct InputSizes {
+    /// Of all inputs that are read in place.
+    pub in_place_bytes: u64,
+    /// The tasks whose uploads have room at a time, unless all have.
+    pub fitting: Option<usize>,
+}
+
+impl InputSizes {
+    /// `uploads` has the bytes of each task. They may take half of the `room`; results and other users need the rest.
+    pub(crate) fn new(in_place_bytes: u64, uploads: &[u64], room: Option<u64>) -> Self {
+        let room = room.map(|room| room / 2).filter(|room| uploads.iter().sum::<u64>() > *room);
+        let fitting = room.zip(uploads.iter().max()).map(|(room, largest)| (room / largest) as usize);
+        Self { in_place_bytes, fitting }
+    }
+}
+
 impl BatchSize {
     /// The indexes of each batch's tasks. `holders` has, for each task, the nodes that store its input.
-    /// `in_place_bytes` is the size of all inputs that are read in place.
     pub(crate) fn divide(
         self,
         spec: &Spec,
         nodes: &[NodeCapacity],
         holders: &[BTreeSet<String>],
-        in_place_bytes: u64,
+        InputSizes { in_place_bytes, fitting }: InputSizes,
     ) -> Vec<Vec<usize>> {
         let places = nodes.iter().map(|node| (node.name.as_str(), places_on(&spec.resources, node)));
         let places: Vec<_> = places.filter(|(_, count)| *count > 0).collect();
@@ -30,6 +47,10 @@ impl BatchSize {
         // The source's node is then much faster than the others, and must be able to take over from them.
         let fewest = if in_place_bytes / LARGE_BYTES >= holders.len() as u64 { 1 } else { MIN_AUTO_TASKS };
         let size = self.with_fewest(holders.len(), total, fewest);
+        let size = match (self, fitting) {
+            (Self::Auto, Some(fitting)) => size.min(fitting / total.max(1)).max(1),
+            _ => size,
+        };
         let is_off = |name: &String| nodes.iter().all(|node| node.name != *name || !node.ready);
         let mut order = order_by_holder(holders, &places, size);
         // Inputs whose nodes are all off come last, so that they hold up few others. A batch waits for its last input.
@@ -119,7 +140,7 @@ mod tests {
             .split(' ')
             .map(|word| word.matches(char::is_alphabetic).map(String::from).collect())
             .collect();
-        BatchSize::Tasks(size).divide(&spec("-o out f -- x"), nodes, &holders, 0)
+        BatchSize::Tasks(size).divide(&spec("-o out f -- x"), nodes, &holders, InputSizes::default())
     }
 
     #[test]
@@ -147,10 +168,26 @@ mod tests {
     fn large_inputs_in_place_give_each_place_two_batches_however_small() {
         let count = |bytes| {
             BatchSize::Auto
-                .divide(&spec("-o out f -- x"), &[node("a", 8)], &vec![BTreeSet::new(); 32], bytes)
+                .divide(
+                    &spec("-o out f -- x"),
+                    &[node("a", 8)],
+                    &vec![BTreeSet::new(); 32],
+                    InputSizes::new(bytes, &[], None),
+                )
                 .len()
         };
         assert_eq!([0, 32 * LARGE_BYTES - 1, 32 * LARGE_BYTES].map(count), [8, 8, 16]);
+    }
+
+    #[test]
+    fn the_running_batches_of_auto_fit_half_the_room() {
+        let size = |batch: BatchSize, room| {
+            let sizes = InputSizes::new(0, &[10; 400], room);
+            batch.divide(&spec("-o out f -- x"), &[node("a", 2)], &vec![BTreeSet::new(); 400], sizes)[0].len()
+        };
+        let rooms = [None, Some(8000), Some(1000), Some(0)];
+        assert_eq!(rooms.map(|room| size(BatchSize::Auto, room)), [100, 100, 25, 1]);
+        assert_eq!(size(BatchSize::Tasks(50), Some(0)), 50);
     }
 
     #[test]
@@ -160,7 +197,8 @@ mod tests {
             [("", 16), ("--cpu 3", 4), ("-m 3g", 4), ("--gpus 1", 2), ("--parallel 5", 5)]
         {
             let spec = spec(&format!("-o out {options} f -- x"));
-            let batches = BatchSize::Auto.divide(&spec, &nodes, &vec![BTreeSet::new(); 1600], 0);
+            let batches =
+                BatchSize::Auto.divide(&spec, &nodes, &vec![BTreeSet::new(); 1600], InputSizes::default());
             assert_eq!(batches.len(), BATCHES_PER_PLACE * places, "{options}");
         }
     }

@@ -3,7 +3,7 @@
 mod command;
 pub(crate) mod decide;
 mod digest;
-mod division;
+pub(crate) mod division;
 pub(crate) mod facts;
 mod files;
 mod history;

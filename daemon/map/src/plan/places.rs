@@ -75,6 +75,15 @@ impl Plan {
         self.places(task).filter(|_| !self.reads_in_place())
     }
 
+    pub(crate) fn uploaded_bytes(&self, task: &Task) -> u64 {
+        let size = |source: &Path| self.files.versions.get(source).map_or(0, |file| file.size);
+        let of = |placed: Placed<'_>| match &placed.input.tree {
+            Some(tree) => tree.iter().map(|file| size(&file.source)).sum(),
+            None => size(placed.source),
+        };
+        self.uploads(task).map(of).sum()
+    }
+
     pub(crate) fn uploaded_references(&self) -> impl Iterator<Item = Placed<'_>> {
         self.reference_places().filter(|_| !self.reads_in_place())
     }

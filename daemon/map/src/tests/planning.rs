@@ -206,7 +206,8 @@ fn tasks_beyond_one_workflow_are_left_for_the_next() {
 #[test]
 fn the_largest_run_fits_one_workflow_of_batches() {
     let (spec, plan) = plan("--param s=1..100000 --batch auto -- x {s}").unwrap();
-    let batches = BatchSize::Auto.divide(&spec, &[], &vec![Default::default(); plan.tasks.len()], 0);
+    let batches =
+        BatchSize::Auto.divide(&spec, &[], &vec![Default::default(); plan.tasks.len()], Default::default());
     let batches: Vec<Vec<_>> =
         batches.iter().map(|batch| batch.iter().map(|index| &plan.tasks[*index]).collect()).collect();
     assert_eq!((workflow::capacity(&plan, Pods::Batches, &batches), batches.concat().len()), (100, 100_000));

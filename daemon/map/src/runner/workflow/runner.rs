@@ -7,13 +7,14 @@ use super::{image, status, stopping};
 use crate::cluster::{Api, names, reason};
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::decide::Division;
+use crate::plan::division::InputSizes;
 use crate::plan::layout::INPUTS;
 use crate::plan::{History, Image, Kind, Plan, Pods, State, Submission, Task, Work};
 use crate::runner::follow::Follower;
 use crate::runner::interface::Runner;
 use crate::runner::tracker::Followed;
 use crate::spec::Spec;
-use crate::store::{Location, SharedVolumes};
+use crate::store::{Location, MapVolume, SharedVolumes};
 use anyhow::{Context, Result};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -65,6 +66,19 @@ impl<'a> Workflows<'a> {
             }
         }
         settled
+    }
+
+    async fn input_sizes(&self, plan: &Plan, tasks: &[&Task]) -> InputSizes {
+        let in_place =
+            tasks.iter().flat_map(|task| plan.in_place(Some(task))).map(|file| file.attributes.size);
+        let uploads: Vec<_> = tasks.iter().map(|task| plan.uploaded_bytes(task)).collect();
+        let fullness = MapVolume::new(self.api.client, &self.api.spec.volume).fullness().await;
+        let gauges = fullness.ok().flatten().into_iter().flat_map(|it| [it.bytes, it.volume]);
+        InputSizes::new(
+            in_place.fold(0, u64::saturating_add),
+            &uploads,
+            gauges.flatten().map(|it| it.limit).min(),
+        )
     }
 
     /// The nodes that store a task's first input already.
@@ -154,12 +168,7 @@ impl Runner for Workflows<'_> {
             let nodes = nodes.context("--batch needs a newer gaggle on the nodes")?;
             let holders = stream::iter(tasks).map(|task| self.holders(plan, task)).buffered(PARALLEL);
             let holders: Vec<_> = holders.try_collect().await?;
-            let in_place = tasks
-                .iter()
-                .flat_map(|task| plan.in_place(Some(task)))
-                .map(|file| file.attributes.size)
-                .fold(0, u64::saturating_add);
-            let batches = size.divide(self.api.spec, &nodes, &holders, in_place);
+            let batches = size.divide(self.api.spec, &nodes, &holders, self.input_sizes(plan, tasks).await);
             pods = Pods::Batches;
             groups = batches.iter().map(|batch| batch.iter().map(|at| tasks[*at]).collect()).collect();
         }

@@ -11,6 +11,7 @@ sum() { gaggle map --image busybox --cpu 100m "$@" in/* -- sh -c "cd \$(dirname 
 edit=first; exits 1 sum -o none --detach; says 'the inputs are 400.00 MiB, and the disks hold at most' --detach
 ok sum -o out --reduce 'cat {inputs}'; says '40 done'; diff sums out/reduced
 edit=second; ok sum -o batched --batch 2; says '40 done'; cat batched/* | diff sums -
+edit=third; ok sum -o auto --batch auto --parallel 1; says '40 done'; cat auto/* | diff sums -
 [ -z "$(gaggle volume ls -o json gaggle-map:pins | grep path)" ]
 
 # Another volume needs the room, and the leader evicts the inputs for it. No result goes.
