@@ -10,6 +10,14 @@ fn put(name: &str, value: &str, expect: Expect) -> Write {
 }
 
 #[test]
+fn an_objects_head_has_its_metadata_and_fills_no_cache() {
+    let value = json!({"kind": "Workflow", "metadata": {"labels": {"a": "b"}}, "spec": [1, {"c": null}]});
+    let object = std::sync::Arc::new(Object::new(Revision(1), value)).compact();
+    assert_eq!(*object.head(), json!({"metadata": {"labels": {"a": "b"}, "resourceVersion": "1"}}));
+    assert!(!object.is_cached());
+}
+
+#[test]
 fn a_refused_transaction_leaves_nothing_behind() {
     let mut store = Store::default();
     store.apply(&put("a", "1", Expect::Absent).into()).unwrap();

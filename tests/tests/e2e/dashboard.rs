@@ -45,6 +45,15 @@ fn the_dashboard_works_in_a_browser_and_adds_no_rights() {
 }
 
 #[test]
+fn full_the_dashboard_warns_of_a_crowded_disk() {
+    on_bench(1, |bench| {
+        bench.desktop(1).small_disk(100)?;
+        bench.up()?;
+        finish(browse(bench, "crowded.py", "")?)
+    });
+}
+
+#[test]
 fn full_the_dashboard_shows_the_skim_and_a_lost_node() {
     on_bench(3, |bench| {
         let (data, _) = skim::generate(bench, 36)?;
