@@ -34,15 +34,20 @@ const RUN_WITHIN: Duration = Duration::from_secs(600);
 const MAX_GROWTH: f64 = 1.15;
 
 /// What is measured after each run.
-pub const MEASURES: [&str; 7] = [
+pub const MEASURES: [&str; 8] = [
     "Dataset, MB",
+    "Documents and usage totals on node 1, MB",
     "Fullest disk, MB",
     "Files and pieces",
-    "State on node 1's disk, MB",
+    "The rest of node 1's data directory, MB",
     "Docker's directory on node 1, MB",
     "Containers, volumes, images and networks on node 1",
     "Daemon's memory on node 1, MiB",
 ];
+
+/// The first measures must grow. Documents and totals expire by the real calendar, so their growth has a bound instead.
+const GROWING: usize = 2;
+const MAX_DOCUMENT_MB_PER_RUN: f64 = 0.03;
 
 /// The [`MEASURES`] after one run.
 pub type Sample = [f64; MEASURES.len()];
@@ -78,7 +83,7 @@ pub fn run(bench: &Bench, runs: usize, pace: Duration) -> Result<Vec<Sample>> {
     Ok(samples)
 }
 
-/// Returns a table of the medians of each quarter. Fails if any but the dataset's still grows in the last.
+/// Returns a table of the medians of each quarter. Fails if a measure that should be level still grows in the last.
 pub fn check_level(samples: &[Sample]) -> Result<String> {
     let median = |quarter: usize, measure: usize| {
         let part = &samples[samples.len() * quarter / 4..samples.len() * (quarter + 1) / 4];
@@ -92,8 +97,13 @@ pub fn check_level(samples: &[Sample]) -> Result<String> {
     let table: String = lines.collect();
     let grows =
         |measure: &usize| median(3, *measure) > MAX_GROWTH * median(1, *measure).max(median(2, *measure));
-    let growing: Vec<_> = (1..MEASURES.len()).filter(grows).map(|measure| MEASURES[measure]).collect();
+    let growing: Vec<_> = (GROWING..MEASURES.len()).filter(grows).map(|measure| MEASURES[measure]).collect();
     ensure!(growing.is_empty(), "{growing:?} do not level off; the medians of each quarter:\n{table}");
+    let documents = (median(3, 1) - median(1, 1)) / (samples.len() / 2) as f64;
+    ensure!(
+        documents <= MAX_DOCUMENT_MB_PER_RUN,
+        "the documents grow by {documents} MB for each run:\n{table}"
+    );
     Ok(table)
 }
 
@@ -196,17 +206,19 @@ impl<'a> Lab<'a> {
         let records: f64 = ["files", "pieces"].iter().filter_map(|it| fullness[it]["used"].as_f64()).sum();
         // Files come and go meanwhile.
         let size = |options: String| numbers(home, &format!("du -sxB1 {options} 2> /dev/null | cut -f1"));
-        let state = size(format!(
-            "--exclude=pieces --exclude=cache --exclude=packs '{}'",
-            home.data_dir().display()
-        ))?;
+        let data = home.data_dir();
+        let data = data.display();
+        let documents = size(format!("'{data}/intent.redb' '{data}/pods/usage'"))?.iter().sum();
+        let elsewhere =
+            ["pieces", "cache", "packs", "intent.redb", "usage"].map(|name| format!("--exclude={name}"));
+        let state = size(format!("{} '{data}'", elsewhere.join(" ")))?;
         let docker = size(format!("'{}/docker'", home.dir().display()))?;
         let objects = numbers(
             home,
             "for kind in 'ps -a' 'volume ls' images 'network ls'; do docker $kind -q; done | wc -l",
         )?;
-        let [dataset, fullest, state, docker] =
-            [(files * INPUT_BYTES) as f64, fullest, state[0], docker[0]].map(|it| it / 1e6);
-        Ok([dataset, fullest, records, state, docker, objects[0], home.resident_mib()?])
+        let [dataset, documents, fullest, state, docker] =
+            [(files * INPUT_BYTES) as f64, documents, fullest, state[0], docker[0]].map(|it| it / 1e6);
+        Ok([dataset, documents, fullest, records, state, docker, objects[0], home.resident_mib()?])
     }
 }

@@ -6,10 +6,10 @@ WARNING = "the disks for shared volumes are"
 
 
 def warns_of_a_crowded_disk(browser):
-    sh("head -c 78M /dev/urandom > large")
+    sh("head -c 68M /dev/urandom > large")
     gaggle("volume create data")
     gaggle("volume put large data:")
-    browser.see(WARNING, "The largest users: default/data (78.00 MiB)", "gaggle volume results --prune")
+    browser.see(WARNING, "The largest users: default/data (68.00 MiB)", "gaggle volume results --prune")
     browser.look("crowded")
     browser.click("Volumes")
     browser.see(WARNING, "1 item")

@@ -11,6 +11,8 @@ const DEADLINE: Duration = Duration::from_secs(600);
 const RESULTS_PER_RUN: usize = 1000;
 /// Too large for a batch's journal, so each result has its own files and a piece.
 const RESULT_BYTES: usize = 5000;
+/// In this first part of the runs a node also fills its histories and caches, whose sizes are bounded.
+const WARM_UP_PART: usize = 5;
 const TASKS: usize = 20;
 const ROUNDS: usize = 7;
 /// A node remembers the pieces that it has written for this time and a minute. Real results are mostly older.
@@ -29,7 +31,7 @@ pub struct Arguments {
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// Each stores a thousand results.
-    #[arg(long, default_value_t = 50)]
+    #[arg(long, default_value_t = 50, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(2..))]
     runs: usize,
     #[arg(long, default_value_t = 2)]
     nodes: usize,
@@ -44,7 +46,7 @@ pub fn main(arguments: Arguments) -> Result<()> {
     let memory = fill("this build", &full, arguments.runs)?;
     if let Some(earlier) = earlier {
         let ratios: Vec<_> = memory.iter().zip(earlier).map(|(now, then)| now / then).collect();
-        println!("memory for each result on each node, relative to the baseline: {ratios:.2?}");
+        println!("memory for one more result on each node, relative to the baseline: {ratios:.2?}");
     }
 
     add_workflows(full.desktop(1), arguments.runs)?;
@@ -79,9 +81,10 @@ fn shell(node: &Desktop, line: &str) -> Result<String> {
     node.start(&line)?.wait(DEADLINE)?.with_context(|| format!("`{line}` did not end"))?.ok()
 }
 
-/// Returns each node's growth in bytes for each result, from the end of the first run to that of the last.
+/// Returns each node's bytes for one more result.
 fn fill(name: &str, bench: &Bench, runs: usize) -> Result<Vec<f64>> {
     let mut first = Vec::new();
+    let mut after_runs = Vec::new();
     for run in 1..=runs {
         let began = Instant::now();
         let map = format!(
@@ -92,17 +95,28 @@ fn fill(name: &str, bench: &Bench, runs: usize) -> Result<Vec<f64>> {
         shell(bench.desktop(1), &map)?;
         let now = bench.desktops().iter().map(Desktop::resident_mib).collect::<Result<Vec<_>>>()?;
         println!("{name}: run {run} took {:.1} s; {now:.0?} MiB", began.elapsed().as_secs_f64());
+        after_runs.push(now);
         if run == 1 {
             first = resident_mib(bench)?;
         }
     }
     std::thread::sleep(FORGOTTEN_AFTER);
     let last = resident_mib(bench)?;
-    let added = ((runs - 1) * RESULTS_PER_RUN) as f64;
+    let filled = &after_runs[runs / WARM_UP_PART..];
+    let of_node = |node: usize| slope(&Vec::from_iter(filled.iter().map(|nodes| nodes[node])));
     let each: Vec<_> =
-        last.iter().zip(&first).map(|(last, first)| (last - first) * f64::from(1 << 20) / added).collect();
-    println!("{name}: from {first:.0?} to {last:.0?} MiB, or {each:.0?} bytes for each result");
+        (0..last.len()).map(|node| of_node(node) * f64::from(1 << 20) / RESULTS_PER_RUN as f64).collect();
+    println!("{name}: at rest, from {first:.0?} to {last:.0?} MiB; {each:.0?} bytes for one more result");
     Ok(each)
+}
+
+/// The median over all pairs of values, so that a snapshot's buffer in one of them does not count.
+fn slope(values: &[f64]) -> f64 {
+    let pairs = (0..values.len()).flat_map(|later| (0..later).map(move |earlier| (earlier, later)));
+    let slopes = pairs.map(|(earlier, later)| (values[later] - values[earlier]) / (later - earlier) as f64);
+    let mut slopes: Vec<_> = slopes.collect();
+    slopes.sort_by(f64::total_cmp);
+    slopes[slopes.len() / 2]
 }
 
 /// The median of each daemon at rest.

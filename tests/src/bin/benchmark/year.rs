@@ -19,7 +19,7 @@ pub struct Arguments {
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u16).range(4..))]
     runs: u16,
     /// From the start of one run to that of the next.
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 4)]
     seconds: u64,
     /// Write the plot to this SVG file.
     #[arg(long, value_name = "FILE")]
