@@ -6,7 +6,8 @@ use futures::future::join_all;
 use gaggle_base::health::{Fullness, Gauge};
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{
-    ARTIFACTS, Error, LOGS, MAX_VOLUME_BYTES, Measure, NodeId, PIECE_BYTES, Records, Survey,
+    ARTIFACTS, Error, LOGS, MAX_VOLUME_BYTES, MAX_VOLUME_FILES, Measure, NodeId, PIECE_BYTES, Records,
+    Survey, Volume,
 };
 use indicatif::{HumanBytes, HumanCount};
 use std::cmp::Reverse;
@@ -17,6 +18,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// While all disks are emptier than this, garbage counts as used. Telling it apart means reading every file's record.
 const EXACT_FROM_PERCENT: u64 = 60;
 const NAMED_USERS: usize = 3;
+const REMEDY: &str = "Free some with `gaggle volume results --prune` or `gaggle volume rm`";
 
 struct NodeDisk {
     id: NodeId,
@@ -79,8 +81,11 @@ fn largest_users(records: Records, measure: Measure, namespace: Option<&str>) ->
     if named.is_empty() { named } else { format!(" The largest users: {named}.") }
 }
 
+fn in_bytes(gauge: Gauge) -> String {
+    format!("{}% full ({} of {})", gauge.percent(), HumanBytes(gauge.used), HumanBytes(gauge.limit))
+}
+
 fn assess(records: Records, disks: &[NodeDisk], claim: Option<&Key>) -> Fullness {
-    const REMEDY: &str = "Free some with `gaggle volume results --prune` or `gaggle volume rm`";
     let mut fullness = Fullness::default();
     fullness.bytes = disks.iter().any(|disk| disk.takes_copies).then(|| total(disks));
     let limits = records.limits();
@@ -88,9 +93,6 @@ fn assess(records: Records, disks: &[NodeDisk], claim: Option<&Key>) -> Fullness
     fullness.files = Gauge { used: records.file_count() as u64, limit: limits.files as u64 };
     fullness.pieces = Gauge { used: records.piece_count() as u64, limit: limits.pieces as u64 };
     let users = |measure| largest_users(records, measure, claim.map(|claim| claim.namespace.as_str()));
-    let in_bytes = |gauge: Gauge| {
-        format!("{}% full ({} of {})", gauge.percent(), HumanBytes(gauge.used), HumanBytes(gauge.limit))
-    };
     if let Some(share) = fullness.bytes.filter(|bytes| bytes.is_crowded()).map(in_bytes) {
         let users = users(Measure::Bytes);
         fullness
@@ -117,20 +119,36 @@ fn assess(records: Records, disks: &[NodeDisk], claim: Option<&Key>) -> Fullness
         }));
     }
     if let Some((claim, volume)) = claim.and_then(|claim| Some((claim, records.volume_of_claim(claim)?))) {
-        let tree = records.tree(&volume.handle);
-        let used = Measure::Bytes.of(tree.usage());
-        let allowed =
-            records.allowance(&volume.handle, Measure::Bytes, 0).map_or(0, |left| left.saturating_add(used));
-        let gauge = Gauge { used, limit: volume.capacity.min(allowed) };
-        let limit = match allowed < volume.capacity {
-            true => format!("have the namespace's {MAX_VOLUME_BYTES} raised"),
-            false => "raise the claim's storage request".to_owned(),
-        };
-        fullness.volume = Some(gauge);
-        let warning = || format!("the volume {} is {}. {REMEDY}, or {limit}", claim.name, in_bytes(gauge));
-        fullness.warnings.extend(gauge.is_crowded().then(warning));
+        add_volume(&mut fullness, records, &claim.name, &volume);
     }
     fullness
+}
+
+/// Adds the limits of a volume and its namespace. That of files replaces the cluster's if it is nearer.
+fn add_volume(fullness: &mut Fullness, records: Records, name: &str, volume: &Volume) {
+    let [bytes, files] = [Measure::Bytes, Measure::Files].map(|measure| {
+        let used = measure.of(records.tree(&volume.handle).usage());
+        Gauge { used, limit: records.allowance(&volume.handle, measure, 0).unwrap_or(0).saturating_add(used) }
+    });
+    let raising = match bytes.limit < volume.capacity {
+        true => format!("have the namespace's {MAX_VOLUME_BYTES} raised"),
+        false => "raise the claim's storage request".to_owned(),
+    };
+    let bytes = Gauge { limit: bytes.limit.min(volume.capacity), ..bytes };
+    fullness.volume = Some(bytes);
+    if bytes.is_crowded() {
+        fullness.warnings.push(format!("the volume {name} is {}. {REMEDY}, or {raising}", in_bytes(bytes)));
+    }
+    if files.free() < fullness.files.free() {
+        fullness.files = files;
+        fullness.warnings.extend(files.is_crowded().then(|| {
+            let [used, limit] = [files.used, files.limit].map(HumanCount);
+            format!(
+                "the volume {name} has {used} of the {limit} files that its namespace allows it. {REMEDY}, or have the \
+                 namespace's {MAX_VOLUME_FILES} raised"
+            )
+        }));
+    }
 }
 
 impl Storage {

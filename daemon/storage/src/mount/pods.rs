@@ -29,6 +29,8 @@ const START_WITHIN: Duration = Duration::from_secs(20);
 /// After a restart the replica may lack what the mounts have written. They wait this long for it to catch up.
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
+/// Less than a node waits for this one's answer.
+const OPEN_PIECES_WITHIN: Duration = Duration::from_secs(3);
 const LOG_FILE: &str = "mounts.log";
 
 const OLDER_PROCESS: &str = "One from before an upgrade cannot mount served volumes; it is replaced once no pod on the node \
@@ -159,11 +161,16 @@ impl PodMounts {
     }
 }
 
-/// Those of these pieces that pods have open. None if no mount process runs, or if it is one of release 0.3.0.
+/// Those of these pieces that pods have open. None if no mount process runs or it is one of release 0.3.0, and all if it is late.
 pub(crate) async fn open_pieces(dir: &Path, hashes: &[Hash]) -> HashSet<Hash> {
-    let command = Command::OpenPieces(hashes.iter().copied().collect());
-    let answer = async { Socket::new(dir, MOUNTS_SOCKET)?.call::<Result<_, Error>>(&command).await };
-    answer.await.ok().and_then(Result::ok).unwrap_or_default()
+    let all = || hashes.iter().copied().collect();
+    let answer = async {
+        Socket::new(dir, MOUNTS_SOCKET)?.call::<Result<_, Error>>(&Command::OpenPieces(all())).await
+    };
+    match tokio::time::timeout(OPEN_PIECES_WITHIN, answer).await {
+        Ok(answer) => answer.ok().and_then(Result::ok).unwrap_or_default(),
+        Err(_) => all(),
+    }
 }
 
 /// Whether the pod's end is a result.

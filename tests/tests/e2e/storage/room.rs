@@ -75,7 +75,9 @@ as $ben volume rm -r own:; gaggle invite --users 1 --storage 30Mi --files 300 --
 as $ann volume create out --size 1Gi; fill limited
 ok as $ann describe pod limited; says 'attendee-01 may hold 30Mi bytes'
 as $ann volume rm -r out:; mkdir many; (cd many; seq 301 | xargs touch)
-exits 1 as $ann volume put many out:; says 'may hold 300 files'; as $ann volume rm -r out:
+exits 1 as $ann volume put many out:; says 'may hold 300 files'
+exits 1 as $ann map --image busybox --volume out -o none input -- wc -c {input}; says 'files that its namespace allows it'
+as $ann volume rm -r out:
 for n in $(seq 8); do head -c 6M /dev/urandom > part$n; done
 ok as $ann map --image busybox -o parts part? -- wc -c {input}; says '8 done'
 "#;
@@ -108,7 +110,7 @@ gaggle volume rm other@s1; ok count f[1-6]; says '0 failed'
 
 const MORE_MEMORY: &str = r#"
 is_roomy() { ! gaggle status | grep 'limit of files'; }; soon is_roomy
-for n in $(seq 24 40); do gaggle volume snapshot other s$n; done
+for n in $(seq 24 32); do gaggle volume snapshot other s$n; done
 ok gaggle status; says 'of 500,000)' 'the 8 GiB of memory that node'
 "#;
 
