@@ -131,7 +131,7 @@ fn full_the_limit_of_files_is_announced_and_spares_smaller_namespaces() {
 #[test]
 fn full_a_year_of_daily_use_levels_off() {
     on_bench(year::NODES, |bench| {
-        let samples = year::run(bench, 120, Duration::from_secs(4))?;
+        let samples = year::run(bench, 300, Duration::from_secs(4))?;
         year::check_level(&samples).map(drop)
     });
 }
