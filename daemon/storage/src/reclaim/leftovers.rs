@@ -1,5 +1,6 @@
 //! The logs of deleted pods and the artifacts of deleted workflows, which give way on a full disk.
 
+use super::MAX_PIECES_AT_ONCE;
 use crate::Storage;
 use futures::{StreamExt, stream};
 use gaggle_sched::storage::{Error, Garbage, Hash, ROOT, Records, pieces_of};
@@ -13,7 +14,7 @@ impl Storage {
     pub(super) async fn remove_leftovers(&self) -> Result<bool, Error> {
         let found = if self.is_settled() { self.leftovers().await? } else { HashMap::new() };
         let claims = self.claims.clone();
-        let hashes: Vec<Hash> = found.values().flatten().copied().collect();
+        let hashes: Vec<Hash> = found.values().flatten().copied().take(MAX_PIECES_AT_ONCE).collect();
         let claimed =
             self.disk.run(move |disk| Ok(hashes.iter().map(|it| (*it, claims.on(disk, *it))).collect()));
         let mut pieces = claimed.await?;
