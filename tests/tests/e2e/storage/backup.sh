@@ -58,7 +58,7 @@ grep -q Z29vc2U= out/objects.json
 ok gaggle restore usb --to one --only data:private/note
 [ "$(stat -c %a one/lab/data/private)" = 700 ]
 ok gaggle volume get -n lab data: got
-[ "$(stat -c %a got/private)" = 700 ]
+mkdir plain; [ "$(stat -c %a got/private)" = "$(stat -c %a plain)" ]
 cp -r usb bad
 truncate -s 99 "bad/backups/$first.json" "bad/copies/$first.json"
 exits 1 gaggle restore bad --list; says "$first  DAMAGED" "$second  objects"
