@@ -1,7 +1,7 @@
 //! Messages and files shared by the daemon and the mount process.
 //!
-//! A mount process outlives an upgrade of the daemon. Add variants freely; for any other change, serve a socket with
-//! the next number beside the old one.
+//! A mount process outlives an upgrade of the daemon, and its return to the previous release. Add variants freely, and name
+//! new queries in [`Query::may_be_unknown`]. For any other change, serve a socket with the next number beside the old one.
 
 use crate::partial::Located;
 use gaggle_base::pods::PodRef;
@@ -173,7 +173,7 @@ pub enum Query {
     /// One attempt of a request to a served volume. Answered with the source's `Answer`.
     Served(gaggle_base::served::Request),
 
-    /// From release 0.3.0 or earlier. Answered with the capacity, the free bytes and the cluster's number of files.
+    /// From or to release 0.3.0 or earlier. Answered with the capacity, the free bytes and the cluster's number of files.
     Usage,
 
     // Only a mount process of release 0.2.0 sends the following.
@@ -193,4 +193,11 @@ pub enum Query {
         op: Box<FileOp>,
         new: Vec<Hash>,
     },
+}
+
+impl Query {
+    /// Whether a daemon of release 0.3.0 may lack it.
+    pub fn may_be_unknown(&self) -> bool {
+        matches!(self, Self::Space | Self::Served(_) | Self::Notify(_))
+    }
 }

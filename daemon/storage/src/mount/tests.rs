@@ -3,13 +3,14 @@
 use super::client::Client;
 use super::file::{OpenFile, Position};
 use super::open::SharedFile;
-use super::protocol::DAEMON_SOCKET;
+use super::protocol::{Call, DAEMON_SOCKET, Notice, Query};
 use super::service;
 use super::socket::Socket;
 use super::volume::Volume;
 use crate::test_cluster::Network;
 use gaggle_base::pods::PodRef;
-use gaggle_sched::storage::{Attributes, Ino, Inode, Kind, Name, ROOT};
+use gaggle_base::wire::{read_frame, write_frame};
+use gaggle_sched::storage::{Attributes, Error, Ino, Inode, Kind, Name, ROOT};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -101,4 +102,24 @@ async fn an_open_sees_another_mounts_write_while_a_chmod_is_pending() {
 
     reader.outbox.commit(&file).await.unwrap();
     assert_eq!(committed_mode_and_size(&network), (0o755, 8));
+}
+
+#[tokio::test]
+async fn no_call_hangs_after_the_daemon_has_gone_back_a_release() {
+    let dir = TempDir::new().unwrap();
+    let socket = Arc::new(Socket::new(dir.path(), DAEMON_SOCKET).unwrap());
+    let serve_only_usage = async |mut stream| {
+        while let Call { query: Query::Usage, .. } = read_frame(&mut stream, 1 << 20).await? {
+            write_frame(&mut stream, &Ok::<_, Error>((100_u64, 60_u64, 7_u64))).await?;
+        }
+        Ok(())
+    };
+    socket.listen(serve_only_usage).unwrap();
+    let pod =
+        PodRef { namespace: "default".into(), name: "pod".into(), uid: "u".into(), node: "writer".into() };
+    let client = Client::new(socket, dir.path().into(), pod, "v".into());
+    let space = client.space().await.unwrap();
+    assert_eq!([space.capacity, space.free_bytes, space.files, space.max_files], [100, 60, 7, 250_000]);
+    let error = client.ask::<()>(Query::Notify(Notice::MappedTwice(FILE))).await.unwrap_err();
+    assert!(error.to_string().contains("gone back"), "{error}");
 }

@@ -5,7 +5,7 @@ use super::convert::{attr, attributes_of, errno, file_type, lock_response, name_
 use crate::mount::caller::{Fate, fate, while_wanted};
 use crate::mount::file::{OpenFile, Position};
 use crate::mount::outbox::Urgency;
-use crate::mount::protocol::{Described, Query, Source, Space};
+use crate::mount::protocol::{Described, Source, Space};
 use crate::mount::volume::{Access, Handle, Volume};
 use crate::storage::locked;
 use fuser::asynchronous::{
@@ -440,7 +440,7 @@ impl AsyncFilesystem for FileSystem {
 
     async fn statfs(&self, context: &RequestContext, ino: INodeNo) -> Result<StatfsResponse> {
         let Space { capacity, free_bytes: free, files, max_files } =
-            self.run(context, ino, |volume| async move { volume.client.ask(Query::Space).await }).await?;
+            self.run(context, ino, |volume| async move { volume.client.space().await }).await?;
         let (mut usage, block) = (StatfsResponse::default(), u64::from(BLOCK_BYTES));
         (usage.bsize, usage.frsize, usage.namelen) = (BLOCK_BYTES, BLOCK_BYTES, MAX_NAME_BYTES as u32);
         (usage.blocks, usage.bfree, usage.bavail) = (capacity / block, free / block, free / block);
