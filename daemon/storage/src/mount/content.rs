@@ -2,7 +2,7 @@
 
 use super::ahead::ReadAhead;
 use super::client::Client;
-use super::in_use::User;
+use super::in_use::Version;
 use super::layout;
 use super::protocol::{Location, Notice, Query};
 use crate::files::PIPELINE;
@@ -76,13 +76,13 @@ pub struct Content {
     /// Local copies of the pieces read so far.
     located: HashMap<Hash, Located>,
     ahead: ReadAhead,
-    user: User,
+    version: Version,
 }
 
 impl Content {
     pub fn new(client: Arc<Client>, ino: Ino, extents: Vec<Extent>) -> Self {
         let mut content = Self {
-            user: client.in_use.add_user(),
+            version: client.in_use.add_version(),
             client,
             ino,
             segments: Vec::new(),
@@ -103,7 +103,7 @@ impl Content {
             Data::Stored(Extent::Piece(hash, _)) => Some(hash),
             _ => None,
         };
-        self.user.set(self.segments.iter().filter_map(piece).collect());
+        self.version.set(self.segments.iter().filter_map(piece).collect());
     }
 
     fn push(&mut self, extent: Extent) {

@@ -9,34 +9,34 @@ use std::sync::{Arc, Mutex};
 /// It can be read while a file's own lock is held, as it is by a write that waits for room.
 #[derive(Default)]
 pub struct InUse {
-    by_user: Mutex<HashMap<u64, Vec<Hash>>>,
-    users: AtomicU64,
+    by_version: Mutex<HashMap<u64, Vec<Hash>>>,
+    versions: AtomicU64,
 }
 
 impl InUse {
-    pub fn add_user(self: &Arc<Self>) -> User {
-        User { all: self.clone(), id: self.users.fetch_add(1, Ordering::Relaxed) }
+    pub fn add_version(self: &Arc<Self>) -> Version {
+        Version { all: self.clone(), id: self.versions.fetch_add(1, Ordering::Relaxed) }
     }
 
     pub fn among(&self, hashes: &HashSet<Hash>) -> Vec<Hash> {
-        locked(&self.by_user).values().flatten().filter(|hash| hashes.contains(hash)).copied().collect()
+        locked(&self.by_version).values().flatten().filter(|hash| hashes.contains(hash)).copied().collect()
     }
 }
 
 /// One version of a file. Its pieces are in use until it is dropped.
-pub struct User {
+pub struct Version {
     all: Arc<InUse>,
     id: u64,
 }
 
-impl User {
+impl Version {
     pub fn set(&self, hashes: Vec<Hash>) {
-        locked(&self.all.by_user).insert(self.id, hashes);
+        locked(&self.all.by_version).insert(self.id, hashes);
     }
 }
 
-impl Drop for User {
+impl Drop for Version {
     fn drop(&mut self) {
-        locked(&self.all.by_user).remove(&self.id);
+        locked(&self.all.by_version).remove(&self.id);
     }
 }
