@@ -70,6 +70,8 @@ pub struct Fullness {
     /// The bytes of one volume, if it was asked about.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<Gauge>,
+    /// A task waits for room. One full disk can be the cause, while their sum looks fine.
+    pub is_task_waiting: bool,
     /// For each limit that is near: how near, the largest users, and the remedy.
     pub warnings: Vec<String>,
 }

@@ -3,8 +3,8 @@
 use crate::flock::Flock;
 use gaggle_client::connection::Connection;
 use gaggle_client::{Janitor, Place};
-use gaggle_sched::state::View;
-use gaggle_sched::storage::{Clock, Records};
+use gaggle_sched::state::{Object, Resource, View};
+use gaggle_sched::storage::{Clock, FAIL_WHEN_FULL, Records};
 use std::collections::HashSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -36,8 +36,10 @@ pub async fn tend_forever(view: View, flock: Flock, data_dir: PathBuf) {
                 .any(|volume| records.tree(&volume.handle).usage().files > 0)
                 .then(|| records.clock())
         });
-        let is_due =
-            |clock: &Clock| last.as_ref().is_none_or(|(then, at)| then != clock || at.elapsed() > IDLE_PAUSE);
+        let is_due = |clock: &Clock| {
+            last.as_ref().is_none_or(|(then, at)| then != clock || at.elapsed() > IDLE_PAUSE)
+                || has_tasks(&view)
+        };
         let Some(clock) = clock.filter(is_due) else { continue };
         let began = Instant::now();
         last = Some((clock, began));
@@ -53,6 +55,12 @@ pub async fn tend_forever(view: View, flock: Flock, data_dir: PathBuf) {
         problems = now;
         pause = (began.elapsed() * PAUSE_PER_ROUND).clamp(PAUSE, MAX_PAUSE);
     }
+}
+
+/// A task that waits for room changes no file.
+fn has_tasks(view: &View) -> bool {
+    let is_task = |pod: &Object| pod.annotation(FAIL_WHEN_FULL).is_some() && !pod.is_finished();
+    view.read(|store| store.list(&Resource::fixed("pods"), None).any(|(_, pod)| is_task(pod)))
 }
 
 /// On a thread of its own, since the futures of a client are not `Send`. It ends when the receiver is dropped.

@@ -24,6 +24,8 @@ struct NodeDisk {
     id: NodeId,
     name: String,
     takes_copies: bool,
+    /// A task on it waits for room.
+    is_short: bool,
     /// The limit is what its copies take, and the free space outside its owner's reserve.
     bytes: Gauge,
 }
@@ -88,6 +90,8 @@ fn in_bytes(gauge: Gauge) -> String {
 fn assess(records: Records, disks: &[NodeDisk], claim: Option<&Key>) -> Fullness {
     let mut fullness = Fullness::default();
     fullness.bytes = disks.iter().any(|disk| disk.takes_copies).then(|| total(disks));
+    // Removing files cannot relieve a disk that stores none.
+    fullness.is_task_waiting = disks.iter().any(|disk| disk.is_short && disk.bytes.used > 0);
     let limits = records.limits();
     let raising = limits.remedy.map(|remedy| format!(". {remedy}")).unwrap_or_default();
     fullness.files = Gauge { used: records.file_count() as u64, limit: limits.files as u64 };
@@ -159,7 +163,13 @@ impl Storage {
             let status = self.recent_status(peer.id, ANSWER_WITHIN).await?;
             let used = status.stored_bytes?;
             let bytes = Gauge { used, limit: used + status.free_bytes };
-            Some(NodeDisk { id: peer.id, name: peer.name, takes_copies: peer.takes_copies, bytes })
+            Some(NodeDisk {
+                id: peer.id,
+                name: peer.name,
+                takes_copies: peer.takes_copies,
+                is_short: status.is_short,
+                bytes,
+            })
         });
         let answers = join_all(asked).await;
         // The missing node may be the one with room.
@@ -186,6 +196,7 @@ mod tests {
             id: NodeId(id),
             name: format!("d{id}"),
             takes_copies: true,
+            is_short: false,
             bytes: Gauge { used: used << 30, limit: (used + free) << 30 },
         };
         (1..).zip(sizes).map(disk).collect()

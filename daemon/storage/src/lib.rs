@@ -27,6 +27,7 @@ mod reclaim;
 mod retry;
 mod routes;
 mod served;
+mod shortage;
 mod snapshots;
 mod status;
 mod storage;

@@ -24,6 +24,9 @@ pub struct Status {
     /// What its copies take. Release 0.3.0 does not say.
     #[serde(default)]
     pub stored_bytes: Option<u64>,
+    /// A task on it waits for room on the disks.
+    #[serde(default)]
+    pub is_short: bool,
 }
 
 pub struct Candidate {
@@ -100,6 +103,7 @@ mod tests {
                 is_leaving: false,
                 is_writing: false,
                 stored_bytes: None,
+                is_short: false,
             }),
             on_battery: false,
         };

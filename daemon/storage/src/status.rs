@@ -76,7 +76,15 @@ impl Storage {
         let uptime = if is_always_on { 1.0 } else { locked(&self.statuses.uptime).0.share };
         let recent = WRITING_FOR.min(self.config.grace / 8);
         let is_writing = locked(&self.statuses.last_write).is_some_and(|at| at.elapsed() < recent);
-        Ok(Status { free_bytes, uptime, is_leaving: self.statuses.is_leaving(), is_writing, stored_bytes })
+        let is_short = locked(&self.shortage).is_acute(Instant::now());
+        Ok(Status {
+            free_bytes,
+            uptime,
+            is_leaving: self.statuses.is_leaving(),
+            is_writing,
+            stored_bytes,
+            is_short,
+        })
     }
 
     /// Whether any node is storing new data. The replica cannot tell: it shows a file only when that is complete.

@@ -6,6 +6,7 @@ use crate::disk::{Disk, Reserve};
 use crate::peers::Pool;
 use crate::reclaim::{Claims, Fruitless, Holds};
 use crate::served::Sources;
+use crate::shortage::Shortage;
 use crate::status::Statuses;
 use crate::unapplied::Unapplied;
 use crate::{Cluster, LastCopies, upkeep};
@@ -56,6 +57,7 @@ pub struct Storage {
     pub(crate) holds: Arc<Holds>,
     /// The pods that fail since they were refused space, each with its UID and that error.
     pub(crate) refused_pods: Mutex<HashMap<Key, (String, Error)>>,
+    pub(crate) shortage: Mutex<Shortage>,
     /// Whether pods had mounts when the daemon started.
     pub(crate) found_mounts: bool,
     /// Held while the disk is freed.
@@ -75,6 +77,7 @@ impl Storage {
             claims: Claims::new(config.grace).into(),
             holds: Arc::default(),
             refused_pods: Mutex::default(),
+            shortage: Mutex::default(),
             found_mounts: crate::mount::has_mount_points(&config.dir),
             config,
             disk,

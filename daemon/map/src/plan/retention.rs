@@ -79,7 +79,7 @@ impl std::iter::Sum for Amount {
 }
 
 impl Amount {
-    /// What should be freed before `upcoming` more bytes are stored. Nothing while no limit is near.
+    /// What should be freed before `upcoming` more bytes are stored. Nothing while no limit is near and no task waits.
     pub(crate) fn excess(fullness: &Fullness, upcoming: u64) -> Self {
         let excess = |gauge: Gauge, upcoming: u64| {
             let gauge = Gauge { used: gauge.used.saturating_add(upcoming), ..gauge };
@@ -92,7 +92,11 @@ impl Amount {
         let bytes = fullness.bytes.into_iter().chain(fullness.volume).map(|gauge| excess(gauge, upcoming));
         // Small files run out of records first, and large ones have many pieces each.
         let of_pieces = excess(fullness.pieces, 0) * u64::from(gaggle_sched::storage::PIECE_BYTES);
-        Self { bytes: bytes.chain([of_pieces]).max().unwrap_or(0), files: excess(fullness.files, 0) }
+        let for_task = fullness.bytes.filter(|_| fullness.is_task_waiting).map_or(0, |gauge| gauge.used / 10);
+        Self {
+            bytes: bytes.chain([of_pieces, for_task]).max().unwrap_or(0),
+            files: excess(fullness.files, 0),
+        }
     }
 }
 

@@ -220,7 +220,8 @@ impl Mount<'_> {
 
     async fn room(&self, bytes: u64) -> Result<u64, Error> {
         let reserve = self.storage.reserve_for(&self.volume);
-        self.storage.with_room(reserve, move |disk| disk.check_room(reserve)).await?;
+        let check = || self.storage.with_room(reserve, move |disk| disk.check_room(reserve));
+        self.storage.awaiting_room(&self.pod, check).await?;
         self.read(|tree| tree.room(bytes)).map(|(_, free)| free)
     }
 
@@ -253,9 +254,9 @@ impl Mount<'_> {
     async fn store(&self, ino: Ino, payload: &Payload<'_>) -> Result<(), Error> {
         let storage = self.storage;
         let _hold = storage.holds.hold(payload.hashes());
-        storage
-            .store(payload, &self.order(ino).await, Room::Granted(storage.reserve_for(&self.volume)))
-            .await?;
+        let order = self.order(ino).await;
+        let store = || storage.store(payload, &order, Room::Granted(storage.reserve_for(&self.volume)));
+        storage.awaiting_room(&self.pod, store).await?;
         storage.holds.hold_for(&self.pod, payload.hashes());
         Ok(())
     }

@@ -3,6 +3,20 @@
 use super::cases::run;
 use gaggle_tests::bench::on_bench;
 
+/// Every input has a copy on d1, whose owner then fills its disk up to the reserve. The others have plenty of room.
+const ONE_FULL_DISK: &str = r#"
+kubectl label node d1 gaggle.dev/always-on=true; sleep 1
+mkdir in; for n in 1 2 3; do head -c 10M /dev/urandom > in/$n; done
+on_d1() { gaggle map --image busybox --cpu 100m --volume first --on kubernetes.io/hostname=d1 "$@"; }
+cached() { gaggle volume results first -o json | python3 -c 'import json, sys; print(json.load(sys.stdin)["cached"]["bytes"] >> 20)'; }
+ok on_d1 -o sizes in/* -- wc -c {input}; [ $(cached) = 30 ]
+filler=$GAGGLE_DATA_DIR/filler
+fallocate -l $(($(df -B1 --output=avail $GAGGLE_DATA_DIR | tail -n 1) - (20 << 20))) $filler
+ok on_d1 -o out --param n=1 -- echo {n}; says '1 done'; [ $(cached) -lt 30 ]
+gaggle get events | grep 'WaitingForSpace.*the disk of node d1'
+rm $filler; kubectl label node d1 gaggle.dev/always-on-; gaggle delete workflows --all; gaggle volume rm -r first:
+"#;
+
 /// The three disks hold about 130 MB twice, and the inputs are 400 MB.
 const PASSING: &str = r#"
 mkdir in; for n in $(seq 10 49); do head -c 10M /dev/urandom > in/$n; done
@@ -35,7 +49,11 @@ ok results; says "$PWD/counts" "$PWD/heads" '(failed tasks)' 'ann: ' 'ben: ' 'st
 exits 2 results --prune; exits 1 results --prune --run absent; says 'no run absent'
 ok results --older-than 1h --prune; says 'Pruned 0 B in 0 files'
 ok results --user ann --prune --dry-run; says 'Would prune'; never_says heads
-out=fresh ok count 'cat {inputs}'; says '3 up to date'
+
+# A run reads no Workflow that had finished before it.
+reads() { kubectl get --raw /metrics | awk '/^apiserver_request_total/ && /"workflows"/ && /"GET"/ { n += $NF } END { print n }'; }
+gaggle get $(gaggle get workflows -o name -l gaggle.dev/map=kept); before=$(reads); [ $before -ge 3 ]
+out=fresh ok count 'cat {inputs}'; says '3 up to date'; [ $(reads) = $before ]
 
 # A run that reduces needs the results of an earlier one.
 ok as ann -o slow --detach --reduce 'sleep 600; cat {inputs}' in/* -- wc -l {input}
@@ -71,6 +89,14 @@ fn a_dataset_passes_through_small_disks_and_results_are_pruned() {
     on_bench(3, |bench| {
         bench.each(|node| node.small_disk(140))?;
         bench.up()?;
-        run(bench.desktop(1), &[("passing", PASSING), ("pruned", PRUNED), ("refused", REFUSED)])
+        run(
+            bench.desktop(1),
+            &[
+                ("one-full-disk", ONE_FULL_DISK),
+                ("passing", PASSING),
+                ("pruned", PRUNED),
+                ("refused", REFUSED),
+            ],
+        )
     });
 }
