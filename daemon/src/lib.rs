@@ -10,6 +10,7 @@ pub mod control;
 pub mod flock;
 pub mod guard;
 mod node;
+mod rekey;
 pub mod remote;
 
 pub use gaggle_agent as agent;

@@ -2,6 +2,7 @@
 
 mod contexts;
 mod proxy;
+mod reload;
 mod remedy;
 
 pub use super::request_error::RequestError;
@@ -72,7 +73,11 @@ impl Connection {
     pub async fn open(place: &Place) -> anyhow::Result<Self> {
         let file = kubeconfig_file(place)?;
         let opened = Self::with_kubeconfig(contexts::read(place, &file)?).await;
-        let opened = opened.with_context(|| format!("the kubeconfig {} cannot be used", file.display()))?;
+        let mut opened =
+            opened.with_context(|| format!("the kubeconfig {} cannot be used", file.display()))?;
+        if opened.is_gaggle {
+            opened.transport = reload::reloading(opened.transport, place.clone(), file.clone());
+        }
         Ok(Self { login: Logins::here().login_of(&file).map(Into::into), ..opened })
     }
 
@@ -260,11 +265,14 @@ pub const JSON: &str = "application/json";
 fn mentions_tls(error: &legacy::Error) -> bool {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(current) = cause {
-        let inside_io = current.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
-        if current.is::<rustls::Error>() || inside_io.is_some_and(|inner| inner.is::<rustls::Error>()) {
+        if current.is::<rustls::Error>() {
             return true;
         }
-        cause = current.source();
+        // The `source` of an I/O error skips the error that it wraps.
+        cause = match current.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
+            Some(inner) => Some(inner),
+            None => current.source(),
+        };
     }
     false
 }

@@ -63,18 +63,35 @@ impl Logins<'_> {
         fs::remove_file(file).map(|()| true)
     }
 
-    /// Removes all kubeconfigs that the node of `data_dir` issued.
-    pub fn remove_all(self, data_dir: &Path) -> io::Result<()> {
+    fn issued_by(self, data_dir: &Path) -> io::Result<Vec<PathBuf>> {
         let entries = match fs::read_dir(self.0) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
-        for entry in entries {
-            let file = entry?.path();
-            if is_from(&file, data_dir) {
-                fs::remove_file(file)?;
+        let files = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+        Ok(files.into_iter().filter(|file| is_from(file, data_dir)).collect())
+    }
+
+    /// Passes each login and kubeconfig of the node of `data_dir` to `rewrite`, and installs what that returns.
+    pub fn rewrite_all(
+        self,
+        data_dir: &Path,
+        rewrite: impl Fn(&str, &str) -> Option<String>,
+    ) -> io::Result<()> {
+        for file in self.issued_by(data_dir)? {
+            if let Some(login) = self.login_of(&file)
+                && let Some(owner) = Owner::named(login)?
+                && let Some(text) = rewrite(login, &String::from_utf8_lossy(&fs::read(&file)?))
+            {
+                self.install(login, owner, None, &text)?;
             }
         }
+        Ok(())
+    }
+
+    /// Removes all kubeconfigs that the node of `data_dir` issued.
+    pub fn remove_all(self, data_dir: &Path) -> io::Result<()> {
+        self.issued_by(data_dir)?.into_iter().try_for_each(fs::remove_file)?;
         // It stays if it holds other kubeconfigs.
         _ = fs::remove_dir(self.0);
         Ok(())

@@ -45,6 +45,10 @@ pub async fn run(place: &Place, args: EvictArgs) -> anyhow::Result<()> {
         told("evicted"),
         told("id")
     )?;
+    eprintln!(
+        "That machine still holds the cluster's key, so whoever has it remains an administrator. Unless it is destroyed or \
+         stays in trusted hands, run `sudo gaggle rekey`."
+    );
     Ok(())
 }
 

@@ -1,12 +1,13 @@
 //! Deciding which cluster a node belongs to, and noticing when it finds no other node.
 //!
 //! 1. Each spelling of the given passphrase yields a candidate key.
-//! 2. A data directory that is in use keeps its key, which must be among the candidates.
+//! 2. A data directory that is in use keeps its key, which must be among the candidates, unless a rekey has replaced one of
+//!    those. It takes a candidate that one of its known peers holds, since it has then missed a rekey.
 //! 3. Otherwise the candidate that a node on the network holds wins, and without one the normal spelling.
 //! 4. Until the node meets a peer or stores an object, its cluster is unused. It then gives way to another passphrase, and
 //!    to a node that turns up with another candidate, for which the candidates stay in `spellings.key`.
 
-use super::{Milestone, unused};
+use super::{Milestone, MoreOptions, new_key, unused};
 use crate::datadir::{DataDir, write_atomically};
 use crate::node::{erase, firewall};
 use crate::options::{UpOptions, WeakPhrase};
@@ -22,8 +23,8 @@ use std::time::Duration;
 
 const SPELLINGS_FILE: &str = "spellings.key";
 /// How long mDNS answers are awaited.
-const SEARCH_FOR: Duration = Duration::from_millis(1500);
-const PROBES_AT_ONCE: usize = 32;
+pub(super) const SEARCH_FOR: Duration = Duration::from_millis(1500);
+pub(super) const PROBES_AT_ONCE: usize = 32;
 /// How long a node that expects peers looks for them before it says that it found none.
 pub(crate) const ALONE_AFTER: Duration = Duration::from_secs(6);
 
@@ -45,12 +46,14 @@ pub(crate) fn candidates(options: &UpOptions) -> anyhow::Result<Vec<ClusterKey>>
 /// Opens the data directory and makes it belong to the cluster that `options` mean.
 pub(crate) async fn enrol(
     options: &UpOptions,
+    more: MoreOptions,
     report: &(impl Fn(Milestone) + Sync),
 ) -> anyhow::Result<(DataDir, ClusterKey)> {
     // A passphrase that is refused leaves nothing behind.
     let mut keys = candidates(options)?;
     let dir = DataDir::open(&options.data_dir)?;
     unused::mark_if_new(&dir)?;
+    new_key::catch_up(options, more, &dir, &mut keys, report).await?;
     if keys.is_empty() {
         keys.push(match dir.cluster_key()? {
             Some(key) => key,
@@ -113,7 +116,7 @@ fn other_spellings(options: &UpOptions) -> Vec<ClusterKey> {
     bytes.as_chunks().0.iter().map(|key| ClusterKey::from_bytes(*key)).collect()
 }
 
-fn forget_spellings(options: &UpOptions) {
+pub(super) fn forget_spellings(options: &UpOptions) {
     // Usually it does not exist. One that stays has no effect on a cluster in use.
     let _ = std::fs::remove_file(spellings_file(options));
 }

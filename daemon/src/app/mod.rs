@@ -9,6 +9,7 @@ pub(crate) mod join;
 mod leave;
 mod name;
 mod network;
+pub(crate) mod new_key;
 mod notes;
 mod power;
 mod progress;
@@ -23,6 +24,7 @@ mod unused;
 mod watches;
 mod workflows;
 
+pub use crate::rekey::Rekeyed;
 pub(crate) use name::NAME_FILE;
 pub use name::Renamed;
 pub use sleep::Resumed;
@@ -33,9 +35,11 @@ use crate::control;
 use crate::datadir::{DataDir, Remembered};
 use crate::flock::{self, Flock, FlockStatus};
 use crate::guard::{Guard, GuardConfig};
+use crate::node::keys;
 use crate::options::UpOptions;
 use crate::owner::{self, OwnerState};
 use crate::pki::ServerCertificate;
+use crate::rekey::Rekey;
 use anyhow::Context;
 use facts::Offer;
 pub use gaggle_base::now;
@@ -92,13 +96,15 @@ pub struct MoreOptions {
     pub kind: flock::NodeKind,
     pub confinement: Confinement,
     pub workflow_loopback: Loopback,
+    /// The given passphrase replaces the node's own, even if no known node has it.
+    pub replaces_passphrase: bool,
 }
 
 /// Runs the daemon until it is told to leave (`gaggle down`) or switched off (SIGINT, SIGTERM, SIGHUP).
 /// SIGUSR1 ends it for a restart, with its pods running.
 ///
 /// # Errors
-/// [`Renamed`] and [`Resumed`] ask the caller to start the process again.
+/// [`Renamed`], [`Resumed`] and [`Rekeyed`] ask the caller to start the process again.
 pub async fn run(
     options: UpOptions,
     report: impl Fn(Milestone) + Send + Sync + 'static,
@@ -123,13 +129,13 @@ async fn run_supervised(
     supervisor: &Supervisor,
 ) -> anyhow::Result<()> {
     descriptors::take_all();
-    let (dir, key) = join::enrol(&options, &*report).await?;
+    let (dir, key) = join::enrol(&options, more, &*report).await?;
     options.name = name::substitute(&options)?.unwrap_or(options.name);
     // Before anything that takes its time: containers of the daemon before this one may run on.
     let guard = Guard::start(GuardConfig {
         data_dir: options.data_dir.clone(),
         docker_host: options.docker_host.to_string(),
-        cluster: key.cluster_id(),
+        cluster: keys::label(&options.data_dir, &key)?,
         node: options.name.to_string(),
     });
     let daemon = Daemon::start(options, more, dir, key, guard, &*report).await?;
@@ -150,6 +156,8 @@ struct Daemon {
     view: View,
     intent: Intent,
     flock: Flock,
+    rekey: Rekey,
+    key_problems: watch::Receiver<Vec<String>>,
     agent: Agent,
     storage: storage::Service,
     network: network::Service,
@@ -185,6 +193,8 @@ impl Daemon {
         let mut restart = signals::restart()?;
         let mut connected = self.transport.connected();
         let mut known = self.transport.known();
+        let rekey = self.rekey.clone();
+        let mut key_problems = self.key_problems.clone();
         let mut has_met_peer = false;
         let mut ready = false;
         let mut last_step = String::new();
@@ -269,6 +279,10 @@ impl Daemon {
                 // Where the peers are decides which address comes first.
                 Ok(()) = connected.changed() => self.publish_facts(),
                 _ = restart.recv() => return self.stop_for_restart(&*report).await,
+                () = rekey.committed() => return self.stop_for_rekey().await,
+                Ok(()) = key_problems.changed() => {
+                    key_problems.borrow().iter().for_each(|problem| report(Milestone::Problem(problem.clone())));
+                }
                 _ = revisions.changed(), if !ready => {}
                 // At once, because it ends the time in which the cluster gives way to another passphrase.
                 Ok(()) = known.changed(), if !has_met_peer => {

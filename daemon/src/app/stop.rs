@@ -1,7 +1,7 @@
 //! The ways in which the daemon stops: switched off, leaving, restarting, evicted, or as a duplicate of another node.
 
 use super::leave::{self, Departure};
-use super::{Daemon, Milestone, Resumed};
+use super::{Daemon, Milestone, Rekeyed, Resumed};
 use crate::control;
 use crate::node::logind;
 use gaggle_sched::controller::node::active_peers;
@@ -38,12 +38,24 @@ impl Daemon {
 
     /// Stays a member, with its pods, network and mounts in place for the next daemon.
     pub(super) async fn stop_for_restart(mut self, report: &dyn Fn(Milestone)) -> anyhow::Result<()> {
-        self.offer.send_modify(|offer| offer.restarting = true);
-        self.publish_facts();
-        self.membership.flush().await;
+        self.announce_restart().await;
         self.stop_in_place().await;
         report(Milestone::Leaving("stopped for a restart; pods keep running".into()));
         Ok(())
+    }
+
+    /// As for a restart. Open requests are cut, since all nodes are away meanwhile, and their credentials have ended.
+    pub(super) async fn stop_for_rekey(mut self) -> anyhow::Result<()> {
+        self.announce_restart().await;
+        self.api.abort();
+        self.stop_in_place().await;
+        Err(Rekeyed.into())
+    }
+
+    async fn announce_restart(&self) {
+        self.offer.send_modify(|offer| offer.restarting = true);
+        self.publish_facts();
+        self.membership.flush().await;
     }
 
     /// The node switched off for a suspend. Only a new daemon can rejoin.

@@ -3,7 +3,7 @@
 use super::Place;
 use crate::agent::engine::PodCgroup;
 use crate::control::LEAVE_FAILED;
-use crate::datadir::peek_key;
+use crate::node::keys::peek_label;
 use anyhow::Context;
 use axum::http::Method;
 use futures::StreamExt;
@@ -39,8 +39,8 @@ pub async fn run(place: &Place, _args: DownArgs) -> anyhow::Result<()> {
             if removed.context("failed to remove the pod network; run this as root")? {
                 writeln!(std::io::stdout(), "removed the pod network that the daemon left")?;
             }
-            if let Some(key) = peek_key(&place.data_dir()?) {
-                let removed = PodCgroup::of(&key.cluster_id()).remove().await;
+            if let Some(label) = peek_label(&place.data_dir()?) {
+                let removed = PodCgroup::of(&label).remove().await;
                 removed.context("failed to remove the cgroup of pods; run this as root")?;
             }
             writeln!(std::io::stdout(), "{NOT_RUNNING}")?;

@@ -9,7 +9,10 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Move data and images", &["volume", "image", "cp", "backup", "restore"]),
     ("Inspect and debug", &["get", "describe", "logs", "exec", "port-forward", "top", "usage", "lab"]),
     ("Look after this node", &["doctor", "pause", "resume", "down", "reset"]),
-    ("Administer the cluster", &["kubeconfig", "invite", "evict", "recover", "completion", "version"]),
+    (
+        "Administer the cluster",
+        &["kubeconfig", "invite", "evict", "rekey", "recover", "completion", "version"],
+    ),
 ];
 
 pub const EXAMPLES: &str = "\

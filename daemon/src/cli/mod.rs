@@ -11,6 +11,7 @@ mod help;
 mod invite;
 mod log;
 mod memory;
+mod rekey;
 mod reset;
 mod saved_options;
 mod service;
@@ -81,6 +82,7 @@ enum NodeCommand {
     Reset(reset::ResetArgs),
     Doctor(doctor::DoctorArgs),
     Invite(invite::InviteArgs),
+    Rekey(rekey::RekeyArgs),
 }
 
 /// The whole process, from arguments to exit code.
@@ -138,6 +140,7 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
         Command::Node(NodeCommand::Reset(args)) => run_client(reset::run(&place, args)),
         Command::Node(NodeCommand::Doctor(args)) => run_client(doctor::run(&place, args)),
         Command::Node(NodeCommand::Invite(args)) => run_client(invite::run(&place, args)),
+        Command::Node(NodeCommand::Rekey(args)) => run_client(rekey::run(&place, args)),
         Command::Client(command) => {
             memory::keep_buffers();
             run_client(gaggle_client::run(&place, command))

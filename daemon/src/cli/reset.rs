@@ -3,8 +3,9 @@
 use super::{Place, down, saved_options, say, service};
 use crate::agent::engine::{Docker, Engine, PodCgroup};
 use crate::agent::identity::{CLUSTER, NODE, VOLUMES};
-use crate::datadir::{DataDir, peek_key};
+use crate::datadir::DataDir;
 use crate::node::erase::erase;
+use crate::node::keys::peek_label;
 use crate::options::DEFAULT_DOCKER_HOST;
 use anyhow::{Context, ensure};
 use gaggle_client::Logins;
@@ -67,8 +68,8 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
     if let Err(error) = gaggle_network::remove_leftovers().await {
         eprintln!("Warning: failed to remove the pod network ({error}); a reboot removes it");
     }
-    if let Some(key) = peek_key(&path)
-        && let Err(error) = PodCgroup::of(&key.cluster_id()).remove().await
+    if let Some(label) = peek_label(&path)
+        && let Err(error) = PodCgroup::of(&label).remove().await
     {
         eprintln!("Warning: failed to remove the cgroup of pods ({error}); a reboot removes it");
     }
@@ -90,7 +91,7 @@ fn loss(dir: &DataDir) -> Option<String> {
     }
 }
 
-fn confirm(question: &str) -> anyhow::Result<bool> {
+pub(super) fn confirm(question: &str) -> anyhow::Result<bool> {
     let input = std::io::stdin();
     ensure!(input.is_terminal(), "cannot prompt: stdin is not a terminal. Pass --yes to confirm");
     write!(std::io::stdout(), "{question} Type yes: ")?;
@@ -111,7 +112,7 @@ fn lock_once_stopped(path: &Path) -> anyhow::Result<DataDir> {
 }
 
 async fn remove_containers(place: &Place, dir: &DataDir) -> anyhow::Result<()> {
-    let Some(key) = peek_key(&dir.path("")) else { return Ok(()) };
+    let Some(label) = peek_label(&dir.path("")) else { return Ok(()) };
     // Damaged options are one reason to reset.
     let options = saved_options::effective(place).ok();
     let host = options.as_ref().map_or(DEFAULT_DOCKER_HOST, |options| options.docker_host.as_str());
@@ -119,7 +120,7 @@ async fn remove_containers(place: &Place, dir: &DataDir) -> anyhow::Result<()> {
     let name = Some(dir.remembered().name).filter(|name| !name.is_empty());
     let name =
         name.or_else(|| Some(options.as_ref()?.name.to_string())).context("the node's name is unknown")?;
-    let found = docker.list(&[(CLUSTER.to_owned(), key.cluster_id()), (NODE.to_owned(), name)]).await?;
+    let found = docker.list(&[(CLUSTER.to_owned(), label), (NODE.to_owned(), name)]).await?;
     for container in &found {
         docker.remove(&container.id).await?;
     }

@@ -5,7 +5,7 @@
 
 use super::up::{UpArgs, tell};
 use super::{Place, saved_options, say};
-use crate::app::{Excluded, Milestone, join};
+use crate::app::{Excluded, Milestone, MoreOptions, join, new_key};
 use crate::datadir::{peek_key, peek_remembered};
 use crate::options::UpOptions;
 use anyhow::{Context, bail, ensure};
@@ -54,7 +54,7 @@ pub fn leave_unit(helper: &str) {
 }
 
 /// Joins the cluster, starts or restarts the service, and waits until the node is ready.
-pub async fn install(options: &UpOptions, args: &UpArgs) -> anyhow::Result<()> {
+pub async fn install(options: &UpOptions, more: MoreOptions, args: &UpArgs) -> anyhow::Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "--service needs root: run `sudo gaggle up --service`");
     ensure!(
         Path::new("/run/systemd/system").is_dir(),
@@ -75,7 +75,7 @@ pub async fn install(options: &UpOptions, args: &UpArgs) -> anyhow::Result<()> {
              /usr/local/bin/, and run this again from there"
         )));
     }
-    enrol(options).await?;
+    enrol(options, more).await?;
     saved_options::save(args, dir)?;
     std::fs::write(UNIT_FILE, unit).with_context(|| format!("cannot write {UNIT_FILE}"))?;
     systemctl(&["daemon-reload"])?;
@@ -87,21 +87,21 @@ pub async fn install(options: &UpOptions, args: &UpArgs) -> anyhow::Result<()> {
 }
 
 /// Puts the cluster's key into the data directory, which a running service has locked.
-async fn enrol(options: &UpOptions) -> anyhow::Result<()> {
+async fn enrol(options: &UpOptions, more: MoreOptions) -> anyhow::Result<()> {
     let dir = &options.data_dir;
     if !is_installed_for(dir) || matches!(property("ActiveState")?.as_str(), "inactive" | "failed") {
-        return join::enrol(options, &tell).await.map(drop);
+        return join::enrol(options, more, &tell).await.map(drop);
     }
     let keys = join::candidates(options)?;
     if peek_key(dir).is_some_and(|own| keys.is_empty() || keys.contains(&own)) {
         return Ok(());
     }
     ensure!(
-        peek_remembered(dir).peers.is_empty(),
+        peek_remembered(dir).peers.is_empty() || new_key::concerns(options, more, &keys).await?,
         "the service belongs to another cluster. Leave the passphrase out to stay in it, or run `gaggle reset` first"
     );
     systemctl(&["stop", UNIT])?;
-    let enrolled = join::enrol(options, &tell).await.map(drop);
+    let enrolled = join::enrol(options, more, &tell).await.map(drop);
     if enrolled.is_err() {
         systemctl(&["start", UNIT])?;
     }

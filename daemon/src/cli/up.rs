@@ -2,7 +2,7 @@
 
 use super::{Place, hand_over, saved_options, say, service};
 use crate::app::join::Respelled;
-use crate::app::{Milestone, MoreOptions, Renamed, Resumed};
+use crate::app::{Milestone, MoreOptions, Rekeyed, Renamed, Resumed};
 use crate::datadir::peek_key;
 use crate::flock::NodeKind;
 use crate::options::{
@@ -55,6 +55,9 @@ pub struct UpArgs {
     /// Accept a guessable passphrase: for local experiments only
     #[arg(long = "force-weak-passphrase", alias = "force-weak-phrase")]
     pub force_weak_phrase: bool,
+    /// Keep this node's data under the given passphrase, even if none of its peers has it: to overrule a hostile rekey
+    #[arg(long)]
+    pub replace_passphrase: bool,
     /// The name of this node [default: the host name]
     #[arg(long, value_name = "NAME")]
     pub name: Option<NodeName>,
@@ -254,6 +257,7 @@ impl UpArgs {
             ("--ask", self.ask),
             ("--service", self.service),
             ("--force-weak-passphrase", self.force_weak_phrase),
+            ("--replace-passphrase", self.replace_passphrase),
             ("--reset-options", self.reset_options),
         ];
         line.extend(flags.into_iter().filter(|(_, given)| *given).map(|(flag, _)| flag.into()));
@@ -283,9 +287,10 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
             Some(true) => Loopback::Allowed,
             Some(false) | None => Loopback::Refused,
         },
+        replaces_passphrase: args.replace_passphrase,
     };
     if args.service {
-        return service::install(&options, &args).await;
+        return service::install(&options, more, &args).await;
     }
     let report = move |milestone| {
         // By the first step the directory is locked and the ports are bound, so the options work.
@@ -333,7 +338,7 @@ fn confinement_of(args: &UpArgs) -> Result<Confinement, Usage> {
 
 /// Replaces this process if the daemon stopped to take another name or key, or to suspend. Otherwise returns the error.
 pub fn restart_if_asked(error: anyhow::Error, place: &Place, args: UpArgs) -> anyhow::Error {
-    if error.is::<Resumed>() {
+    if error.is::<Resumed>() || error.is::<Rekeyed>() {
         tell(Milestone::Step(error.to_string()));
     } else if error.is::<Renamed>() || error.is::<Respelled>() {
         tell(Milestone::Problem(error.to_string()));
@@ -341,7 +346,8 @@ pub fn restart_if_asked(error: anyhow::Error, place: &Place, args: UpArgs) -> an
         return error;
     }
     // The data directory holds the cluster's key by now.
-    let args = UpArgs { ask: false, phrase_file: None, reset_options: false, ..args };
+    let args =
+        UpArgs { ask: false, phrase_file: None, replace_passphrase: false, reset_options: false, ..args };
     anyhow::Error::new(hand_over::own_command(place, &args).exec())
         .context("cannot restart: run `gaggle up` again")
 }

@@ -150,7 +150,7 @@ impl DataDir {
         };
         if let Some(belongs) = known.as_ref().filter(|belongs| belongs.cluster != cluster) {
             bail!(
-                "{} belongs to another cluster ({}, and this passphrase makes {cluster}). Run `gaggle up` without a passphrase to rejoin that one, `gaggle reset` to erase it and start over, or give another --data-dir",
+                "{} belongs to another cluster ({}, and this passphrase makes {cluster}). Run `gaggle up` without a passphrase to rejoin that one, `gaggle reset` to erase it and start over, or give another --data-dir. If `gaggle rekey` has changed the passphrase, switch on a node that has the new one, and try again",
                 self.path.display(),
                 belongs.cluster
             );
@@ -162,6 +162,14 @@ impl DataDir {
             self.write_json("cluster.json", &Belongs { layout: LAYOUT, cluster })?;
         }
         Ok(())
+    }
+
+    /// Replaces the key, and keeps all data. The caller repeats it after a crash, since it writes two files.
+    pub(super) fn replace_key(&self, key: &ClusterKey) -> anyhow::Result<()> {
+        // Refuses another layout.
+        self.belongs().map(drop).or_else(|error| if error.is::<Damaged>() { Ok(()) } else { Err(error) })?;
+        write_atomically(&self.path("cluster.key"), key.as_bytes())?;
+        self.write_json("cluster.json", &Belongs { layout: LAYOUT, cluster: key.cluster_id() })
     }
 
     fn belongs(&self) -> anyhow::Result<Option<Belongs>> {

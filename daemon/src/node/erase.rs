@@ -30,6 +30,10 @@ const STATE: &[&str] = &[
     "node.key",
     "remembered.json",
     "spellings.key",
+    "rekey.json",
+    "prepared.key",
+    "committed.key",
+    "former-keys",
     "cluster.json",
     "cluster.key",
 ];

@@ -3,6 +3,7 @@
 pub mod datadir;
 pub(crate) mod erase;
 pub(crate) mod firewall;
+pub(crate) mod keys;
 pub mod kubeconfig;
 pub(crate) mod logind;
 pub mod options;

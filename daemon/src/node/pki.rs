@@ -5,6 +5,7 @@
 //! that a kubeconfig goes on working when addresses change.
 
 use anyhow::Context;
+use gaggle_gossip::identity::ClusterKey;
 use p256::pkcs8::{EncodePrivateKey, LineEnding};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
@@ -39,6 +40,11 @@ impl Authority {
         (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2120, 1, 1));
         let certificate_pem = params.self_signed(&key).context("signing the certificate authority")?.pem();
         Ok(Self { issuer: Issuer::new(params, key), certificate_pem })
+    }
+
+    /// The one that clients of the API trust.
+    pub(crate) fn of_api(key: &ClusterKey) -> anyhow::Result<Self> {
+        Self::from_seed(&key.derive("api authority"))
     }
 
     pub fn certificate_pem(&self) -> &str {

@@ -44,8 +44,12 @@ const SERVED: usize = 64;
 
 /// Gives each stream that other desktops open to `one`, at most `at_once` of them, until the transport ends. A further one
 /// waits to be accepted.
-async fn serve<F>(transport: Transport, protocol: &'static str, at_once: usize, one: impl Fn(Stream) -> F)
-where
+pub(crate) async fn serve<F>(
+    transport: Transport,
+    protocol: &'static str,
+    at_once: usize,
+    one: impl Fn(Stream) -> F,
+) where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
     match transport.accept(protocol, SERVED) {
@@ -78,7 +82,7 @@ async fn serve_accepted<F>(
 }
 
 /// What a stream was opened for.
-async fn request<T: DeserializeOwned>(stream: &mut impl Connection) -> io::Result<T> {
+pub(crate) async fn request<T: DeserializeOwned>(stream: &mut impl Connection) -> io::Result<T> {
     let request = tokio::time::timeout(REQUEST_WITHIN, read_frame(stream, HEAD_LIMIT)).await;
     request.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }

@@ -101,8 +101,15 @@ impl Target {
         }
     }
 
+    /// The node that is expected there.
+    #[must_use]
+    pub fn peer(&self) -> Option<PeerId> {
+        self.peer
+    }
+
     /// The address, when it needs no name service.
-    pub(super) fn literal(&self) -> Option<SocketAddr> {
+    #[must_use]
+    pub fn literal(&self) -> Option<SocketAddr> {
         self.host.parse().ok().map(|ip: IpAddr| SocketAddr::new(ip, self.port))
     }
 }

@@ -38,7 +38,7 @@ use libp2p::PeerId;
 pub use address::{AddressError, DEFAULT_PORT, Target};
 pub use handle::Transport;
 pub use memory::MemoryHub;
-pub use probe::{find_nodes, holds_key};
+pub use probe::{find_nodes, holds_key, peer_at};
 pub use relay::MAX_RELAYS;
 pub(crate) use relay::{PROTOCOL as RELAY_PROTOCOL, Routes};
 pub use stream::{Acceptor, Stream, read_frame, write_frame};

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use futures::io::AsyncReadExt as _;
 use futures::stream::{self, Stream, StreamExt as _};
+use libp2p::core::Endpoint;
+use libp2p::core::transport::{DialOpts, PortUse, Transport as _};
 use libp2p::pnet::PnetConfig;
 use libp2p::swarm::{NetworkBehaviour as _, ToSwarm};
 use libp2p::{PeerId, mdns};
@@ -20,7 +22,7 @@ use tokio_util::compat::TokioAsyncReadCompatExt as _;
 
 use super::address::{self, Reach, Target};
 use super::{shell, swarm, wire};
-use crate::identity::ClusterKey;
+use crate::identity::{ClusterKey, NodeKey};
 
 /// Allows for one lost SYN and a busy node.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,6 +43,17 @@ pub async fn holds_key(address: SocketAddr, key: &ClusterKey) -> io::Result<bool
         Ok(&mark == wire::MARK)
     };
     timeout(ANSWER_TIMEOUT, ask).await?
+}
+
+/// The authenticated ID of the node at `address`. `None` unless it holds `key`.
+pub async fn peer_at(address: SocketAddr, key: &ClusterKey) -> Option<PeerId> {
+    // A full handshake with the wrong key would make the node warn of it.
+    holds_key(address, key).await.ok().filter(|holds| *holds)?;
+    let stranger = NodeKey::ephemeral();
+    let mut transport =
+        wire::build(stranger.keypair(), wire::pre_shared_key(key), tokio::sync::mpsc::channel(1).0).ok()?;
+    let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
+    Some(transport.dial(address::to_multiaddr(address), options).ok()?.await.ok()?.0)
 }
 
 /// The addresses of `named` peers, in any form that [`Target`] takes, and of the nodes other than `own` that answer

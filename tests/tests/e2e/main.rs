@@ -40,6 +40,7 @@ mod partitions;
 mod pods;
 mod power;
 mod python;
+mod rekey;
 mod released;
 mod rust;
 mod scenario;

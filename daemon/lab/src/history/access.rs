@@ -15,7 +15,8 @@ use serde_json::Value;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// On a desktop's own network a connection stands at once or not at all.
@@ -29,12 +30,34 @@ const LONGEST_HEAD: u64 = 64 << 10;
 
 /// The way to every desktop's API.
 pub struct Access {
-    tls: Arc<ClientConfig>,
-    server_name: ServerName<'static>,
-    token: String,
+    kubeconfig: PathBuf,
+    /// Read again when a certificate is refused, as after a rekey.
+    trust: Mutex<Arc<Trust>>,
     desktops: Vec<(File, SocketAddr)>,
     /// The network namespace to which a thread returns after it has connected.
     home: File,
+}
+
+struct Trust {
+    tls: Arc<ClientConfig>,
+    server_name: ServerName<'static>,
+    token: String,
+}
+
+impl Trust {
+    fn of(credentials: Credentials) -> Result<Arc<Self>> {
+        let mut roots = RootCertStore::empty();
+        roots.add(
+            CertificateDer::from_pem_slice(&credentials.authority).context("the cluster's certificate")?,
+        )?;
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let tls = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let server_name = ServerName::try_from(credentials.server_name)?;
+        Ok(Arc::new(Self { tls: Arc::new(tls), server_name, token: credentials.token }))
+    }
 }
 
 /// An answer that came whole.
@@ -73,16 +96,7 @@ impl Access {
             std::fs::copy(bench.desktop(1).kubeconfig_file(), &kubeconfig)?;
         }
         let credentials = Credentials::read(&kubeconfig)?;
-        let mut roots = RootCertStore::empty();
-        roots.add(
-            CertificateDer::from_pem_slice(&credentials.authority).context("the cluster's certificate")?,
-        )?;
         let port = credentials.server.port_u16().context("a kubeconfig whose server names no port")?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
         let desktops = bench.desktops().iter().map(|desktop| {
             let namespace = format!("/run/netns/{}", bench.layout().namespace(desktop.index()));
             let file = File::open(&namespace).with_context(|| format!("opening {namespace}"))?;
@@ -90,9 +104,8 @@ impl Access {
             Ok((file, SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)))
         });
         Ok(Self {
-            tls: Arc::new(tls),
-            server_name: ServerName::try_from(credentials.server_name)?,
-            token: credentials.token,
+            kubeconfig,
+            trust: Trust::of(credentials)?.into(),
             desktops: desktops.collect::<Result<_>>()?,
             home: File::open("/proc/thread-self/ns/net")?,
         })
@@ -161,13 +174,22 @@ impl Access {
         Ok(socket)
     }
 
+    fn trust(&self) -> MutexGuard<'_, Arc<Trust>> {
+        self.trust.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn connect(&self, desktop: usize, silence: Duration) -> Result<Stream> {
         let mut socket = self.dial(desktop)?;
         socket.set_read_timeout(Some(silence))?;
         socket.set_write_timeout(Some(silence))?;
-        let mut tls = ClientConnection::new(Arc::clone(&self.tls), self.server_name.clone())?;
+        let trust = self.trust().clone();
+        let mut tls = ClientConnection::new(Arc::clone(&trust.tls), trust.server_name.clone())?;
         while tls.is_handshaking() {
-            tls.complete_io(&mut socket).context("TLS handshake")?;
+            let step = tls.complete_io(&mut socket);
+            if step.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidData) {
+                *self.trust() = Trust::of(Credentials::read(&self.kubeconfig)?)?;
+            }
+            step.context("TLS handshake")?;
         }
         Ok(StreamOwned::new(tls, socket))
     }
@@ -182,7 +204,7 @@ impl Access {
         // 1.0, so that the answer ends with the connection and comes in one piece.
         let mut request = format!(
             "{method} {path} HTTP/1.0\r\nAuthorization: Bearer {}\r\nAccept: application/json\r\n",
-            self.token
+            self.trust().token
         );
         let body = body.map(|(media, body)| (media, body.to_string()));
         if let Some((media, body)) = &body {

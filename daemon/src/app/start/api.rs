@@ -50,7 +50,7 @@ impl Endpoint {
             .with_context(|| {
                 format!("the API cannot listen on {wanted} (choose another with --api-listen)")
             })?;
-        let authority = Authority::from_seed(&setup.key.derive("api authority"))?;
+        let authority = Authority::of_api(setup.key)?;
         let certificate = Arc::new(ServerCertificate::new(authority, &setup.node(), &[])?);
         Ok(Self { address: listener.local_addr()?, listener, certificate })
     }
@@ -98,13 +98,13 @@ impl Endpoint {
             (address.ip(), certificate.tls_config()),
             stop.clone(),
         );
-        let task =
-            tasks::spawn("API server", api::serve(listener, certificate.tls_config(), router, stop.clone()));
 
         let url = format!("https://127.0.0.1:{}", address.port());
         let admin =
             kubeconfig::render(&certificate, &AdminToken::of(setup.key), &url, &setup.key.cluster_id());
         write_atomically(&admin_kubeconfig(data_dir), admin.as_bytes())?;
+        let task =
+            tasks::spawn("API server", api::serve(listener, certificate.tls_config(), router, stop.clone()));
         Ok(Server { port: address.port(), certificate, leave, stop, task })
     }
 }
@@ -130,9 +130,14 @@ fn own_routes(
         recover: flock.clone(),
     };
     let tcp_ports = firewall::tcp_ports(setup.options.listen, data_port.port(), api);
-    let problems = vec![workloads.network.problems.clone(), firewall::watch(tcp_ports.clone())];
+    let problems = vec![
+        workloads.network.problems.clone(),
+        firewall::watch(tcp_ports.clone()),
+        cluster.key_problems.clone(),
+    ];
     let routes = control::routes(state)
         .merge(workloads.routes.clone())
+        .merge(cluster.rekey.routes())
         .merge(control::path_check::routes(workloads.network.network.as_ref()))
         .merge(control::peer_routes(Checkup::start(
             transport.clone(),

@@ -5,10 +5,11 @@ use super::Setup;
 use crate::app::watches::{derived, runner_inputs};
 use crate::app::{Milestone, notes, revocations, workflows};
 use crate::flock::{self, Flock, FlockConfig, FlockDocuments, Threads};
+use crate::rekey::{Rekey, watch_other_keys};
 use crate::remote::data_port::DataPort;
 use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
 use anyhow::Context;
-use gaggle_common::tasks::{spawn_forever, supervised};
+use gaggle_common::tasks::{spawn, spawn_forever, supervised};
 use gaggle_gossip::intent::{Intent, KubernetesLists};
 use gaggle_gossip::membership::{Membership, MembershipConfig};
 use gaggle_gossip::transport::{Transport, TransportConfig};
@@ -16,7 +17,7 @@ use gaggle_sched::controller::{Note, Settings};
 use gaggle_sched::runner;
 use gaggle_sched::state::View;
 use std::sync::Arc;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 
 /// Events that wait to be stored. More are dropped, since the log has them too.
 const EVENTS_WAITING: usize = 64;
@@ -30,13 +31,15 @@ pub struct Cluster {
     pub view: View,
     pub flock: Flock,
     pub tokens: Arc<TokenKeeper>,
+    pub rekey: Rekey,
+    pub key_problems: watch::Receiver<Vec<String>>,
     pub events: mpsc::Sender<Note>,
 }
 
 impl Cluster {
     /// Also returns the receiving end of `events`.
     pub async fn start(setup: &Setup<'_>) -> anyhow::Result<(Self, mpsc::Receiver<Note>)> {
-        let Setup { options, more, dir, key, started_ms, report } = *setup;
+        let Setup { options, more, dir, key, started_ms, report, .. } = *setup;
         let threads = Threads::start()?;
         let transport = start_transport(setup, &threads)?;
         let seed = key.derive("data port authority");
@@ -79,7 +82,23 @@ impl Cluster {
             view.clone(),
             revoked,
         ));
-        let cluster = Self { threads, transport, data_port, membership, intent, view, flock, tokens, events };
+        let rekey = Rekey::start(options.data_dir.clone(), transport.clone());
+        let (problems, key_problems) = watch::channel(Vec::new());
+        let named = options.peers.iter().map(ToString::to_string).collect();
+        spawn("other keys", watch_other_keys(rekey.clone(), named, flock.status.clone(), problems));
+        let cluster = Self {
+            threads,
+            transport,
+            data_port,
+            membership,
+            intent,
+            view,
+            flock,
+            tokens,
+            rekey,
+            key_problems,
+            events,
+        };
         Ok((cluster, waiting_events))
     }
 

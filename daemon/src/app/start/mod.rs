@@ -10,6 +10,7 @@ use super::{Daemon, Milestone, MoreOptions, storage};
 use crate::datadir::DataDir;
 use crate::flock::NodeKind;
 use crate::guard::Guard;
+use crate::node::keys;
 use crate::options::UpOptions;
 use crate::owner;
 use cluster::Cluster;
@@ -29,6 +30,8 @@ struct Setup<'a> {
     more: MoreOptions,
     dir: &'a DataDir,
     key: &'a ClusterKey,
+    /// See [`crate::node::keys::label`].
+    label: &'a str,
     started_ms: u64,
     report: &'a (dyn Fn(Milestone) + Sync),
 }
@@ -49,7 +52,8 @@ impl Daemon {
         report: &(dyn Fn(Milestone) + Sync),
     ) -> anyhow::Result<Self> {
         let started_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64);
-        let setup = Setup { options: &options, more, dir: &dir, key: &key, started_ms, report };
+        let label = &keys::label(&options.data_dir, &key)?;
+        let setup = Setup { options: &options, more, dir: &dir, key: &key, label, started_ms, report };
 
         // Bind what can fail before other nodes hear of this one.
         let endpoint = api::Endpoint::bind(&setup)?;
@@ -85,6 +89,8 @@ impl Daemon {
             view: cluster.view,
             intent: cluster.intent,
             flock: cluster.flock,
+            rekey: cluster.rekey,
+            key_problems: cluster.key_problems,
             agent: workloads.agent,
             storage: workloads.storage,
             network: workloads.network,

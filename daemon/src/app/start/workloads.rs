@@ -33,7 +33,7 @@ impl Workloads {
         api: &Endpoint,
         guard: &Guard,
     ) -> anyhow::Result<Self> {
-        let Setup { options, more, dir, key, .. } = *setup;
+        let Setup { options, more, dir, label, .. } = *setup;
         let Cluster { transport, data_port, membership, view, flock, events, .. } = cluster;
         let node = setup.node();
         let peer = transport.local().to_string();
@@ -62,7 +62,7 @@ impl Workloads {
             data_port: data_port.clone(),
         };
         let caps = Caps {
-            cluster: key.cluster_id(),
+            cluster: label.to_owned(),
             cpu_millis: options.cpu.map(|cpu| cpu.0),
             memory_bytes: options.memory.map(|memory| memory.0),
         };
@@ -123,7 +123,7 @@ fn agent_config(setup: &Setup<'_>, api: &Endpoint) -> AgentConfig {
     let authority_pem = api.certificate.authority().certificate_pem().into();
     AgentConfig {
         node: setup.node(),
-        cluster: setup.key.cluster_id(),
+        cluster: setup.label.to_owned(),
         docker_host: Some(setup.options.docker_host.to_string()),
         dir: agent_dir(&setup.options.data_dir),
         dns: Vec::new(),

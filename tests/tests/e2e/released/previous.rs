@@ -214,6 +214,8 @@ fn full_files_are_served_once_every_node_is_upgraded() -> Result<()> {
             let refused = node.gaggle(line)?;
             ensure!(refused.stderr.contains(why), "{refused}");
         }
+        let refused = new.gaggle("rekey --yes")?.refused()?;
+        ensure!(refused.contains("before release 0.4: upgrade or evict d2"), "{refused}");
         old.stop_daemon()?;
         old.start_daemon(&Up::default())?;
         bench.assembled(&[1, 2])?;

@@ -1,0 +1,87 @@
+//! Which nodes get the new key.
+
+use crate::control::{NodeStatus, StatusReport};
+use crate::rekey::Recipient;
+use anyhow::{Result, ensure};
+use gaggle_client::connection::{Connection, JSON};
+use gaggle_client::failure::Usage;
+use gaggle_sched::storage::FEATURES_LABEL;
+use serde::Deserialize;
+
+/// The value of [`FEATURES_LABEL`] in the first release that can change its key.
+const FIRST_FEATURES: u32 = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Guests {
+    Included,
+    LeftOut,
+}
+
+#[derive(Deserialize)]
+pub struct Status {
+    #[serde(flatten)]
+    pub report: StatusReport,
+    #[serde(default)]
+    guests: Vec<String>,
+}
+
+fn is_on(node: &NodeStatus) -> bool {
+    !matches!(node.role.as_str(), "gone" | "off")
+}
+
+/// Also of the nodes that are off, which could not rejoin.
+pub async fn require_release(connection: &Connection) -> Result<()> {
+    let nodes = connection.get("/api/v1/nodes", JSON).await?;
+    let all = nodes["items"].as_array().into_iter().flatten().map(|node| &node["metadata"]);
+    let older = all.filter(|node| {
+        node["labels"][FEATURES_LABEL].as_str().and_then(|text| text.parse().ok()) < Some(FIRST_FEATURES)
+    });
+    let older = Vec::from_iter(older.filter_map(|node| node["name"].as_str())).join(", ");
+    ensure!(older.is_empty(), "a node cannot change its key before release 0.4: upgrade or evict {older}");
+    Ok(())
+}
+
+impl Status {
+    pub async fn fetch(connection: &Connection) -> Result<Self> {
+        Ok(serde_json::from_value(connection.get("/gaggle/v1/status", JSON).await?)?)
+    }
+
+    /// The recipients, and the text that shows them and the others. `own` is this node's name.
+    pub fn choose(&self, own: &str, guests: Guests) -> Result<(Vec<Recipient>, String)> {
+        let is_guest = |name: &str| self.guests.iter().any(|guest| guest == name);
+        ensure!(!is_guest(own), Usage("this node is a guest: run `gaggle rekey` on a host".into()));
+        ensure!(
+            self.report.quorum,
+            "a rekey needs quorum ({}): switch more nodes on, or see `gaggle recover`",
+            self.report.waiting
+        );
+        let gets_key =
+            |node: &&NodeStatus| is_on(node) && (guests == Guests::Included || !is_guest(&node.name));
+        let (chosen, others): (Vec<_>, Vec<_>) = self.report.nodes.iter().partition(gets_key);
+        let width = self.report.nodes.iter().map(|node| node.name.len()).max().unwrap_or(0);
+        let row = |node: &&NodeStatus| {
+            let kind = if is_guest(&node.name) { "guest" } else { "host" };
+            let place = node.addresses.first().filter(|_| is_on(node)).map_or("is off", String::as_str);
+            format!("  {:width$}  {kind:5}  {place:15}  {}\n", node.name, node.id)
+        };
+        let mut text = format!(
+            "These nodes will get the new key. Evict any that you do not trust first.\n{}",
+            String::from_iter(chosen.iter().map(row))
+        );
+        if !others.is_empty() {
+            text += &format!(
+                "These will not. Each rejoins, with its data, by `gaggle up NEW-PASSPHRASE` or an invitation. Until then the \
+                 old passphrase opens it.\n{}",
+                String::from_iter(others.iter().map(row))
+            );
+        }
+        let recipients = chosen.iter().map(|node| Recipient { name: node.name.clone(), id: node.id.clone() });
+        Ok((recipients.collect(), text))
+    }
+
+    /// The names of those that are not on.
+    pub fn missing(&self, recipients: &[Recipient]) -> Vec<String> {
+        let is_back = |id: &str| self.report.nodes.iter().any(|node| node.id == id && is_on(node));
+        recipients.iter().filter(|node| !is_back(&node.id)).map(|node| node.name.clone()).collect()
+    }
+}
