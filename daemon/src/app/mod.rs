@@ -343,10 +343,13 @@ impl Daemon {
     }
 
     fn remember(&self) {
-        let remembered = Remembered {
-            peers: self.transport.known().borrow().to_vec(),
-            name: self.options.name.to_string(),
-        };
+        let mut peers = self.transport.known().borrow().to_vec();
+        // The transport knows only those that it has met since the start, and the others are needed most now.
+        if !self.flock.status.borrow().quorum {
+            let earlier = self.dir.remembered().peers.into_iter().filter(|peer| !peers.contains(peer));
+            peers.extend(Vec::from_iter(earlier));
+        }
+        let remembered = Remembered { peers, name: self.options.name.to_string() };
         if let Err(error) = self.dir.remember(&remembered) {
             tracing::warn!(%error, "failed to save the peer list");
         }

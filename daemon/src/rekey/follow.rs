@@ -1,6 +1,7 @@
 //! What a node does when others have another key: it takes the key that it has prepared, or says how to get theirs.
 
 use super::{Rekey, Request};
+use crate::datadir::peek_remembered;
 use crate::flock::FlockStatus;
 use crate::node::keys;
 use futures::{FutureExt, StreamExt};
@@ -31,18 +32,19 @@ pub async fn watch_other_keys(
         let mut member = None;
         loop {
             let Some(refusal) = refusals.borrow_and_update().clone() else { break };
-            if refusal.at.elapsed().is_ok_and(|age| age > REFUSAL_COUNTS_FOR) {
-                break;
-            }
-            let known = Vec::from_iter(rekey.transport.known().borrow().iter().chain(&named).cloned());
-            if rekey.follow(&known).await {
-                return;
-            }
             if status.borrow().quorum {
                 had_quorum = Instant::now();
+                member = None;
             }
-            let ip = refusal.address.ip();
-            member = member.or(is_among(ip, &rekey.transport.known().borrow()).then_some(ip));
+            if refusal.at.elapsed().is_ok_and(|age| age < REFUSAL_COUNTS_FOR) {
+                let known = peek_remembered(&rekey.dir).peers;
+                if rekey.follow(&[&known[..], &named].concat()).await {
+                    return;
+                }
+                member = member.or(Some(refusal.address.ip()).filter(|ip| is_among(*ip, &known)));
+            } else if member.is_none() {
+                break;
+            }
             set(&problems, member.filter(|_| had_quorum.elapsed() > EXPLAIN_AFTER));
             sleep(LOOK_EVERY).await;
         }

@@ -122,7 +122,11 @@ impl Rekey {
     async fn prepare_all(&self) -> anyhow::Result<()> {
         let plan = self.plan()?;
         let failures = self.ask_all(&plan, Request::Prepare(plan.key), PREPARE_WITHIN).await;
-        ensure!(failures.is_empty(), "nothing was changed, since {}", failures.join("; "));
+        ensure!(
+            failures.is_empty(),
+            "nothing was changed, since {}. See `gaggle status`, and try again",
+            failures.join("; ")
+        );
         Ok(())
     }
 

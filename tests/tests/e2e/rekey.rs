@@ -74,7 +74,8 @@ soon of_pod; soon of_secret; [ $(gaggle get pod waiter -o 'jsonpath={.status.con
 exits 2 gaggle rekey --yes --new-passphrase-file ../../phrase; says 'has or had this passphrase'
 echo password > weak; chmod 600 weak; exits 1 gaggle rekey --yes --new-passphrase-file weak; says 'too easy to guess'
 exits 1 gaggle rekey; says 'Pass --yes'
-exits 1 kubectl --kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig create --raw /gaggle/v1/rekey/commit -f /dev/null; says 'no rekey was begun'
+ok curl -ksS -X POST -H "Authorization: Bearer $(gaggle kubeconfig | sed -n 's/^ *token: //p')" https://localhost:6443/gaggle/v1/rekey/commit
+says 'no rekey was begun'
 "#;
 
 /// Returns the new passphrase, and all that the command printed.

@@ -5,6 +5,7 @@ use crate::rekey::Recipient;
 use anyhow::{Result, ensure};
 use gaggle_client::connection::{Connection, JSON};
 use gaggle_client::failure::Usage;
+use gaggle_sched::controller::node::SWITCHED_OFF;
 use gaggle_sched::storage::FEATURES_LABEL;
 use serde::Deserialize;
 
@@ -25,8 +26,9 @@ pub struct Status {
     guests: Vec<String>,
 }
 
+/// Gossip shows a node as alive for a moment after it has switched off.
 fn is_on(node: &NodeStatus) -> bool {
-    !matches!(node.role.as_str(), "gone" | "off")
+    !matches!(node.role.as_str(), "gone" | "off") && node.problem != SWITCHED_OFF
 }
 
 /// Also of the nodes that are off, which could not rejoin.
