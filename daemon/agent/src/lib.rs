@@ -231,7 +231,7 @@ impl Agent {
             async move {
                 let mut docker = Docker::connect(host.as_deref()).await?;
                 if let Some(caps) = caps {
-                    docker = docker.confined(&caps).await?;
+                    docker = docker.confined(&caps, confinement).await?;
                 }
                 Ok(Arc::new(docker) as Arc<dyn Engine>)
             }
@@ -291,6 +291,7 @@ impl Agent {
             saver: saver.clone(),
             ledger: Arc::new(monitor::Ledger::new(dir.join("usage"))),
             dir: dir.clone(),
+            cluster: owner.cluster.clone(),
         };
         let frozen = watch::Sender::new(false);
         let loopback = watch::Sender::default();

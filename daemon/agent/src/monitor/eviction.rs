@@ -61,7 +61,7 @@ impl DiskUsage {
     }
 }
 
-/// The pod to evict, given what each uses: by QoS class, then priority, then use beyond the request.
+/// The pod to evict, given what each uses: for memory one beyond its request, then by QoS class, priority and that excess.
 pub(super) fn choose<'a>(
     resource: Resource,
     short: &Supply,
@@ -78,7 +78,8 @@ pub(super) fn choose<'a>(
     });
     let (victim, bytes) = candidates.min_by_key(|(it, bytes)| {
         let class = ["BestEffort", "Burstable"].map(|class| qos_class(&it.pod) != class);
-        (class, priority(&it.pod), Reverse(excess(&it.pod, *bytes)))
+        let is_within = resource == Resource::Memory && excess(&it.pod, *bytes) == 0;
+        (is_within, class, priority(&it.pod), Reverse(excess(&it.pod, *bytes)))
     })?;
     // A pod that would exhaust any node must run out of retries, not go from node to node for ever.
     let too_much = if resource == Resource::Memory { short.capacity / 2 } else { short.reserve(resource) };
@@ -118,15 +119,15 @@ pub(super) fn broken_limit(pod: &Pod, usage: &DiskUsage) -> Option<Eviction> {
     volume.or(container).or(total).map(|message| Eviction { message, disrupted: false })
 }
 
-fn bytes(text: &str) -> u64 {
+pub(super) fn bytes(text: &str) -> u64 {
     quantity::units(text).ok().and_then(|bytes| bytes.try_into().ok()).unwrap_or(u64::MAX)
 }
 
-fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
+pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
     pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()))
 }
 
-fn request(container: &Container, resource: Resource) -> u64 {
+pub(super) fn request(container: &Container, resource: Resource) -> u64 {
     let request = container.resources.as_ref().and_then(|it| it.requests.as_ref()?.get(resource.name()));
     request.map_or(0, |request| bytes(&request.0))
 }
@@ -172,6 +173,8 @@ mod tests {
         let pods = [
             (pod("guaranteed", 0, exact), 900),
             (pod("modest", 0, some.clone()), 60),
+            (pod("within", 0, some.clone()), 50),
+            (pod("urgent", 9, some.clone()), 55),
             (pod("greedy", 0, some), 600),
             (pod("important", 9, json!({})), 400),
             (pod("plain", 0, json!({})), 10),
@@ -184,8 +187,15 @@ mod tests {
             order.push((victim.pod.metadata.name.as_deref().unwrap(), eviction.disrupted));
             used.retain(|(pod, _)| !std::ptr::eq(*pod, victim));
         }
-        let expected =
-            [("plain", true), ("important", true), ("greedy", false), ("modest", true), ("guaranteed", true)];
+        let expected = [
+            ("plain", true),
+            ("important", true),
+            ("greedy", false),
+            ("modest", true),
+            ("urgent", true),
+            ("within", true),
+            ("guaranteed", true),
+        ];
         assert_eq!(order, expected);
     }
 

@@ -3,6 +3,7 @@
 mod disk;
 mod eviction;
 mod ledger;
+mod memory_cap;
 mod sampler;
 
 pub use ledger::{Ledger, Owner, Total, TotalsQuery};
@@ -72,6 +73,8 @@ pub struct Monitor {
     pub ledger: Arc<Ledger>,
     /// Where pods' files are.
     pub dir: PathBuf,
+    /// What the cgroup of pods is named after.
+    pub cluster: String,
 }
 
 /// One resource's shortage over time.
@@ -93,7 +96,13 @@ impl Shortage {
 impl Monitor {
     /// Runs until it is dropped. A slow walk of files holds up neither the ledger nor the watch on memory.
     pub async fn run(self, pressure: watch::Sender<Pressure>) {
-        tokio::join!(self.account(), self.watch_memory(&pressure), self.watch_disk(&pressure), self.expire());
+        tokio::join!(
+            self.account(),
+            self.watch_memory(&pressure),
+            self.watch_cap(),
+            self.watch_disk(&pressure),
+            self.expire()
+        );
     }
 
     async fn pods(&self, with_finished: bool) -> Vec<Tracked> {

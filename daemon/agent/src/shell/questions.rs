@@ -30,6 +30,8 @@ pub enum Question {
     Sampled(Vec<(String, crate::monitor::Total)>),
     /// From the monitor: this pod must go.
     Evict { uid: String, eviction: crate::planner::Eviction },
+    /// From the monitor: an Event for this pod.
+    Note { uid: String, note: crate::planner::PodNote },
     /// For a pull that no pod asks for.
     Pulls { answer: Answer<std::sync::Arc<super::pulls::Pulls>> },
     /// The machine shuts down. Have all pods stopped?
@@ -45,6 +47,13 @@ impl Shell {
             Question::Pods { with_finished, answer } => _ = answer.send(self.tracked(with_finished)),
             Question::Sampled(samples) => self.sampled(samples),
             Question::Evict { uid, eviction } => self.evict(uid, eviction),
+            Question::Note { uid, note } => {
+                if let Some(note) =
+                    self.entries.get(&uid).map(|entry| crate::planner::note_for(&entry.id, note))
+                {
+                    self.note(note);
+                }
+            }
             Question::Pulls { answer } => {
                 let problem = || self.inputs.engine_state.borrow().problem.clone().unwrap_or_default();
                 let pulls = self.linked.as_ref().map(|linked| linked.pulls.clone());

@@ -2,6 +2,7 @@
 
 use super::PodCgroup;
 use crate::engine::{Caps, Counters};
+use gaggle_sched::confinement::Confinement;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -19,14 +20,27 @@ pub(super) struct Parent {
     /// As Docker takes it: a systemd slice, or a path.
     pub name: String,
     caps: Caps,
+    /// The most processes and threads of all pods together.
+    max_tasks: Option<u64>,
+    /// The same for one container.
+    pub max_container_tasks: Option<i64>,
 }
 
 impl Parent {
     /// Creates the cgroup, or brings it up to date.
-    pub async fn create(caps: &Caps, is_systemd: bool) -> io::Result<Self> {
+    pub async fn create(caps: &Caps, confinement: Confinement, is_systemd: bool) -> io::Result<Self> {
         let cgroup = PodCgroup::of(&caps.cluster);
-        let parent =
-            Self { name: if is_systemd { cgroup.slice() } else { cgroup.path() }, caps: caps.clone() };
+        let limits =
+            ["pid_max", "threads-max"].map(|name| number(&Path::new("/proc/sys/kernel").join(name), ""));
+        let max_tasks = limits.into_iter().flatten().min().map(|machine| machine / 4 * 3);
+        let parent = Self {
+            name: if is_systemd { cgroup.slice() } else { cgroup.path() },
+            caps: caps.clone(),
+            max_tasks,
+            max_container_tasks: max_tasks
+                .filter(|_| confinement.is_confined())
+                .and_then(|all| (all / 4).try_into().ok()),
+        };
         match is_systemd {
             true => cgroup.configure_slice(&parent.properties()).await?,
             false => parent.write_files(Path::new(ROOT))?,
@@ -53,7 +67,7 @@ impl Parent {
         self.caps.cpu_millis.map(|millis| (millis.saturating_mul(PERIOD_US) / 1000).max(1000))
     }
 
-    fn properties(&self) -> [String; 5] {
+    fn properties(&self) -> [String; 6] {
         let percent = self.quota_us().map(|quota| format!("{}%", quota.div_ceil(PERIOD_US / 100)));
         [
             format!("CPUWeight={WEIGHT}"),
@@ -61,6 +75,7 @@ impl Parent {
             format!("CPUQuota={}", percent.unwrap_or_default()),
             format!("MemoryMax={}", or(self.caps.memory_bytes, "infinity")),
             format!("MemorySwapMax={}", or(self.swap_bytes(), "infinity")),
+            format!("TasksMax={}", or(self.max_tasks, "infinity")),
         ]
     }
 
@@ -78,7 +93,7 @@ impl Parent {
         };
         // Only some I/O schedulers have weights, and only some kernels count swap, so those files may be absent.
         if is_unified(root) {
-            for controller in ["+cpu", "+memory", "+io"] {
+            for controller in ["+cpu", "+memory", "+io", "+pids"] {
                 _ = std::fs::write(root.join("cgroup.subtree_control"), controller);
             }
             write("", "cpu.weight", WEIGHT.to_string())?;
@@ -95,6 +110,10 @@ impl Parent {
             _ = write("memory", "memory.memsw.limit_in_bytes", or(self.caps.memory_bytes, "-1"));
             _ = ["blkio.weight", "blkio.bfq.weight"]
                 .map(|file| write("blkio", file, V1_IO_WEIGHT.to_string()));
+        }
+        let hierarchy = if is_unified(root) { "" } else { "pids" };
+        if let Err(error) = write(hierarchy, "pids.max", or(self.max_tasks, "max")) {
+            tracing::warn!("pods may use up this machine's processes: {error}");
         }
         Ok(())
     }
@@ -140,7 +159,7 @@ fn working_set(root: &Path, dir: &str) -> Option<u64> {
 }
 
 /// The number after `prefix` on the first line that has one.
-fn number(file: &Path, prefix: &str) -> Option<u64> {
+pub(super) fn number(file: &Path, prefix: &str) -> Option<u64> {
     std::fs::read_to_string(file).ok()?.lines().find_map(|line| line.strip_prefix(prefix)?.parse().ok())
 }
 
@@ -151,19 +170,27 @@ mod tests {
     #[test]
     fn caps_and_counters_on_cgroup_v2_and_under_systemd() {
         let caps = Caps { cluster: "lab".into(), cpu_millis: Some(1500), memory_bytes: None };
-        let parent = Parent { name: "/gaggle_lab".into(), caps };
+        let parent =
+            Parent { name: "/gaggle_lab".into(), caps, max_tasks: Some(900), max_container_tasks: None };
         assert_eq!(
             parent.properties(),
-            ["CPUWeight=5", "IOWeight=5", "CPUQuota=150%", "MemoryMax=infinity", "MemorySwapMax=infinity"]
+            [
+                "CPUWeight=5",
+                "IOWeight=5",
+                "CPUQuota=150%",
+                "MemoryMax=infinity",
+                "MemorySwapMax=infinity",
+                "TasksMax=900"
+            ]
         );
         assert_eq!([50_000, 400_000].map(|quota| parent.clamp_quota(quota)), [50_000, 150_000]);
         let root = tempfile::tempdir().unwrap();
         let (root, dir) = (root.path(), root.path().join("gaggle_lab"));
         std::fs::write(root.join("cgroup.controllers"), "cpu io memory").unwrap();
         parent.write_files(root).unwrap();
-        let written = ["cpu.weight", "cpu.max", "memory.max", "io.weight"]
+        let written = ["cpu.weight", "cpu.max", "memory.max", "io.weight", "pids.max"]
             .map(|file| std::fs::read_to_string(dir.join(file)).unwrap());
-        assert_eq!(written, ["5", "150000 100000", "max", "5"]);
+        assert_eq!(written, ["5", "150000 100000", "max", "5", "900"]);
         assert_eq!(counters_in(root, "gaggle_lab"), None);
         std::fs::write(dir.join("cpu.stat"), "usage_usec 7\nuser_usec 3\n").unwrap();
         std::fs::write(dir.join("memory.current"), "900\n").unwrap();

@@ -5,6 +5,7 @@ use super::cgroup::Parent;
 use crate::engine::{Caps, ContainerSpec, EngineError};
 use bollard::models::{ContainerCreateBody, ContainerUpdateBody, SystemInfoCgroupDriverEnum};
 use bollard::query_parameters::{InspectContainerOptions, ListContainersOptions};
+use gaggle_sched::confinement::Confinement;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -12,12 +13,21 @@ use std::sync::Arc;
 impl Docker {
     /// Puts the containers that it creates under one cgroup with a low weight and these caps. Where that is impossible,
     /// it logs a warning and goes on without.
-    pub(crate) async fn confined(mut self, caps: &Caps) -> Result<Self, EngineError> {
+    pub(crate) async fn confined(
+        mut self,
+        caps: &Caps,
+        confinement: Confinement,
+    ) -> Result<Self, EngineError> {
         let (info, read_at) = self.info().await?;
         self.info = Some(Arc::new((info.clone(), read_at)));
         let parent = match self.is_local() {
             true => {
-                Parent::create(caps, info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::SYSTEMD)).await
+                Parent::create(
+                    caps,
+                    confinement,
+                    info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::SYSTEMD),
+                )
+                .await
             }
             false => Err(io::Error::other("Docker is reached over TCP")),
         };
@@ -39,6 +49,7 @@ impl Docker {
     pub(super) fn under_parent(&self, mut body: ContainerCreateBody) -> ContainerCreateBody {
         if let (Some(parent), Some(host)) = (&self.parent, &mut body.host_config) {
             host.cgroup_parent = Some(parent.name.clone());
+            host.pids_limit = parent.max_container_tasks;
             host.cpu_quota = host.cpu_quota.map(|quota| parent.clamp_quota(quota));
         }
         body

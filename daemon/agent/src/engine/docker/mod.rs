@@ -20,6 +20,7 @@ mod source;
 mod translate;
 mod trial;
 
+pub(crate) use pod_cgroup::ContainerMemory;
 pub use pod_cgroup::PodCgroup;
 
 use super::{

@@ -1,6 +1,6 @@
-//! The life of the cgroup that holds all pods: its systemd slice, freezing it, and removing it.
+//! The life of the cgroup that holds all pods: its systemd slice, freezing it, its memory, and removing it.
 
-use super::cgroup::{ROOT, is_unified};
+use super::cgroup::{ROOT, is_unified, number};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;
@@ -13,6 +13,13 @@ const DROP_IN: &str = "\
 [Unit]
 DefaultDependencies=no
 ";
+
+pub(crate) struct ContainerMemory {
+    /// What the kernel cannot drop as it does cached files.
+    pub anonymous_bytes: u64,
+    /// Processes that were killed for lack of memory.
+    pub kills: u64,
+}
 
 /// The cgroup of a cluster's pods. Where it does not exist, every method does nothing.
 #[derive(Debug)]
@@ -64,8 +71,47 @@ impl PodCgroup {
             .find(|dir| dir.is_dir())
     }
 
+    fn dir_for(&self, controller: &str) -> Option<PathBuf> {
+        self.dir_in(&if is_unified(&self.root) { self.root.clone() } else { self.root.join(controller) })
+    }
+
     fn freezer(&self) -> Option<PathBuf> {
-        self.dir_in(&if is_unified(&self.root) { self.root.clone() } else { self.root.join("freezer") })
+        self.dir_for("freezer")
+    }
+
+    /// Grows while pods together are at their cap of memory.
+    pub(crate) fn memory_cap_hits(&self) -> u64 {
+        let counters =
+            [("memory.events.local", "oom "), ("memory.failcnt", ""), ("memory.memsw.failcnt", "")];
+        let Some(dir) = self.dir_for("memory") else { return 0 };
+        counters.iter().filter_map(|(file, prefix)| number(&dir.join(file), prefix)).sum()
+    }
+
+    fn memory_dir(&self, container: &str) -> Option<PathBuf> {
+        let parent = self.dir_for("memory")?;
+        [parent.join(container), parent.join(format!("docker-{container}.scope"))]
+            .into_iter()
+            .find(|dir| dir.is_dir())
+    }
+
+    pub(crate) fn memory_of(&self, container: &str) -> Option<ContainerMemory> {
+        let dir = self.memory_dir(container)?;
+        let (kinds, events) = match is_unified(&self.root) {
+            true => (["anon ", "shmem "], "memory.events"),
+            false => (["total_rss ", "total_shmem "], "memory.oom_control"),
+        };
+        Some(ContainerMemory {
+            anonymous_bytes: kinds.iter().filter_map(|kind| number(&dir.join("memory.stat"), kind)).sum(),
+            kills: number(&dir.join(events), "oom_kill ")?,
+        })
+    }
+
+    /// Sets `oom_score_adj` for all processes of a container. Their children inherit it.
+    pub(crate) fn adjust_oom_score(&self, container: &str, adjustment: u64) {
+        for pid in self.memory_dir(container).iter().flat_map(|dir| processes(dir)).filter(|pid| *pid > 0) {
+            // It may have ended.
+            _ = fs::write(format!("/proc/{pid}/oom_score_adj"), adjustment.to_string());
+        }
     }
 
     fn set_state(&self, v2: &str, v1: &str) -> io::Result<()> {
