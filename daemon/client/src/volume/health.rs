@@ -4,6 +4,9 @@ use crate::connection::{Connection, JSON, RequestError};
 use gaggle_base::health::StorageReport;
 use indicatif::HumanBytes;
 
+const MAX_LINES_ALIKE: usize = 3;
+const UNTIL_ROOM: &str = "it is copied once another node has room for it";
+
 /// `None` if the daemon is too old to say, or the user may not ask.
 pub async fn fetch_health(connection: &Connection) -> anyhow::Result<Option<StorageReport>> {
     match connection.get("/gaggle/v1/storage", JSON).await {
@@ -18,7 +21,16 @@ pub fn storage_problems(StorageReport { health, fullness }: &StorageReport) -> V
     });
     let internal = [("logs of finished pods", &health.logs), ("workflow artifacts", &health.artifacts)];
     let mut problems = fullness.warnings.clone();
-    for (name, volume) in volumes.chain(internal.map(|(name, volume)| (name.to_owned(), volume))) {
+    let all = Vec::from_iter(volumes.chain(internal.map(|(name, volume)| (name.to_owned(), volume))));
+    // With one host, every volume waits for the same thing.
+    let waiting = all.iter().filter(|(_, it)| it.single_copy_bytes > 0 && it.absent_holders.is_empty());
+    let waiting = Vec::from_iter(waiting.map(|(_, volume)| volume.single_copy_bytes));
+    let is_summed = waiting.len() > MAX_LINES_ALIKE;
+    problems.extend(is_summed.then(|| {
+        let bytes = HumanBytes(waiting.iter().sum());
+        format!("{} volumes: {bytes} lacks a second copy; {UNTIL_ROOM}", waiting.len())
+    }));
+    for (name, volume) in all {
         let absent = volume.absent_holders.iter().cloned().collect::<Vec<_>>().join(", ");
         for (bytes, fault, otherwise) in [
             (
@@ -27,9 +39,9 @@ pub fn storage_problems(StorageReport { health, fullness }: &StorageReport) -> V
                 "its nodes have left the cluster; rejoin one if its disk is intact",
             ),
             (
-                volume.single_copy_bytes,
+                if is_summed && absent.is_empty() { 0 } else { volume.single_copy_bytes },
                 "lacks a second copy",
-                "it is copied once another node has room for it",
+                UNTIL_ROOM,
             ),
         ] {
             let remedy = if absent.is_empty() { otherwise.to_owned() } else { format!("switch on {absent}") };
@@ -40,4 +52,23 @@ pub fn storage_problems(StorageReport { health, fullness }: &StorageReport) -> V
         }
     }
     problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gaggle_base::health::VolumeHealth;
+
+    #[test]
+    fn many_volumes_that_wait_for_a_second_node_share_a_line() {
+        let problems = |count| {
+            let mut report = StorageReport::default();
+            report.health.volumes = Vec::from_iter(
+                (0..count).map(|_| VolumeHealth { single_copy_bytes: 1024, ..Default::default() }),
+            );
+            storage_problems(&report)
+        };
+        assert_eq!(problems(3).len(), 3);
+        assert_eq!(problems(30), [format!("30 volumes: 30.00 KiB lacks a second copy; {UNTIL_ROOM}")]);
+    }
 }
