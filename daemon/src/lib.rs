@@ -9,6 +9,7 @@ pub mod cli;
 pub mod control;
 pub mod flock;
 pub mod guard;
+mod invitation;
 mod node;
 mod rekey;
 pub mod remote;

@@ -1,4 +1,4 @@
-//! `gaggle invite --users`: for each attendee a namespace under Pod Security, a quota and a kubeconfig that expires.
+//! The accounts of `gaggle invite`: for each attendee a namespace under Pod Security, a quota and a kubeconfig that expires.
 
 use crate::connection::{Connection, JSON};
 use crate::{Place, duration, kubeconfig, platform, say};
@@ -7,6 +7,7 @@ use axum::http::Method;
 use gaggle_base::files::{self, Flush};
 use gaggle_client_base::flags::{parse_cpu, parse_memory};
 use gaggle_sched::storage::{MAX_VOLUME_BYTES, MAX_VOLUME_FILES};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,28 +16,54 @@ use std::time::Duration;
 /// Marks the namespaces that this command made.
 const LABEL: &str = "gaggle.dev/attendee";
 const APPLY: &str = "application/apply-patch+yaml";
+/// Thirty attendees stay within the smallest cluster's limit of files.
+const ISOLATED_FILES: u32 = 8000;
+const ISOLATED_STORAGE: &str = "10Gi";
+/// Of each kind in [`COUNTED`], since every laptop stores them all.
+const MAX_OBJECTS: &str = "200";
+/// Finished pods are not among them: a run of `gaggle map` would wait for ever.
+const COUNTED: [&str; 15] = [
+    "configmaps",
+    "secrets",
+    "services",
+    "serviceaccounts",
+    "persistentvolumeclaims",
+    "replicationcontrollers",
+    "deployments.apps",
+    "replicasets.apps",
+    "statefulsets.apps",
+    "daemonsets.apps",
+    "jobs.batch",
+    "cronjobs.batch",
+    "workflows.argoproj.io",
+    "workflowtemplates.argoproj.io",
+    "cronworkflows.argoproj.io",
+];
 
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "Accounts")]
 pub struct AttendeeArgs {
     /// Create N accounts instead. Run it again to renew their kubeconfigs or change their quotas
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=999))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=999), group = "made")]
     users: Option<u16>,
-    /// Lifetime of the kubeconfigs
-    #[arg(long = "for", value_name = "TIME", value_parser = duration::parse, requires = "users", default_value = "8h")]
+    /// Lifetime of the kubeconfigs, or of the invitation and its accounts
+    #[arg(long = "for", value_name = "TIME", value_parser = duration::parse, requires = "made", default_value = "8h")]
     lifetime: Duration,
     /// The CPUs that the pods of one attendee may request
-    #[arg(long, value_name = "CORES", value_parser = parse_cpu, requires = "users", default_value = "4")]
+    #[arg(long, value_name = "CORES", value_parser = parse_cpu, requires = "made", default_value = "4")]
     cpu: String,
     /// The memory that the pods of one attendee may request
-    #[arg(long, value_name = "SIZE", value_parser = parse_memory, requires = "users", default_value = "8Gi")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_memory, requires = "made", default_value = "8Gi")]
     memory: String,
-    /// The most that the volumes of one attendee may hold
-    #[arg(long, value_name = "SIZE", value_parser = parse_memory, requires = "users")]
+    /// The most that the volumes of one attendee may hold [default with --guests or --isolate: 10Gi]
+    #[arg(long, value_name = "SIZE", value_parser = parse_memory, requires = "made")]
     storage: Option<String>,
-    /// The most files in the volumes of one attendee
-    #[arg(long, value_name = "N", requires = "users")]
+    /// The most files in the volumes of one attendee [default with --guests or --isolate: 8000]
+    #[arg(long, value_name = "N", requires = "made")]
     files: Option<u32>,
+    /// Also limit objects and priority, keep the attendees' pods apart, and let them see the nodes and images
+    #[arg(long, requires = "users")]
+    isolate: bool,
     /// The directory for the kubeconfigs
     #[arg(short, long, value_name = "DIR", requires = "users", default_value = "attendees")]
     output: PathBuf,
@@ -46,6 +73,61 @@ impl AttendeeArgs {
     pub fn are_wanted(&self) -> bool {
         self.users.is_some()
     }
+
+    /// The value of `--for`.
+    pub fn lifetime(&self) -> Duration {
+        self.lifetime
+    }
+
+    /// The limits that the options give, with those of `--isolate`.
+    pub fn isolated_limits(&self) -> Limits {
+        let Limits { cpu, memory, storage, files, .. } = self.plain_limits();
+        let storage = storage.or_else(|| Some(ISOLATED_STORAGE.into()));
+        Limits { cpu, memory, storage, files: files.or(Some(ISOLATED_FILES)), is_isolated: true }
+    }
+
+    fn plain_limits(&self) -> Limits {
+        let Self { cpu, memory, storage, files, .. } = self;
+        Limits {
+            cpu: cpu.clone(),
+            memory: memory.clone(),
+            storage: storage.clone(),
+            files: *files,
+            is_isolated: false,
+        }
+    }
+}
+
+/// What one attendee may use.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Limits {
+    cpu: String,
+    memory: String,
+    storage: Option<String>,
+    files: Option<u32>,
+    is_isolated: bool,
+}
+
+/// Creates or renews one account, whose namespace has its name. Returns a token.
+pub async fn create_one(
+    place: &Place,
+    name: &str,
+    limits: &Limits,
+    lifetime: Duration,
+) -> anyhow::Result<String> {
+    let connection = Connection::open(place).await?;
+    apply(&connection, name, limits).await?;
+    kubeconfig::editor_token(&connection, name, lifetime).await
+}
+
+/// To be called before the role is granted, so that nobody has that without the limits.
+async fn apply(connection: &Connection, name: &str, limits: &Limits) -> anyhow::Result<()> {
+    let isolation = isolation(name).into_iter().filter(|_| limits.is_isolated);
+    for (path, object) in Vec::from_iter(objects(name, limits).into_iter().chain(isolation)) {
+        let path = format!("{path}?fieldManager=gaggle-invite&force=true");
+        connection.write(Method::PATCH, &path, APPLY, &object).await?;
+    }
+    if limits.is_isolated { kubeconfig::grant_status(connection, name).await } else { Ok(()) }
 }
 
 /// `server`: the `HOST:PORT` of the API in the kubeconfigs.
@@ -66,18 +148,9 @@ pub async fn create(place: &Place, args: &AttendeeArgs, server: &str) -> anyhow:
     }
     platform::choose_file_user(&[(args.output.clone(), platform::Need::Write)])?;
     platform::create_dir_all(&args.output).with_context(|| format!("--output {}", args.output.display()))?;
+    let limits = if args.isolate { args.isolated_limits() } else { args.plain_limits() };
     for name in &names {
-        // The limits go first, so that nobody has a role without them.
-        for (path, object) in objects(name, args) {
-            connection
-                .write(
-                    Method::PATCH,
-                    &format!("{path}?fieldManager=gaggle-invite&force=true"),
-                    APPLY,
-                    &object,
-                )
-                .await?;
-        }
+        apply(&connection, name, &limits).await?;
         let text = kubeconfig::for_editor(place, name, server, args.lifetime).await?;
         let file_name = format!("{name}.kubeconfig");
         let file = args.output.join(&file_name);
@@ -89,7 +162,7 @@ pub async fn create(place: &Place, args: &AttendeeArgs, server: &str) -> anyhow:
 }
 
 /// Each with its path.
-fn objects(name: &str, args: &AttendeeArgs) -> [(String, Value); 3] {
+fn objects(name: &str, args: &Limits) -> [(String, Value); 3] {
     let path = format!("/api/v1/namespaces/{name}");
     let labels = json!({LABEL: "true", "pod-security.kubernetes.io/enforce": "baseline"});
     let stored =
@@ -113,6 +186,29 @@ fn objects(name: &str, args: &AttendeeArgs) -> [(String, Value); 3] {
         (path.clone(), namespace),
         (format!("{path}/limitranges/attendee"), object("LimitRange", json!({"limits": limits}))),
         (format!("{path}/resourcequotas/attendee"), object("ResourceQuota", json!({"hard": hard}))),
+    ]
+}
+
+/// What `--isolate` adds, each with its path.
+fn isolation(name: &str) -> [(String, Value); 3] {
+    let quota = |quota: &str, spec: Value| {
+        let object =
+            json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": quota}, "spec": spec});
+        (format!("/api/v1/namespaces/{name}/resourcequotas/{quota}"), object)
+    };
+    let counts: BTreeMap<_, _> =
+        COUNTED.iter().map(|resource| (format!("count/{resource}"), MAX_OBJECTS)).collect();
+    let classes = ["system-node-critical", "system-cluster-critical"];
+    let critical =
+        json!({"matchExpressions": [{"scopeName": "PriorityClass", "operator": "In", "values": classes}]});
+    let policy = json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "attendee"},
+        "spec": {"podSelector": {}, "policyTypes": ["Ingress"], "ingress": [{"from": [{"podSelector": {}}]}]},
+    });
+    [
+        quota("attendee-objects", json!({"hard": counts})),
+        quota("attendee-priority", json!({"hard": {"pods": "0"}, "scopeSelector": critical})),
+        (format!("/apis/networking.k8s.io/v1/namespaces/{name}/networkpolicies/attendee"), policy),
     ]
 }
 

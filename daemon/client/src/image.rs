@@ -72,6 +72,12 @@ packages need no image: use `gaggle map --packages FILE`";
 const PIECE_BYTES: usize = 256 << 10;
 const REDRAW: Duration = Duration::from_millis(200);
 
+impl ImageArgs {
+    pub(crate) fn is_load(&self) -> bool {
+        matches!(self.command, ImageCommand::Load { .. })
+    }
+}
+
 pub async fn run(place: &Place, args: ImageArgs) -> anyhow::Result<()> {
     match args.command {
         ImageCommand::Load { file } => load(place, file).await,

@@ -45,7 +45,7 @@ pub use platform::{create_dir_all, give_to_invoker};
 use clap::Subcommand;
 use gaggle_base::paths::admin_kubeconfig;
 use gaggle_client_base::{follow, platform};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -78,6 +78,11 @@ pub enum Command {
     Version(version::VersionArgs),
 }
 
+/// The kubeconfig that a guest's daemon writes if it has joined by invitation.
+pub fn account_kubeconfig(data_dir: &Path) -> PathBuf {
+    data_dir.join("account.kubeconfig")
+}
+
 /// The place with the first file in `$KUBECONFIG`, unless it names a kubeconfig already.
 fn with_kubeconfig_variable(mut place: Place) -> Place {
     let listed = || std::env::split_paths(&std::env::var_os("KUBECONFIG")?).find(|file| file.is_file());
@@ -94,6 +99,23 @@ fn has_no_daemon(place: &Place) -> bool {
 /// The place with the kubeconfig of a user who has no daemon: the first file in `$KUBECONFIG`, or else the login's.
 fn with_users_kubeconfig(place: Place) -> Place {
     if has_no_daemon(&place) { with_login(with_kubeconfig_variable(place)) } else { with_login(place) }
+}
+
+/// On a guest that has an account, the place with `$KUBECONFIG` or that account. Elsewhere it warns if that variable is ignored.
+fn with_account(place: Place) -> Place {
+    let (None, Ok(dir)) = (&place.kubeconfig, place.data_dir()) else { return place };
+    let named = with_kubeconfig_variable(place.clone()).kubeconfig.filter(|_| place.data_dir.is_none());
+    if let Some(account) = Some(account_kubeconfig(&dir)).filter(|file| file.is_file()) {
+        return Place { kubeconfig: named.or(Some(account)), ..place };
+    }
+    if let Some(file) = named.filter(|file| kubeconfig::is_another_users(file, &admin_kubeconfig(&dir))) {
+        eprintln!(
+            "Warning: acting as the administrator of this computer's daemon, although KUBECONFIG is set. To use that, pass \
+             --kubeconfig {}",
+            file.display()
+        );
+    }
+    place
 }
 
 /// The place with the kubeconfig from `gaggle kubeconfig --login`, unless the user has chosen another cluster.
@@ -116,7 +138,11 @@ pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
     let has_context = matches!(&command, Command::Map(args) if args.has_context());
     let place = &match is_local || has_context {
         true => place.clone(),
-        false => with_users_kubeconfig(place.clone()),
+        // The owner of a guest decides on its images.
+        false if matches!(&command, Command::Image(args) if args.is_load()) => {
+            with_users_kubeconfig(place.clone())
+        }
+        false => with_account(with_users_kubeconfig(place.clone())),
     };
     match command {
         Command::Pause(args) => pause::pause(place, args).await,

@@ -1,6 +1,6 @@
 //! Deciding which cluster a node belongs to, and noticing when it finds no other node.
 //!
-//! 1. Each spelling of the given passphrase yields a candidate key.
+//! 1. Each spelling of the given passphrase yields a candidate key. An invitation is exchanged for one.
 //! 2. A data directory that is in use keeps its key, which must be among the candidates, unless a rekey has replaced one of
 //!    those. It takes a candidate that one of its known peers holds, since it has then missed a rekey.
 //! 3. Otherwise the candidate that a node on the network holds wins, and without one the normal spelling.
@@ -9,6 +9,7 @@
 
 use super::{Milestone, MoreOptions, new_key, unused};
 use crate::datadir::{DataDir, write_atomically};
+use crate::invitation::{Account, invitee};
 use crate::node::{erase, firewall};
 use crate::options::{UpOptions, WeakPhrase};
 use crate::remote::data_port::DEFAULT_DATA_PORT;
@@ -50,9 +51,21 @@ pub(crate) async fn enrol(
     report: &(impl Fn(Milestone) + Sync),
 ) -> anyhow::Result<(DataDir, ClusterKey)> {
     // A passphrase that is refused leaves nothing behind.
-    let mut keys = candidates(options)?;
+    let code = invitee::given(options)?;
+    let mut keys = if code.is_some() { Vec::new() } else { candidates(options)? };
     let dir = DataDir::open(&options.data_dir)?;
     unused::mark_if_new(&dir)?;
+    let mut receipt = None;
+    if let Some(code) = &code
+        && !invitee::is_redeemed(&options.data_dir, code)?
+    {
+        let waiting = |why: &str| {
+            report(Milestone::Problem(format!("waiting for a host to take the invitation: {why}")))
+        };
+        let (key, granted) = invitee::fetch_key(options, more.kind, code, waiting).await?;
+        keys.push(key);
+        receipt = Some(granted);
+    }
     new_key::catch_up(options, more, &dir, &mut keys, report).await?;
     if keys.is_empty() {
         keys.push(match dir.cluster_key()? {
@@ -66,7 +79,11 @@ pub(crate) async fn enrol(
         keys.extend(other_spellings(options).into_iter().filter(|_| dir.path("cluster.json").exists()));
     }
     let own = keys.iter().position(|key| dir.holds(key));
-    let mistake = options.phrase.as_ref().and_then(|phrase| typo(phrase.expose())).filter(|_| own.is_none());
+    let mistake = options
+        .phrase
+        .as_ref()
+        .and_then(|phrase| typo(phrase.expose()))
+        .filter(|_| own.is_none() && code.is_none());
     let is_settled = (own.is_some() && keys.len() == 1) || !unused::is_unused(&dir);
     let found = match !is_settled && (keys.len() > 1 || mistake.is_some()) {
         true => find_cluster(options, &keys, None).await,
@@ -84,6 +101,12 @@ pub(crate) async fn enrol(
         ));
     }
     dir.belong_to(&key)?;
+    if let Some(receipt) = receipt {
+        receipt.write(&options.data_dir)?;
+        if let Some(Account { name, .. }) = receipt.account {
+            report(Milestone::Step(format!("commands on this machine use the account and namespace {name}")));
+        }
+    }
     if is_settled || found.is_some() || keys.is_empty() {
         forget_spellings(options);
     } else {

@@ -3,14 +3,17 @@
 use super::join::{PROBES_AT_ONCE, SEARCH_FOR, forget_spellings};
 use super::{Milestone, MoreOptions};
 use crate::datadir::{DataDir, peek_key, peek_remembered};
+use crate::invitation::invitee::Receipt;
 use crate::node::keys;
 use crate::options::UpOptions;
+use crate::tokens::SigningKey;
 use anyhow::{Result, ensure};
 use futures::StreamExt;
 use gaggle_client::failure::Usage;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_gossip::transport::{Target, find_nodes, peer_at};
 use std::collections::HashSet;
+use std::path::Path;
 
 const FORMER: &str = "`gaggle rekey` has replaced that passphrase";
 
@@ -24,8 +27,9 @@ pub(super) async fn catch_up(
 ) -> Result<()> {
     let path = &options.data_dir;
     let apply = || -> Result<()> {
-        if keys::committed(path)?.is_some() {
+        if let Some(new) = keys::committed(path)? {
             forget_spellings(options);
+            renew_account(path, &new)?;
         }
         keys::apply_committed(dir)?.iter().for_each(|error| report(Milestone::Problem(format!("{error:#}"))));
         Ok(())
@@ -45,6 +49,17 @@ pub(super) async fn catch_up(
         keys::commit(path, key)?;
         apply()?;
         report(Milestone::Step("took the cluster's new passphrase; this node keeps its data".into()));
+    }
+    Ok(())
+}
+
+fn renew_account(dir: &Path, new: &ClusterKey) -> Result<()> {
+    if let Some(mut receipt) = Receipt::read(dir)?
+        && let Some(account) = &mut receipt.account
+        && let Some(claims) = peek_key(dir).and_then(|old| SigningKey::of(&old).verify(&account.token))
+    {
+        account.token = SigningKey::of(new).sign(&claims);
+        receipt.write(dir)?;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use super::up::{UpArgs, tell};
 use super::{Place, saved_options, say};
 use crate::app::{Excluded, Milestone, MoreOptions, join, new_key};
 use crate::datadir::{peek_key, peek_remembered};
+use crate::invitation::invitee;
 use crate::options::UpOptions;
 use anyhow::{Context, bail, ensure};
 use gaggle_client::connection::{Connection, JSON};
@@ -92,14 +93,20 @@ async fn enrol(options: &UpOptions, more: MoreOptions) -> anyhow::Result<()> {
     if !is_installed_for(dir) || matches!(property("ActiveState")?.as_str(), "inactive" | "failed") {
         return join::enrol(options, more, &tell).await.map(drop);
     }
-    let keys = join::candidates(options)?;
-    if peek_key(dir).is_some_and(|own| keys.is_empty() || keys.contains(&own)) {
-        return Ok(());
+    if let Some(code) = invitee::given(options)? {
+        if invitee::is_redeemed(dir, &code)? {
+            return Ok(());
+        }
+    } else {
+        let keys = join::candidates(options)?;
+        if peek_key(dir).is_some_and(|own| keys.is_empty() || keys.contains(&own)) {
+            return Ok(());
+        }
+        ensure!(
+            peek_remembered(dir).peers.is_empty() || new_key::concerns(options, more, &keys).await?,
+            "the service belongs to another cluster. Leave the passphrase out to stay in it, or run `gaggle reset` first"
+        );
     }
-    ensure!(
-        peek_remembered(dir).peers.is_empty() || new_key::concerns(options, more, &keys).await?,
-        "the service belongs to another cluster. Leave the passphrase out to stay in it, or run `gaggle reset` first"
-    );
     systemctl(&["stop", UNIT])?;
     let enrolled = join::enrol(options, more, &tell).await.map(drop);
     if enrolled.is_err() {

@@ -40,7 +40,7 @@ use std::time::Duration;
 #[derive(clap::Args, Clone, Debug, PartialEq)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct UpArgs {
-    /// The passphrase of the cluster: five words or more, in quotes or not
+    /// The passphrase of the cluster: five words or more, in quotes or not. Or the code of an invitation
     #[arg(value_name = "PASSPHRASE", hide_possible_values = true)]
     pub phrase: Vec<String>,
     /// Read the passphrase from FILE, which should be readable by you alone
@@ -147,6 +147,7 @@ Examples:
   sudo gaggle up --service PASSPHRASE                join in the background, now and at every boot
   gaggle up --peer pc7.lab.example                   reach a cluster on another network
   gaggle up --guest --peer pc7 PASSPHRASE            lend a laptop that may leave at any time
+  gaggle up --guest join-4071-2296-0058-7313         the same with an invitation from `gaggle invite`
   gaggle up --cpu 4 --memory 8Gi --label gpu=yes     limit the offered resources and add a label";
 
 impl UpArgs {
@@ -320,7 +321,7 @@ fn kind_of(args: &UpArgs, options: &UpOptions) -> Result<NodeKind, Usage> {
             "a guest never recovers a cluster: leave --autonomy out, with --reset-options if it was saved",
         ),
         Some(true) if options.phrase.is_none() && peek_key(&options.data_dir).is_none() => {
-            refuse("a guest cannot create a cluster: give the passphrase of its hosts")
+            refuse("a guest cannot create a cluster: give an invitation, or the passphrase of its hosts")
         }
         Some(true) => Ok(NodeKind::Guest),
     }

@@ -30,6 +30,8 @@ const STATE: &[&str] = &[
     "node.key",
     "remembered.json",
     "spellings.key",
+    "invitation.json",
+    "account.kubeconfig",
     "rekey.json",
     "prepared.key",
     "committed.key",

@@ -1,5 +1,6 @@
 //! What kubectl and its relatives need to reach the cluster through one desktop.
 
+use crate::invitation::Account;
 use crate::pki::{SERVER_NAME, ServerCertificate};
 use crate::tokens::AdminToken;
 use base64::Engine;
@@ -7,8 +8,28 @@ use base64::engine::general_purpose::STANDARD;
 
 /// A kubeconfig for `server` (`https://ADDRESS:PORT`). It holds the administrator's token: keep it as the phrase.
 pub fn render(certificate: &ServerCertificate, admin: &AdminToken, server: &str, cluster: &str) -> String {
+    for_user(certificate, (&format!("gaggle-{cluster}-admin"), admin.expose()), server, cluster, "")
+}
+
+/// The same for a guest's account.
+pub(crate) fn render_account(
+    certificate: &ServerCertificate,
+    account: &Account,
+    server: &str,
+    cluster: &str,
+) -> String {
+    let [name, token] = [&account.name, &account.token].map(|text| serde_json::json!(text).to_string());
+    for_user(certificate, (&name, &token), server, cluster, &format!("    namespace: {name}\n"))
+}
+
+fn for_user(
+    certificate: &ServerCertificate,
+    (user, token): (&str, &str),
+    server: &str,
+    cluster: &str,
+    more_context: &str,
+) -> String {
     let authority = STANDARD.encode(certificate.authority().certificate_pem());
-    let token = admin.expose();
     format!(
         "apiVersion: v1
 kind: Config
@@ -19,15 +40,15 @@ clusters:
     tls-server-name: {SERVER_NAME}
     certificate-authority-data: {authority}
 users:
-- name: gaggle-{cluster}-admin
+- name: {user}
   user:
     token: {token}
 contexts:
 - name: gaggle
   context:
     cluster: gaggle-{cluster}
-    user: gaggle-{cluster}-admin
-current-context: gaggle
+    user: {user}
+{more_context}current-context: gaggle
 "
     )
 }

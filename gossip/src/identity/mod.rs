@@ -5,12 +5,14 @@
 //! whoever needs a key names its purpose to [`ClusterKey::derive`].
 
 mod cluster_key;
+mod invitation;
 mod node_key;
 mod peer_text;
 mod phrase;
 mod spelling;
 
 pub use cluster_key::{ClusterKey, StretchError};
+pub use invitation::{IncompleteCode, InvitationCode};
 pub use node_key::{IdentityError, NodeKey};
 pub use peer_text::peer_text;
 pub use phrase::{Phrase, PhraseError, Strength};

@@ -46,6 +46,7 @@ pub struct Transport {
     pub(super) refused: watch::Sender<Refused>,
     pub(super) evicted: watch::Receiver<Option<PeerId>>,
     pub(super) relay: Arc<Relay>,
+    pub(super) invitees: Arc<std::sync::Mutex<Option<mpsc::Receiver<super::Invitee>>>>,
 }
 
 /// What carries the streams.
@@ -105,6 +106,12 @@ impl Transport {
     #[must_use]
     pub fn refusals(&self) -> watch::Receiver<Option<Refusal>> {
         self.refusals.clone()
+    }
+
+    /// The connections on which an invitation is to be redeemed. Only the first call gets them.
+    #[must_use]
+    pub fn take_invitees(&self) -> Option<mpsc::Receiver<super::Invitee>> {
+        self.invitees.lock().ok()?.take()
     }
 
     /// Whether a named address answered with this node's own key: it leads here, or to a copy of this node.

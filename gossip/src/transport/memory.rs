@@ -93,6 +93,7 @@ impl MemoryHub {
             refused: watch::Sender::new(Refused::default()),
             evicted,
             relay: Arc::default(),
+            invitees: Arc::default(),
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Owns sockets, the address book and the connections; one task owns the libp2p swarm (`swarm`), everybody else
 //! holds a [`Transport`], which is a handle. Without the cluster's phrase a peer gets no byte past the pre-shared
-//! key. Must never know what the streams carry.
+//! key, except to redeem an invitation. Must never know what the streams carry.
 //!
 //! [`MemoryHub`] makes transports of the same type that need no network, for tests of what runs on top.
 
@@ -11,6 +11,7 @@ mod ahead;
 mod book;
 mod connections;
 mod handle;
+mod invitation;
 mod memory;
 mod notice;
 mod ping;
@@ -37,6 +38,7 @@ use libp2p::PeerId;
 
 pub use address::{AddressError, DEFAULT_PORT, Target};
 pub use handle::Transport;
+pub use invitation::{Invitee, RedeemError, redeem};
 pub use memory::MemoryHub;
 pub use probe::{find_nodes, holds_key, peer_at};
 pub use relay::MAX_RELAYS;

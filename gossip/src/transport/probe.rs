@@ -17,6 +17,7 @@ use libp2p::pnet::PnetConfig;
 use libp2p::swarm::{NetworkBehaviour as _, ToSwarm};
 use libp2p::{PeerId, mdns};
 use tokio::net::TcpStream;
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::compat::TokioAsyncReadCompatExt as _;
 
@@ -51,7 +52,8 @@ pub async fn peer_at(address: SocketAddr, key: &ClusterKey) -> Option<PeerId> {
     holds_key(address, key).await.ok().filter(|holds| *holds)?;
     let stranger = NodeKey::ephemeral();
     let mut transport =
-        wire::build(stranger.keypair(), wire::pre_shared_key(key), tokio::sync::mpsc::channel(1).0).ok()?;
+        wire::build(stranger.keypair(), wire::pre_shared_key(key), mpsc::channel(1).0, mpsc::channel(1).0)
+            .ok()?;
     let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
     Some(transport.dial(address::to_multiaddr(address), options).ok()?.await.ok()?.0)
 }

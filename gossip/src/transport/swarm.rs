@@ -31,6 +31,8 @@ use crate::identity::{ClusterKey, NodeKey};
 const COMMANDS: usize = 256;
 /// Refusals that wait for the shell; more of them at once say nothing new.
 const REFUSALS: usize = 32;
+/// Invitees that wait to be served: a whole room may join at once.
+const INVITEES: usize = 64;
 /// Discovery asks this often, so that desktops find each other again soon after a cable was out. Each node hears every
 /// answer, about 275 bytes per node. A node that has just started asks after half a second.
 const MDNS_INTERVAL: Duration = Duration::from_secs(5);
@@ -94,8 +96,10 @@ pub(super) fn start(
     }
 
     let (noticed, refusals) = mpsc::channel(REFUSALS);
+    let (invited, invitees) = mpsc::channel(INVITEES);
     let unusable = |error: noise::Error| TransportError::Key { reason: error.to_string() };
-    let transport = wire::build(node.keypair(), wire::pre_shared_key(cluster), noticed).map_err(unusable)?;
+    let transport =
+        wire::build(node.keypair(), wire::pre_shared_key(cluster), noticed, invited).map_err(unusable)?;
     let relay = Arc::new(Relay::new(noise::Config::new(node.keypair()).map_err(unusable)?));
     let streams = libp2p_stream::Behaviour::new();
     let control = streams.new_control();
@@ -151,6 +155,7 @@ pub(super) fn start(
         refused,
         evicted,
         relay,
+        invitees: Arc::new(Some(invitees).into()),
     })
 }
 

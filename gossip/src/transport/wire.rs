@@ -21,9 +21,11 @@ use libp2p::identity::Keypair;
 use libp2p::pnet::{PnetConfig, PnetOutput, PreSharedKey};
 use libp2p::{PeerId, noise, tcp, yamux};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 use super::address;
 use super::ahead::{self, Ahead};
+use super::invitation::{Invitee, is_invitee};
 use super::silence::Watched;
 use super::{Direction, Refusal};
 use crate::identity::ClusterKey;
@@ -50,10 +52,16 @@ pub(super) fn build(
     keypair: &Keypair,
     key: PreSharedKey,
     refusals: mpsc::Sender<Refusal>,
+    invitees: mpsc::Sender<Invitee>,
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, noise::Error> {
     Ok(tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
-        .and_then(move |socket, point| {
-            admit(Ahead::new(Watched::new(socket, LONGEST_SILENCE)), point, key, refusals)
+        .and_then(move |socket, point| async move {
+            if point.is_listener() && timeout(LONGEST_SILENCE, is_invitee(&socket.0)).await?? {
+                // With the queue full it is closed, and the invitee tries again.
+                let _ = invitees.try_send(Invitee(socket.0));
+                return Err(io::Error::other("it redeems an invitation"));
+            }
+            admit(Ahead::new(Watched::new(socket, LONGEST_SILENCE)), point, key, refusals).await
         })
         .upgrade(Version::V1Lazy)
         .authenticate(noise::Config::new(keypair)?)

@@ -1,6 +1,6 @@
 //! `gaggle kubeconfig --login`: a user's kubeconfig, installed where that login's commands find it.
 
-use super::{Binding, Grant, KubeconfigArgs, bind, bindings, is_segment, render};
+use super::{Binding, Grant, KubeconfigArgs, STATUS_ROLE, bindings, grant_status, is_segment, render};
 use crate::connection::{Connection, JSON, RequestError};
 use crate::failure::Usage;
 use crate::platform::Owner;
@@ -14,8 +14,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Reads the cluster's status, its images and the health of its volumes. A role in one namespace cannot grant these.
-const STATUS_ROLE: &str = "gaggle:aggregate-to-view";
 
 pub async fn run(place: &Place, login: &str, args: KubeconfigArgs) -> Result<()> {
     ensure!(
@@ -43,7 +41,7 @@ pub async fn run(place: &Place, login: &str, args: KubeconfigArgs) -> Result<()>
         ..args
     };
     let kubeconfig = render(place, &args).await?;
-    bind(&connection, login, STATUS_ROLE, None).await?;
+    grant_status(&connection, login).await?;
 
     let data_dir = place.kubeconfig.is_none().then(|| place.data_dir()).transpose()?;
     let file = Logins::here().install(login, owner, data_dir.as_deref(), &kubeconfig);

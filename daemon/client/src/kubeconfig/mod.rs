@@ -13,6 +13,7 @@ use gaggle_model::format::{document, yaml};
 use serde_json::{Value, json};
 use std::fmt;
 use std::io::Write;
+use std::path::Path;
 use std::time::Duration;
 
 /// Print a kubeconfig for kubectl, or let a login use gaggle without sudo
@@ -59,6 +60,7 @@ Examples:
   gaggle kubeconfig --revoke ann";
 
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(8 * 3600);
+const STATUS_ROLE: &str = "gaggle:aggregate-to-view";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 /// On bindings that were made here: whose they are.
 const USER_ANNOTATION: &str = "gaggle.dev/user";
@@ -73,6 +75,18 @@ pub async fn run(place: &Place, args: KubeconfigArgs) -> anyhow::Result<()> {
     Ok(std::io::stdout().write_all(render(place, &args).await?.as_bytes())?)
 }
 
+fn editor(user: &str, server: Option<&str>, lifetime: Duration) -> KubeconfigArgs {
+    KubeconfigArgs {
+        server: server.map(Into::into),
+        user: Some(user.into()),
+        role: Some("edit".into()),
+        namespace: Some(user.into()),
+        login: None,
+        lifetime: Some(lifetime),
+        revoke: None,
+    }
+}
+
 /// Grants `edit` in the namespace of the user's name, and returns the user's kubeconfig.
 pub(crate) async fn for_editor(
     place: &Place,
@@ -80,16 +94,30 @@ pub(crate) async fn for_editor(
     server: &str,
     lifetime: Duration,
 ) -> anyhow::Result<String> {
-    let args = KubeconfigArgs {
-        server: Some(server.into()),
-        user: Some(user.into()),
-        role: Some("edit".into()),
-        namespace: Some(user.into()),
-        login: None,
-        lifetime: Some(lifetime),
-        revoke: None,
+    render(place, &editor(user, Some(server), lifetime)).await
+}
+
+/// The same, with only the token.
+pub(crate) async fn editor_token(
+    connection: &Connection,
+    user: &str,
+    lifetime: Duration,
+) -> anyhow::Result<String> {
+    token(connection, user, &editor(user, None, lifetime)).await
+}
+
+/// Lets a user run `gaggle status` and `gaggle image ls`. A role in one namespace cannot grant these.
+pub(crate) async fn grant_status(connection: &Connection, user: &str) -> anyhow::Result<()> {
+    bind(connection, user, STATUS_ROLE, None).await
+}
+
+/// Whether `file` lacks the token of `own`. False if either cannot be read.
+pub(crate) fn is_another_users(file: &Path, own: &Path) -> bool {
+    let lacks_token = || {
+        let own = parse(&std::fs::read_to_string(own).ok()?).ok()?;
+        Some(!std::fs::read_to_string(file).ok()?.contains(own["users"][0]["user"]["token"].as_str()?))
     };
-    render(place, &args).await
+    lacks_token().unwrap_or(false)
 }
 
 async fn render(place: &Place, args: &KubeconfigArgs) -> anyhow::Result<String> {

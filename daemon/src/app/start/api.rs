@@ -9,8 +9,10 @@ use crate::app::watches::{derived, lasting_quorum};
 use crate::app::workflows;
 use crate::control::{self, ControlState, LeaveRequest};
 use crate::datadir::write_atomically;
+use crate::flock::NodeKind;
+use crate::invitation::invitee::Receipt;
 use crate::kubeconfig;
-use crate::node::firewall;
+use crate::node::{firewall, keys};
 use crate::options::admin_kubeconfig;
 use crate::pki::{Authority, ServerCertificate};
 use crate::remote::checkup::Checkup;
@@ -103,6 +105,14 @@ impl Endpoint {
         let admin =
             kubeconfig::render(&certificate, &AdminToken::of(setup.key), &url, &setup.key.cluster_id());
         write_atomically(&admin_kubeconfig(data_dir), admin.as_bytes())?;
+        let file = gaggle_client::account_kubeconfig(data_dir);
+        match Receipt::read(data_dir)?.and_then(|receipt| receipt.account) {
+            Some(account) if setup.more.kind == NodeKind::Guest => {
+                let text = kubeconfig::render_account(&certificate, &account, &url, &setup.key.cluster_id());
+                write_atomically(&file, text.as_bytes())?;
+            }
+            _ => keys::remove_if_present(&file)?,
+        }
         let task =
             tasks::spawn("API server", api::serve(listener, certificate.tls_config(), router, stop.clone()));
         Ok(Server { port: address.port(), certificate, leave, stop, task })

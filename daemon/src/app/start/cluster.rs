@@ -5,6 +5,7 @@ use super::Setup;
 use crate::app::watches::{derived, runner_inputs};
 use crate::app::{Milestone, notes, revocations, workflows};
 use crate::flock::{self, Flock, FlockConfig, FlockDocuments, Threads};
+use crate::invitation::Host;
 use crate::rekey::{Rekey, watch_other_keys};
 use crate::remote::data_port::DataPort;
 use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
@@ -121,6 +122,17 @@ impl Cluster {
             "evicted peers",
             flock::refuse_forever(view.clone(), transport.clone(), status.clone()),
         );
+        if let Some(invitees) = transport.take_invitees() {
+            let host = Host {
+                key: setup.key.clone(),
+                kind: setup.more.kind,
+                data_dir: setup.options.data_dir.clone(),
+                view: view.clone(),
+                flock: flock.clone(),
+                counting: Default::default(),
+            };
+            spawn("invitations", host.serve(invitees));
+        }
         let record = (setup.node(), setup.dir.path("evicted.json"));
         let evictions =
             flock::bring_forever(view.clone(), propose.clone(), membership.members(), status.clone(), record);

@@ -1,6 +1,7 @@
 //! Guests, and nodes that reach each other only through a relay.
 
 mod confine;
+mod invitations;
 mod page;
 
 use anyhow::{Result, ensure};

@@ -48,7 +48,7 @@ fn full_a_workshop_runs_as_its_page_says() -> Result<()> {
     let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/workshop.md"))?;
     let blocks: Vec<_> =
         page.split("```sh\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0)).collect();
-    let [up, invite, status, accounts] = blocks[..] else {
+    let [up, invite, status, accounts, end] = blocks[..] else {
         anyhow::bail!("the page has other commands: {blocks:?}")
     };
     let new_docker = install_new_docker()?;
@@ -61,23 +61,16 @@ fn full_a_workshop_runs_as_its_page_says() -> Result<()> {
         switch_engine(mac, &new_docker)?;
         start_daemon(host, up)?;
         wait_for_line(bench, host, "d1 is ready")?;
-        let log = host.daemon_log();
-        let passphrase =
-            log.lines().find_map(|line| line.strip_prefix("  gaggle up ")).context("no passphrase")?;
-        let dist = packages.path().display();
-        run(
-            host,
-            &format!(
-                "umask 077; echo {passphrase} > passphrase.txt; mkdir target; ln -s '{dist}' target/dist"
-            ),
-        )?;
+        run(host, &format!("mkdir target; ln -s '{}' target/dist", packages.path().display()))?;
         let serving = host.start(&script(host, invite))?;
         serving.wait_for("docker rm", SOON)?;
+        ensure!(!serving.stderr().contains("not confined"), "{}", serving.stderr());
         join(bench, &serving.stdout())?;
         let room = json!({"roster": 1, "essential_relays": ["d1"]});
         shows(bench, host, NODES, &room)?;
         ensure!(run(host, status)?.contains("1 of 1 hosts and 5 guests are up"));
         ensure!(run(host, accounts)?.contains("attendees/attendee-30.kubeconfig"));
+        ensure!(mac.docker("exec gaggle gaggle get secrets -A")?.refused()?.contains("User \"guest-"));
 
         mac.docker("stop gaggle")?.ok()?;
         let stopped = mac.docker("logs gaggle")?;
@@ -98,7 +91,11 @@ fn full_a_workshop_runs_as_its_page_says() -> Result<()> {
             .ok()?;
         let in_container = mac.docker("exec gaggle hostname")?.ok()?.trim().to_owned();
         map_without_the_guests(bench, &dir, &[2, 3, MAC], &[in_container])?;
-        play(host, &dir, AFTER_THE_GUESTS)
+        play(host, &dir, AFTER_THE_GUESTS)?;
+
+        run(host, &format!("{} --yes", end.trim()))?;
+        host.exec("gaggle get pods --kubeconfig ~/attendees/attendee-01.kubeconfig")?.refused()?;
+        wait_for_line(bench, bench.desktop(4), "has another passphrase now")
     });
     Ok(())
 }
