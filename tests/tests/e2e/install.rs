@@ -184,6 +184,24 @@ fn full_the_service_survives_restart_upgrade_and_reboot() -> Result<()> {
         work(bench)?;
         ensure!(three.get("node", "d2")?["metadata"]["labels"]["room"] == "12");
 
+        let rekey = || {
+            let passphrase = crate::rekey::rekey(one)?.0;
+            bench.each(|node| Ok(_ = std::fs::remove_file(node.kubeconfig_file())))?;
+            anyhow::Ok(passphrase)
+        };
+        let before = work(bench)?;
+        rekey()?;
+        ensure!(work(bench)? == before, "the rekey replaced the pod");
+        for is_invited in [false, true] {
+            two.exec("systemctl stop gaggle")?.ok()?;
+            let mut secret = rekey()?;
+            if is_invited {
+                secret = one.gaggle("invite --host")?.ok()?.replace("sudo gaggle up --service", "");
+            }
+            two.exec("systemctl start gaggle")?.ok()?;
+            ensure!(up(&secret)?.ok()?.contains("d2 is ready, in a cluster of 3"));
+        }
+
         two.gaggle("down")?.ok()?;
         let no_unit = "! ls /etc/systemd/system/gaggle.service && ! systemctl is-active gaggle";
         two.exec(no_unit)?.ok()?;

@@ -79,7 +79,7 @@ says 'no rekey was begun'
 "#;
 
 /// Returns the new passphrase, and all that the command printed.
-fn rekey(node: &Desktop) -> Result<(String, String)> {
+pub fn rekey(node: &Desktop) -> Result<(String, String)> {
     let said = node.gaggle("rekey --yes")?.ok()?;
     let (_, rest) = said.split_once("Save it now:").with_context(|| format!("no passphrase in {said}"))?;
     Ok((rest.split_whitespace().next().unwrap_or_default().to_owned(), said))
