@@ -130,13 +130,15 @@ fn submit(node: &Desktop, dir: &Path, name: &str) -> Result<Outcome> {
 fn full_the_lessons_workflows_run() {
     on_bench(3, |bench| {
         bench.up()?;
-        run_without_buckets(bench)
+        run_without_buckets(bench, "true")
     });
 }
 
-pub fn run_without_buckets(bench: &Bench) -> Result<()> {
+/// `adapt` is a shell line that edits the lessons' files first.
+pub fn run_without_buckets(bench: &Bench, adapt: &'static str) -> Result<()> {
     let (dir, node, mut failures) = (files(bench)?, bench.desktop(1), Vec::new());
     let workflows = lay_out(bench, &dir, false)?;
+    play(node, &dir, &[line(adapt, &[])])?;
     play(node, &dir, RUN_A)?;
     for name in workflows.keys() {
         if !submit(node, &dir, name)?.success() {

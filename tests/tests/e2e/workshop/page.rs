@@ -16,6 +16,9 @@ const NODES: usize = 6;
 /// Its guest runs in a container.
 const MAC: usize = 6;
 const LOADS_WITHIN: Duration = Duration::from_secs(300);
+/// What docs/lesson.md says to change for confined nodes.
+const WITHOUT_HOST_PATHS: &str = "sed -i /storageClassName/d *minikube__pvc.yaml && \
+    sed -i '/hostPath:/,+2c\\      persistentVolumeClaim: {claimName: task-pv-claim}' *minikube__argo-wf-volume.yaml";
 
 fn run(node: &Desktop, commands: &str) -> Result<String> {
     node.start(&script(node, commands))?
@@ -81,7 +84,7 @@ fn full_a_workshop_runs_as_its_page_says() -> Result<()> {
         host.make_kubeconfig()?;
         let kubeconfig = std::fs::read(host.kubeconfig_file())?;
         bench.each(|node| Ok(std::fs::write(node.kubeconfig_file(), &kubeconfig)?))?;
-        lesson::run_without_buckets(bench)?;
+        lesson::run_without_buckets(bench, WITHOUT_HOST_PATHS)?;
         // The lesson has changed the default namespace.
         std::fs::write(host.kubeconfig_file(), &kubeconfig)?;
 
