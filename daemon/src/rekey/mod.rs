@@ -106,9 +106,14 @@ impl Rekey {
         let mut has_committed = self.has_committed.lock().await;
         ensure!(!*has_committed, "it is restarting with another new key");
         let dir = self.dir.clone();
-        let write = move || match request {
-            Request::Prepare(key) => keys::prepare(&dir, &ClusterKey::from_bytes(key)),
-            Request::Commit(key) => keys::commit(&dir, &ClusterKey::from_bytes(key)),
+        let (Request::Prepare(key) | Request::Commit(key)) = request;
+        let key = ClusterKey::from_bytes(key);
+        let write = move || {
+            ensure!(!keys::is_former(&dir, &key)?, "it has had this key before");
+            match request {
+                Request::Prepare(_) => keys::prepare(&dir, &key),
+                Request::Commit(_) => keys::commit(&dir, &key),
+            }
         };
         tokio::task::spawn_blocking(write).await??;
         *has_committed = matches!(request, Request::Commit(_));

@@ -33,7 +33,7 @@ robot() { gaggle get secret robot -o 'jsonpath={.data.token}' | base64 -d > $KEP
 is_running() { gaggle get pods -l workflows.argoproj.io/workflow | grep Running; }; soon is_running
 "#;
 
-/// Tries the kept credentials, and this machine's key file, on the API and the data port of `$NODES`.
+/// Tries the kept credentials, and this machine's key file, on both APIs and the data port of `$NODES`.
 const TRY: &str = r#"
 python3 - > authority.der <<END
 import hmac, sys
@@ -45,13 +45,13 @@ openssl req -x509 -key authority.key -subj '/CN=gaggle cluster authority' -out a
 openssl req -x509 -CA authority.pem -CAkey authority.key -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=node \
     -addext basicConstraints=CA:FALSE -keyout node.key -out node.pem
 python3 - $NODES <<END
-import glob, http.client, socket, ssl, sys
+import glob, http.client, itertools, socket, ssl, sys
 tls = ssl._create_unverified_context()
 as_node = ssl._create_unverified_context(certfile="node.pem", keyfile="node.key")
 for node in sys.argv[1:]:
-    for file in glob.glob("$KEPT/*.token"):
-        api = http.client.HTTPSConnection(node, 6443, context=tls)
-        api.request("GET", "/api", headers={"Authorization": "Bearer " + open(file).read().strip()})
+    for file, port in itertools.product(glob.glob("$KEPT/*.token"), [6443, 2746]):
+        api = http.client.HTTPSConnection(node, port, context=tls)
+        api.request("GET", "/api" if port == 6443 else "/api/v1/userinfo", headers={"Authorization": "Bearer " + open(file).read().strip()})
         print("RESULT", {200: "accepted", 401: "refused"}[api.getresponse().status], node, file)
     port = as_node.wrap_socket(socket.create_connection((node, 7475)))
     try:
@@ -64,6 +64,7 @@ END
 
 const AFTER: &str = r#"
 cd ../before
+[ "$(ss -ltnpH | awk '/"gaggle"/ && $4 ~ /^(0.0.0.0|\*|\[::\]):/ { sub(/.*:/, "", $4); print $4 }' | sort -u | xargs)" = '2746 6443 7474 7475' ]
 gaggle exec $(gaggle get pods -l workflows.argoproj.io/workflow --no-headers | awk '/Running/ { print $1 }') -- touch /tmp/go
 ok gaggle map --image busybox -o fresh numbers -- md5sum {input}; says '1 up to date'
 exits 1 gaggle --kubeconfig $KEPT/ann.kubeconfig get pods; says 'ask an administrator for a new kubeconfig'
@@ -113,13 +114,13 @@ fn work_and_data_outlast_a_rekey_and_no_credential_does() {
         two.gaggle("kubeconfig --login nobody")?.ok()?;
         off.stop_daemon()?;
         let node_key = std::fs::read(off.data_dir().join("node.key"))?;
-        ensure!(count("RESULT accepted")? == 10, "five credentials on two nodes");
+        ensure!(count("RESULT accepted")? == 18, "on two nodes, four tokens on two ports and a certificate");
 
         let (passphrase, said) = rekey(one)?;
         let (chosen, others) = said.split_once("These will not").context("d3 is not mentioned")?;
         ensure!(chosen.contains("  d1 ") && chosen.contains("  d2 ") && !said.contains(" d4 "), "{said}");
         ensure!(others.contains("  d3 ") && !chosen.contains("  d3 "), "{said}");
-        ensure!(count("RESULT refused")? == 10, "five credentials on two nodes");
+        ensure!(count("RESULT refused")? == 18, "on two nodes, four tokens on two ports and a certificate");
         run(one, "after", AFTER)?;
         slow.wait(SOON)?.context("the run that began before the rekey has not ended")?.ok()?;
         ensure!(one.exec("cat ~/slow/n-1")?.ok()? == "1\n");
@@ -211,6 +212,10 @@ fn a_rekey_is_finished_after_power_cuts_and_a_hostile_one_is_overruled() {
         cut_power_at_the_commit(bench, 2)?;
         let third = bench.assembled(&[1, 2, 3])?.cluster;
         ensure!(first != second && second != third);
+
+        rekey(one)?;
+        begin(one, 2, &[])?;
+        ensure!(post(one, "prepare").is_err(), "the nodes took a former key");
 
         let own = Up::phrase("orbit-canal-seven-lantern-otter-maple");
         bench.each(Desktop::kill_daemon)?;

@@ -71,6 +71,9 @@ pub async fn run(place: &Place, args: RekeyArgs) -> Result<()> {
                 chosen.is_none() || key == taken,
                 "that rekey had another passphrase; run this command again"
             );
+            say(
+                "That only finished the earlier rekey. To shut out whoever has had access since, run this command again.",
+            );
             return Ok(());
         }
         Plan::remove(dir)?;
