@@ -119,6 +119,28 @@ impl Lab<'_> {
         self.shows("get node vm -o jsonpath='[{.metadata.labels.gaggle\\.dev/sharing}]'", "[]")
     }
 
+    /// With cgroup v2 and Docker's `systemd` driver.
+    fn the_pod_beyond_its_request_dies_at_the_cap(&self) -> Result<()> {
+        let start = |name: &str, request: &str, script: &str| {
+            let mut pod: Value = serde_json::from_str(&pod_on(name, Some("vm"), "busybox", script))?;
+            pod["spec"]["containers"][0]["resources"] = json!({"requests": {"memory": request}});
+            self.other.apply(&pod.to_string())?;
+            self.runs(name)
+        };
+        start("neighbour", "250Mi", "dd if=/dev/zero bs=200M count=1 | sleep 3600")?;
+        start(
+            "pool",
+            "128Mi",
+            "for i in $(seq 10); do dd if=/dev/zero bs=60M count=1 | sleep 600 & sleep 2; done; wait",
+        )?;
+        self.shows("describe pod pool", "NodeOutOfMemory")?;
+        self.other.in_pod("neighbour", "pidof dd")?;
+        self.other.kubectl("delete pod neighbour pool")?.ok()?;
+        self.vm
+            .run("[ $(cat /sys/fs/cgroup/gaggle_*.slice/pids.max) -lt $(cat /proc/sys/kernel/threads-max) ]")
+            .map(drop)
+    }
+
     fn suspend_is_held_off_only_for_an_idle_machine_and_works_under_a_writer(&mut self) -> Result<()> {
         self.holds("sleep delay")?;
         let writer = self.pod("writer", "trap 'exit 0' TERM; while :; do echo x > w; done")?;
@@ -224,6 +246,7 @@ impl Lab<'_> {
         self.bench.up()?;
         self.other.gaggle("volume create data")?.ok()?;
         self.a_login_screen_and_an_ssh_connection_are_no_owner()?;
+        self.the_pod_beyond_its_request_dies_at_the_cap()?;
         self.suspend_is_held_off_only_for_an_idle_machine_and_works_under_a_writer()?;
         self.the_last_node_stops_its_pods_before_a_reboot()?;
         self.the_printed_firewall_commands_suffice()?;
