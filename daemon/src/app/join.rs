@@ -9,7 +9,7 @@
 
 use super::{Milestone, MoreOptions, new_key, unused};
 use crate::datadir::{DataDir, write_atomically};
-use crate::invitation::{Account, invitee};
+use crate::invitation::invitee;
 use crate::node::{erase, firewall};
 use crate::options::{UpOptions, WeakPhrase};
 use crate::remote::data_port::DEFAULT_DATA_PORT;
@@ -103,9 +103,6 @@ pub(crate) async fn enrol(
     dir.belong_to(&key)?;
     if let Some(receipt) = receipt {
         receipt.write(&options.data_dir)?;
-        if let Some(Account { name, .. }) = receipt.account {
-            report(Milestone::Step(format!("commands on this machine use the account and namespace {name}")));
-        }
     }
     if is_settled || found.is_some() || keys.is_empty() {
         forget_spellings(options);

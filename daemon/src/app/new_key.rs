@@ -48,7 +48,7 @@ pub(super) async fn catch_up(
     } else if let Some(key) = if replaces { given.first() } else { held_by_a_peer(options, given).await } {
         keys::commit(path, key)?;
         apply()?;
-        report(Milestone::Step("took the cluster's new passphrase; this node keeps its data".into()));
+        report(Milestone::Problem("took the cluster's new passphrase; this node keeps its data".into()));
     }
     Ok(())
 }

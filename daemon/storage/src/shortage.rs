@@ -47,9 +47,9 @@ impl Storage {
     ) -> Result<T, Error> {
         let is_task = || {
             self.config.view.read(|store| {
-                store
-                    .get(pod)
-                    .is_some_and(|it| it.annotation(FAIL_WHEN_FULL) == Some("true") && !it.is_finished())
+                store.get(pod).is_some_and(|it| {
+                    it.annotation(FAIL_WHEN_FULL) == Some("true") && !it.is_finished() && !it.is_terminating()
+                })
             })
         };
         let began = Instant::now();

@@ -6,7 +6,7 @@ use super::workloads::Workloads;
 use crate::api::{self, ApiState};
 use crate::app::unused::MarkUsed;
 use crate::app::watches::{derived, lasting_quorum};
-use crate::app::workflows;
+use crate::app::{Milestone, workflows};
 use crate::control::{self, ControlState, LeaveRequest};
 use crate::datadir::write_atomically;
 use crate::flock::NodeKind;
@@ -110,6 +110,10 @@ impl Endpoint {
             Some(account) if setup.more.kind == NodeKind::Guest => {
                 let text = kubeconfig::render_account(&certificate, &account, &url, &setup.key.cluster_id());
                 write_atomically(&file, text.as_bytes())?;
+                let name = account.name;
+                (setup.report)(Milestone::Step(format!(
+                    "commands on this machine use the account and namespace {name}"
+                )));
             }
             _ => keys::remove_if_present(&file)?,
         }
