@@ -79,6 +79,11 @@ fn summarize(pod: &Value) -> Summary {
     if !initializing || condition(pod, "Initialized") == "True" {
         containers(pod, &mut summary);
     }
+    // A pod that was ended before its containers began will not create them.
+    let has_unstarted = items(pod, "/status/containerStatuses").iter().any(|it| is_set(it, "/state/waiting"));
+    if phase == "Failed" && !reason.is_empty() && has_unstarted {
+        summary.status = reason.to_owned();
+    }
     if is_set(pod, "/metadata/deletionTimestamp") {
         if reason == "NodeLost" {
             summary.status = "Unknown".into();

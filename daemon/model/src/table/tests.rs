@@ -37,6 +37,9 @@ fn pod_status_names_what_matters() {
     let failed = json!({"phase": "Pending", "initContainerStatuses": [
         {"name": "i", "restartCount": 3, "state": {"terminated": {"exitCode": 2}}}]});
     assert_eq!(pod_row(failed), row("0/1", "Init:ExitCode:2", "3"));
+    let unstarted = json!({"phase": "Failed", "reason": "DeadlineExceeded", "containerStatuses": [
+        {"name": "a", "state": {"waiting": {"reason": "ContainerCreating"}}}]});
+    assert_eq!(pod_row(unstarted), row("0/1", "DeadlineExceeded", "0"));
 }
 
 #[test]
