@@ -12,8 +12,6 @@ use std::time::{Duration, Instant};
 /// A run releases its finished inputs within a minute, and the leader evicts them within half of one.
 const WAIT_FOR: Duration = Duration::from_secs(120);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// A shorter wait gets no Event.
-const REPORT_AFTER: Duration = Duration::from_secs(3);
 
 /// The time during which this node's tasks have been refused room. They share one wait, so on disks that stay full only the
 /// first of them fail slowly.
@@ -52,18 +50,15 @@ impl Storage {
                 })
             })
         };
-        let began = Instant::now();
         let mut has_waited = false;
-        let mut has_reported = false;
         loop {
             match write().await {
                 Err(Error::NoSpace(why))
                     if is_task() && locked(&self.shortage).note_refusal(Instant::now()) =>
                 {
-                    if began.elapsed() > REPORT_AFTER && !std::mem::replace(&mut has_reported, true) {
+                    if !std::mem::replace(&mut has_waited, true) {
                         self.warn(pod, "WaitingForSpace", format!("a write waits up to two minutes: {why}"));
                     }
-                    has_waited = true;
                     tokio::time::sleep(RETRY_AFTER).await;
                 }
                 done => {

@@ -13,7 +13,7 @@ ok on_d1 -o sizes in/* -- wc -c {input}; [ $(cached) = 30 ]
 filler=$GAGGLE_DATA_DIR/filler
 fallocate -l $(($(df -B1 --output=avail $GAGGLE_DATA_DIR | tail -n 1) - (20 << 20))) $filler
 ok on_d1 -o out --param n=1 -- echo {n}; says '1 done'; [ $(cached) -lt 30 ]
-gaggle get events | grep 'WaitingForSpace.*the disk of node d1'
+has_event() { gaggle get events | grep 'WaitingForSpace.*the disk of node d1'; }; soon has_event
 rm $filler; kubectl label node d1 gaggle.dev/always-on-; gaggle delete workflows --all; gaggle volume rm -r first:
 "#;
 
