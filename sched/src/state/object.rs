@@ -97,6 +97,13 @@ impl Object {
         Arc::new(Self { revision, packed: Some(packed), tree, typed })
     }
 
+    /// The same object without its cached tree, for a reader that keeps it for long and needs only its type.
+    pub fn without_tree(self: &Arc<Self>) -> Arc<Self> {
+        let Some(packed) = self.packed.clone() else { return self.clone() };
+        let (revision, tree, typed) = (self.revision, OnceLock::new(), self.typed.clone());
+        Arc::new(Self { revision, packed: Some(packed), tree, typed })
+    }
+
     /// Whether [`Object::compact`] would free memory.
     pub(super) fn is_cached(&self) -> bool {
         self.packed.is_some() && (self.tree.get().is_some() || self.typed.get().is_some())

@@ -178,8 +178,7 @@ impl Shell {
     }
 
     fn is_bound_here(&self, object: &Object) -> bool {
-        object.value().pointer("/spec/nodeName").and_then(|node| node.as_str())
-            == Some(&self.inputs.owner.node)
+        object.node() == Some(&self.inputs.owner.node)
     }
 
     pub fn follow_all(&mut self) {
@@ -188,6 +187,13 @@ impl Shell {
         // What has changed is not known: anything may have.
         self.entries.values_mut().for_each(|entry| entry.outdated = true);
         self.dirty.extend(self.entries.keys().cloned());
+    }
+
+    /// The entry's own copy of an unchanged pod. It is decoded already, and the view's may not be.
+    fn known_copy(&self, object: &Object, group: Option<&String>) -> Option<Arc<Object>> {
+        let entry = self.entries.get(object.uid()).filter(|entry| entry.of_group.as_ref() == group)?;
+        let known = &entry.wanted.as_ref()?.object;
+        (known.revision() == object.revision()).then(|| known.clone())
     }
 
     /// Brings the entries in line with the pods that the view has on this node.
@@ -209,7 +215,9 @@ impl Shell {
         }
         let now = Timestamp::now();
         let mut present = BTreeSet::new();
-        for (object, pod) in self.pass_gate(objects) {
+        let objects =
+            objects.into_iter().map(|object| self.known_copy(&object, group.as_ref()).unwrap_or(object));
+        for (object, pod) in self.pass_gate(objects.collect()) {
             let id = PodId::of(&pod);
             if id.uid.is_empty() {
                 continue;
@@ -232,6 +240,8 @@ impl Shell {
                 let told = |pod: &Pod| (pod.metadata.labels.clone(), pod.metadata.annotations.clone());
                 entry.outdated |= entry.wanted.as_ref().is_none_or(|wanted| told(&wanted.pod) != told(&pod));
                 self.single_candidates.extend(is_single(&pod).then(|| id.uid.clone()));
+                // A finished pod may stay for days.
+                let object = if object.is_finished() { object.without_tree() } else { object };
                 entry.wanted = Some(Wanted { object, pod });
                 self.dirty.insert(id.uid);
             }

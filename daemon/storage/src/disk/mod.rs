@@ -36,6 +36,8 @@ const MIN_CACHE_BYTES: u64 = 128 << 20;
 const MAX_PACKED_BYTES: usize = 16 << 20;
 /// An unchanged file is not hashed again within this time.
 const VERIFIED_FOR: Duration = Duration::from_secs(600);
+/// A smaller piece is hashed at each use, which takes microseconds. Remembering many of them would cost memory.
+const REMEMBERED_FROM_BYTES: u64 = 16 << 10;
 
 /// Inode number, size and modification time.
 type Stamp = (u64, u64, i64, i64);
@@ -343,7 +345,10 @@ impl Disk {
     }
 
     fn note_verified(&self, hash: Hash, stamp: Stamp) {
-        locked(&self.verified).insert(hash, (stamp, Instant::now()));
+        let (_, size, ..) = stamp;
+        if size >= REMEMBERED_FROM_BYTES {
+            locked(&self.verified).insert(hash, (stamp, Instant::now()));
+        }
     }
 
     pub fn cache(&self, piece: Received) -> Result<PathBuf, Error> {

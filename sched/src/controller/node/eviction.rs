@@ -114,10 +114,10 @@ impl Eviction {
     pub(super) fn run(&self, store: &Store, node: &Loaded<Node>, now: &Time) -> Plan {
         let mut plan = Plan::default();
         for key in store.on_node(&node.key.name) {
-            let Some(pod) = Loaded::<Pod>::get(store, key) else { continue };
-            if pods::is_finished(&pod) && !pods::is_terminating(&pod) {
+            let unsettled = store.get(key).filter(|pod| pod.is_terminating() || !pod.is_finished());
+            let Some(pod) = unsettled.and_then(|pod| Loaded::<Pod>::from_object(key.clone(), pod)) else {
                 continue;
-            }
+            };
             let patience = self.patience(&pod, now);
             if patience.is_none_or(|patience| patience > self.since) {
                 patience.into_iter().for_each(|patience| plan.requeue(patience - self.since));
@@ -253,8 +253,7 @@ fn hold(pod: &Loaded<Pod>, node: &str, now: &Time) -> Plan {
 
 /// What takes the remark of [`hold`] off the pods of a desktop that came back.
 pub(super) fn release_held(store: &Store, node: &str) -> impl Iterator<Item = Write> {
-    let pods = store.on_node(node).filter_map(|key| Loaded::<Pod>::get(store, key));
-    pods.filter(|pod| pods::condition(pod, HELD).is_some()).map(|pod| {
+    super::unfinished_pods(store, node).filter(|pod| pods::condition(pod, HELD).is_some()).map(|pod| {
         let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
         let rest: Vec<&PodCondition> = conditions.filter(|condition| condition.type_ != HELD).collect();
         pod.edit(|value| set(value, &["status", "conditions"], to_json(&rest)))

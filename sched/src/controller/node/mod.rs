@@ -333,14 +333,18 @@ fn is_held_by_another(
     let last = claimants.iter().find(|claimant| claimant.peer == had);
     let silent_for = last.map_or(config.acting_for, |last| silence(last)).min(config.acting_for);
     silent_for < IDENTITY_FREED_AFTER
-        && store.on_node(&node.key.name).any(|key| {
-            Loaded::<Pod>::get(store, key)
-                .is_some_and(|pod| identity::is_single(&pod) && !pods::is_finished(&pod))
-        })
+        && unfinished_pods(store, &node.key.name).any(|pod| identity::is_single(&pod))
+}
+
+/// Finished pods are many, and are not decoded.
+fn unfinished_pods(store: &Store, node: &str) -> impl Iterator<Item = Loaded<Pod>> {
+    store
+        .on_node(node)
+        .filter_map(|key| Loaded::from_object(key.clone(), store.get(key).filter(|pod| !pod.is_finished())?))
 }
 
 fn runs_pods(store: &Store, node: &str) -> bool {
-    store.on_node(node).any(|key| Loaded::<Pod>::get(store, key).is_some_and(|pod| !pods::is_finished(&pod)))
+    unfinished_pods(store, node).next().is_some()
 }
 
 fn note_transition(node: &Loaded<Node>, report: &NodeReport, plan: &mut Plan) {

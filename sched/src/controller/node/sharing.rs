@@ -121,10 +121,7 @@ pub(super) fn move_pods(store: &Store, node: &Loaded<Node>, now: &Time) -> Plan 
     let frozen_at = condition.last_transition_time.as_ref().unwrap_or(now);
     let mut vacancies = None;
     let why = condition.message.as_deref().unwrap_or_default();
-    let unfinished = store.on_node(&node.key.name).filter_map(|key| {
-        let object = store.get(key).filter(|pod| !pod.is_finished())?;
-        Loaded::<Pod>::from_object(key.clone(), object)
-    });
+    let unfinished = super::unfinished_pods(store, &node.key.name);
     for pod in unfinished.filter(|pod| pods::is_active(pod) && is_movable(pod)) {
         // A later pod names this node in its manifest, and its replacement would come straight back.
         let was_there = pod.metadata.creation_timestamp <= condition.last_transition_time;

@@ -58,7 +58,7 @@ impl Controller for TaintEvictionController {
         if by_people(&node).next().is_none() {
             return plan;
         }
-        let there = store.on_node(&key.name).filter_map(|key| Loaded::<Pod>::get(store, key));
+        let there = super::unfinished_pods(store, &key.name);
         // What has ended disturbs nobody, and its logs may still be read.
         for pod in there.filter(|pod| pods::is_active(pod)) {
             match patience(&pod, &node, now) {

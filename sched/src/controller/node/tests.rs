@@ -464,3 +464,20 @@ fn a_desktop_that_membership_never_heard_of_is_dead() {
     world.reconcile_nodes();
     assert_eq!(world.value(&key)["status"]["phase"], "Failed");
 }
+
+#[test]
+fn finished_pods_are_not_decoded_for_a_live_or_a_dead_node() {
+    let mut world = World::with_nodes(2, 2);
+    for index in 0..100 {
+        let key =
+            pod(&mut world, &format!("done-{index}"), json!({"nodeName": format!("desk-{}", index % 2)}));
+        world.edit(&key, |pod| pod["status"]["phase"] = json!("Succeeded"));
+    }
+    world.kill_node("desk-1");
+    world.run();
+    let reports: Vec<NodeReport> = world.reports.values().cloned().collect();
+    assert_eq!(world.pods().len(), 100);
+    world.store.drop_caches();
+    reconcile_nodes(&world.store, &reports, &world.now, &world.config);
+    assert!(world.store.cached_objects() < 10, "{} objects were read", world.store.cached_objects());
+}
