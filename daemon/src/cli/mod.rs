@@ -11,6 +11,7 @@ mod help;
 mod invite;
 mod log;
 mod memory;
+mod prompt;
 mod rekey;
 mod reset;
 mod saved_options;

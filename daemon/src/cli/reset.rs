@@ -1,5 +1,6 @@
 //! `gaggle reset`: erase this node's state, so that it can join any cluster as a new node.
 
+use super::prompt::confirm;
 use super::{Place, down, saved_options, say, service};
 use crate::agent::engine::{Docker, Engine, PodCgroup};
 use crate::agent::identity::{CLUSTER, NODE, VOLUMES};
@@ -12,7 +13,6 @@ use gaggle_client::Logins;
 use gaggle_client::connection::{Connection, JSON};
 use gaggle_client::failure::{AlreadyReported, Usage};
 use gaggle_storage::LastCopies;
-use std::io::{IsTerminal, Write};
 use std::path::Path;
 
 /// Erase this node's cluster state and start over
@@ -89,16 +89,6 @@ fn loss(dir: &DataDir) -> Option<String> {
         Some(last) => Some(format!("when this node stopped, it had the last reachable copy of {last}")),
         None => Some("this node did not stop cleanly, and may have the last copy of some volume data".into()),
     }
-}
-
-pub(super) fn confirm(question: &str) -> anyhow::Result<bool> {
-    let input = std::io::stdin();
-    ensure!(input.is_terminal(), "cannot prompt: stdin is not a terminal. Pass --yes to confirm");
-    write!(std::io::stdout(), "{question} Type yes: ")?;
-    std::io::stdout().flush()?;
-    let mut answer = String::new();
-    input.read_line(&mut answer)?;
-    Ok(answer.trim() == "yes")
 }
 
 async fn is_running(place: &Place) -> bool {

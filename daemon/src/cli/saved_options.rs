@@ -3,12 +3,11 @@
 use super::up::UpArgs;
 use super::{Cli, Command, Place};
 use crate::app::NAME_FILE;
-use crate::datadir::write_atomically;
+use crate::datadir::{remove_if_present, write_atomically};
 use crate::options::UpOptions;
 use anyhow::{Context, bail};
 use clap::Parser;
 use std::ffi::OsString;
-use std::io::ErrorKind;
 use std::path::Path;
 
 const FILE: &str = "options.json";
@@ -45,13 +44,7 @@ fn to_save(args: &UpArgs) -> Vec<String> {
 pub fn restore(args: UpArgs, dir: &Path) -> anyhow::Result<(UpArgs, Vec<String>)> {
     let path = dir.join(FILE);
     if args.reset_options {
-        let name = dir.join(NAME_FILE);
-        return match std::fs::remove_file(&name) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(error).context(format!("cannot delete {}", name.display()))
-            }
-            _ => Ok((args, Vec::new())),
-        };
+        return remove_if_present(&dir.join(NAME_FILE)).map(|()| (args, Vec::new()));
     }
     if !path.exists() {
         return Ok((args, Vec::new()));
@@ -80,13 +73,7 @@ pub fn effective(place: &Place) -> anyhow::Result<UpOptions> {
 }
 
 pub fn discard(dir: &Path) -> anyhow::Result<()> {
-    let path = dir.join(FILE);
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            Err(error).context(format!("cannot delete {}", path.display()))
-        }
-        _ => Ok(()),
-    }
+    remove_if_present(&dir.join(FILE))
 }
 
 pub fn save(args: &UpArgs, dir: &Path) -> anyhow::Result<()> {

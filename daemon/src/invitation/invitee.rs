@@ -1,9 +1,8 @@
 //! Redeeming an invitation, and the receipt that lets the same command line start the node again.
 
 use super::{Account, Answer, Request};
-use crate::datadir::{peek_key, peek_remembered, write_atomically};
+use crate::datadir::{peek_key, peek_remembered, read_if_present, write_atomically};
 use crate::flock::NodeKind;
-use crate::node::keys::read_if_present;
 use crate::options::{UpOptions, WeakPhrase};
 use anyhow::{Context, Result, bail};
 use futures::StreamExt;

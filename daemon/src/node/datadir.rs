@@ -209,11 +209,7 @@ impl DataDir {
 
     fn read_json<T: DeserializeOwned>(&self, name: &str) -> anyhow::Result<Option<T>> {
         let path = self.path(name);
-        let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error).with_context(|| format!("reading {}", path.display())),
-        };
+        let Some(bytes) = read_if_present(&path)? else { return Ok(None) };
         serde_json::from_slice(&bytes).map(Some).map_err(|source| Damaged { path, source }.into())
     }
 
@@ -233,6 +229,21 @@ fn wait_for_lock(mut file: File) -> Result<Flock<File>, Errno> {
             Err((unlocked, _)) => file = unlocked,
         }
         std::thread::sleep(LOOK_AGAIN);
+    }
+}
+
+/// `None` if the file does not exist.
+pub(crate) fn read_if_present(file: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    match fs::read(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).with_context(|| format!("cannot read {}", file.display())),
+    }
+}
+
+pub(crate) fn remove_if_present(file: &Path) -> anyhow::Result<()> {
+    match fs::remove_file(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("cannot remove {}", file.display())),
     }
 }
 

@@ -6,7 +6,7 @@
 //! | `committed.key` | The node takes this key at its next start |
 //! | `former-keys` | The IDs of its earlier keys, the oldest first |
 
-use super::datadir::{DataDir, peek_key, write_atomically};
+use super::datadir::{DataDir, peek_key, read_if_present, remove_if_present, write_atomically};
 use super::pki::Authority;
 use crate::tokens::SigningKey;
 use anyhow::Context;
@@ -14,28 +14,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use gaggle_client::Logins;
 use gaggle_gossip::identity::ClusterKey;
-use std::fs;
-use std::io::ErrorKind;
+use gaggle_model::strict;
 use std::path::Path;
 
 const PREPARED: &str = "prepared.key";
 const COMMITTED: &str = "committed.key";
 const FORMER: &str = "former-keys";
-
-/// `None` if the file does not exist.
-pub fn read_if_present(file: &Path) -> anyhow::Result<Option<Vec<u8>>> {
-    match fs::read(file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).with_context(|| format!("cannot read {}", file.display())),
-    }
-}
-
-pub fn remove_if_present(file: &Path) -> anyhow::Result<()> {
-    match fs::remove_file(file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.with_context(|| format!("cannot remove {}", file.display())),
-    }
-}
 
 fn read_key(file: &Path) -> anyhow::Result<Option<ClusterKey>> {
     let Some(bytes) = read_if_present(file)? else { return Ok(None) };
@@ -109,13 +93,12 @@ fn renew_logins(dir: &Path, old: &ClusterKey, new: &ClusterKey) -> anyhow::Resul
 /// A user's kubeconfig for the new key, with the same claims. `None` unless the old key signed its token for that user, who
 /// can edit the file.
 fn renewed(text: &str, user: &str, old: &ClusterKey, new: &ClusterKey, authority: &str) -> Option<String> {
-    let field = |name: &str| {
-        let value = text.lines().find_map(|line| line.trim_start().strip_prefix(name)?.strip_prefix(':'))?;
-        Some(value.trim().trim_matches(['"', '\''])).filter(|value| !value.is_empty())
-    };
-    let token = field("token")?;
+    let (config, ..) = strict::from_yaml(text.as_bytes()).ok()?;
+    let field = |pointer: &str| config.pointer(pointer)?.as_str().filter(|value| !value.is_empty());
+    let token = field("/users/0/user/token")?;
     let claims = SigningKey::of(old).verify(token).filter(|claims| claims["sub"] == user)?;
-    let text = text.replace(field("certificate-authority-data")?, authority);
+    // Replacing the two values keeps the file's comments, the first of which says which node issued it.
+    let text = text.replace(field("/clusters/0/cluster/certificate-authority-data")?, authority);
     Some(text.replace(token, &SigningKey::of(new).sign(&claims)))
 }
 
@@ -123,6 +106,7 @@ fn renewed(text: &str, user: &str, old: &ClusterKey, new: &ClusterKey, authority
 mod tests {
     use super::*;
     use serde_json::json;
+    use std::fs;
 
     fn key(byte: u8) -> ClusterKey {
         ClusterKey::from_bytes([byte; 32])
@@ -162,7 +146,9 @@ mod tests {
         let claims = json!({"sub": "ben", "exp": 7});
         let file = |byte, authority| {
             let token = SigningKey::of(&key(byte)).sign(&claims);
-            format!("  certificate-authority-data: {authority}\n  user:\n    token: \"{token}\"\n")
+            format!(
+                "# kept\nclusters: [cluster: {{certificate-authority-data: '{authority}'}}]\nusers:\n- user:\n    token: \"{token}\"\n"
+            )
         };
         let renew = |text: String, user| renewed(&text, user, &key(1), &key(2), "NEW");
         assert_eq!(renew(file(1, "OLD="), "ben"), Some(file(2, "NEW")));

@@ -8,11 +8,11 @@ use crate::app::unused::MarkUsed;
 use crate::app::watches::{derived, lasting_quorum};
 use crate::app::{Milestone, workflows};
 use crate::control::{self, ControlState, LeaveRequest};
-use crate::datadir::write_atomically;
+use crate::datadir::{remove_if_present, write_atomically};
 use crate::flock::NodeKind;
 use crate::invitation::invitee::Receipt;
 use crate::kubeconfig;
-use crate::node::{firewall, keys};
+use crate::node::firewall;
 use crate::options::admin_kubeconfig;
 use crate::pki::{Authority, ServerCertificate};
 use crate::remote::checkup::Checkup;
@@ -115,7 +115,7 @@ impl Endpoint {
                     "commands on this machine use the account and namespace {name}"
                 )));
             }
-            _ => keys::remove_if_present(&file)?,
+            _ => remove_if_present(&file)?,
         }
         let task =
             tasks::spawn("API server", api::serve(listener, certificate.tls_config(), router, stop.clone()));

@@ -3,7 +3,7 @@
 mod objects;
 mod recipients;
 
-use super::{Place, hand_over, reset, say};
+use super::{Place, hand_over, prompt, say};
 use crate::datadir::{peek_key, peek_remembered};
 use crate::node::keys;
 use crate::rekey::{COMMIT_PATH, PREPARE_PATH, Plan};
@@ -89,7 +89,7 @@ pub async fn run(place: &Place, args: RekeyArgs) -> Result<()> {
     let (recipients, listing) =
         Status::fetch(&connection).await?.choose(&peek_remembered(dir).name, guests)?;
     say(&listing);
-    ensure!(args.yes || reset::confirm("Change the passphrase?")?, "nothing was changed");
+    ensure!(args.yes || prompt::confirm("Change the passphrase?")?, "nothing was changed");
 
     let plan = Plan { key: *key.as_bytes(), recipients };
     plan.write(dir)?;
