@@ -26,7 +26,7 @@ mod usage;
 pub mod workflow;
 
 pub use engine::EngineError;
-use engine::{Caps, Docker, Engine, Facts, PodCgroup};
+use engine::{Caps, Docker, Engine, Facts, PodCgroup, Processes};
 pub use gaggle_base::accounts::PodTokens;
 use gaggle_common::tasks;
 pub use hold::noted;
@@ -215,6 +215,20 @@ impl Agent {
     pub fn start_with_confinement(
         (config, caps, confinement): (AgentConfig, Option<Caps>, Confinement),
         view: View,
+        contact: (watch::Receiver<bool>, watch::Receiver<u64>),
+        propose: Arc<dyn Propose>,
+        peers: Arc<dyn ImagePeers>,
+        tokens: Arc<dyn PodTokens>,
+        facilities: Facilities,
+    ) -> Self {
+        let config = (config, caps, confinement, Processes::Unlimited);
+        Self::start_with_limits(config, view, contact, propose, peers, tokens, facilities)
+    }
+
+    /// As [`Agent::start_with_confinement`]. A cap on processes needs `caps`.
+    pub fn start_with_limits(
+        (config, caps, confinement, processes): (AgentConfig, Option<Caps>, Confinement, Processes),
+        view: View,
         (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
         propose: Arc<dyn Propose>,
         peers: Arc<dyn ImagePeers>,
@@ -231,7 +245,7 @@ impl Agent {
             async move {
                 let mut docker = Docker::connect(host.as_deref()).await?;
                 if let Some(caps) = caps {
-                    docker = docker.confined(&caps, confinement).await?;
+                    docker = docker.confined(&caps, processes).await?;
                 }
                 Ok(Arc::new(docker) as Arc<dyn Engine>)
             }

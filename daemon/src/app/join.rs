@@ -15,7 +15,7 @@ use crate::options::{UpOptions, WeakPhrase};
 use crate::remote::data_port::DEFAULT_DATA_PORT;
 use futures::StreamExt;
 use gaggle_gossip::PeerId;
-use gaggle_gossip::identity::{ClusterKey, Phrase, Strength, spellings, typo};
+use gaggle_gossip::identity::{ClusterKey, InvitationCode, Phrase, Strength, spellings, typo};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::transport::{Transport, find_nodes, holds_key};
 use std::path::PathBuf;
@@ -23,6 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const SPELLINGS_FILE: &str = "spellings.key";
+const LIKE_AN_INVITATION: &str =
+    "using these digits as a passphrase. If they are an invitation, stop and add --invitation";
 /// How long mDNS answers are awaited.
 pub(super) const SEARCH_FOR: Duration = Duration::from_millis(1500);
 pub(super) const PROBES_AT_ONCE: usize = 32;
@@ -51,7 +53,7 @@ pub(crate) async fn enrol(
     report: &(impl Fn(Milestone) + Sync),
 ) -> anyhow::Result<(DataDir, ClusterKey)> {
     // A passphrase that is refused leaves nothing behind.
-    let code = invitee::given(options)?;
+    let code = invitee::given(options, more.has_invitation)?;
     let mut keys = if code.is_some() { Vec::new() } else { candidates(options)? };
     let dir = DataDir::open(&options.data_dir)?;
     unused::mark_if_new(&dir)?;
@@ -84,6 +86,10 @@ pub(crate) async fn enrol(
         .as_ref()
         .and_then(|phrase| typo(phrase.expose()))
         .filter(|_| own.is_none() && code.is_none());
+    let is_code = |phrase: &crate::options::Phrase| InvitationCode::parse(phrase.expose()).is_ok();
+    if own.is_none() && code.is_none() && options.phrase.as_ref().is_some_and(is_code) {
+        report(Milestone::Problem(LIKE_AN_INVITATION.into()));
+    }
     let is_settled = (own.is_some() && keys.len() == 1) || !unused::is_unused(&dir);
     let found = match !is_settled && (keys.len() > 1 || mistake.is_some()) {
         true => find_cluster(options, &keys, None).await,

@@ -98,6 +98,10 @@ pub struct MoreOptions {
     pub workflow_loopback: Loopback,
     /// The given passphrase replaces the node's own, even if no known node has it.
     pub replaces_passphrase: bool,
+    /// What is given as the passphrase is the code of an invitation.
+    pub has_invitation: bool,
+    /// Whether pods' processes are capped. By default they are on a node that has joined by invitation.
+    pub caps_processes: Option<bool>,
 }
 
 /// Runs the daemon until it is told to leave (`gaggle down`) or switched off (SIGINT, SIGTERM, SIGHUP).

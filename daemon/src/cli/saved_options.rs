@@ -24,6 +24,7 @@ const SAVED: &[&str] = &[
     "--max-pods",
     "--guest",
     "--confine",
+    "--cap-processes",
     "--workflow-loopback",
     "--share",
     "--sleep-after",

@@ -93,7 +93,7 @@ async fn enrol(options: &UpOptions, more: MoreOptions) -> anyhow::Result<()> {
     if !is_installed_for(dir) || matches!(property("ActiveState")?.as_str(), "inactive" | "failed") {
         return join::enrol(options, more, &tell).await.map(drop);
     }
-    if let Some(code) = invitee::given(options)? {
+    if let Some(code) = invitee::given(options, more.has_invitation)? {
         if invitee::is_redeemed(dir, &code)? {
             return Ok(());
         }

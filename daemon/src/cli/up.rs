@@ -40,7 +40,7 @@ use std::time::Duration;
 #[derive(clap::Args, Clone, Debug, PartialEq)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct UpArgs {
-    /// The passphrase of the cluster: five words or more, in quotes or not. Or the code of an invitation
+    /// The passphrase of the cluster: five words or more, in quotes or not
     #[arg(value_name = "PASSPHRASE", hide_possible_values = true)]
     pub phrase: Vec<String>,
     /// Read the passphrase from FILE, which should be readable by you alone
@@ -49,6 +49,9 @@ pub struct UpArgs {
     /// Ask for the passphrase on the terminal, without showing it
     #[arg(long, conflicts_with_all = ["phrase", "phrase_file"])]
     pub ask: bool,
+    /// Take PASSPHRASE as the code of an invitation from `gaggle invite`
+    #[arg(long)]
+    pub invitation: bool,
     /// Install and start a systemd service, so that the node survives logout and reboot, and return
     #[arg(long)]
     pub service: bool,
@@ -119,6 +122,9 @@ pub struct OwnerArgs {
     /// Refuse privileged pods, host paths, published ports and whatever else would touch this machine [default: as --guest]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub confine: Option<bool>,
+    /// Keep pods from using up this machine's processes [default: true if it joined by invitation]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub cap_processes: Option<bool>,
     /// Let the HTTP requests and buckets of all workflows reach this machine's loopback [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub workflow_loopback: Option<bool>,
@@ -147,7 +153,7 @@ Examples:
   sudo gaggle up --service PASSPHRASE                join in the background, now and at every boot
   gaggle up --peer pc7.lab.example                   reach a cluster on another network
   gaggle up --guest --peer pc7 PASSPHRASE            lend a laptop that may leave at any time
-  gaggle up --guest join-4071-2296-0058-7313         the same with an invitation from `gaggle invite`
+  gaggle up --invitation 4071-2296-0058-7313         join with a code from `gaggle invite`
   gaggle up --cpu 4 --memory 8Gi --label gpu=yes     limit the offered resources and add a label";
 
 impl UpArgs {
@@ -239,6 +245,9 @@ impl UpArgs {
         if let Some(confine) = self.owner.confine {
             option("--confine", confine.to_string().into());
         }
+        if let Some(is_capped) = self.owner.cap_processes {
+            option("--cap-processes", is_capped.to_string().into());
+        }
         if let Some(is_allowed) = self.owner.workflow_loopback {
             option("--workflow-loopback", is_allowed.to_string().into());
         }
@@ -256,6 +265,7 @@ impl UpArgs {
         }
         let flags = [
             ("--ask", self.ask),
+            ("--invitation", self.invitation),
             ("--service", self.service),
             ("--force-weak-passphrase", self.force_weak_phrase),
             ("--replace-passphrase", self.replace_passphrase),
@@ -289,6 +299,8 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
             Some(false) | None => Loopback::Refused,
         },
         replaces_passphrase: args.replace_passphrase,
+        has_invitation: args.invitation,
+        caps_processes: args.owner.cap_processes,
     };
     if args.service {
         return service::install(&options, more, &args).await;
@@ -321,7 +333,7 @@ fn kind_of(args: &UpArgs, options: &UpOptions) -> Result<NodeKind, Usage> {
             "a guest never recovers a cluster: leave --autonomy out, with --reset-options if it was saved",
         ),
         Some(true) if options.phrase.is_none() && peek_key(&options.data_dir).is_none() => {
-            refuse("a guest cannot create a cluster: give an invitation, or the passphrase of its hosts")
+            refuse("a guest cannot create a cluster: give --invitation CODE, or the passphrase of its hosts")
         }
         Some(true) => Ok(NodeKind::Guest),
     }
@@ -347,8 +359,14 @@ pub fn restart_if_asked(error: anyhow::Error, place: &Place, args: UpArgs) -> an
         return error;
     }
     // The data directory holds the cluster's key by now.
-    let args =
-        UpArgs { ask: false, phrase_file: None, replace_passphrase: false, reset_options: false, ..args };
+    let args = UpArgs {
+        ask: false,
+        invitation: false,
+        phrase_file: None,
+        replace_passphrase: false,
+        reset_options: false,
+        ..args
+    };
     anyhow::Error::new(hand_over::own_command(place, &args).exec())
         .context("cannot restart: run `gaggle up` again")
 }

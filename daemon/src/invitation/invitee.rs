@@ -3,7 +3,7 @@
 use super::{Account, Answer, Request};
 use crate::datadir::{peek_key, peek_remembered, read_if_present, write_atomically};
 use crate::flock::NodeKind;
-use crate::options::{UpOptions, WeakPhrase};
+use crate::options::UpOptions;
 use anyhow::{Context, Result, bail};
 use futures::StreamExt;
 use gaggle_client::failure::Usage;
@@ -47,14 +47,19 @@ fn hash(code: &InvitationCode) -> String {
     blake3::hash(code.expose().as_bytes()).to_string()
 }
 
-/// The invitation that was given in place of a passphrase.
-pub fn given(options: &UpOptions) -> Result<Option<InvitationCode>, Usage> {
-    match &options.phrase {
-        Some(text) if options.weak_phrase == WeakPhrase::Refuse => {
-            InvitationCode::parse(text.expose()).map_err(|error| Usage(error.to_string()))
-        }
-        _ => Ok(None),
+/// The code that `--invitation` announces, which was given like a passphrase.
+pub fn given(options: &UpOptions, has_invitation: bool) -> Result<Option<InvitationCode>, Usage> {
+    if !has_invitation {
+        return Ok(None);
     }
+    let missing = || Usage("--invitation needs the code that `gaggle invite` printed".into());
+    let text = options.phrase.as_ref().ok_or_else(missing)?;
+    InvitationCode::parse(text.expose()).map(Some).map_err(|error| Usage(error.to_string()))
+}
+
+/// Whether the node has joined with an invitation.
+pub fn is_invited(dir: &Path) -> Result<bool> {
+    Ok(Receipt::read(dir)?.is_some_and(|receipt| receipt.is_redeemed))
 }
 
 /// Whether the node has joined with this code already.
@@ -72,7 +77,7 @@ pub async fn fetch_key(
     waiting: impl Fn(&str),
 ) -> Result<(ClusterKey, Receipt)> {
     let earlier = Receipt::read(&options.data_dir)?;
-    // The ticket outlasts a crash. An earlier account stays until there is another.
+    // The ticket outlasts a crash, so that a repeated attempt counts as one use.
     let receipt = Receipt {
         code_hash: hash(code),
         ticket: earlier.as_ref().map_or_else(rand::random, |receipt| receipt.ticket),

@@ -1,4 +1,4 @@
-//! The code of an invitation: `join-`, a public number of four digits, and a secret of twelve.
+//! The code of an invitation: a public number of four digits, and a secret of twelve.
 //!
 //! Digits are easy to read from a projector. Forty bits are enough, since the exchange allows no offline guessing.
 
@@ -8,7 +8,6 @@ use zeroize::Zeroizing;
 
 use super::ClusterKey;
 
-const PREFIX: &str = "join";
 const DIGITS: usize = 16;
 const SECRETS: u64 = 1_000_000_000_000;
 
@@ -19,10 +18,18 @@ pub struct InvitationCode {
     secret: Zeroizing<u64>,
 }
 
-/// A code with too few or too many digits.
+/// A text that is not the code of an invitation.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an invitation has {DIGITS} digits, and this one has {0}: check that it is complete")]
-pub struct IncompleteCode(usize);
+pub enum CodeError {
+    /// It has letters.
+    #[error(
+        "an invitation has only digits: check for the letters O and l, or leave --invitation out for a passphrase"
+    )]
+    Letters,
+    /// It has this many digits.
+    #[error("an invitation has {DIGITS} digits, and this one has {0}: check that it is complete")]
+    Length(usize),
+}
 
 impl InvitationCode {
     /// Numbers are below this.
@@ -35,21 +42,18 @@ impl InvitationCode {
         Self { number, secret: Zeroizing::new(u64::from_le_bytes([a, b, c, d, e, f, g, h]) % SECRETS) }
     }
 
-    /// `None` for a text that is not meant as a code. Case and separators do not matter.
+    /// Separators do not matter.
     ///
     /// # Errors
-    /// If it has another number of digits.
-    pub fn parse(typed: &str) -> Result<Option<Self>, IncompleteCode> {
-        let text =
-            Zeroizing::new(String::from_iter(typed.chars().filter(|it| it.is_alphanumeric())).to_lowercase());
-        let is_digits = |rest: &&str| !rest.is_empty() && rest.bytes().all(|byte| byte.is_ascii_digit());
-        let Some(digits) = text.strip_prefix(PREFIX).filter(is_digits) else { return Ok(None) };
-        let value = digits
-            .parse::<u64>()
-            .ok()
-            .filter(|_| digits.len() == DIGITS)
-            .ok_or(IncompleteCode(digits.len()))?;
-        Ok(Some(Self { number: (value / SECRETS) as u16, secret: Zeroizing::new(value % SECRETS) }))
+    /// If it has letters, or another number of digits.
+    pub fn parse(typed: &str) -> Result<Self, CodeError> {
+        let digits = Zeroizing::new(String::from_iter(typed.chars().filter(|it| it.is_alphanumeric())));
+        if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Err(CodeError::Letters);
+        }
+        let value = digits.parse::<u64>().ok().filter(|_| digits.len() == DIGITS);
+        let value = value.ok_or(CodeError::Length(digits.len()))?;
+        Ok(Self { number: (value / SECRETS) as u16, secret: Zeroizing::new(value % SECRETS) })
     }
 
     /// The public part, by which the invitation is listed and revoked.
@@ -62,7 +66,7 @@ impl InvitationCode {
     #[must_use]
     pub fn expose(&self) -> Zeroizing<String> {
         let [high, middle, low] = [100_000_000, 10_000, 1].map(|unit| *self.secret / unit % 10_000);
-        Zeroizing::new(format!("{PREFIX}-{:04}-{high:04}-{middle:04}-{low:04}", self.number))
+        Zeroizing::new(format!("{:04}-{high:04}-{middle:04}-{low:04}", self.number))
     }
 }
 
@@ -77,26 +81,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_is_read_as_people_type_it_and_no_passphrase_is_taken_for_one() {
-        let parse = |text| InvitationCode::parse(text).map(|code| code.map(|code| code.expose().to_string()));
-        for typed in [
-            "join-0012-0000-3456-0789",
-            " Join 0012 0000 3456 0789\r\n",
-            "\u{feff}JOIN\u{2013}0012000034560789",
-        ] {
-            assert_eq!(parse(typed), Ok(Some("join-0012-0000-3456-0789".into())));
+    fn a_code_is_read_as_people_type_it() {
+        let parse = |text| InvitationCode::parse(text).map(|code| code.expose().to_string());
+        for typed in ["0012-0000-3456-0789", " 0012 0000 3456 0789\r\n", "\u{feff}0012\u{2013}000034560789"] {
+            assert_eq!(parse(typed), Ok("0012-0000-3456-0789".into()));
         }
-        assert_eq!(parse("join-0012-0000-3456-078"), Err(IncompleteCode(15)));
-        assert_eq!(parse("join-0012-0000-3456-0789-0789-0789"), Err(IncompleteCode(24)));
-        for passphrase in ["join", "join-the-club-1234-5678", "0012-0000-3456-0789"] {
-            assert_eq!(parse(passphrase), Ok(None));
-        }
+        assert_eq!(parse("0012-0000-3456-078"), Err(CodeError::Length(15)));
+        assert_eq!(parse("0012-0000-3456-0789-0789-0789"), Err(CodeError::Length(24)));
+        assert_eq!(parse("0012-OOOO-3456-0789"), Err(CodeError::Letters));
     }
 
     #[test]
     fn other_terms_or_another_key_give_another_code() {
         let code = |byte, terms| InvitationCode::derive(&ClusterKey::from_bytes([byte; 32]), 7, terms);
-        assert_eq!(InvitationCode::parse(&code(1, "a").expose()), Ok(Some(code(1, "a"))));
+        assert_eq!(InvitationCode::parse(&code(1, "a").expose()), Ok(code(1, "a")));
         assert!(code(1, "a") != code(1, "b") && code(1, "a") != code(2, "a"));
         assert_eq!(format!("{:?}", code(1, "a")), "InvitationCode(0007)");
     }

@@ -12,7 +12,7 @@ mod phrase;
 mod spelling;
 
 pub use cluster_key::{ClusterKey, StretchError};
-pub use invitation::{IncompleteCode, InvitationCode};
+pub use invitation::{CodeError, InvitationCode};
 pub use node_key::{IdentityError, NodeKey};
 pub use peer_text::peer_text;
 pub use phrase::{Phrase, PhraseError, Strength};

@@ -98,6 +98,15 @@ pub struct Caps {
     pub memory_bytes: Option<u64>,
 }
 
+/// Whether pods may use up the machine's processes and threads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Processes {
+    /// They may.
+    Unlimited,
+    /// All pods together get three quarters of the kernel's limit, and one container a quarter of that.
+    Capped,
+}
+
 /// What has been taken of a processor since the beginning, and of memory now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {

@@ -4,6 +4,7 @@ mod disk;
 mod eviction;
 mod ledger;
 mod memory_cap;
+mod process_cap;
 mod sampler;
 
 pub use ledger::{Ledger, Owner, Total, TotalsQuery};
@@ -100,6 +101,7 @@ impl Monitor {
             self.account(),
             self.watch_memory(&pressure),
             self.watch_cap(),
+            self.watch_processes(),
             self.watch_disk(&pressure),
             self.expire()
         );

@@ -4,11 +4,13 @@ use super::Setup;
 use super::api::Endpoint;
 use super::cluster::Cluster;
 use crate::agent::engine::Caps;
+use crate::agent::engine::Processes;
 use crate::agent::{Agent, AgentConfig, ApiPlace};
 use crate::app::watches::derived;
 use crate::app::{Milestone, network, notes, sharing, sleep, storage};
 use crate::control;
 use crate::guard::{Guard, agent_dir};
+use crate::invitation::invitee::is_invited;
 use crate::remote::{self, ClusterImages, FlockPods};
 use axum::Router;
 use gaggle_common::tasks::spawn_forever;
@@ -67,8 +69,12 @@ impl Workloads {
             memory_bytes: options.memory.map(|memory| memory.0),
         };
         let pause = control::pause::PauseState::load(node.clone(), dir.path("pause.json"));
-        let agent = Agent::start_with_confinement(
-            (agent_config(setup, api), Some(caps), more.confinement),
+        let processes = match more.caps_processes.map_or_else(|| is_invited(&options.data_dir), Ok)? {
+            true => Processes::Capped,
+            false => Processes::Unlimited,
+        };
+        let agent = Agent::start_with_limits(
+            (agent_config(setup, api), Some(caps), more.confinement, processes),
             view.clone(),
             (derived(flock.status.clone(), |status| status.current), guard.pass_on(flock.led.clone()).await),
             flock.propose_for_agent(),

@@ -20,6 +20,7 @@ use gaggle_gossip::identity::ClusterKey;
 use gaggle_sched::confinement::CONFINED_LABEL;
 use gaggle_sched::controller::node::GUEST_LABEL;
 use serde_json::Value;
+use slide::Secret;
 use std::path::PathBuf;
 
 /// Invite guests or a host to join, or create accounts for attendees
@@ -113,7 +114,7 @@ pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
     let lifetime = args.attendees.lifetime();
     if args.host {
         let code = invitations()?.create(lifetime, args.uses.unwrap_or(1), None).await?;
-        say(&format!("sudo gaggle up --service --peer {} {}", quote(&peer), *code.expose()));
+        say(&format!("sudo gaggle up --service --peer {} --invitation {}", quote(&peer), *code.expose()));
         return Ok(());
     }
     let open = |dir: &PathBuf| Downloads::open(dir, options.listen.ip(), args.serve_port);
@@ -122,11 +123,11 @@ pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
     let secret = if args.guests {
         let account = AccountTerms { limits: args.attendees.isolated_limits(), seconds: lifetime.as_secs() };
         let code = invitations()?.create(lifetime, args.uses.unwrap_or(GUEST_USES), Some(account)).await?;
-        Some(code.expose().to_string())
+        Some(Secret::Invitation(code))
     } else {
-        passphrase(&args, &options)?.map(|phrase| phrase.expose().to_owned())
+        passphrase(&args, &options)?.map(|phrase| Secret::Passphrase(phrase.expose().to_owned()))
     };
-    say(&slide::text(&peer, secret.as_deref(), &urls));
+    say(&slide::text(&peer, secret.as_ref(), &urls));
     if secret.is_none() {
         eprintln!(
             "PASSPHRASE stands for the cluster's passphrase. --ask puts it in, and --guests needs none."
@@ -142,7 +143,7 @@ async fn warn_of_unconfined_hosts(connection: &Connection) -> anyhow::Result<()>
     let hosts = format!("/api/v1/nodes?labelSelector=!{GUEST_LABEL},!{CONFINED_LABEL}");
     for node in connection.get(&hosts, JSON).await?["items"].as_array().into_iter().flatten() {
         eprintln!(
-            "Warning: the host {} is not confined, so whoever joins can become root on it. Restart it with `gaggle up --confine`.",
+            "Warning: the host {} is not confined, so whoever joins can become root on it. Restart it with `gaggle up --confine --cap-processes`.",
             node["metadata"]["name"].as_str().unwrap_or_default()
         );
     }

@@ -1,15 +1,26 @@
 //! The text for the projector. Pure.
 
 use gaggle_base::shell::quote;
+use gaggle_gossip::identity::InvitationCode;
 use std::collections::BTreeMap;
 
 const CONTAINER: &str =
     "docker run -d --name gaggle --privileged --cgroupns=private --restart unless-stopped --stop-timeout 60";
 
+/// What admits a laptop.
+pub enum Secret {
+    Passphrase(String),
+    Invitation(InvitationCode),
+}
+
 /// `urls`: where each served file is, by its name.
-pub fn text(peer: &str, passphrase: Option<&str>, urls: &BTreeMap<String, String>) -> String {
-    let join =
-        format!("--peer {} {}", quote(peer), passphrase.map_or_else(|| "PASSPHRASE".to_owned(), quote));
+pub fn text(peer: &str, secret: Option<&Secret>, urls: &BTreeMap<String, String>) -> String {
+    let secret = match secret {
+        Some(Secret::Passphrase(text)) => quote(text),
+        Some(Secret::Invitation(code)) => format!("--invitation {}", *code.expose()),
+        None => "PASSPHRASE".to_owned(),
+    };
+    let join = format!("--peer {} {secret}", quote(peer));
     let fetch = |ending: &str, then: &str| {
         let files = urls.iter().filter(|(name, _)| name.ends_with(ending));
         files
@@ -42,7 +53,7 @@ mod tests {
     fn each_kind_of_laptop_gets_its_downloads_and_a_passphrase_stays_one_word() {
         let urls = ["gaggle_1_amd64.deb", "gaggle-node-amd64.tgz"]
             .map(|name| (name.into(), format!("http://pc/t/{name}")));
-        let text = text("pc", Some("ann's $HOME; five words"), &urls.into());
+        let text = text("pc", Some(&Secret::Passphrase("ann's $HOME; five words".into())), &urls.into());
         let (native, container) = text.split_once("\n\n").unwrap();
         assert!(
             native.contains(

@@ -72,7 +72,7 @@ impl Status {
         );
         if !others.is_empty() {
             text += &format!(
-                "These will not. Each rejoins, with its data, by `gaggle up NEW-PASSPHRASE` or an invitation. Until then the \
+                "These will not. Each rejoins, with its data, by `gaggle up NEW-PASSPHRASE` or --invitation. Until then the \
                  old passphrase opens it.\n{}",
                 String::from_iter(others.iter().map(row))
             );

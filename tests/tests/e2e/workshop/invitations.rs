@@ -35,6 +35,10 @@ exits 1 gaggle exec hog -- sh -c "timeout 2 wget -qO- $address/hostname || exit 
 
 all=$(cat /sys/fs/cgroup/{pids/,}gaggle_*/pids.max 2> /dev/null || true); [ $all -lt $(cat /proc/sys/kernel/pid_max) ]
 [ $(gaggle exec hog -- sh -c 'cat /sys/fs/cgroup/pids/pids.max /sys/fs/cgroup/pids.max 2> /dev/null; true') = $((all / 4)) ]
+id=$(gaggle get pod hog -o 'jsonpath={.status.containerStatuses[0].containerID}')
+echo 30 > $(ls /sys/fs/cgroup/{pids/,}gaggle_*/${id#*//}/pids.max 2> /dev/null || true)
+gaggle exec hog -- sh -c 'for i in $(seq 40); do sleep 2 & done' > forks 2>&1 || true; grep "can't fork" forks
+is_capped() { gaggle describe pod hog | grep -E "TooManyProcesses.* 30 for one container, and $all for all"; }; soon is_capped
 
 pod pool 'for i in $(seq 10); do dd if=/dev/zero bs=50M count=1 | sleep 60 & sleep 1; done; wait' | gaggle apply -f -
 is_told() { gaggle describe pod pool | grep -E 'NodeOutOfMemory.*--memory of 600Mi'; }; soon is_told
@@ -52,12 +56,16 @@ unshare -m bash -ec 'mount -t tmpfs tmpfs /var/lib; mkdir /var/lib/gaggle; mount
 /// Returns the code, and what the command said beside it.
 fn invite(host: &Desktop, options: &str) -> Result<(String, String)> {
     let said = host.gaggle(&format!("invite {options}"))?;
-    let code = said.stdout.split_whitespace().find(|word| word.starts_with("join-"));
+    let code = said.stdout.split_whitespace().skip_while(|word| *word != "--invitation").nth(1);
     Ok((code.with_context(|| format!("no code: {said}"))?.to_owned(), said.stderr))
 }
 
 fn number(code: &str) -> &str {
-    &code["join-".len()..][..4]
+    &code[..4]
+}
+
+fn invited(code: &str) -> Up {
+    Up::phrase(code).arg("--invitation")
 }
 
 #[test]
@@ -69,7 +77,7 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
         bench.assembled(&[1])?;
         let peer = format!("--peer={}", host.address());
         let refuses = |line: &str, words: &str| {
-            let said = third.gaggle(&format!("up {peer} {line}"))?.refused()?;
+            let said = third.gaggle(&format!("up {peer} --invitation {line}"))?.refused()?;
             ensure!(said.contains(words), "{line}: {said}");
             Ok(())
         };
@@ -80,8 +88,14 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
         refuses(&format!("--guest {}{last}", &code[..code.len() - 1]), "the invitation is wrong")?;
         refuses(&format!("--guest {}", &code[..code.len() - 1]), "this one has 15")?;
         refuses(&code, "add --guest")?;
+        refuses("", "needs the code")?;
+        // Without the flag, any text is a passphrase.
+        third.start_daemon(&Up::phrase("7391-0458-2216-8803"))?;
+        wait_for_line(bench, third, "stop and add --invitation")?;
+        wait_for_line(bench, third, "d3 is ready")?;
+        third.kill_daemon()?;
 
-        let joining = Up::phrase(&code).arg("--guest").arg("--memory=600Mi");
+        let joining = invited(&code).arg("--guest").arg("--memory=600Mi");
         guest.start_daemon(&joining)?;
         shows(bench, host, 2, &json!({"guests": ["d2"]}))?;
         refuses(&format!("--guest {code}"), "used up")?;
@@ -104,6 +118,10 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
         script(guest, "account", &format!("{variables}{ACCOUNT}"))?;
         script(host, "variable", &format!("{variables}{IGNORED_VARIABLE}"))?;
 
+        let cap =
+            host.exec("cat /sys/fs/cgroup/pids/gaggle_*/pids.max /sys/fs/cgroup/gaggle_*/pids.max")?.stdout;
+        ensure!(cap == "max\n", "a node that was not invited caps processes only if told to: {cap}");
+
         // A guest that gets the new key keeps its account. One that is left out needs a new invitation.
         let (earlier, _) = invite(host, "--host")?;
         host.gaggle("rekey --yes")?.ok()?;
@@ -112,8 +130,8 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
         host.gaggle("rekey --yes --hosts-only")?.ok()?;
         wait_for_line(bench, guest, "has another passphrase now")?;
         guest.kill_daemon()?;
-        guest.start_daemon(&Up::phrase(&invite(host, "--guests")?.0))?;
-        third.start_daemon(&Up::phrase(&invite(host, "--host")?.0))?;
+        guest.start_daemon(&invited(&invite(host, "--guests")?.0))?;
+        third.start_daemon(&invited(&invite(host, "--host")?.0))?;
         shows(bench, host, 3, &json!({"roster": 2, "guests": ["d2"]}))?;
         ensure!(guest.daemon_log().contains("this node keeps its data"));
         ensure!(bench.desktops().iter().all(|node| !node.daemon_log().contains(&code)));

@@ -1,8 +1,7 @@
 //! The weights and caps of the cgroup that holds all pods, and containers' counters read straight from theirs.
 
 use super::PodCgroup;
-use crate::engine::{Caps, Counters};
-use gaggle_sched::confinement::Confinement;
+use crate::engine::{Caps, Counters, Processes};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -28,18 +27,21 @@ pub(super) struct Parent {
 
 impl Parent {
     /// Creates the cgroup, or brings it up to date.
-    pub async fn create(caps: &Caps, confinement: Confinement, is_systemd: bool) -> io::Result<Self> {
+    pub async fn create(caps: &Caps, processes: Processes, is_systemd: bool) -> io::Result<Self> {
         let cgroup = PodCgroup::of(&caps.cluster);
         let limits =
             ["pid_max", "threads-max"].map(|name| number(&Path::new("/proc/sys/kernel").join(name), ""));
-        let max_tasks = limits.into_iter().flatten().min().map(|machine| machine / 4 * 3);
+        let max_tasks = limits
+            .into_iter()
+            .flatten()
+            .min()
+            .filter(|_| processes == Processes::Capped)
+            .map(|machine| machine / 4 * 3);
         let parent = Self {
             name: if is_systemd { cgroup.slice() } else { cgroup.path() },
             caps: caps.clone(),
             max_tasks,
-            max_container_tasks: max_tasks
-                .filter(|_| confinement.is_confined())
-                .and_then(|all| (all / 4).try_into().ok()),
+            max_container_tasks: max_tasks.and_then(|all| (all / 4).try_into().ok()),
         };
         match is_systemd {
             true => cgroup.configure_slice(&parent.properties()).await?,
@@ -112,7 +114,9 @@ impl Parent {
                 .map(|file| write("blkio", file, V1_IO_WEIGHT.to_string()));
         }
         let hierarchy = if is_unified(root) { "" } else { "pids" };
-        if let Err(error) = write(hierarchy, "pids.max", or(self.max_tasks, "max")) {
+        if let Err(error) = write(hierarchy, "pids.max", or(self.max_tasks, "max"))
+            && self.max_tasks.is_some()
+        {
             tracing::warn!("pods may use up this machine's processes: {error}");
         }
         Ok(())

@@ -2,10 +2,9 @@
 
 use super::Docker;
 use super::cgroup::Parent;
-use crate::engine::{Caps, ContainerSpec, EngineError};
+use crate::engine::{Caps, ContainerSpec, EngineError, Processes};
 use bollard::models::{ContainerCreateBody, ContainerUpdateBody, SystemInfoCgroupDriverEnum};
 use bollard::query_parameters::{InspectContainerOptions, ListContainersOptions};
-use gaggle_sched::confinement::Confinement;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -13,18 +12,14 @@ use std::sync::Arc;
 impl Docker {
     /// Puts the containers that it creates under one cgroup with a low weight and these caps. Where that is impossible,
     /// it logs a warning and goes on without.
-    pub(crate) async fn confined(
-        mut self,
-        caps: &Caps,
-        confinement: Confinement,
-    ) -> Result<Self, EngineError> {
+    pub(crate) async fn confined(mut self, caps: &Caps, processes: Processes) -> Result<Self, EngineError> {
         let (info, read_at) = self.info().await?;
         self.info = Some(Arc::new((info.clone(), read_at)));
         let parent = match self.is_local() {
             true => {
                 Parent::create(
                     caps,
-                    confinement,
+                    processes,
                     info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::SYSTEMD),
                 )
                 .await

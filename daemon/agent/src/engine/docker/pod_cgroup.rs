@@ -21,6 +21,14 @@ pub(crate) struct ContainerMemory {
     pub kills: u64,
 }
 
+/// Counts of processes and threads.
+#[derive(Clone, Copy)]
+pub(crate) struct ProcessCap {
+    pub max: u64,
+    pub used: u64,
+    pub refusals: u64,
+}
+
 /// The cgroup of a cluster's pods. Where it does not exist, every method does nothing.
 #[derive(Debug)]
 pub struct PodCgroup {
@@ -87,15 +95,15 @@ impl PodCgroup {
         counters.iter().filter_map(|(file, prefix)| number(&dir.join(file), prefix)).sum()
     }
 
-    fn memory_dir(&self, container: &str) -> Option<PathBuf> {
-        let parent = self.dir_for("memory")?;
+    fn container_dir(&self, controller: &str, container: &str) -> Option<PathBuf> {
+        let parent = self.dir_for(controller)?;
         [parent.join(container), parent.join(format!("docker-{container}.scope"))]
             .into_iter()
             .find(|dir| dir.is_dir())
     }
 
     pub(crate) fn memory_of(&self, container: &str) -> Option<ContainerMemory> {
-        let dir = self.memory_dir(container)?;
+        let dir = self.container_dir("memory", container)?;
         let (kinds, events) = match is_unified(&self.root) {
             true => (["anon ", "shmem "], "memory.events"),
             false => (["total_rss ", "total_shmem "], "memory.oom_control"),
@@ -106,9 +114,26 @@ impl PodCgroup {
         })
     }
 
+    /// Of a container, or of all pods together. `None` without a cap.
+    pub(crate) fn process_cap(&self, container: Option<&str>) -> Option<ProcessCap> {
+        let dir = container.map_or_else(|| self.dir_for("pids"), |id| self.container_dir("pids", id))?;
+        // Since Linux 6.11, cgroup v2 counts a refusal where the cap is, and no longer where the process is.
+        let events = if container.is_some() { "pids.events" } else { "pids.events.local" };
+        Some(ProcessCap {
+            max: number(&dir.join("pids.max"), "")?,
+            used: number(&dir.join("pids.current"), "")?,
+            refusals: number(&dir.join(events), "max ").unwrap_or(0),
+        })
+    }
+
     /// Sets `oom_score_adj` for all processes of a container. Their children inherit it.
     pub(crate) fn adjust_oom_score(&self, container: &str, adjustment: u64) {
-        for pid in self.memory_dir(container).iter().flat_map(|dir| processes(dir)).filter(|pid| *pid > 0) {
+        for pid in self
+            .container_dir("memory", container)
+            .iter()
+            .flat_map(|dir| processes(dir))
+            .filter(|pid| *pid > 0)
+        {
             // It may have ended.
             _ = fs::write(format!("/proc/{pid}/oom_score_adj"), adjustment.to_string());
         }
