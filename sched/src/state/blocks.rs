@@ -27,8 +27,8 @@ impl<V> Copy for Codec<V> {}
 struct Block<V> {
     names: Box<str>,
     values: Box<[u8]>,
-    /// Where each entry's name and value end.
-    ends: Box<[(u32, u32)]>,
+    /// Where each entry's name and value start.
+    starts: Box<[(u16, u16)]>,
     /// Filled only for readers that need references.
     decoded: OnceLock<Box<[V]>>,
 }
@@ -37,25 +37,27 @@ impl<V> Block<V> {
     fn new(entries: &[(&str, &[u8])]) -> Self {
         let mut names = String::with_capacity(entries.iter().map(|(name, _)| name.len()).sum());
         let mut values = Vec::with_capacity(entries.iter().map(|(_, value)| value.len()).sum());
-        let offset = |length: usize| u32::try_from(length).expect("a value is smaller than a transaction");
-        let ends = entries.iter().map(|(name, value)| {
+        let offset = |length: usize| u16::try_from(length).expect("a large value has a block to itself");
+        let starts = entries.iter().map(|(name, value)| {
+            let start = (offset(names.len()), offset(values.len()));
             names.push_str(name);
             values.extend_from_slice(value);
-            (offset(names.len()), offset(values.len()))
+            start
         });
-        let ends = ends.collect();
-        Self { names: names.into(), values: values.into(), ends, decoded: OnceLock::new() }
+        let starts = starts.collect();
+        Self { names: names.into(), values: values.into(), starts, decoded: OnceLock::new() }
     }
 
     fn entry(&self, index: usize) -> (&str, &[u8]) {
-        let start = index.checked_sub(1).map_or((0, 0), |before| self.ends[before]);
-        let end = self.ends[index];
-        (&self.names[start.0 as usize..end.0 as usize], &self.values[start.1 as usize..end.1 as usize])
+        let widen = |&(name, value): &(u16, u16)| (usize::from(name), usize::from(value));
+        let start = widen(&self.starts[index]);
+        let end = self.starts.get(index + 1).map_or((self.names.len(), self.values.len()), widen);
+        (&self.names[start.0..end.0], &self.values[start.1..end.1])
     }
 
     /// The index of the entry with this name, as a range. If there is none, the range is empty and starts where it would be.
     fn find(&self, name: &str) -> Range<usize> {
-        let mut open = 0..self.ends.len();
+        let mut open = 0..self.starts.len();
         while !open.is_empty() {
             let middle = open.start.midpoint(open.end);
             match self.entry(middle).0.cmp(name) {
@@ -87,7 +89,7 @@ impl<'a, V> Encoded<'a, V> {
     /// Decodes the whole block, and keeps that until the block changes.
     pub(super) fn cached(&self) -> &'a V {
         let Self { block, codec, index } = *self;
-        let decode = || (0..block.ends.len()).map(|index| (codec.decode)(block.entry(index).1)).collect();
+        let decode = || (0..block.starts.len()).map(|index| (codec.decode)(block.entry(index).1)).collect();
         &block.decoded.get_or_init(decode)[index]
     }
 }
@@ -122,7 +124,7 @@ impl<V> Blocks<V> {
         let mut skipped = start.map_or(0, |(_, block)| block.find(first).start);
         let from = start.map_or(Bound::Unbounded, |(key, _)| Bound::Included(key.clone()));
         self.blocks.range::<_, Arc<str>>((from, Bound::Unbounded)).flat_map(move |(_, block)| {
-            (std::mem::take(&mut skipped)..block.ends.len())
+            (std::mem::take(&mut skipped)..block.starts.len())
                 .map(move |index| (block.entry(index).0, Encoded { block, index, codec: self.codec }))
         })
     }
@@ -138,7 +140,7 @@ impl<V> Blocks<V> {
         let encoded = value.map(self.codec.encode);
         self.len = self.len + usize::from(encoded.is_some()) - found.len();
         let before = (0..found.start).map(|index| block.entry(index));
-        let after = (found.end..block.ends.len()).map(|index| block.entry(index));
+        let after = (found.end..block.starts.len()).map(|index| block.entry(index));
         let entries: Vec<_> =
             before.chain(encoded.as_deref().map(|bytes| (name, bytes))).chain(after).collect();
         self.store(key, &entries);
@@ -171,7 +173,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn value() -> impl Strategy<Value = Vec<u8>> {
-        let length = prop_oneof![8 => 0..900_usize, 1 => Just(2 * BLOCK_BYTES)];
+        let length = prop_oneof![8 => 0..900_usize, 1 => Just(20 * BLOCK_BYTES)];
         (any::<u8>(), length).prop_map(|(byte, length)| vec![byte; length])
     }
 
@@ -196,7 +198,7 @@ mod tests {
                 let listed = map.starting_at(&first).map(|(name, value)| (name, value.bytes()));
                 prop_assert!(listed.eq(plain.range(first.clone()..).map(|(name, value)| (&**name, &**value))));
             }
-            let is_bounded = |block: &Arc<Block<_>>| match block.ends.len() {
+            let is_bounded = |block: &Arc<Block<_>>| match block.starts.len() {
                 0 => false,
                 count => count == 1 || block.names.len() + block.values.len() <= BLOCK_BYTES,
             };
