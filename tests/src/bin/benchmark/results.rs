@@ -71,7 +71,10 @@ fn start(arguments: &Arguments, binary: Option<PathBuf>) -> Result<Bench> {
         environment: vec![("GAGGLE_STORAGE_GRACE".into(), GRACE.as_secs().to_string())],
         ..Up::default()
     };
-    bench.each(|node| node.start_daemon(&up))?;
+    // The leader needs the most memory, so it is the same node in every cluster.
+    bench.desktop(1).start_daemon(&up)?;
+    bench.assembled(&[1])?;
+    bench.each_of(&Vec::from_iter(2..=arguments.nodes), |node| node.start_daemon(&up))?;
     bench.assembled(&Vec::from_iter(1..=arguments.nodes))?;
     Ok(bench)
 }
