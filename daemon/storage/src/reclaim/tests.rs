@@ -7,8 +7,8 @@ use crate::files::Destination;
 use crate::packs::hash_of;
 use crate::storage::new_ino;
 use crate::test_cluster::Network;
-use gaggle_sched::state::Resource;
-use gaggle_sched::storage::{Extent, Inode, Kind, Name, ROOT};
+use gaggle_sched::state::{Expect, Resource, Write};
+use gaggle_sched::storage::{Extent, Garbage, Inode, Kind, Name, ROOT};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::json;
@@ -160,4 +160,28 @@ async fn no_commit_loses_a_piece_while_all_nodes_reclaim() {
     );
     reclaim_all(&network).await;
     assert!(network.nodes().iter().all(|node| node.disk.list().unwrap().is_empty()));
+}
+
+#[tokio::test]
+async fn a_node_that_needs_room_waits_for_the_purge_that_another_has_begun() {
+    let dir = TempDir::new().unwrap();
+    let network = start(&dir);
+    let [purging, waiting, _] = network.nodes() else { unreachable!() };
+    let (extents, _) = store(purging, 1).await;
+    purging.commit_new("v", install("a", extents)).await.unwrap();
+    let delete = |key| Write::Delete { key, expect: Expect::Any, intent: None };
+    // After a purge's first commit, the files belong to no volume, kept or live.
+    purging.delete_garbage(&[delete(Key::new(Resource::fixed("persistentvolumes"), "", "v"))]).await;
+    assert_eq!(waiting.purge_for_room(waiting.snapshot()).await, Ok(false), "nobody goes on with it");
+
+    let garbage = purging.read(|records| Survey::of(records).unwrap().garbage(records));
+    let rest = garbage.into_iter().filter_map(|item| match item {
+        Garbage::Record(key, _) => Some(delete(key)),
+        Garbage::Log(_) | Garbage::Artifact(_) => None,
+    });
+    let finish = async {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        purging.delete_garbage(&Vec::from_iter(rest)).await;
+    };
+    assert_eq!(tokio::join!(waiting.purge_for_room(waiting.snapshot()), finish).0, Ok(true));
 }
