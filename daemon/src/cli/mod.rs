@@ -108,6 +108,7 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
     match command {
         Command::Up(args) => {
             let secret = hand_over::take_phrase(&place, &args)?;
+            memory::share_pages();
             let lines = Lines::to(std::io::stderr())?;
             log_to(said_by(&lines), args.log_filter());
             let runtime = tokio::runtime::Builder::new_multi_thread()

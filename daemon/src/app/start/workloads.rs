@@ -3,8 +3,7 @@
 use super::Setup;
 use super::api::Endpoint;
 use super::cluster::Cluster;
-use crate::agent::engine::Caps;
-use crate::agent::engine::Processes;
+use crate::agent::engine::{Caps, Processes};
 use crate::agent::{Agent, AgentConfig, ApiPlace};
 use crate::app::watches::derived;
 use crate::app::{Milestone, network, notes, sharing, sleep, storage};
