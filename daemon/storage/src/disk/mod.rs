@@ -49,6 +49,8 @@ pub struct Disk {
     stored_bytes: AtomicI64,
     packs: Packs,
     packed: Mutex<Packed>,
+    /// Held while a piece is unpacked. A second thread would otherwise write the file again after it was deleted.
+    unpacking: Mutex<()>,
     verified: Mutex<HashMap<Hash, (Stamp, Instant)>>,
     cache: Mutex<Cache>,
     /// Those entries of the cache that are parts of served files.
@@ -121,6 +123,7 @@ impl Disk {
             stored_bytes: AtomicI64::new(0),
             packs,
             packed: Mutex::default(),
+            unpacking: Mutex::default(),
             verified,
             cache,
             segments: Mutex::default(),
@@ -204,6 +207,10 @@ impl Disk {
 
     /// Gives a piece that is only in a pack its own file.
     fn unpack(&self, hash: Hash) -> io::Result<()> {
+        if !locked(&self.packed).pieces.contains_key(&hash) {
+            return Ok(());
+        }
+        let _turn = locked(&self.unpacking);
         let Some((bytes, _pack)) = locked(&self.packed).pieces.get(&hash).cloned() else { return Ok(()) };
         let path = self.path("pieces", hash);
         if !(self.touch_file(hash) && fs::read(&path).is_ok_and(|present| present == *bytes)) {

@@ -68,7 +68,7 @@ fn a_copy_that_a_write_has_just_renewed_is_not_deleted_for_room() {
     let pieces = small(&["renewed", "old"]);
     let age = Duration::from_secs(600);
     keep_small(&disk, &pieces);
-    for (hash, _) in &pieces {
+    for (hash, _) in pieces.iter() {
         File::open(disk.path("pieces", *hash)).unwrap().set_modified(SystemTime::now() - 2 * age).unwrap();
     }
     let claims = crate::reclaim::Claims::new(age);
@@ -99,4 +99,22 @@ fn parts_of_served_files_count_for_the_cache_and_are_evicted_from_it() {
     assert_eq!(locked(&disk.cache).bytes, bytes.len() as u64);
     disk.write_segment(old, 100, b"later").unwrap();
     assert_eq!(disk.read_segment(old, 5..8), None, "evicted bytes must not come back as zeros");
+}
+
+#[test]
+fn a_piece_that_two_threads_unpack_stays_deleted_and_is_counted_once() {
+    let dir = tempfile::TempDir::new().unwrap();
+    let disk = Disk::open(dir.path(), "n").unwrap();
+    for round in 0..20_u8 {
+        let pieces = crate::blobs::small_pieces((0..10).map(|byte| vec![round, byte].into()).collect());
+        disk.keep_small(&pieces).unwrap();
+        std::thread::scope(|threads| {
+            threads.spawn(|| disk.unpack_all().unwrap());
+            disk.unpack_all().unwrap();
+            for (hash, _) in pieces.iter() {
+                disk.delete(*hash).unwrap();
+            }
+        });
+        assert_eq!((disk.list().unwrap().len(), disk.stored_bytes()), (0, 0));
+    }
 }
