@@ -11,13 +11,15 @@ use gaggle_sched::storage::{
     Tree, fingerprint, pieces_of,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// How long the leader repeats a refused submission itself. Later, its sender may have given up and released its pieces.
+const REDRAFT_WITHIN: Duration = Duration::from_secs(1);
 /// A reserved name is soon used.
 const RETRY_RESERVED_AFTER: Duration = Duration::from_millis(10);
 /// How long the local replica may take to reach the leader's revision.
@@ -296,7 +298,18 @@ fn for_older_leader(tree: Tree, operation: &Operation) -> Result<FileOp, Rejecti
 pub async fn run(storage: Arc<Storage>, mut queue: mpsc::Receiver<Queued>) {
     let started = Instant::now();
     let mut reservations = Reservations::default();
-    while let Some(first) = queue.recv().await {
+    // The submissions of a refused transaction, each with the time of its first attempt.
+    let mut again = VecDeque::new();
+    let stamped = |queued: Queued| (queued, Instant::now());
+    loop {
+        again.retain(|(_, since): &(Queued, Instant)| since.elapsed() < REDRAFT_WITHIN);
+        let first = match again.pop_front() {
+            Some(first) => first,
+            None => match queue.recv().await {
+                Some(first) => stamped(first),
+                None => return,
+            },
+        };
         if !storage.is_leader() {
             continue;
         }
@@ -305,17 +318,21 @@ pub async fn run(storage: Arc<Storage>, mut queue: mpsc::Receiver<Queued>) {
             storage.config.view.read(|store| (Draft::new(store), store.revision()));
         let mut answers = Vec::new();
         let mut next = Some(first);
-        while let Some((submission, answer)) = next {
-            let outcome = match submission {
-                Submission::Batch(batch) => draft.apply_batch(&batch, &mut reservations),
-                Submission::Request(request) => draft.apply_request(&request, &mut reservations),
+        while let Some(((submission, answer), since)) = next {
+            let outcome = match &submission {
+                Submission::Batch(batch) => draft.apply_batch(batch, &mut reservations),
+                Submission::Request(request) => draft.apply_request(request, &mut reservations),
             };
             // A failure is final, so Raft must confirm that this replica lacks no commit.
             if matches!(outcome.rejection, Some(Rejection::Failed(_))) {
                 draft.advance_clock();
             }
-            answers.push((outcome, answer));
-            next = if draft.is_full() { None } else { queue.try_recv().ok() };
+            answers.push((outcome, ((submission, answer), since)));
+            next = if draft.is_full() {
+                None
+            } else {
+                again.pop_front().or_else(|| queue.try_recv().ok().map(stamped))
+            };
         }
         if let Some(txn) = draft.finish() {
             match storage.config.propose.propose(txn).await {
@@ -324,10 +341,16 @@ pub async fn run(storage: Arc<Storage>, mut queue: mpsc::Receiver<Queued>) {
                     let failed = Outcome { done: 0, rejection: Some(Error::Io(why).into()) };
                     answers.iter_mut().for_each(|(outcome, _)| outcome.clone_from(&failed));
                 }
-                Ok(Err(_)) | Err(_) => continue,
+                // Nothing was committed. No answer would mean an unknown outcome, which keeps pieces for a grace period.
+                Ok(Err(_)) => {
+                    again = answers.into_iter().map(|(_, queued)| queued).chain(again).collect();
+                    tokio::time::sleep(RETRY_RESERVED_AFTER).await;
+                    continue;
+                }
+                Err(_) => continue,
             }
         }
-        for (outcome, answer) in answers {
+        for (outcome, ((_, answer), _)) in answers {
             // A client that has gone asks again or no longer cares.
             let _ = answer.send(Applied { outcome, revision });
         }
