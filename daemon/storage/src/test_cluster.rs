@@ -8,7 +8,7 @@ use gaggle_sched::storage::{DURABILITY_ANNOTATION, FEATURES_LABEL, NodeId};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -27,6 +27,7 @@ pub struct Network {
     off: Mutex<HashSet<&'static str>>,
     view: View,
     unapplied: Mutex<Option<Txn>>,
+    refusals: AtomicUsize,
 }
 
 /// The network as one node sees it.
@@ -43,6 +44,7 @@ impl Network {
             off: Mutex::default(),
             view: View::default(),
             unapplied: Mutex::default(),
+            refusals: AtomicUsize::new(0),
         });
         network.put("nodes", "", "writer", json!({"metadata": {"labels": {FEATURES_LABEL: "2"}}}));
         let start = |name: &str| {
@@ -88,6 +90,11 @@ impl Network {
     /// The replica applies this transaction only before the next one, as that of a new leader may.
     pub fn commit_without_applying(&self, txn: Txn) {
         *self.unapplied.lock().unwrap() = Some(txn);
+    }
+
+    /// How many transactions the replica has refused.
+    pub fn refusals(&self) -> usize {
+        self.refusals.load(Ordering::Relaxed)
     }
 
     /// Adds the shared volume `v`, its claim, and the pod `default/pod` with the UID `u`.
@@ -152,6 +159,8 @@ impl Propose for Network {
         if let Some(earlier) = self.unapplied.lock().unwrap().take() {
             self.view.write(|store| store.apply(&earlier)).unwrap();
         }
-        Ok(self.view.write(|store| store.apply(&txn)))
+        let applied = self.view.write(|store| store.apply(&txn));
+        self.refusals.fetch_add(usize::from(applied.is_err()), Ordering::Relaxed);
+        Ok(applied)
     }
 }

@@ -1,25 +1,27 @@
 //! Committing metadata. Every node sends its operations to the Raft leader, which turns those that wait into one
 //! transaction. Writers therefore never contend for a directory or an appended file.
 
+mod leader;
+
+pub use leader::{Queued, run};
+
 use crate::Storage;
 use crate::moment::Moment;
 use crate::storage::now_ns;
 use crate::unapplied::can_defer;
-use gaggle_sched::state::{Revision, Unavailable, Write};
+use gaggle_sched::state::{Revision, Write};
 use gaggle_sched::storage::{
-    Batch, Draft, Error, FileOp, Hash, NodeId, Operation, Outcome, Rejection, Request, Reservations, Session,
-    Tree, fingerprint, pieces_of,
+    Batch, Error, FileOp, Hash, NodeId, Operation, Outcome, Rejection, Request, Session, Tree, fingerprint,
+    pieces_of,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, oneshot};
+use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// How long the leader repeats a refused submission itself. Later, its sender may have given up and released its pieces.
-const REDRAFT_WITHIN: Duration = Duration::from_secs(1);
 /// A reserved name is soon used.
 const RETRY_RESERVED_AFTER: Duration = Duration::from_millis(10);
 /// How long the local replica may take to reach the leader's revision.
@@ -67,9 +69,6 @@ impl From<Committed> for Applied {
         Self { outcome: Outcome { done, rejection: outcome.err().map(Rejection::Failed) }, revision }
     }
 }
-
-/// Dropping the sender tells the client to try again.
-pub type Queued = (Submission, oneshot::Sender<Applied>);
 
 /// How many of these operations fit one message. At least one does.
 pub fn batch_length<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> usize {
@@ -227,7 +226,7 @@ impl Storage {
 
     pub(crate) async fn submit_here(&self, submission: Submission) -> Option<Applied> {
         let (answer, applied) = oneshot::channel();
-        self.queue.send((submission, answer)).await.ok()?;
+        self.queue.send(Queued::new(submission, answer)).await.ok()?;
         applied.await.ok()
     }
 
@@ -291,69 +290,6 @@ fn for_older_leader(tree: Tree, operation: &Operation) -> Result<FileOp, Rejecti
             }
         }
         _ => Err(Rejection::NeedsUpgrade),
-    }
-}
-
-/// The leader's loop.
-pub async fn run(storage: Arc<Storage>, mut queue: mpsc::Receiver<Queued>) {
-    let started = Instant::now();
-    let mut reservations = Reservations::default();
-    // The submissions of a refused transaction, each with the time of its first attempt.
-    let mut again = VecDeque::new();
-    let stamped = |queued: Queued| (queued, Instant::now());
-    loop {
-        again.retain(|(_, since): &(Queued, Instant)| since.elapsed() < REDRAFT_WITHIN);
-        let first = match again.pop_front() {
-            Some(first) => first,
-            None => match queue.recv().await {
-                Some(first) => stamped(first),
-                None => return,
-            },
-        };
-        if !storage.is_leader() {
-            continue;
-        }
-        reservations.advance(started.elapsed());
-        let (mut draft, mut revision) =
-            storage.config.view.read(|store| (Draft::new(store), store.revision()));
-        let mut answers = Vec::new();
-        let mut next = Some(first);
-        while let Some(((submission, answer), since)) = next {
-            let outcome = match &submission {
-                Submission::Batch(batch) => draft.apply_batch(batch, &mut reservations),
-                Submission::Request(request) => draft.apply_request(request, &mut reservations),
-            };
-            // A failure is final, so Raft must confirm that this replica lacks no commit.
-            if matches!(outcome.rejection, Some(Rejection::Failed(_))) {
-                draft.advance_clock();
-            }
-            answers.push((outcome, ((submission, answer), since)));
-            next = if draft.is_full() {
-                None
-            } else {
-                again.pop_front().or_else(|| queue.try_recv().ok().map(stamped))
-            };
-        }
-        if let Some(txn) = draft.finish() {
-            match storage.config.propose.propose(txn).await {
-                Ok(Ok(applied)) => revision = applied.revision,
-                Err(Unavailable::Never(why)) => {
-                    let failed = Outcome { done: 0, rejection: Some(Error::Io(why).into()) };
-                    answers.iter_mut().for_each(|(outcome, _)| outcome.clone_from(&failed));
-                }
-                // Nothing was committed. No answer would mean an unknown outcome, which keeps pieces for a grace period.
-                Ok(Err(_)) => {
-                    again = answers.into_iter().map(|(_, queued)| queued).chain(again).collect();
-                    tokio::time::sleep(RETRY_RESERVED_AFTER).await;
-                    continue;
-                }
-                Err(_) => continue,
-            }
-        }
-        for (outcome, ((_, answer), _)) in answers {
-            // A client that has gone asks again or no longer cares.
-            let _ = answer.send(Applied { outcome, revision });
-        }
     }
 }
 

@@ -6,7 +6,7 @@ use crate::disk::Reserve;
 use crate::packs::hash_of;
 use crate::test_cluster::{GRACE, Network};
 use gaggle_sched::state::{Key, Resource};
-use gaggle_sched::storage::{Attributes, Extent, Inode, Kind, Name, ROOT};
+use gaggle_sched::storage::{Attributes, Draft, Extent, Inode, Kind, Name, ROOT};
 use tempfile::TempDir;
 
 /// Starts the nodes. The first of them stores a piece on the other two.
@@ -81,4 +81,27 @@ async fn an_operation_does_not_fail_on_a_replica_that_lacks_the_last_commit() {
     assert_eq!(writer.commit("v", session(4), remove("other"), &[]).await, Err(Error::NotFound));
     let after_lost_commit = writer.commit("v", session(9), remove("other"), &[]).await;
     assert!(matches!(after_lost_commit, Err(Error::Disrupted(_))), "{after_lost_commit:?}");
+}
+
+fn mkdir(name: &str, ino: u64) -> Request {
+    let inode = Inode::new(ino, Kind::Directory, 0o755, 0);
+    let op = FileOp::Create { parent: ROOT, name: Name::from(name), inode };
+    Request::Files { volume: "v".into(), session: None, op, placed: Vec::new(), now_ns: 0 }
+}
+
+#[tokio::test]
+async fn the_leader_answers_a_submission_whose_first_transaction_was_refused() {
+    let dir = TempDir::new().unwrap();
+    let network = Network::start(&dir, "writer");
+    let writer = &network.nodes()[0];
+    network.add_volume_and_pod("close");
+    let mut earlier = writer.config.view.read(Draft::new);
+    earlier.apply(&mkdir("earlier", 10)).unwrap();
+    network.commit_without_applying(earlier.finish().unwrap());
+
+    assert_eq!(writer.try_commit(mkdir("later", 11)).await, Some(Ok(())));
+    assert_eq!(network.refusals(), 1);
+    for name in ["earlier", "later"] {
+        assert!(writer.read(|records| records.tree("v").lookup(ROOT, &Name::from(name)).is_ok()), "{name}");
+    }
 }
