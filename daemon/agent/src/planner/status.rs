@@ -6,6 +6,7 @@ use super::standing::{Current, PodStanding, Standing};
 use super::{Draft, Input, Waiting, ending, interruption};
 use crate::spec::{is_sidecar, qos_class};
 use gaggle_sched::controller::DISRUPTION_TARGET;
+use gaggle_sched::controller::identity::HELD;
 use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateRunning, ContainerStateWaiting, ContainerStatus, HostIP, PodCondition,
     PodIP, PodStatus,
@@ -95,6 +96,10 @@ pub fn with_others(mut status: PodStatus, shown: Option<&PodStatus>) -> PodStatu
         if conditions.iter().all(|known| known.type_ != condition.type_) {
             conditions.push(condition.clone());
         }
+    }
+    // The node controller removes this condition only from unfinished pods.
+    if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
+        conditions.retain(|condition| condition.type_ != HELD);
     }
     status
 }

@@ -30,6 +30,18 @@ fn what_others_note_while_a_status_is_on_its_way_stays() {
 }
 
 #[test]
+fn a_pod_that_has_ended_is_no_longer_held() {
+    let held = json!({"conditions": [{"type": "gaggle.dev/IdentityHeld", "status": "True"}]});
+    let held = serde_json::from_value(held).ok();
+    let mut world = World::new(containers(&["a"], "Never"));
+    let running = with_others(world.rest(), held.as_ref());
+    assert_eq!(condition(&running, "gaggle.dev/IdentityHeld"), "True");
+    world.exit("a", 0);
+    let ended = world.rest();
+    assert_eq!(with_others(ended.clone(), held.as_ref()), ended);
+}
+
+#[test]
 fn a_pod_is_not_ready_before_its_sidecars_are() {
     let mut spec = containers(&["main"], "Always");
     let probe = json!({"tcpSocket": {"port": 80}});
