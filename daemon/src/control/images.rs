@@ -77,6 +77,7 @@ pub(super) async fn current(
     Query(Named { name }): Query<Named>,
 ) -> Json<Value> {
     let name = familiar(&name);
+    state.agent.refresh_image(&name).await;
     // The record may lag behind the nodes, and the node that has the newest build may be off.
     let recorded = state
         .view

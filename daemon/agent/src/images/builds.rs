@@ -4,7 +4,7 @@ use super::catalog::{Arrival, Catalog, Entry, is_tracked};
 use super::contents;
 use super::fetches::Fetches;
 use super::holds::{self, HOLD_FOR, Holds};
-use crate::engine::{Engine, EngineError, Image};
+use crate::engine::{Engine, EngineError, Image, has_image_source};
 use crate::spec::all_containers;
 use gaggle_base::files::{self, Flush};
 use gaggle_common::ticks;
@@ -83,7 +83,7 @@ impl Builds {
                 (Catalog::default(), Arrival::Found)
             }
         };
-        let catalog = Catalog { confinement, ..catalog };
+        let catalog = Catalog { confinement, has_source: has_image_source(), ..catalog };
         let holds: Holds = catalog.held.iter().map(|name| (name.clone(), Instant::now())).collect();
         let (catalog, updating) = (watch::Sender::new(Arc::new(catalog)), arrival.into());
         Self {
@@ -103,6 +103,11 @@ impl Builds {
 
     pub fn catalog(&self) -> Arc<Catalog> {
         self.catalog.borrow().clone()
+    }
+
+    /// See [`Catalog::follows_source`].
+    pub fn follows_source(&self, tag: &str) -> bool {
+        self.view.read(|store| self.catalog().follows_source(store, tag))
     }
 
     /// See [`Catalog::missing`].

@@ -29,6 +29,9 @@ pub struct Catalog {
     /// The other architectures that the node can run.
     #[serde(skip)]
     pub emulated: BTreeSet<String>,
+    /// Whether another Docker engine takes the place of registries, as in a lab.
+    #[serde(skip)]
+    pub has_source: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +151,14 @@ impl Catalog {
     pub fn missing(&self, store: &Store, tag: &str, id: Option<&str>) -> Option<Published> {
         let current = images::current(store, tag, &self.architecture)?;
         id.is_none_or(|id| !self.satisfies(tag, id, &current.build)).then_some(current)
+    }
+
+    /// Whether that engine is asked for a tag before each new pod, because it may have rebuilt it. A build that a user has
+    /// put on a node takes precedence.
+    pub fn follows_source(&self, store: &Store, tag: &str) -> bool {
+        self.has_source
+            && is_tracked(tag)
+            && images::current(store, tag, &self.architecture).is_none_or(|current| !current.build.required)
     }
 
     /// The current builds that this node has under another id, by tag.

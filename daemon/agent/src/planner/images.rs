@@ -206,6 +206,7 @@ fn fetch(
         let container = container.name.clone();
         draft.actions.push(Action::Pull { container, restart_count, wish, unusable_secrets });
     };
+    let follows_source = || input.images.catalog.follows_source(input.context.store, &familiar(image));
     let known = input.memory.pulls.get(&(container.name.clone(), restart_count));
     let Some(known) = known else {
         return match pull_policy(container) {
@@ -213,7 +214,8 @@ fn fetch(
                 "ErrImageNeverPull",
                 format!("Container image \"{image}\" is not present with pull policy of Never"),
             )),
-            "Never" | "IfNotPresent" if current => Ok(()),
+            "Never" if current => Ok(()),
+            "IfNotPresent" if current && (restart_count > 0 || !follows_source()) => Ok(()),
             _ => {
                 pull(draft);
                 Err(creating())

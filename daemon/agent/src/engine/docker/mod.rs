@@ -22,6 +22,7 @@ mod trial;
 
 pub(crate) use pod_cgroup::ContainerMemory;
 pub use pod_cgroup::PodCgroup;
+pub(crate) use source::has_image_source;
 
 use super::{
     Attachment, ContainerSpec, Counters, Credentials, Engine, EngineError, EngineEvent, ExecResult,

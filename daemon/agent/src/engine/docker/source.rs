@@ -8,6 +8,11 @@ use futures::stream::{self, BoxStream, StreamExt};
 /// The address of that engine.
 const VARIABLE: &str = "GAGGLE_IMAGE_SOURCE";
 
+/// Whether there is such an engine.
+pub(crate) fn has_image_source() -> bool {
+    std::env::var_os(VARIABLE).is_some()
+}
+
 /// `None` if images come from registries.
 pub(super) fn pull(
     docker: &Docker,

@@ -1,4 +1,4 @@
-//! Pulls with a user's own registry login. It is stored nowhere, so no other user can read it.
+//! Pulls that no pod asks for. A user's own registry login is stored nowhere, so no other user can read it.
 
 use crate::Agent;
 use crate::engine::Credentials;
@@ -12,10 +12,23 @@ impl Agent {
     /// # Errors
     /// What the registry and the other nodes answered, or that Docker does not answer.
     pub async fn pull_image(&self, name: &str, credentials: Credentials) -> Result<(), String> {
+        self.get_image(name, vec![credentials]).await
+    }
+
+    /// In a lab, gets the machine's present build of a tag. Elsewhere, and if the machine has none, it does nothing.
+    pub async fn refresh_image(&self, tag: &str) {
+        if self.builds.follows_source(tag)
+            && let Err(error) = self.get_image(tag, Vec::new()).await
+        {
+            tracing::debug!(%error, tag, "cannot refresh an image");
+        }
+    }
+
+    async fn get_image(&self, name: &str, credentials: Vec<Credentials>) -> Result<(), String> {
         let (answer, answered) = oneshot::channel();
         let pulls =
             self.ask(Question::Pulls { answer }, answered).await.map_err(|error| error.to_string())?;
-        let wish = ImageWish { image: name.to_owned(), credentials: vec![credentials] };
+        let wish = ImageWish { image: name.to_owned(), credentials };
         // No pod waits for the progress.
         let (reports, _) = mpsc::channel(1);
         let _permit = pulls.at_once.acquire().await.map_err(|error| error.to_string())?;

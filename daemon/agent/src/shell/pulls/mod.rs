@@ -133,6 +133,8 @@ impl Pulls {
             self.seeds.make(&*self.engine, seed).await.map_err(|error| error.to_string())?;
             return Ok(Source::Present("not asked, since each node makes this image".to_owned()));
         }
+        let policy =
+            if policy == "IfNotPresent" && self.builds.follows_source(name) { "Always" } else { policy };
         let mut done: Option<(Source, Option<Published>)> = None;
         // The tag may be rebuilt during a long transfer, and pods created since then share this pull.
         loop {
