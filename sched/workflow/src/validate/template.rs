@@ -194,7 +194,14 @@ impl Checker<'_> {
             ensure(!http.url.is_empty(), format!("{field}.http.url"), "is required")?;
             self.expression(&format!("{field}.http.successCondition"), http.success_condition.as_deref())?;
         }
-        template.resource.iter().try_for_each(|template| resource(&format!("{field}.resource"), template))?;
+        if let Some(template) = &template.resource {
+            resource(&format!("{field}.resource"), template)?;
+            if targets_own_pod(template) {
+                let why = "a resource template has no pod here, so the pod {{pod.name}} will not be found. Run kubectl in a \
+                           container template instead";
+                self.warn(format!("{field}.resource"), why);
+            }
+        }
         let duration = template.suspend.as_ref().and_then(|suspend| suspend.duration.as_deref());
         literal(format!("{field}.suspend.duration"), duration, parse_duration)
     }
@@ -323,6 +330,24 @@ pub fn arguments(owner: &str, given: &Arguments, callee: Option<&Template>) -> C
         )?;
     }
     Ok(())
+}
+
+/// Whether it needs the pod `{{pod.name}}`, which in Argo is the step's own.
+fn targets_own_pod(template: &ResourceTemplate) -> bool {
+    let bare = |text: &str| text.replace([' ', '"', '\''], "");
+    let manifest = bare(&template.manifest);
+    let says = |entry: &str| {
+        let ends = |(at, _): (usize, &str)| {
+            !manifest[at + entry.len()..].starts_with(|c: char| c.is_alphanumeric() || "-.{".contains(c))
+        };
+        manifest.match_indices(entry).any(ends)
+    };
+    let flags: Vec<_> = template.flags.iter().map(|flag| bare(flag)).collect();
+    let mut words = flags.iter().flat_map(|flag| flag.split('/'));
+    let in_flags =
+        words.any(|word| matches!(word, "po" | "pod" | "pods")) && words.any(|word| word == "{{pod.name}}");
+    !matches!(template.action.as_str(), "create" | "apply")
+        && (in_flags || (says("kind:Pod") && says("name:{{pod.name}}")))
 }
 
 fn resource(field: &str, template: &ResourceTemplate) -> Checked {

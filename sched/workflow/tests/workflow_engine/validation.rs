@@ -52,6 +52,8 @@ fn warnings(workflow: &serde_json::Value) -> Vec<String> {
 fn what_changes_no_result_is_accepted_with_a_warning() {
     let cases = "
         container: {image: i}, progress: 0/1 => .progress: has no effect
+        resource: {action: patch, manifest: '{kind: Pod, metadata: {name: \"{{ pod.name }}\"}}'} => .resource: a resource template has no pod
+        resource: {action: patch, manifest: '[]', flags: [pod, '{{pod.name}}']} => .resource: a resource template has no pod
         container: {image: i}, executor: {serviceAccountName: s} => .executor: has no effect
         container: {image: i}, retryStrategy: {retryPolicy: OnTransientError} => .retryStrategy.retryPolicy: OnTransientError acts as
         containerSet: {containers: [{name: a, image: i}], retryStrategy: {retries: 1, duration: 1s}} => .containerSet.retryStrategy.duration: has no effect
