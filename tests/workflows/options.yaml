@@ -26,9 +26,12 @@ spec:
     - name: flaky
       volumes: [{name: state, emptyDir: {}}]
       containerSet:
-        retryStrategy: {retries: 1}
+        retryStrategy: {retries: 2}
         volumeMounts: [{name: state, mountPath: /state}]
-        containers: [{name: main, image: "busybox:1.36", command: [sh, -c, "! mkdir /state/ran"]}]
+        containers:
+          - {name: main, image: "busybox:1.36", command: [sh, -c, "! mkdir /state/ran"]}
+          # The third attempt needs the files of both earlier ones.
+          - {name: files, image: "busybox:1.36", command: [sh, -c, "echo >> seen; [ $(wc -l < seen) = 3 ]"]}
     - name: broken
       containerSet:
         retryStrategy: {retries: 1}

@@ -30,6 +30,9 @@ pub(crate) struct Options {
     pub copies: Vec<String>,
     /// Its log is an output, and must keep every byte.
     pub exact_log: bool,
+    /// The id of an ended container, whose files it begins with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub continues: Option<String>,
 }
 
 impl Options {

@@ -3,9 +3,13 @@
 use super::backoff::{after, delay};
 use super::standing::{Current, Ended, PodStanding, Standing};
 use super::{Action, Draft, Hook, Input, Verdict, Waiting, ending, images};
+use crate::engine::Options;
 use crate::identity::spec_hash;
 use crate::spec::{self, Volume, is_sidecar};
-use k8s_openapi::api::core::v1::Container;
+use gaggle_sched::controller::node::FIXED_RESTART_DELAY;
+use gaggle_sched::state::Key;
+use gaggle_workflow::names::WORKFLOW;
+use k8s_openapi::api::core::v1::{Container, Node};
 use std::time::Duration;
 
 /// Starts what should run, restarts what should run again, and winds up what is finished.
@@ -64,6 +68,23 @@ pub fn restarts(input: &Input, container: &Container, ended: &Ended) -> bool {
         Some("OnFailure") => !ended.succeeded(),
         _ => !(is_init && ended.succeeded()),
     }
+}
+
+/// The failed container whose files a restart keeps. Argo repeats the command of a container set inside its container.
+fn retried_container<'a>(input: &Input, standing: &'a Standing) -> Option<&'a str> {
+    let Current::Ended(ended) = &standing.current else { return None };
+    let is_step =
+        input.context.pod.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(WORKFLOW));
+    let is_same = ended.spec_hash == Some(spec_hash(&standing.container));
+    let id = ended.terminated.container_id.as_deref()?.strip_prefix("docker://");
+    id.filter(|_| is_step && is_same && !is_sidecar(&standing.container))
+}
+
+/// The wait before a container that has crashed so many times in a row is restarted.
+fn restart_delay(input: &Input, crashes: u32) -> Duration {
+    let node = input.context.store.get(&Key::of::<Node>("", input.context.owner.node.as_str()));
+    let is_fixed = node.is_some_and(|node| node.annotation(FIXED_RESTART_DELAY) == Some("true"));
+    delay(if is_fixed { 1 } else { crashes })
 }
 
 /// Removes what a newer one has replaced; the newest that ended is kept for `logs --previous`.
@@ -240,7 +261,8 @@ impl Starts<'_, '_> {
         let crashes = self.input.memory.crashes_in_a_row(name, ended.restart_count, ended.ran());
         // The first restart is at once; an end whose time nobody knows is not waited for.
         let (Some(finished_at), true) = (ended.finished_at(), crashes > 0) else { return false };
-        let until = after(finished_at, delay(crashes));
+        let delay = restart_delay(self.input, crashes);
+        let until = after(finished_at, delay);
         // An end that is still to come says that the clock was set back: how long ago it was is not known then.
         if self.input.now >= until || self.input.now < finished_at {
             return false;
@@ -250,7 +272,7 @@ impl Starts<'_, '_> {
         let text = |field: &Option<String>| field.clone().unwrap_or_default();
         let message = format!(
             "back-off {} restarting failed container={name} pod={}_{}({})",
-            readable(delay(crashes).as_secs()),
+            readable(delay.as_secs()),
             text(&pod.name),
             text(&pod.namespace),
             text(&pod.uid)
@@ -310,6 +332,9 @@ impl Starts<'_, '_> {
             }
             Ok((mut spec, needs)) => {
                 spec.image = image;
+                if let Some(id) = retried_container(self.input, standing) {
+                    Options { continues: Some(id.to_owned()), ..Options::of(&spec) }.add_to(&mut spec);
+                }
                 match self.process_namespace(&container.name) {
                     Ok(namespace) => spec.pid = namespace.or(spec.pid),
                     Err(waiting) => return self.wait(standing, waiting),

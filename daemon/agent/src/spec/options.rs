@@ -85,6 +85,7 @@ pub(super) fn options(
         recursive_read_only: recursive_read_only.collect(),
         command_prefix: Vec::new(),
         copies: Vec::new(),
+        continues: None,
         exact_log: container.tty != Some(true) && log_is_output(context.pod, &container.name),
     })
 }

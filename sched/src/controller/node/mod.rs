@@ -48,6 +48,8 @@ const NODES: Resource = Resource::fixed("nodes");
 const PODS: Resource = Resource::fixed("pods");
 /// Which peer a Node object stands for.
 pub const PEER: &str = "gaggle.dev/peer";
+/// Annotation of a Node: with `true`, the delay before a crashed container is restarted there does not grow.
+pub const FIXED_RESTART_DELAY: &str = "gaggle.dev/fixed-restart-delay";
 /// The label of a node that asks to sleep, and the annotations that answer it; see [`crate::scheduler::sleep`].
 pub const SLEEP_LABEL: &str = "gaggle.dev/wake-on-lan";
 pub const ASLEEP: &str = "gaggle.dev/asleep";

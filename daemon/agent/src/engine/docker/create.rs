@@ -51,6 +51,13 @@ impl Docker {
         });
         self.set_groups(spec, options.strict_groups, &mut body).await?;
         self.prefix_command(spec, &options.command_prefix, &mut body).await?;
+        let committed = match &options.continues {
+            Some(id) => self.commit_for_retry(id).await?,
+            None => None,
+        };
+        if let Some(committed) = &committed {
+            body.image = Some(committed.image.clone());
+        }
         let _reserved = self.assign_gpus(options.gpus, &mut body).await?;
         self.create_with_copies(spec, &options.copies, self.under_parent(body)).await
     }

@@ -16,6 +16,7 @@ mod logs;
 mod multiplex;
 mod pod_cgroup;
 mod process;
+mod retries;
 mod source;
 mod translate;
 mod trial;
@@ -78,6 +79,7 @@ pub struct Docker {
     open_files: Arc<OnceLock<(i64, i64)>>,
     accounts: Arc<groups::Cache>,
     freezing: Arc<freeze::Freezing>,
+    retries: Arc<retries::Retries>,
     /// Set if images are in containerd. Holds its root directory, if that was found.
     containerd: Arc<OnceLock<Option<std::path::PathBuf>>>,
     gpus: Arc<tokio::sync::OnceCell<Vec<String>>>,
@@ -133,6 +135,7 @@ impl Docker {
             open_files: Arc::default(),
             accounts: Arc::default(),
             freezing: Arc::default(),
+            retries: Arc::default(),
             containerd: Arc::default(),
             gpus: Arc::default(),
             assigning: Arc::default(),
@@ -280,7 +283,9 @@ impl Engine for Docker {
 
     async fn remove(&self, id: &str) -> Result<(), EngineError> {
         let options = RemoveContainerOptions { force: true, v: true, ..Default::default() };
-        match self.client.remove_container(id, Some(options)).await.map_err(self.error_of()) {
+        let removed = self.client.remove_container(id, Some(options)).await.map_err(self.error_of());
+        self.prune_retry_images();
+        match removed {
             // A conflict says that its removal is under way.
             Err(EngineError::NotFound(_) | EngineError::Conflict(_)) => Ok(()),
             other => other,

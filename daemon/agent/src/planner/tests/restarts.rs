@@ -190,3 +190,21 @@ fn a_restarted_daemon_keeps_the_reported_start_time() {
         assert_eq!(state.running.unwrap().started_at.unwrap().0, at(expected));
     }
 }
+
+#[test]
+fn a_node_can_keep_the_restart_delay_from_growing() {
+    use gaggle_sched::state::{Expect, Key, Resource, Write};
+    let mut world = World::new(containers(&["a"], "Always"));
+    let key = Key::new(Resource::fixed("nodes"), "", "ada");
+    let value = json!({"metadata": {"annotations": {"gaggle.dev/fixed-restart-delay": "true"}}});
+    world.store.apply(&Write::Put { key, value, expect: Expect::Any, intent: None }.into()).unwrap();
+    world.rest();
+    for crashes in 1..=6 {
+        world.exit("a", 1);
+        world.rest();
+        assert_eq!(world.starts.len(), crashes.max(2), "only the first restart is at once");
+        world.wait(10);
+        world.rest();
+        assert_eq!(world.starts.len(), crashes + 1);
+    }
+}
