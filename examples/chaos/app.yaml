@@ -1,47 +1,48 @@
-# A web service that keeps notes in a shared volume. See docs/chaos.md.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: notes}
-spec:
-  accessModes: [ReadWriteMany]
-  resources: {requests: {storage: 1Gi}}
----
-apiVersion: v1
-kind: ConfigMap
-metadata: {name: notes}
-data:
-  # Appends the query to the notes, and answers with all of them.
-  add: |
-    #!/bin/sh
-    echo "$QUERY_STRING" >> /data/notes
-    printf 'Content-Type: text/plain\n\n'
-    cat /data/notes
----
+# Redis on a local claim, and a pod from which client.sh reaches it. See docs/chaos.md.
 apiVersion: apps/v1
-kind: Deployment
-metadata: {name: notes}
+kind: StatefulSet
+metadata: {name: redis}
 spec:
-  replicas: 5
-  selector: {matchLabels: {app: notes}}
+  serviceName: redis
+  selector: {matchLabels: {app: redis}}
   template:
-    metadata: {labels: {app: notes}}
+    metadata: {labels: {app: redis}}
     spec:
-      terminationGracePeriodSeconds: 1
       containers:
-        - name: web
-          image: busybox
-          command: [httpd, -f, -p, "8080", -h, /www]
-          readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
-          volumeMounts:
-            - {name: scripts, mountPath: /www/cgi-bin}
-            - {name: data, mountPath: /data}
-      volumes:
-        - {name: scripts, configMap: {name: notes, defaultMode: 0755}}
-        - {name: data, persistentVolumeClaim: {claimName: notes}}
+        - name: redis
+          image: redis
+          workingDir: /data
+          command:
+            - sh
+            - -c
+            - |
+              # A power loss can leave an incomplete write at the end of the log.
+              [ ! -d appendonlydir ] || echo y | redis-check-aof --fix appendonlydir/*.manifest
+              # With Redis's default, everysec, it also takes writes that were acknowledged.
+              exec redis-server --appendonly yes --appendfsync always --protected-mode no
+          readinessProbe: {exec: {command: [redis-cli, -e, ping]}, periodSeconds: 2, timeoutSeconds: 2}
+          volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        storageClassName: local
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: 1Gi}}
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: notes}
+metadata: {name: redis}
 spec:
-  selector: {app: notes}
-  ports: [{port: 80, targetPort: 8080}]
+  selector: {app: redis}
+  ports: [{port: 6379}]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: client}
+spec:
+  selector: {matchLabels: {app: client}}
+  template:
+    metadata: {labels: {app: client}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: client, image: redis, command: [sleep, 365d]}]

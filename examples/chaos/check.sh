@@ -1,15 +1,13 @@
 #!/bin/sh
-# Adds a note through the Service, and fails if any note that was sent is missing.
+# Adds a note, and fails if any note that Redis has acknowledged is missing.
 set -eu
-# This directory lasts as long as the lab.
-sent=$GAGGLE_DATA_DIR/sent
-note=$(date +%s%N)
-add() { gaggle exec deploy/notes -- wget -qO- "http://notes/cgi-bin/add?$note"; }
-# A Service follows its pods with a short delay.
-kept=$(add || { sleep 3; add; })
-echo "$note" >> "$sent"
-if lost=$(grep -vxF "$kept" "$sent"); then
-    echo "lost notes: $lost"
+sh "$(dirname "$0")/client.sh" > /dev/null
+cd "$GAGGLE_DATA_DIR"
+# The client goes on writing, so its record is read first.
+cp acknowledged expected
+gaggle exec redis-0 -- redis-cli -e smembers notes > kept
+if lost=$(grep -cvxFf kept expected); then
+    echo "$lost of $(wc -l < expected) acknowledged notes are lost"
     exit 1
 fi
-echo "all $(wc -l < "$sent") notes are there"
+echo "all $(wc -l < expected) notes are there"

@@ -3,14 +3,16 @@
 use crate::bench::{Bench, Desktop, Flock, PHRASE, Up, agree, write_secret};
 use crate::history::access::Access;
 use crate::history::fixture;
-use anyhow::{Context, Result, bail, ensure};
-use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use crate::replicas::{Replicas, Started};
+use anyhow::{Context, Result, ensure};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
 use std::process::Command;
 use std::time::Duration;
 
 const SETUP_FILE: &str = "setup.json";
+const UNFINISHED_PODS: &str = "/api/v1/pods?fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed";
 const STARTS_WITHIN: Duration = Duration::from_secs(180);
 
 /// How the nodes are equipped and started.
@@ -23,6 +25,9 @@ pub(crate) struct Setup {
     pub own_clock: bool,
     /// The size of a separate disk for each data directory.
     pub disk_mib: Option<u64>,
+    /// Whether those disks have a journal.
+    #[serde(default)]
+    pub has_journal: bool,
     /// How long garbage is kept, if not as in production.
     pub storage_grace: Option<Duration>,
     /// The Docker engine that takes the place of registries.
@@ -37,6 +42,7 @@ impl Default for Setup {
             guests: 0,
             own_clock: false,
             disk_mib: None,
+            has_journal: false,
             storage_grace: None,
             image_source: None,
         }
@@ -45,8 +51,10 @@ impl Default for Setup {
 
 impl Setup {
     fn start_daemon(&self, bench: &Bench, node: &Desktop) -> Result<()> {
-        if let Some(mib) = self.disk_mib {
-            node.own_disk(mib)?;
+        match self.disk_mib {
+            Some(mib) if self.has_journal => node.journaled_disk(mib)?,
+            Some(mib) => node.own_disk(mib)?,
+            None => {}
         }
         let mut up = Up::phrase(&self.passphrase);
         let hosts = &bench.desktops()[..bench.desktops().len() - self.guests];
@@ -144,42 +152,31 @@ impl<'a> Cluster<'a> {
         agree(&self.nodes(), self.hosts(), |node| self.access.status(node))
     }
 
-    /// Succeeds if the nodes are healthy, all replicas are ready, and every file has its second copy.
-    pub fn check_health(&self) -> Result<()> {
-        self.check_nodes()?;
-        for Deployment { metadata, spec, status } in self.access.list("/apis/apps/v1/deployments")? {
-            let ready = status.and_then(|status| status.ready_replicas);
-            check_ready("deployment", &metadata, ready, spec.and_then(|spec| spec.replicas))?;
-        }
-        for StatefulSet { metadata, spec, status } in self.access.list("/apis/apps/v1/statefulsets")? {
-            let ready = status.and_then(|status| status.ready_replicas);
-            check_ready("statefulset", &metadata, ready, spec.and_then(|spec| spec.replicas))?;
-        }
-        for DaemonSet { metadata, status, .. } in self.access.list("/apis/apps/v1/daemonsets")? {
-            let status = status.unwrap_or_default();
-            check_ready(
-                "daemonset",
-                &metadata,
-                Some(status.number_ready),
-                Some(status.desired_number_scheduled),
-            )?;
-        }
+    /// Lists objects on a node that has quorum.
+    pub fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>> {
+        self.access.list_on(self.with_quorum()?.0, path)
+    }
+
+    /// Succeeds if the nodes are healthy, all replicas are ready, and every file has its second copy. Returns the replicas'
+    /// containers.
+    pub fn check_health(&self) -> Result<Started> {
+        let leader = self.bench.named(&self.check_nodes()?.leader.unwrap_or_default())?.index();
+        let access = &self.access;
+        let replicas = Replicas {
+            deployments: access.list_on(leader, "/apis/apps/v1/deployments")?,
+            replica_sets: access.list_on(leader, "/apis/apps/v1/replicasets")?,
+            stateful_sets: access.list_on(leader, "/apis/apps/v1/statefulsets")?,
+            daemon_sets: access.list_on(leader, "/apis/apps/v1/daemonsets")?,
+            pods: access.list_on(leader, UNFINISHED_PODS)?,
+        };
+        let nodes: HashMap<_, _> =
+            self.bench.desktops().iter().map(|node| (node.name(), node.containers())).collect();
+        let started = replicas.check(&|node, id| nodes.get(node).is_some_and(|node| node.is_running(id)))?;
         let storage: Storage = self.access.get("/gaggle/v1/storage")?;
         for volume in storage.volumes {
             ensure!(volume.unavailable_bytes == 0, "volume {} has unreadable files", volume.claim);
             ensure!(volume.single_copy_bytes == 0, "volume {} lacks a second copy", volume.claim);
         }
-        Ok(())
+        Ok(started)
     }
-}
-
-fn check_ready(kind: &str, metadata: &ObjectMeta, ready: Option<i32>, wanted: Option<i32>) -> Result<()> {
-    let ready = ready.unwrap_or(0);
-    let wanted = wanted.unwrap_or(1);
-    if ready < wanted {
-        let namespace = metadata.namespace.as_deref().unwrap_or_default();
-        let name = metadata.name.as_deref().unwrap_or_default();
-        bail!("{kind} {namespace}/{name} has {ready} of {wanted} pods ready");
-    }
-    Ok(())
 }

@@ -13,6 +13,7 @@ pub mod credentials;
 pub mod history;
 pub mod nemesis;
 mod pods;
+mod replicas;
 pub mod seed;
 pub mod testing;
 pub mod usage;

@@ -1,6 +1,7 @@
 //! What the lab reads from a Pod.
 
-use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -27,6 +28,14 @@ impl PodState {
 }
 
 pub trait PodExt {
+    /// `NAMESPACE/NAME`.
+    fn full_name(&self) -> String;
+    /// The statuses of its init containers and containers.
+    fn containers(&self) -> impl Iterator<Item = &ContainerStatus>;
+    /// Docker's ids of the containers that its status calls running.
+    fn running_containers(&self) -> impl Iterator<Item = &str>;
+    /// Its name, node and state, with the cause if it is not ready.
+    fn describe(&self) -> String;
     /// Empty until the pod is scheduled.
     fn node(&self) -> &str;
     fn state(&self) -> PodState;
@@ -39,6 +48,31 @@ pub trait PodExt {
 }
 
 impl PodExt for Pod {
+    fn full_name(&self) -> String {
+        full_name(&self.metadata)
+    }
+
+    fn containers(&self) -> impl Iterator<Item = &ContainerStatus> {
+        let lists = self.status.iter().flat_map(|it| [&it.init_container_statuses, &it.container_statuses]);
+        lists.flatten().flatten()
+    }
+
+    fn running_containers(&self) -> impl Iterator<Item = &str> {
+        let is_running =
+            |it: &&ContainerStatus| it.state.as_ref().is_some_and(|state| state.running.is_some());
+        self.containers().filter(is_running).filter_map(|it| docker_id(it.container_id.as_deref()?))
+    }
+
+    fn describe(&self) -> String {
+        let place = if self.node().is_empty() { String::new() } else { format!(" on {}", self.node()) };
+        let mut conditions = self.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        let unscheduled = conditions.find(|it| it.type_ == "PodScheduled" && it.status == "False");
+        let causes = unscheduled.and_then(|it| it.message.clone()).into_iter();
+        let causes: Vec<_> = causes.chain(self.containers().filter_map(why_not_ready)).collect();
+        let causes = if causes.is_empty() { String::new() } else { format!(": {}", causes.join("; ")) };
+        format!("pod {}{place} is {}{causes}", self.full_name(), self.state().name())
+    }
+
     fn node(&self) -> &str {
         self.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default()
     }
@@ -72,6 +106,35 @@ impl PodExt for Pod {
         let attempt = name.strip_suffix(')').and_then(|name| name.rsplit_once('('));
         Some(attempt.filter(|(_, number)| number.parse::<u32>().is_ok()).map_or(name, |(task, _)| task))
     }
+}
+
+pub fn full_name(metadata: &ObjectMeta) -> String {
+    let namespace = metadata.namespace.as_deref().unwrap_or_default();
+    format!("{namespace}/{}", metadata.name.as_deref().unwrap_or_default())
+}
+
+/// The id in a status's `containerID`.
+pub fn docker_id(container_id: &str) -> Option<&str> {
+    let id = container_id.strip_prefix("docker://")?;
+    (id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
+}
+
+fn why_not_ready(container: &ContainerStatus) -> Option<String> {
+    let state = container.state.as_ref().filter(|_| !container.ready)?;
+    let mut text = format!("container {} ", container.name);
+    text += &match (&state.waiting, &state.terminated) {
+        (Some(waiting), _) => {
+            let words = [&waiting.reason, &waiting.message].into_iter().flatten().filter(|it| !it.is_empty());
+            format!("waits ({})", words.map(String::as_str).collect::<Vec<_>>().join(": "))
+        }
+        (None, Some(ended)) => format!("has exited with {}", ended.exit_code),
+        (None, None) => "runs, but has not passed its probes".to_owned(),
+    };
+    if let Some(last) = container.last_state.as_ref().and_then(|last| last.terminated.as_ref()) {
+        text +=
+            &format!(", after {} restart(s) and the exit code {}", container.restart_count, last.exit_code);
+    }
+    Some(text)
 }
 
 /// The message of the condition in which the agent reports a step's outputs.

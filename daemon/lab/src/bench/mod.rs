@@ -5,6 +5,7 @@
 
 mod address;
 mod cgroup;
+mod containers;
 mod daemon;
 mod desktop;
 mod faults;

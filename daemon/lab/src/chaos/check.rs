@@ -17,6 +17,8 @@ pub(crate) struct Check {
     pub command: Vec<String>,
     pub environment: Vec<(&'static str, OsString)>,
     pub timeout: Duration,
+    /// The option that sets the timeout.
+    pub timeout_option: &'static str,
 }
 
 #[derive(Debug, Serialize)]
@@ -26,6 +28,8 @@ pub(crate) struct CheckResult {
     pub exit_code: Option<i32>,
     pub duration_s: f64,
     pub output: String,
+    #[serde(skip)]
+    pub timeout_option: &'static str,
 }
 
 impl Check {
@@ -45,6 +49,7 @@ impl Check {
             exit_code,
             duration_s: super::timeline::seconds(began.elapsed().as_secs_f64()),
             output: output[start..].to_owned(),
+            timeout_option: self.timeout_option,
         })
     }
 }
@@ -53,7 +58,7 @@ impl CheckResult {
     pub fn describe(&self) -> String {
         let end = match self.exit_code {
             Some(code) => format!("exit code {code}"),
-            None => format!("no end after {:.0} s (see --check-timeout)", self.duration_s),
+            None => format!("no end after {:.0} s (see {})", self.duration_s, self.timeout_option),
         };
         format!("{end}\n{}", self.output).trim_end().to_owned()
     }
@@ -66,9 +71,14 @@ mod tests {
     fn run(script: &str, timeout_ms: u64) -> CheckResult {
         let command = ["sh", "-c", script].map(str::to_owned).to_vec();
         let environment = vec![("KUBECONFIG", "/lab".into())];
-        Check { command, environment, timeout: Duration::from_millis(timeout_ms) }
-            .run(&Stop::default())
-            .unwrap()
+        Check {
+            command,
+            environment,
+            timeout: Duration::from_millis(timeout_ms),
+            timeout_option: "--check-timeout",
+        }
+        .run(&Stop::default())
+        .unwrap()
     }
 
     #[test]

@@ -4,14 +4,19 @@
 //! ends at the first step that fails. The built-in workloads are judged after the last step.
 
 mod check;
+mod client;
+mod evidence;
 mod monitor;
 mod page;
+mod recovery;
 mod report;
 mod runner;
 mod timeline;
 mod workload;
 
 pub(crate) use check::Check;
+pub(crate) use client::Client;
+pub(crate) use evidence::LOGS_DIR;
 pub use report::Report;
 pub use workload::Name as WorkloadName;
 
@@ -19,10 +24,13 @@ use crate::bench::Bench;
 use crate::cluster::Cluster;
 use crate::history::clients::Stop;
 use crate::history::fixture;
-use crate::nemesis::overload::Overload;
+use crate::nemesis::action::Action;
 use crate::nemesis::plan::Step;
-use anyhow::{Context, Result, ensure};
+use crate::nemesis::schedule::Stage;
+use anyhow::{Context, Result, anyhow, ensure};
+use evidence::Evidence;
 use monitor::Monitor;
+use recovery::Recovery;
 use runner::Runner;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,27 +40,41 @@ use workload::{Scene, Workload};
 /// What a run does.
 pub struct Run {
     seed: u64,
-    steps: Vec<Step>,
+    steps: Vec<Stage>,
     workloads: Vec<WorkloadName>,
     /// Where the report goes.
     dir: PathBuf,
-    /// By the index of their steps, which have no other faults.
-    pub(crate) overloads: BTreeMap<usize, Overload>,
     pub(crate) check: Option<Check>,
+    pub(crate) client: Option<Client>,
     pub(crate) recover_within: Duration,
+    /// For how long the cluster must stay healthy to have recovered.
+    pub(crate) settle: Duration,
+    /// Whether a `power-cut` is injected as a `power-loss`.
+    pub(crate) loses_unsynced: bool,
 }
 
 impl Run {
     #[must_use]
     pub fn new(seed: u64, steps: Vec<Step>, workloads: Vec<WorkloadName>, dir: PathBuf) -> Self {
+        Self::of_stages(seed, steps.into_iter().map(Stage::from).collect(), workloads, dir)
+    }
+
+    pub(crate) fn of_stages(
+        seed: u64,
+        steps: Vec<Stage>,
+        workloads: Vec<WorkloadName>,
+        dir: PathBuf,
+    ) -> Self {
         Self {
             seed,
             steps,
             workloads,
             dir,
-            overloads: BTreeMap::new(),
             check: None,
+            client: None,
             recover_within: Duration::from_secs(180),
+            settle: Duration::ZERO,
+            loses_unsynced: false,
         }
     }
 
@@ -69,17 +91,27 @@ impl Run {
             time: self.steps.iter().map(|step| step.holds + step.calm).sum(),
             report_dir: &self.dir,
         };
-        let workloads = self.start(&scene, interrupt, tell)?;
-        let monitor = Monitor::new(&cluster)?;
+        let evidence = Evidence::new(&cluster)?;
+        let recovery =
+            Recovery { cluster: &cluster, within: self.recover_within, settle: self.settle, interrupt, tell };
+        let workloads = self.start(&scene, &recovery).or_else(|error| {
+            evidence.write(&self.dir)?;
+            Err(anyhow!("{error:#}\nthe pods' logs and Events are in {}", self.dir.display()))
+        })?;
+        let monitor = Monitor::new(&cluster, &evidence)?;
         let runner = Runner {
             run: self,
             cluster: &cluster,
             monitor: &monitor,
+            recovery: &recovery,
             workloads: &workloads,
             interrupt,
             tell,
         };
         let mut report = runner.report(&scene);
+        if let Err(error) = evidence.write(&self.dir) {
+            tell(&format!("Warning: the report lacks pods' logs or Events: {error:#}"));
+        }
         if report.has_passed()
             && !workloads.is_empty()
             && let Err(error) = fixture::clear(bench, &cluster.access)
@@ -91,8 +123,8 @@ impl Run {
     }
 
     /// Starts the workloads, and makes sure that a failure later is due to a fault.
-    fn start(&self, scene: &Scene, interrupt: &Stop, tell: &dyn Fn(&str)) -> Result<Vec<Box<dyn Workload>>> {
-        let cluster = scene.cluster;
+    fn start(&self, scene: &Scene, recovery: &Recovery) -> Result<Vec<Box<dyn Workload>>> {
+        let Recovery { cluster, interrupt, tell, .. } = *recovery;
         let mut workloads = Vec::new();
         if !self.workloads.is_empty() {
             tell("starting the built-in workloads");
@@ -103,38 +135,22 @@ impl Run {
                     .push(name.start(scene).with_context(|| format!("cannot start the workload {name}"))?);
             }
         }
-        self.await_health(cluster, &workloads, interrupt, tell).context("no fault was injected")?;
-        if let Some(check) = &self.check {
-            let result = check.run(interrupt)?;
-            ensure!(result.passed, "the check fails before any fault: {}", result.describe());
+        recovery
+            .settled(&|| Ok(()))
+            .and_then(|_| recovery.resumed(&workloads))
+            .context("no fault was injected")?;
+        let of_pods = self.steps.iter().flat_map(|step| &step.actions).filter_map(|action| match action {
+            Action::Pods(fault) => Some((&fault.selector, fault)),
+            _ => None,
+        });
+        for fault in BTreeMap::from_iter(of_pods).values() {
+            fault.targets(cluster).context("no fault was injected")?;
+        }
+        let client = self.client.as_ref().map(|client| ("client", &client.command));
+        for (name, command) in client.into_iter().chain(self.check.as_ref().map(|check| ("check", check))) {
+            let result = command.run(interrupt)?;
+            ensure!(result.passed, "the {name} fails before any fault: {}", result.describe());
         }
         Ok(workloads)
-    }
-
-    fn await_health(
-        &self,
-        cluster: &Cluster,
-        workloads: &[Box<dyn Workload>],
-        interrupt: &Stop,
-        tell: &dyn Fn(&str),
-    ) -> Result<()> {
-        const TELL_EVERY: Duration = Duration::from_secs(20);
-        const PAUSE: Duration = Duration::from_millis(200);
-        let probes: Vec<_> = workloads.iter().map(|workload| workload.progress_from_now()).collect();
-        let began = std::time::Instant::now();
-        let mut next_line = TELL_EVERY;
-        loop {
-            let health = cluster.check_health().and_then(|()| probes.iter().try_for_each(|probe| probe()));
-            let Err(error) = health else { return Ok(()) };
-            let waited = began.elapsed();
-            if waited > self.recover_within {
-                return Err(error.context(format!("the cluster is not healthy after {} s", waited.as_secs())));
-            }
-            if waited > next_line {
-                tell(&format!("waiting: {error:#}"));
-                next_line += TELL_EVERY;
-            }
-            ensure!(!interrupt.wait(PAUSE), "interrupted");
-        }
     }
 }

@@ -1,5 +1,6 @@
 //! Observation of every node during a run: whether it leads, the pods that it shows, and what its daemon uses.
 
+use super::evidence::Evidence;
 use super::timeline::{Timeline, Usage, seconds};
 use crate::bench::Desktop;
 use crate::cluster::Cluster;
@@ -15,22 +16,27 @@ use std::time::{Duration, Instant};
 
 const STATUS_EVERY: Duration = Duration::from_millis(200);
 const USAGE_EVERY: Duration = Duration::from_secs(5);
+/// Events expire after an hour.
+const EVENTS_EVERY: Duration = Duration::from_secs(600);
 /// Short, because the end of a run waits for the watches.
 const WATCH_TIME: Duration = Duration::from_secs(3);
 const MIB: f64 = 1_048_576.0;
 
 pub struct Monitor<'a> {
     cluster: &'a Cluster<'a>,
+    evidence: &'a Evidence<'a>,
     began: Instant,
     timeline: Mutex<Timeline>,
 }
 
 impl<'a> Monitor<'a> {
     /// Time 0 is now, with the pods that exist.
-    pub fn new(cluster: &'a Cluster<'a>) -> Result<Self> {
+    pub fn new(cluster: &'a Cluster<'a>, evidence: &'a Evidence<'a>) -> Result<Self> {
+        let pods = cluster.access.list("/api/v1/pods")?;
+        pods.iter().for_each(|pod| evidence.see(pod));
         let mut timeline = Timeline::default();
-        timeline.see_all(0.0, &cluster.access.list("/api/v1/pods")?, 0);
-        Ok(Self { cluster, began: Instant::now(), timeline: Mutex::new(timeline) })
+        timeline.see_all(0.0, &pods, 0);
+        Ok(Self { cluster, evidence, began: Instant::now(), timeline: Mutex::new(timeline) })
     }
 
     pub fn now(&self) -> f64 {
@@ -64,9 +70,16 @@ impl<'a> Monitor<'a> {
                 let measured: Vec<_> =
                     self.cluster.bench.desktops().iter().flat_map(|node| self.usage(node)).collect();
                 self.timeline().usage.extend(measured);
+                self.evidence.follow_logs();
                 if stop.wait(USAGE_EVERY) {
                     break;
                 }
+            }
+        });
+        scope.spawn(|| {
+            while !stop.wait(EVENTS_EVERY) {
+                // The next call makes up for an error.
+                _ = self.evidence.collect_events();
             }
         });
     }
@@ -97,6 +110,7 @@ impl<'a> Monitor<'a> {
                 access.ask_within(2 * WATCH_TIME, node, "GET", "/api/v1/pods", None)?.parse()?;
             let listed_at = list.metadata.resource_version.context("a list without a revision")?;
             self.timeline().see_all(self.now(), &list.items, listed_at.parse()?);
+            list.items.iter().for_each(|pod| self.evidence.see(pod));
             *revision = Some(listed_at);
             return Ok(());
         };
@@ -113,6 +127,7 @@ impl<'a> Monitor<'a> {
                 }
             };
             self.timeline().see(self.now(), &pod, state);
+            self.evidence.see(&pod);
             *revision = pod.metadata.resource_version;
         }
         Ok(())

@@ -1,12 +1,12 @@
 //! The result of a run, as `report.json` has it.
 
-use super::check::{Check, CheckResult};
+use super::Run;
+use super::check::CheckResult;
+use super::client::Downtime;
 use super::timeline::Timeline;
 use crate::bench::Bench;
 use crate::cluster::Cluster;
-use crate::nemesis::act::Roles;
-use crate::nemesis::overload::Overload;
-use crate::nemesis::plan::Step;
+use crate::nemesis::schedule::{Entry, Stage};
 use anyhow::{Context, Result};
 use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
@@ -34,9 +34,14 @@ pub struct Report {
     pub(super) nodes: usize,
     pub(super) guests: usize,
     pub(super) check: Option<Vec<String>>,
+    /// The shell command of the client.
+    pub(super) client: Option<String>,
     pub(super) started: String,
     pub(super) duration_s: f64,
+    /// All steps, also those after a failure.
+    pub(super) schedule: Vec<Entry>,
     pub(super) faults: Vec<StepReport>,
+    pub(super) downtime: Option<Downtime>,
     pub(super) checks: Vec<CheckerReport>,
     #[serde(flatten)]
     pub(super) timeline: Timeline,
@@ -54,20 +59,22 @@ pub(super) struct StepReport {
     pub leader_back_s: Option<f64>,
     pub replicas_back_s: Option<f64>,
     pub recovery_s: Option<f64>,
+    pub downtime_s: Option<f64>,
     pub check: Option<CheckResult>,
 }
 
 impl StepReport {
-    pub fn new(step: &Step, overload: Option<Overload>, roles: &Roles, at_s: f64) -> Self {
+    pub fn new(step: &Stage, injected: String, at_s: f64) -> Self {
         Self {
-            planned: overload.map_or_else(|| step.describe(), Overload::describe),
+            planned: step.describe(),
             hold_s: step.holds.as_secs_f64(),
-            injected: overload.map_or_else(|| roles.describe(&step.faults), Overload::describe),
+            injected,
             at_s,
             healed_at_s: at_s,
             leader_back_s: None,
             replicas_back_s: None,
             recovery_s: None,
+            downtime_s: None,
             check: None,
         }
     }
@@ -95,12 +102,14 @@ pub(super) struct CheckerReport {
 }
 
 impl Report {
-    pub(super) fn new(seed: u64, cluster: &Cluster, check: Option<&Check>) -> Self {
+    pub(super) fn new(run: &Run, cluster: &Cluster) -> Self {
         Self {
             nodes: cluster.nodes().len(),
             guests: cluster.setup.guests,
-            check: check.map(|check| check.command.clone()),
-            ..Self::empty(seed)
+            check: run.check.as_ref().map(|check| check.command.clone()),
+            client: run.client.as_ref().and_then(|client| client.command.command.last().cloned()),
+            schedule: run.steps.iter().map(Entry::from).collect(),
+            ..Self::empty(run.seed)
         }
     }
 
@@ -113,9 +122,12 @@ impl Report {
             nodes: 0,
             guests: 0,
             check: None,
+            client: None,
             started: format!("{:.0}", Timestamp::now()),
             duration_s: 0.0,
+            schedule: Vec::new(),
             faults: Vec::new(),
+            downtime: None,
             checks: Vec::new(),
             timeline: Timeline::default(),
         }
@@ -144,17 +156,19 @@ impl Report {
     }
 
     /// Adds the timeline, and the figures that each fault takes from it.
-    pub(super) fn finish(&mut self, duration_s: f64, timeline: Timeline) {
+    pub(super) fn finish(&mut self, duration_s: f64, timeline: Timeline, downtime: Option<Downtime>) {
         let mut until_s = duration_s;
         for fault in self.faults.iter_mut().rev() {
             fault.leader_back_s = timeline.leader_back(fault.at_s, until_s);
             // Replicas that a workload removes after its last fault are not missing.
             let recovered_s = fault.recovery_s.map_or(until_s, |recovery_s| fault.healed_at_s + recovery_s);
             fault.replicas_back_s = timeline.replicas_back(fault.at_s, recovered_s);
+            fault.downtime_s = downtime.as_ref().map(|downtime| downtime.between(fault.at_s, until_s));
             until_s = fault.at_s;
         }
         self.duration_s = duration_s;
         self.timeline = timeline;
+        self.downtime = downtime;
     }
 
     /// Writes the JSON, the page and the daemons' logs.

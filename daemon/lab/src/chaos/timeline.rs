@@ -51,7 +51,7 @@ pub struct PodHistory {
     pub node: String,
     pub changes: Vec<Change>,
     #[serde(skip)]
-    is_replica: bool,
+    pub is_replica: bool,
     #[serde(skip)]
     is_void: bool,
     #[serde(skip)]

@@ -8,6 +8,7 @@ mod status;
 mod up;
 
 use crate::cluster::Cluster;
+use crate::nemesis::words::Words;
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use gaggle_client::failure::Usage;
@@ -34,7 +35,8 @@ Examples:
   sudo gaggle lab fault power-cut leader
   sudo gaggle lab heal
   sudo gaggle lab chaos --seed 1 --minutes 5 -- ./check.sh
-  sudo gaggle lab down";
+  sudo gaggle lab down
+  sudo gaggle lab chaos -f app.yaml --pods app=db --add power-loss --client ./write.sh -- ./check.sh";
 
 #[derive(Debug, Subcommand)]
 enum Verb {
@@ -46,10 +48,10 @@ enum Verb {
     Status,
     /// Inject a fault, which lasts until `gaggle lab heal`
     #[command(subcommand, after_help = fault::NODES)]
-    Fault(fault::AnyFault),
+    Fault(Words),
     /// Undo all faults, and wait until every node is ready
     Heal,
-    Chaos(chaos::ChaosArgs),
+    Chaos(Box<chaos::ChaosArgs>),
     /// Run a command on a node, from where it reaches pods and Services
     Exec {
         /// d1, d2, …, or leader

@@ -89,6 +89,7 @@ fn start_nodes(lab: &Lab, args: &UpArgs) -> Result<Bench> {
         guests: count - hosts,
         own_clock: machine::faketime().is_ok(),
         disk_mib: Some(u64::from(args.disk) * 1024),
+        has_journal: true,
         storage_grace: args.storage_grace,
         image_source: Some(format!("unix://{}", bench.layout().dir.join(serve::DOCKER_SOCKET).display())),
     };

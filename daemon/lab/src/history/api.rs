@@ -37,10 +37,20 @@ impl Access {
         Ok(self.get::<List<T>>(path)?.items)
     }
 
+    pub(crate) fn list_on<T: DeserializeOwned>(&self, node: usize, path: &str) -> Result<Vec<T>> {
+        Ok(self.ask(node, "GET", path, None)?.parse::<List<T>>()?.items)
+    }
+
     /// Creates an object, unless one of its name exists.
     pub(crate) fn create(&self, collection: &str, object: &Value) -> Result<()> {
         let answer = self.ask_any("POST", collection, Some(object))?;
         if answer.code == 409 { Ok(()) } else { answer.parse::<Value>().map(drop) }
+    }
+
+    pub(crate) fn merge_on(&self, node: usize, path: &str, patch: &Value) -> Result<()> {
+        self.ask(node, "PATCH", path, Some(("application/merge-patch+json", patch)))?
+            .parse::<Value>()
+            .map(drop)
     }
 
     /// Asks for the deletion of an object, and returns whether it was gone already.

@@ -1,13 +1,13 @@
 //! Faults that only make nodes slow. The cluster must come through them without a new epoch.
 
 use super::act::{self, Roles};
+use super::action::Action;
 use super::fault::{Fault, Who};
-use super::plan::Step;
 use super::repair::Repairs;
+use super::schedule::Stage;
 use crate::cluster::Cluster;
 use crate::seed::Seed;
 use anyhow::{Result, ensure};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Longer than the members wait before they ask for a new epoch.
@@ -44,15 +44,13 @@ impl Overload {
                 .nodes()
                 .into_iter()
                 .try_for_each(|node| act::inject(cluster, &Fault::Starve(Who::Node(node), percent), roles)),
-            Self::SlowDisk { writes_per_second } => {
-                slow_disks(cluster, &cluster.nodes(), writes_per_second).map(drop)
-            }
+            Self::SlowDisk { writes_per_second } => slow_disks(cluster, &cluster.nodes(), writes_per_second),
         }
     }
 }
 
-/// Lasts until `heal`. Returns the fault in words.
-pub(crate) fn slow_disks(cluster: &Cluster, nodes: &[usize], writes_per_second: u32) -> Result<String> {
+/// Lasts until `heal`.
+pub(crate) fn slow_disks(cluster: &Cluster, nodes: &[usize], writes_per_second: u32) -> Result<()> {
     let bench = cluster.bench;
     for node in nodes.iter().map(|node| bench.desktop(*node)) {
         ensure!(node.is_on(), "{} is off: run `gaggle lab heal` first", node.name());
@@ -61,15 +59,13 @@ pub(crate) fn slow_disks(cluster: &Cluster, nodes: &[usize], writes_per_second: 
     let fault = format!("slow-disk {} {writes_per_second}", names.join(","));
     let mut repairs = Repairs::load(bench)?;
     repairs.slow_disks.extend(nodes);
-    repairs.faults.push(fault.clone());
+    repairs.faults.push(fault);
     repairs.save(bench)?;
-    bench.each_of(nodes, |node| node.slow_disk(Some(writes_per_second)))?;
-    Ok(fault)
+    bench.each_of(nodes, |node| node.slow_disk(Some(writes_per_second)))
 }
 
-/// Inserts steps without other faults, and returns their overloads by index. The other steps keep their faults and order.
-pub(crate) fn insert(seed: &mut Seed, kinds: &[Kind], steps: &mut Vec<Step>) -> BTreeMap<usize, Overload> {
-    let mut overloads = BTreeMap::new();
+/// Inserts steps without other faults. The other steps keep their faults and order.
+pub(crate) fn insert(seed: &mut Seed, kinds: &[Kind], steps: &mut Vec<Stage>) {
     for (turn, kind) in
         kinds.iter().cycle().take(steps.len().div_ceil(STEPS_BETWEEN).max(kinds.len())).enumerate()
     {
@@ -83,13 +79,12 @@ pub(crate) fn insert(seed: &mut Seed, kinds: &[Kind], steps: &mut Vec<Step>) -> 
         if let Some(previous) = index.checked_sub(1) {
             steps[previous].whole = true;
         }
+        let holds = seed.between(HOLDS_MS.0, HOLDS_MS.1);
         steps.insert(
             index,
-            Step { faults: Vec::new(), holds: seed.between(HOLDS_MS.0, HOLDS_MS.1), calm: CALM, whole: true },
+            Stage { actions: vec![Action::Overload(overload)], holds, calm: CALM, whole: true },
         );
-        overloads.insert(index, overload);
     }
-    overloads
 }
 
 #[cfg(test)]
@@ -100,14 +95,14 @@ mod tests {
     #[test]
     fn overloads_come_between_the_faults_of_a_seed() {
         let before = plan(&Seed::new(7), 5, Duration::from_secs(120)).steps;
+        let before: Vec<Stage> = before.into_iter().map(Stage::from).collect();
         let mut steps = before.clone();
-        assert!(insert(&mut Seed::new(7), &[], &mut steps).is_empty() && steps == before);
-        let overloads = insert(&mut Seed::new(7), &[Kind::StarveAll, Kind::SlowDisk], &mut steps);
-        assert!(matches!(
-            [overloads[&0], overloads[&4]],
-            [Overload::Starve { .. }, Overload::SlowDisk { .. }]
-        ));
-        let others = steps.iter().enumerate().filter(|(index, _)| !overloads.contains_key(index));
-        assert!(others.map(|(_, step)| &step.faults).eq(before.iter().map(|step| &step.faults)));
+        insert(&mut Seed::new(7), &[], &mut steps);
+        assert_eq!(steps, before);
+        insert(&mut Seed::new(7), &[Kind::StarveAll, Kind::SlowDisk], &mut steps);
+        assert!(matches!(steps[0].actions[..], [Action::Overload(Overload::Starve { .. })]));
+        assert!(matches!(steps[4].actions[..], [Action::Overload(Overload::SlowDisk { .. })]));
+        let others = steps.iter().filter(|step| !step.is_overload());
+        assert!(others.map(|step| &step.actions).eq(before.iter().map(|step| &step.actions)));
     }
 }

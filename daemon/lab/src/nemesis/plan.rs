@@ -1,9 +1,13 @@
 //! A schedule of faults from a seed. Pure; it names desktops by their part in the flock, since nobody knows
 //! beforehand who will lead.
 
+use super::action::Action;
 use super::fault::{Fault, Who};
+use super::pods::{Effect, PodFault};
+use super::schedule::Stage;
 use crate::seed::Seed;
 use clap::ValueEnum;
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 /// How long a fault lasts, and how long the bench is left alone afterwards.
@@ -30,6 +34,11 @@ const OWN_DISKS: usize = 35;
 
 /// The one-way delay of a slow network.
 const DELAYS_MS: (u64, u64) = (20, 200);
+
+/// A pod is picked by a number up to this, which most replica counts divide.
+const PICKS: usize = 30;
+/// Of a hundred faults of pods, those that hit all that match.
+const ALL_PODS: usize = 20;
 
 /// A kind of fault in a random schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -62,12 +71,26 @@ pub(crate) enum Kind {
     StopEngine,
     Shutdown,
     Guests,
+    PowerLoss,
+    KillPods,
+    PausePods,
+    IsolatePods,
 }
 
 impl Kind {
+    pub fn is_of_pods(self) -> bool {
+        matches!(self, Self::KillPods | Self::PausePods | Self::IsolatePods)
+    }
+
+    /// The others must be asked for, since a further kind changes the faults of every seed.
+    pub fn is_default(self) -> bool {
+        self != Self::PowerLoss && !self.is_of_pods()
+    }
+
     /// How often it comes, compared with the others.
     fn weight(self) -> usize {
         match self {
+            Self::PowerLoss | Self::KillPods | Self::PausePods | Self::IsolatePods => 8,
             Self::Clock => 4,
             Self::Kill
             | Self::PowerCut
@@ -89,6 +112,8 @@ pub(crate) struct Choices {
     pub guests: usize,
     /// Not empty.
     pub kinds: Vec<Kind>,
+    /// The label selector of the faults of pods.
+    pub pods: String,
     /// The time that is set aside for each recovery.
     pub recovery: Duration,
 }
@@ -107,7 +132,7 @@ impl Fitting {
             Kind::FullDisk | Kind::ReadOnlyDisk => self.own_disk,
             // The seeds of this schedule are older than these kinds, and keep their faults.
             Kind::Delay | Kind::LoseDisk | Kind::StopEngine | Kind::Shutdown | Kind::Guests => false,
-            _ => true,
+            _ => kind.is_default(),
         }
     }
 }
@@ -122,10 +147,9 @@ pub struct Step {
     pub whole: bool,
 }
 
-impl Step {
-    /// Its faults, with nodes named by their role.
-    pub(crate) fn describe(&self) -> String {
-        self.faults.iter().map(|fault| fault.describe(Who::to_string)).collect::<Vec<_>>().join(" + ")
+impl From<Step> for Stage {
+    fn from(Step { faults, holds, calm, whole }: Step) -> Self {
+        Self { actions: faults.into_iter().map(Action::Node).collect(), holds, calm, whole }
     }
 }
 
@@ -142,42 +166,54 @@ pub fn plan(seed: &Seed, desktops: usize, time: Duration) -> Plan {
     let mut seed = seed.part("nemesis", desktops);
     let fitting = Fitting { own_clock: seed.percent(OWN_CLOCKS), own_disk: seed.percent(OWN_DISKS) };
     let kinds = Kind::value_variants().iter().copied().filter(|kind| fitting.allows(*kind)).collect();
-    let choices = Choices { hosts: desktops, guests: 0, kinds, recovery: Duration::ZERO };
-    Plan { fitting, steps: steps(&mut seed, &choices, time) }
+    let choices =
+        Choices { hosts: desktops, guests: 0, kinds, pods: String::new(), recovery: Duration::ZERO };
+    Plan { fitting, steps: steps(&mut seed, &choices, time).iter().map(node_faults).collect() }
+}
+
+fn node_faults(Stage { actions, holds, calm, whole }: &Stage) -> Step {
+    Step {
+        faults: actions.iter().filter_map(Action::as_fault).collect(),
+        holds: *holds,
+        calm: *calm,
+        whole: *whole,
+    }
 }
 
 /// Steps until their times fill `time`, at least one. A longer schedule begins with the same faults.
-pub(crate) fn steps(seed: &mut Seed, choices: &Choices, time: Duration) -> Vec<Step> {
-    let mut steps: Vec<Step> = Vec::new();
+pub(crate) fn steps(seed: &mut Seed, choices: &Choices, time: Duration) -> Vec<Stage> {
+    let mut steps: Vec<Stage> = Vec::new();
     let mut filled = Duration::ZERO;
     while steps.is_empty() || filled < time {
         let mut step = step(seed, choices);
         filled += step.holds + step.calm + choices.recovery;
-        // Every file needs its second copy before a disk is lost, and again afterwards.
-        if matches!(step.faults[0], Fault::LoseDisk(_)) {
-            step.whole = true;
-            if let Some(previous) = steps.last_mut() {
-                previous.whole = true;
-            }
+        // Every file needs its second copy before a disk is lost, and again afterwards. A pod must run to be hit.
+        let loses_disk = matches!(step.actions[0], Action::Node(Fault::LoseDisk(_)));
+        step.whole |= loses_disk;
+        if let Some(previous) = steps.last_mut() {
+            previous.whole |= loses_disk || matches!(step.actions[0], Action::Pods(_));
         }
         steps.push(step);
     }
     steps
 }
 
-fn step(seed: &mut Seed, choices: &Choices) -> Step {
-    let mut faults = vec![fault(seed, choices)];
+fn step(seed: &mut Seed, choices: &Choices) -> Stage {
+    let mut actions = vec![action(seed, choices)];
     if seed.percent(DOUBLE) {
-        let more = fault(seed, choices);
-        let taken: usize = faults.iter().chain([&more]).map(|fault| fault.takes(choices.hosts)).sum();
-        if taken <= minority(choices.hosts) && faults[0].goes_with(&more) {
-            faults.push(more);
+        let more = action(seed, choices);
+        // A fault of pods comes alone, so that their nodes stay connected.
+        if let Some((first, second)) = actions[0].as_fault().zip(more.as_fault())
+            && first.takes(choices.hosts) + second.takes(choices.hosts) <= minority(choices.hosts)
+            && first.goes_with(&second)
+        {
+            actions.push(more);
         }
     }
-    let long = seed.percent(LONG) && !faults.iter().any(Fault::hinders_ending);
-    let holds = if long { HOLDS_LONG_MS } else { HOLDS_MS };
-    Step {
-        faults,
+    let is_hindered = actions.iter().filter_map(Action::as_fault).any(|fault| fault.hinders_ending());
+    let holds = if seed.percent(LONG) && !is_hindered { HOLDS_LONG_MS } else { HOLDS_MS };
+    Stage {
+        actions,
         holds: seed.between(holds.0, holds.1),
         calm: seed.between(CALM_MS.0, CALM_MS.1),
         whole: !seed.percent(HASTY),
@@ -200,7 +236,7 @@ fn kind(seed: &mut Seed, kinds: &[Kind]) -> Kind {
     Kind::Kill
 }
 
-fn fault(seed: &mut Seed, choices: &Choices) -> Fault {
+fn action(seed: &mut Seed, choices: &Choices) -> Action {
     let desktops = choices.hosts;
     let everybody: Vec<Who> = std::iter::once(Who::Leader).chain((0..desktops - 1).map(Who::Other)).collect();
     // Half of the faults that pick single desktops pick the leader among them.
@@ -216,7 +252,16 @@ fn fault(seed: &mut Seed, choices: &Choices) -> Fault {
         picked
     };
     let from = |seed: &mut Seed, (least, most): (usize, usize)| least + seed.below(most - least + 1);
-    match kind(seed, &choices.kinds) {
+    let pods = |seed: &mut Seed, effect| {
+        let pick = NonZeroUsize::new(1 + seed.below(PICKS)).filter(|_| !seed.percent(ALL_PODS));
+        Action::Pods(PodFault { effect, selector: choices.pods.clone(), pick })
+    };
+    Action::Node(match kind(seed, &choices.kinds) {
+        Kind::KillPods => return pods(seed, Effect::Kill),
+        Kind::PausePods => return pods(seed, Effect::Pause),
+        Kind::IsolatePods => return pods(seed, Effect::Isolate),
+        // Replicas hide a missing fsync unless they all lose power.
+        Kind::PowerLoss => return Action::PowerLoss(if seed.percent(50) { everybody } else { few(seed) }),
         Kind::Kill => Fault::Kill(few(seed)),
         Kind::KillAll => Fault::KillAll,
         Kind::Crash => Fault::Crash(few(seed)),
@@ -269,7 +314,7 @@ fn fault(seed: &mut Seed, choices: &Choices) -> Fault {
             let guests = (0..choices.guests).map(Who::Guest).collect();
             if seed.percent(50) { Fault::PowerCut(guests) } else { Fault::Sleep(guests) }
         }
-    }
+    })
 }
 
 #[cfg(test)]

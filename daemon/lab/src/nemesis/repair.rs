@@ -3,6 +3,7 @@
 use crate::bench::{Bench, Desktop, poll};
 use crate::cluster::Cluster;
 use anyhow::{Context, Result};
+use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -30,6 +31,12 @@ pub(crate) struct Repairs {
     pub clocks: BTreeSet<usize>,
     pub addresses: BTreeSet<usize>,
     pub start_order: Vec<usize>,
+    /// By Docker's id.
+    #[serde(default)]
+    pub paused_containers: BTreeSet<String>,
+    /// The nodes that have isolated pods.
+    #[serde(default)]
+    pub isolating: BTreeSet<usize>,
 }
 
 impl Repairs {
@@ -60,6 +67,13 @@ impl Repairs {
         }
         if node.is_suspended() {
             node.resume()?;
+        }
+        if !self.paused_containers.is_empty() {
+            let containers = node.containers();
+            self.paused_containers.iter().try_for_each(|id| containers.signal(id, Signal::SIGCONT))?;
+        }
+        if self.isolating.contains(&index) {
+            node.reconnect_pods()?;
         }
         if self.clocks.contains(&index) {
             node.set_clock(0)?;

@@ -15,11 +15,12 @@ key() { on d1 gaggle status -o json | python3 -c 'import json, sys; print(*[n["i
 "#;
 
 /// A fault, and what holds only while it lasts.
-const EFFECTS: [(&str, &str); 19] = [
+const EFFECTS: [(&str, &str); 20] = [
     ("kill d2", "state 'no daemon' && on d2 docker ps"),
     ("stop d2", "state 'no daemon' && on d1 gaggle status | grep 'd2 .*off'"),
     ("crash d2", "state off && ping2 -c 1"),
     ("power-cut d2", "state off && ! ping2 -c 1"),
+    ("power-loss d2", "state off && ! ping2 -c 1"),
     ("shutdown d3 d2 d1", "[ $(gaggle lab status | grep -c ' off$') = 3 ]"),
     ("suspend d2", "state suspended && not_ready"),
     ("partition d2", "! ping2 -c 1 && on d1 busybox ping -c 1 $(address d3)"),
@@ -57,6 +58,10 @@ fn full_every_fault_has_its_effect_and_heals() {
             shell.ok("gaggle lab heal")?;
             shell.eventually(&helped(&format!("! {{ {effect}; }}"))).context(fault)?;
         }
+        let in_data = |line: &str| format!("gaggle lab exec d2 -- sh -ec 'cd $GAGGLE_DATA_DIR; {line}'");
+        shell.ok(&in_data("echo a > synced; sync synced .; echo b > unsynced"))?;
+        shell.ok("gaggle lab fault power-loss d2; gaggle lab heal")?;
+        shell.ok(&in_data("[ -s synced ]; [ ! -s unsynced ]"))?;
         let last_key = shell.ok(&helped("key"))?;
         ensure!(last_key != first_key && last_key.len() == first_key.len(), "{first_key} became {last_key}");
         ensure!(shell.ok("gaggle volume get data:file -")? == "kept\n");

@@ -1,5 +1,6 @@
 //! `gaggle lab`, as a user runs it. The engine of a test node stands in for the machine's Docker.
 
+mod applications;
 mod faults;
 mod workloads;
 
@@ -14,6 +15,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);
+const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/lab");
 const CGROUPS: [&str; 3] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/memory"];
 
 /// A user's shell, in an empty directory that has the examples.
@@ -114,30 +116,35 @@ fn in_shell(test: impl FnOnce(&Shell) -> Result<()>) {
     on_bench(1, |machine| test(&Shell::new(machine)?));
 }
 
-#[test]
-fn the_manuals_three_commands_test_an_application() {
-    in_shell(|shell| {
-        let page = fs::read_to_string(crate::skim::root().join("docs/chaos.md"))?;
-        let block =
-            page.split("```").nth(1).and_then(|block| block.strip_prefix("sh\n")).context("no commands")?;
-        ensure!(
-            block.lines().count() == 3 && block.contains("--nodes 5") && block.contains("--minutes 2"),
-            "{block}"
-        );
-        let smaller = block.replace("--nodes 5", "--nodes 3").replace("--minutes 2", "--minutes 0.1");
-        let printed = shell.ok(&smaller.replace("/var/lib/gaggle-lab", "$GAGGLE_LAB_DIR"))?;
-        let name = shell.name()?;
+/// Each build of `app:dev` prints its number. `map` pins the build that it finds.
+const REBUILDS: &str = r#"
+build() { echo "echo $1" > number; chmod +x number; "$FILES/image.sh" app:dev ./number; }
+prints() {
+    kubectl run "p$1-$2" --attach --restart Never --image app:dev --overrides '{"spec": {"nodeName": "'$2'"}}' -- sh /bin/number \
+        | grep -x "$1"
+}
+build 1; prints 1 d1
+build 2; prints 2 d1
+build 3; prints 3 d2
+build 4; gaggle map --image app:dev -o numbers --param n=1 -- sh -c 'sh /bin/number {n} > {output}'; grep -rx 4 numbers
+docker rmi app:dev; prints 4 d3
+"#;
 
+#[test]
+fn a_lab_survives_a_lost_disk_and_leaves_nothing() {
+    in_shell(|shell| {
+        let printed = shell.ok("gaggle lab up --nodes 3")?;
+        let name = shell.name()?;
+        shell.ok(&format!("gaggle lab exec d1 -- touch /dev/shm/{name}; [ ! -e /dev/shm/{name} ]"))?;
+        shell.ok(&format!("FILES={FILES}{REBUILDS}"))?;
+
+        shell.ok("gaggle lab chaos --seed 1 --minutes 0.1 --settle 1s -- gaggle get nodes")?;
         let report = shell.report("chaos-1-*")?;
         let fault = &report["faults"][0];
-        ensure!(
-            report["verdict"] == "passed" && fault["check"].to_string().contains("all 2 notes are there"),
-            "{report}"
-        );
+        ensure!(report["verdict"] == "passed" && fault["check"].to_string().contains("d3"), "{report}");
         ensure!(fault["planned"] == "lose-disk leader", "{fault}");
         ensure!(["leader_back_s", "recovery_s"].iter().all(|time| fault[time].is_f64()), "{fault}");
         ensure!(shell.ok("gaggle lab chaos --seed 1 --minutes 0.1 --dry-run")?.contains("lose-disk leader"));
-        ensure!(shell.ok("cat chaos-1-*/report.html")?.contains("default/notes-"), "the page shows no pods");
 
         // The leader has lost its disk since, and the dashboard and the kubeconfig still work.
         let link =
@@ -154,8 +161,9 @@ fn the_manuals_three_commands_test_an_application() {
 
         shell.refuses("gaggle lab up", 1, "running already")?;
         shell.refuses("gaggle lab fault kill d4", 2, "d1 to d3")?;
-        shell.refuses("gaggle lab chaos -- false", 1, "before any fault")?;
-        let second_fails = "gaggle lab chaos --only clock-jump --seed 1 --report bad -- mkdir once";
+        shell.refuses("gaggle lab chaos --settle 0 -- false", 1, "before any fault")?;
+        let second_fails =
+            "gaggle lab chaos --only clock-jump --seed 1 --settle 0 --report bad -- mkdir once";
         shell.refuses(second_fails, 1, "fault 1 of")?;
         let report = shell.report("bad")?;
         ensure!(

@@ -1,6 +1,6 @@
 //! The built-in workloads pass on a sound cluster, and each checker can fail.
 
-use super::in_shell;
+use super::{FILES, in_shell};
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ fn full_one_command_runs_all_workloads_on_a_lab_of_its_own() {
 fn full_every_checker_finds_its_bug() {
     in_shell(|shell| {
         shell.ok("gaggle lab up --nodes 3 --storage-grace 10s")?;
-        let sabotage = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/lab/sabotage.sh");
+        let sabotage = format!("{FILES}/sabotage.sh");
         let all = "writes,pods,volumes,workflows,map,service";
         let run = format!(
             "gaggle lab chaos --only clock-jump --seed 1 --minutes 0.1 --workload {all} --report out"

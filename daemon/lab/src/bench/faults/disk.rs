@@ -3,7 +3,11 @@
 //! The disk is mounted among the desktop's own mounts. One in memory is gone when the desktop is switched off.
 
 use super::super::{Desktop, cgroup, poll};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use nix::sys::stat::{major, minor};
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -12,6 +16,15 @@ use std::time::Duration;
 pub(crate) const DISK_MEGABYTES: u64 = 96;
 /// The kernel's own threads let go of a file system in milliseconds; this only bounds a wedged one.
 const LET_GO_WITHIN: Duration = Duration::from_secs(20);
+/// `EXT4_GOING_FLAGS_NOLOGFLUSH`: neither data nor the journal are written.
+const WITHOUT_FLUSH: u32 = 2;
+
+nix::ioctl_write_ptr_bad!(
+    /// `EXT4_IOC_SHUTDOWN`.
+    shut_down,
+    nix::request_code_read!(b'X', 125, size_of::<u32>()),
+    u32
+);
 
 impl Desktop {
     /// Gives the daemon, which must not run, an empty disk of so many megabytes in memory for its data directory.
@@ -49,13 +62,22 @@ impl Desktop {
 
     /// As [`Desktop::failing_disk`], of any size. Does nothing if the node has such a disk.
     pub fn own_disk(&self, megabytes: u64) -> Result<()> {
+        self.make_disk(megabytes, "-O ^has_journal")
+    }
+
+    /// As [`Desktop::own_disk`], with the journal that [`Desktop::lose_power`] needs.
+    pub(crate) fn journaled_disk(&self, megabytes: u64) -> Result<()> {
+        self.make_disk(megabytes, "-E lazy_journal_init=1")
+    }
+
+    fn make_disk(&self, megabytes: u64, options: &str) -> Result<()> {
         if self.disk_file().exists() {
             return Ok(());
         }
         let (data, disk, dir) = (self.data_dir(), self.disk_file(), self.dir());
         let (data, disk, dir) = (data.display(), disk.display(), dir.display());
         self.exec(&format!(
-            "set -e; truncate -s {megabytes}M '{disk}'; mkfs.ext4 -q -F -m 0 -O ^has_journal '{disk}'; mkdir -p '{dir}/mounted' '{data}'
+            "set -e; truncate -s {megabytes}M '{disk}'; mkfs.ext4 -q -F -m 0 {options} '{disk}'; mkdir -p '{dir}/mounted' '{data}'
              mount -o loop,errors=remount-ro '{disk}' '{dir}/mounted'
              cp -a '{data}/.' '{dir}/mounted/'; sync -f '{dir}/mounted'; mount --move '{dir}/mounted' '{data}'"
         ))?
@@ -93,18 +115,37 @@ impl Desktop {
         self.dir().join("disk")
     }
 
+    /// The loop device of the node's disk, as `MAJOR:MINOR`.
+    fn disk_device(&self) -> Result<Option<String>> {
+        let mut find = Command::new("losetup");
+        find.args(["--noheadings", "--output", "MAJ:MIN", "--associated"]).arg(self.disk_file());
+        Ok(String::from_utf8_lossy(&find.output()?.stdout).split_whitespace().next().map(str::to_owned))
+    }
+
+    /// A power cut that loses what was written to the data directory but not synced.
+    pub(crate) fn lose_power(&self) -> Result<()> {
+        // While this is open, the end of the node's mount namespace does not unmount the disk, which would sync it.
+        let root = File::open(self.inside(&self.data_dir())?)?;
+        let device = root.metadata()?.dev();
+        // Any other file system may be the machine's own.
+        ensure!(
+            self.disk_device()? == Some(format!("{}:{}", major(device), minor(device))),
+            "the data directory of {} is not on a disk of its own",
+            self.name()
+        );
+        self.power_cut()?;
+        // SAFETY: the descriptor is open, and the kernel only reads the flag.
+        unsafe { shut_down(root.as_raw_fd(), &WITHOUT_FLUSH) }.context("shutting down its file system")?;
+        Ok(())
+    }
+
     /// The disk of [`Desktop::failing_disk`] takes so many writes per second, or any number again. An fsync needs two or three.
     pub fn slow_disk(&self, writes_per_second: Option<u32>) -> Result<()> {
-        let mut find = Command::new("losetup");
-        let found = find
-            .args(["--noheadings", "--output", "MAJ:MIN", "--associated"])
-            .arg(self.disk_file())
-            .output()?;
-        match String::from_utf8_lossy(&found.stdout).split_whitespace().next() {
+        match self.disk_device()? {
             None if writes_per_second.is_none() => Ok(()),
             device => {
                 let device = device.with_context(|| format!("{} has no disk of its own", self.name()))?;
-                cgroup::limit_writes(&self.layout, self.index, device, writes_per_second)
+                cgroup::limit_writes(&self.layout, self.index, &device, writes_per_second)
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The timeline as SVG: one lane each for faults, leaders and ready replicas, and one for the pods of each node.
+//! The timeline as SVG: one lane each for faults, the client, leaders and ready replicas, and one for the pods of each node.
 
 use super::super::report::Report;
 use super::super::timeline::PodHistory;
@@ -12,10 +12,11 @@ const MIN_PIXELS_PER_SECOND: f64 = 2.5;
 const LABEL_WIDTH: f64 = 90.0;
 const BAR: f64 = 16.0;
 const POD_ROW: f64 = 5.0;
+/// A replica's row has room for its name.
+const REPLICA_ROW: f64 = 14.0;
+const CHARACTER_WIDTH: f64 = 6.5;
 const GRAPH: f64 = 36.0;
 const PADDING: f64 = 5.0;
-/// A text inside a bar needs this much.
-const MIN_LABELLED: f64 = 16.0;
 
 struct Chart {
     elements: Vec<String>,
@@ -45,7 +46,7 @@ impl Chart {
 
     fn bar(&mut self, class: &str, span: (f64, f64), label: &str, title: &str) {
         self.rect(class, span, (self.y, BAR), title);
-        if (span.1 - span.0) * self.scale >= MIN_LABELLED.min(8.0 * label.len() as f64) {
+        if (span.1 - span.0) * self.scale >= CHARACTER_WIDTH * label.len() as f64 + 2.0 {
             self.text("inside", self.x(span.0) + 2.0, self.y + 12.0, label);
         }
     }
@@ -88,8 +89,15 @@ impl Chart {
         self.end_lane("Ready replicas", GRAPH);
     }
 
-    /// Each pod takes the first row that is free when it appears.
     fn pods(&mut self, label: &str, pods: &[&PodHistory]) {
+        let (replicas, others): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| pod.is_replica);
+        let above = self.rows(&replicas, self.y, REPLICA_ROW);
+        let below = self.rows(&others, self.y + above, POD_ROW);
+        self.end_lane(label, above + below);
+    }
+
+    /// Each pod takes the first row that is free when it appears. Returns the height of all rows.
+    fn rows(&mut self, pods: &[&PodHistory], top: f64, height: f64) -> f64 {
         let mut busy_until: Vec<f64> = Vec::new();
         for pod in pods {
             // Pods that had ended before the run are left out.
@@ -102,6 +110,7 @@ impl Chart {
                 busy_until.push(0.0);
                 busy_until.len() - 1
             });
+            let y = top + row as f64 * height;
             let ends = pod.changes.iter().skip(1).map(|next| next.at_s).chain([self.duration_s]);
             for (change, next_s) in pod.changes.iter().zip(ends) {
                 let to_s = if change.state.has_ended() { change.at_s } else { next_s };
@@ -109,24 +118,29 @@ impl Chart {
                 if change.state != PodState::Deleted {
                     let state = change.state.name();
                     let title = format!("{}/{}: {state} at {:.1} s", pod.namespace, pod.name, change.at_s);
-                    let place = (self.y + row as f64 * POD_ROW, POD_ROW - 1.0);
+                    let place = (y, height - 1.0);
                     self.rect(&format!("pod-{state}"), (change.at_s, to_s), place, &title);
                 }
                 if change.state.has_ended() {
                     break;
                 }
             }
+            if pod.is_replica
+                && (busy_until[row] - first.at_s) * self.scale > CHARACTER_WIDTH * pod.name.len() as f64
+            {
+                self.text("inside", self.x(first.at_s) + 2.0, y + 10.0, &pod.name);
+            }
         }
-        self.end_lane(label, busy_until.len() as f64 * POD_ROW);
+        busy_until.len() as f64 * height
     }
 
     fn legend(&mut self) {
         let entries = [
-            ("fault", "fault, or failed pod"),
+            ("fault", "fault, outage or failed pod"),
             ("recovery", "recovery, or pod not ready"),
             ("pod-pending", "pending pod"),
             ("pod-ready", "ready pod"),
-            ("leader", "leader, or pod succeeded"),
+            ("leader", "leader, or success"),
         ];
         for (index, (class, label)) in entries.into_iter().enumerate() {
             let at_s = index as f64 * 190.0 / self.scale;
@@ -151,6 +165,19 @@ pub fn render(report: &Report) -> String {
         chart.bar("fault", (fault.at_s, fault.healed_at_s), &(index + 1).to_string(), &fault.injected);
     }
     chart.end_lane("Faults", BAR);
+    if let Some(downtime) = &report.downtime {
+        chart.rect("leader", (0.0, duration_s), (chart.y, BAR), "the client succeeds");
+        for outage in &downtime.outages {
+            let length = format!("{:.1} s", outage.to_s - outage.from_s);
+            chart.bar(
+                "fault",
+                (outage.from_s, outage.to_s),
+                &length,
+                &format!("down for {length}: {}", outage.error),
+            );
+        }
+        chart.end_lane("Client", BAR);
+    }
     for span in &report.timeline.leaders {
         let title = format!("{} leads from {:.1} to {:.1} s", span.node, span.from_s, span.to_s);
         chart.bar("leader", (span.from_s, span.to_s), &span.node, &title);

@@ -15,6 +15,7 @@ pub fn render(report: &Report) -> String {
     let Report { verdict, seed, nodes, guests, version, started, duration_s, .. } = report;
     let check =
         report.check.as_ref().map(|words| format!("<p>Check: <code>{}</code></p>", escape(&words.join(" "))));
+    let client = report.client.as_ref().map(|line| format!("<p>Client: <code>{}</code></p>", escape(line)));
     let error = report.error.as_ref().map(|error| format!("<pre class=\"failed\">{}</pre>", escape(error)));
     format!(
         r#"<!doctype html>
@@ -26,13 +27,14 @@ pub fn render(report: &Report) -> String {
 <style>{STYLE}</style>
 <h1>Chaos run <span class="{verdict}">{verdict}</span></h1>
 <p>Seed {seed}, {nodes} nodes with {guests} guest(s), {duration_s:.0} s from {started}, gaggle {version}</p>
-{}{}
+{}{}{}
 <h2>Timeline</h2>
 <div class="scroll">{}</div>
 <h2>Faults</h2>
 {}
 <p class="note">The leader and the replicas are timed from the start of the fault; a dash means that they were not lost.
-Recovery is timed from the start of healing until all nodes and replicas are ready, and every file has two copies.</p>
+Recovery is timed from the start of healing until all nodes and replicas are ready, every file has two copies, and
+the client succeeds. The pods' logs are in <code>pods/</code>, and the Events in <code>events.txt</code>.</p>
 {}
 <h2>Daemons</h2>
 {}
@@ -40,6 +42,7 @@ Recovery is timed from the start of healing until all nodes and replicas are rea
 </html>
 "#,
         check.unwrap_or_default(),
+        client.unwrap_or_default(),
         error.unwrap_or_default(),
         chart::render(report),
         faults(report),
@@ -77,10 +80,14 @@ fn faults(report: &Report) -> String {
             time(fault.leader_back_s),
             time(fault.replicas_back_s),
             fault.recovery_s.map_or("not seen".to_owned(), |seconds| time(Some(seconds))),
+            time(fault.downtime_s),
             check.unwrap_or("–".to_owned()),
         ]
     });
-    table(["#", "At", "Fault", "Lasted", "Leader back", "Replicas back", "Recovery", "Check"], rows)
+    table(
+        ["#", "At", "Fault", "Lasted", "Leader back", "Replicas back", "Recovery", "Client down", "Check"],
+        rows,
+    )
 }
 
 fn checkers(report: &Report) -> String {
@@ -115,10 +122,10 @@ fn daemons(report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::check::CheckResult;
+    use super::super::client::{Downtime, Outage};
     use super::super::report::{Findings, StepReport};
     use super::super::timeline::Timeline;
     use super::*;
-    use crate::nemesis::act::Roles;
     use crate::nemesis::fault::Fault;
     use crate::nemesis::plan::Step;
     use crate::pods::PodState;
@@ -129,21 +136,32 @@ mod tests {
         let markup = "<img src=\"x\">";
         let step =
             Step { faults: vec![Fault::KillAll], holds: Duration::ZERO, calm: Duration::ZERO, whole: true };
-        let check = CheckResult { passed: false, exit_code: Some(1), duration_s: 1.0, output: markup.into() };
-        let fault = StepReport {
-            check: Some(check),
-            ..StepReport::new(&step, None, &Roles { leader: 1, hosts: 3 }, 1.0)
+        let check = CheckResult {
+            passed: false,
+            exit_code: Some(1),
+            duration_s: 1.0,
+            output: markup.into(),
+            timeout_option: "",
         };
-        let mut report =
-            Report { nodes: 3, check: Some(vec![markup.into()]), faults: vec![fault], ..Report::empty(1) };
+        let fault =
+            StepReport { check: Some(check), ..StepReport::new(&step.into(), "kill all".into(), 1.0) };
+        let mut report = Report {
+            nodes: 3,
+            check: Some(vec![markup.into()]),
+            client: Some(markup.into()),
+            faults: vec![fault],
+            ..Report::empty(1)
+        };
         let pod = serde_json::json!({"metadata": {"name": markup, "resourceVersion": "1"}, "spec": {"nodeName": "d1"}});
         let mut timeline = Timeline::default();
         timeline.see(0.0, &serde_json::from_value(pod).unwrap(), PodState::Ready);
-        report.finish(10.0, timeline);
+        let mut downtime = Downtime::default();
+        downtime.outages.push(Outage { from_s: 1.0, to_s: 2.0, error: markup.into() });
+        report.finish(10.0, timeline, Some(downtime));
         report.fail(markup.into());
         report.add("files".into(), Findings { summary: markup.into(), violations: vec![markup.into()] });
         let page = render(&report);
         assert!(!page.contains("<img"));
-        assert_eq!(page.matches("&lt;img src=&quot;x&quot;&gt;").count(), 6);
+        assert_eq!(page.matches("&lt;img src=&quot;x&quot;&gt;").count(), 8);
     }
 }

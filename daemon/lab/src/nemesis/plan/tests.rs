@@ -123,8 +123,9 @@ fn every_kind_of_fault_occurs() {
 
 fn with_all_kinds(seed: u64, minutes: u64) -> Vec<Step> {
     let kinds = Kind::value_variants().to_vec();
-    let choices = Choices { hosts: 5, guests: 2, kinds, recovery: Duration::from_secs(5) };
-    steps(&mut Seed::new(seed), &choices, Duration::from_secs(60 * minutes))
+    let choices =
+        Choices { hosts: 5, guests: 2, kinds, pods: "app=a".into(), recovery: Duration::from_secs(5) };
+    steps(&mut Seed::new(seed), &choices, Duration::from_secs(60 * minutes)).iter().map(node_faults).collect()
 }
 
 #[test]
