@@ -4,6 +4,7 @@ mod contexts;
 mod proxy;
 mod reload;
 mod remedy;
+mod retry;
 
 pub use super::request_error::RequestError;
 
@@ -24,9 +25,11 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use kube::client::ConfigExt;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::Status;
+use reload::{Origin, Reloading};
 use serde_json::Value;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::client::generate_key;
@@ -66,6 +69,8 @@ pub struct Connection {
     is_gaggle: bool,
     /// Whose installed kubeconfig this is.
     login: Option<String>,
+    /// What `transport` sends through.
+    reloading: Option<Arc<Reloading>>,
 }
 
 impl Connection {
@@ -73,18 +78,16 @@ impl Connection {
     pub async fn open(place: &Place) -> anyhow::Result<Self> {
         let file = kubeconfig_file(place)?;
         let opened = Self::with_kubeconfig(contexts::read(place, &file)?).await;
-        let mut opened =
-            opened.with_context(|| format!("the kubeconfig {} cannot be used", file.display()))?;
-        if opened.is_gaggle {
-            opened.transport = reload::reloading(opened.transport, place.clone(), file.clone());
-        }
-        Ok(Self { login: Logins::here().login_of(&file).map(Into::into), ..opened })
+        let opened = opened.with_context(|| format!("the kubeconfig {} cannot be used", file.display()))?;
+        let login = Logins::here().login_of(&file).map(Into::into);
+        Ok(Self { login, ..opened.reloading_from(place, Origin::File(file)) })
     }
 
     /// The same for a context, which is looked for where kubectl would.
     pub async fn open_context(place: &Place, context: &str) -> anyhow::Result<Self> {
         let opened = Self::with_kubeconfig(contexts::select(place, context)?).await;
-        opened.with_context(|| format!("the context {context} cannot be used"))
+        let opened = opened.with_context(|| format!("the context {context} cannot be used"))?;
+        Ok(opened.reloading_from(place, Origin::Context(context.into())))
     }
 
     async fn with_kubeconfig(kubeconfig: Kubeconfig) -> anyhow::Result<Self> {
@@ -108,6 +111,7 @@ impl Connection {
             is_foreign: proxy::is_foreign(&config),
             is_gaggle: proxy::is_gaggle(&config),
             login: None,
+            reloading: None,
         })
     }
 
@@ -140,10 +144,16 @@ impl Connection {
 
     /// Sends one request and waits for the head of the answer. A refusal is an error; warnings are printed.
     pub async fn send(&self, request: Request<Body>) -> Result<Response<Body>, RequestError> {
+        self.accept(self.transmit(request).await?).await
+    }
+
+    async fn transmit(&self, request: Request<Body>) -> Result<Response<Body>, RequestError> {
         let sent = self.transport.clone().oneshot(request).await;
-        let response = sent.map_err(|source| self.transport_error(source))?;
+        Ok(sent.map_err(|source| self.transport_error(source))?.map(Body::new))
+    }
+
+    async fn accept(&self, response: Response<Body>) -> Result<Response<Body>, RequestError> {
         print_warnings(response.headers());
-        let response = response.map(Body::new);
         if response.status().is_success() || response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(response);
         }
@@ -156,6 +166,8 @@ impl Connection {
         let mut status = read_status(code, &bytes);
         if self.is_gaggle {
             remedy::add(&mut status, self.login.as_deref());
+        } else if code == StatusCode::UNAUTHORIZED {
+            status.message += ": log in to the cluster again, and repeat the command. Jobs that have started go on meanwhile";
         }
         Ok(Box::new(status))
     }
@@ -194,11 +206,8 @@ impl Connection {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let request = request.body(Body::from(body)).map_err(|error| self.broken(error))?;
-        let whole = async { self.collect(self.send(request).await?.into_body()).await };
-        let bytes = tokio::time::timeout(ANSWER_TIMEOUT, whole)
-            .await
-            .map_err(|_| RequestError::Late { address: self.address.clone() })??;
+        let response = self.send_patiently(request.body(Bytes::from(body))).await?;
+        let bytes = self.in_time(self.collect(response.into_body())).await?;
         serde_json::from_slice(&bytes)
             .map_err(|source| RequestError::NotJson { address: self.address.clone(), source })
     }
@@ -211,10 +220,7 @@ impl Connection {
         accept: &str,
     ) -> Result<BoxStream<'static, std::io::Result<Bytes>>, RequestError> {
         let request = Request::builder().method(method).uri(path).header(header::ACCEPT, accept);
-        let request = request.body(Body::empty()).map_err(|error| self.broken(error))?;
-        let head = tokio::time::timeout(ANSWER_TIMEOUT, self.send(request)).await;
-        let head = head.map_err(|_| RequestError::Late { address: self.address.clone() })?;
-        let body = head?.into_body();
+        let body = self.send_patiently(request.body(Bytes::new())).await?.into_body();
         Ok(body.into_data_stream().map(|piece| piece.map_err(std::io::Error::other)).boxed())
     }
 
@@ -227,10 +233,8 @@ impl Connection {
             .header(header::SEC_WEBSOCKET_VERSION, "13")
             .header(header::SEC_WEBSOCKET_PROTOCOL, protocol)
             .header(header::SEC_WEBSOCKET_KEY, &key)
-            .body(Body::empty())
-            .map_err(|error| self.broken(error))?;
-        let head = tokio::time::timeout(ANSWER_TIMEOUT, self.send(request)).await;
-        let response = head.map_err(|_| RequestError::Late { address: self.address.clone() })??;
+            .body(Bytes::new());
+        let response = self.send_patiently(request).await?;
         let says = |name, value: &str| response.headers().get(name).is_some_and(|header| header == value);
         let accepted = derive_accept_key(key.as_bytes());
         if !says(header::SEC_WEBSOCKET_ACCEPT, &accepted) || !says(header::SEC_WEBSOCKET_PROTOCOL, protocol) {
@@ -238,6 +242,15 @@ impl Connection {
         }
         let upgraded = hyper::upgrade::on(response).await.map_err(|error| self.broken(error))?;
         Ok(WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Client, None).await)
+    }
+
+    async fn in_time<T>(
+        &self,
+        work: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        tokio::time::timeout(ANSWER_TIMEOUT, work)
+            .await
+            .map_err(|_| RequestError::Late { address: self.address.clone() })?
     }
 
     async fn collect(&self, body: Body) -> Result<Bytes, RequestError> {
