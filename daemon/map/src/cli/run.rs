@@ -115,9 +115,6 @@ async fn connect(place: &Place, spec: &Spec, events: &Events) -> Result<(Client,
         minor.is_none_or(|minor| minor >= MIN_MINOR_VERSION),
         "gaggle map needs Kubernetes 1.{MIN_MINOR_VERSION} or later, and this cluster has {version}"
     );
-    let refusal = "--keep-entrypoint needs a gaggle cluster, since Kubernetes does not report an image's \
-                   entrypoint; begin the command with it, as in: -- /opt/entrypoint.sh COMMAND";
-    ensure!(!spec.program.keep_entrypoint, Usage(refusal.into()));
     let refusal = "--in-place needs a gaggle cluster; on Kubernetes, bind a claim to the storage that has the files, \
                    and name them as 'CLAIM:PATH/*.root'";
     ensure!(!spec.sources.in_place, Usage(refusal.into()));

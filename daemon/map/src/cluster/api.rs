@@ -14,7 +14,6 @@ use gaggle_client_base::volume::serve::ServedClaim;
 use gaggle_client_base::workflow::Client;
 use k8s_openapi::Resource;
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
-use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Event, Pod, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
 use serde::Serialize;
@@ -23,6 +22,17 @@ use serde_json::json;
 
 /// The label with a Job's name on its pods.
 pub(crate) const JOB_NAME: &str = "batch.kubernetes.io/job-name";
+
+/// Part of the message with which a full quota refuses an object.
+pub(super) const OVER_QUOTA: &str = "exceeded quota";
+
+/// What the cluster would do with a pod.
+pub(crate) enum Admission {
+    /// With the changes that it makes.
+    Admitted(Box<Pod>),
+    OverQuota,
+    Refused(String),
+}
 
 /// The cluster of a run.
 #[derive(Clone, Copy)]
@@ -79,10 +89,10 @@ impl Api<'_> {
         }
     }
 
-    /// The Job's pods are deleted once it is this old.
-    pub(crate) async fn set_deadline(&self, job: &str, seconds: u64) -> Result<()> {
-        let patch = json!({"spec": {"activeDeadlineSeconds": seconds}});
-        let path = format!("{}/{job}", self.collection::<Job>());
+    /// Ends a Job or a pod by its deadline, which keeps the object.
+    pub(crate) async fn expire<T: Resource>(&self, name: &str) -> Result<()> {
+        let patch = json!({"spec": {"activeDeadlineSeconds": 1}});
+        let path = format!("{}/{name}", self.collection::<T>());
         self.client.connection.write(Method::PATCH, &path, "application/merge-patch+json", &patch).await?;
         Ok(())
     }
@@ -93,15 +103,27 @@ impl Api<'_> {
 
     /// Why the cluster would refuse pods of this template. A Job would only retry them. A full quota is no refusal.
     pub(crate) async fn refusal(&self, template: PodTemplateSpec) -> Result<Option<String>> {
+        Ok(match self.admit(template).await? {
+            Admission::Refused(why) => Some(why),
+            Admission::Admitted(_) | Admission::OverQuota => None,
+        })
+    }
+
+    /// Asks for a pod of this template, as a dry run.
+    pub(crate) async fn admit(&self, template: PodTemplateSpec) -> Result<Admission> {
         let mut pod =
             Pod { metadata: template.metadata.unwrap_or_default(), spec: template.spec, status: None };
         pod.metadata.generate_name = Some("map-".into());
         let path = Query::default().with("dryRun", "All").on(&self.collection::<Pod>());
         match self.client.connection.write(Method::POST, &path, JSON, &json!(pod)).await {
             Err(RequestError::Refused(status)) if matches!(status.code, 400 | 403 | 422) => {
-                Ok(Some(status.message).filter(|message| !message.contains("exceeded quota")))
+                Ok(if status.message.contains(OVER_QUOTA) {
+                    Admission::OverQuota
+                } else {
+                    Admission::Refused(status.message)
+                })
             }
-            answer => Ok(answer.map(|_| None)?),
+            answer => Ok(Admission::Admitted(serde_json::from_value(answer?)?)),
         }
     }
 

@@ -14,7 +14,10 @@ pub(crate) enum Start {
     /// With its image's id.
     Running(String),
     MaybeRoot,
+    /// The registry lacks the image, or denies it.
     NoImage(String),
+    /// The kubelet tries again, and may succeed.
+    PullFailed(String),
     Failed(String),
 }
 
@@ -37,9 +40,69 @@ pub(crate) fn start(pod: &Pod) -> Start {
     let message = waiting.message.unwrap_or_default();
     match waiting.reason.as_deref().unwrap_or_default() {
         "CreateContainerConfigError" if message.contains("runAsNonRoot") => Start::MaybeRoot,
-        "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" => Start::NoImage(message),
+        "InvalidImageName" => Start::NoImage(message),
+        "ErrImagePull" | "ImagePullBackOff" if is_final(&message) => Start::NoImage(message),
+        "ErrImagePull" | "ImagePullBackOff" => Start::PullFailed(message),
         _ => Start::Waiting,
     }
+}
+
+/// In the words of containerd and CRI-O.
+fn is_final(pull_error: &str) -> bool {
+    const SIGNS: [&str; 13] = [
+        ": not found",
+        "manifest unknown",
+        "name unknown",
+        "access denied",
+        "is denied",
+        "denied: ",
+        "unauthorized",
+        "authorization failed",
+        "403 forbidden",
+        "no match for platform",
+        "no image found in",
+        "x509: ",
+        "response to https client",
+    ];
+    let error = pull_error.to_lowercase();
+    SIGNS.iter().any(|sign| error.contains(sign))
+}
+
+pub(crate) fn phase(pod: &Pod) -> &str {
+    pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
+}
+
+pub(crate) fn has_ended(pod: &Pod) -> bool {
+    matches!(phase(pod), "Succeeded" | "Failed")
+}
+
+/// The phase follows only after a moment, and not at all while a sidecar runs.
+pub(crate) fn has_exited(pod: &Pod) -> bool {
+    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let state = containers
+        .find(|container| container.name == CONTAINER)
+        .and_then(|container| container.state.as_ref());
+    has_ended(pod) || state.is_some_and(|state| state.terminated.is_some())
+}
+
+/// The names of the containers that a webhook has added, and that do not end with the task.
+pub(crate) fn sidecars(pod: &Pod) -> Vec<&str> {
+    let names = pod.spec.iter().flat_map(|spec| &spec.containers).map(|container| container.name.as_str());
+    names.filter(|name| *name != CONTAINER).collect()
+}
+
+/// The pod as it would be without its [sidecars]: it has ended once its task has, and in the same way.
+pub(crate) fn without_sidecars(mut pod: Pod) -> Pod {
+    let has_sidecars = !sidecars(&pod).is_empty();
+    let Some(status) = pod.status.as_mut().filter(|_| has_sidecars) else { return pod };
+    let containers = status.container_statuses.get_or_insert_default();
+    containers.retain(|container| container.name == CONTAINER);
+    if let Some(end) = containers.first().and_then(|task| task.state.as_ref()?.terminated.as_ref()) {
+        status.phase = Some(if end.exit_code == 0 { "Succeeded" } else { "Failed" }.into());
+        // The client ends the sidecars by a deadline.
+        status.reason.take_if(|reason| reason == "DeadlineExceeded");
+    }
+    pod
 }
 
 /// Why a pod has failed. `None` if it has not, or was only lost: deleted, disrupted, or turned away by its node.
@@ -74,6 +137,12 @@ fn has_condition(pod: &Pod, name: &str) -> bool {
 pub(crate) fn pinned(image_id: &str) -> Option<(&str, &str)> {
     let reference = image_id.rsplit("://").next()?;
     Some((reference, reference.rsplit_once('@')?.1))
+}
+
+/// An image's name without its tag and digest.
+pub(crate) fn repository(image: &str) -> &str {
+    let name = image.split('@').next().unwrap_or(image);
+    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
 }
 
 pub(crate) fn lifecycle(job: &Job) -> Lifecycle {
@@ -137,6 +206,48 @@ mod tests {
             "containerStatuses": [running("istio-proxy"), running(CONTAINER)],
         }});
         assert_eq!(start(&serde_json::from_value(pod).unwrap()), Start::Running(CONTAINER.into()));
+    }
+
+    #[test]
+    fn a_pod_with_a_sidecar_ends_with_its_task() {
+        let pod = |task: Value, reason: Option<&str>| {
+            let statuses = json!([{"name": "a-proxy", "state": {"terminated": {"exitCode": 143}}}, {"name": CONTAINER, "state": task}]);
+            let status = json!({"phase": if reason.is_some() { "Failed" } else { "Running" }, "reason": reason, "containerStatuses": statuses});
+            let spec = json!({"containers": [{"name": CONTAINER}, {"name": "a-proxy"}]});
+            without_sidecars(serde_json::from_value(json!({"spec": spec, "status": status})).unwrap())
+        };
+        assert_eq!(phase(&pod(json!({"running": {}}), None)), "Running");
+        for reason in [None, Some("DeadlineExceeded")] {
+            assert_eq!(phase(&pod(json!({"terminated": {"exitCode": 0}}), reason)), "Succeeded");
+            let failed = pod(json!({"terminated": {"exitCode": 3}}), reason);
+            assert_eq!(failure(&failed).as_deref(), Some("Error (exit code 3)"));
+        }
+    }
+
+    #[test]
+    fn only_an_absent_or_denied_image_ends_the_wait() {
+        for (error, expected) in [
+            (
+                r#"failed to resolve reference "docker.io/library/a:1": docker.io/library/a:1: not found"#,
+                true,
+            ),
+            ("pull access denied, repository does not exist or may require authorization", true),
+            ("failed to fetch anonymous token: unexpected status: 401 Unauthorized", true),
+            ("reading manifest 1 in quay.io/a/b: manifest unknown", true),
+            ("pull QPS exceeded", false),
+            ("failed to do request: dial tcp 10.0.0.1:5000: connect: connection refused", false),
+            ("429 Too Many Requests - Server message: toomanyrequests", false),
+            (r#"Back-off pulling image "a:1""#, false),
+        ] {
+            assert_eq!(is_final(error), expected, "{error}");
+        }
+    }
+
+    #[test]
+    fn a_port_is_no_tag() {
+        for image in ["r:5000/a", "r:5000/a:1", "r:5000/a:1@sha256:2", "r:5000/a@sha256:2"] {
+            assert_eq!(repository(image), "r:5000/a");
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod hints;
 pub(crate) mod includes;
 pub(crate) mod packages;
 pub(crate) mod references;
+pub(crate) mod registry;
 pub(crate) mod rows;
 pub(crate) mod secrets;
 pub(crate) mod subset;

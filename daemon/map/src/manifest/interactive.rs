@@ -30,13 +30,13 @@ pub(crate) fn pod(spec: &Spec, plan: &Plan, work: &Work<'_>, profile: Option<Pro
     parts.container.stdin_once = Some(true);
     parts.container.tty = Some(has_tty);
     let mut pod = if let Some(profile) = profile {
-        let template = job::pod_template(spec, &profile, parts);
-        Pod { metadata: template.metadata.unwrap_or_default(), spec: template.spec, status: None }
+        let mut template = job::pod_template(spec, &profile, parts);
+        job::resize(spec, &profile, &mut template, &work.placement);
+        job::bare(template, &work.name)
     } else {
         parts.volumes.push(pod::claim(DATA, &spec.volume));
         pod::single(spec, &work.name, parts)
     };
-    pod.metadata.name = Some(work.name.clone());
     pod.spec.get_or_insert_default().active_deadline_seconds = Some(MAX_SECONDS);
     pod
 }

@@ -1,18 +1,18 @@
 //! The Jobs of a run on Kubernetes, and the task list that they read.
 
 use super::affinity;
+use super::limits::Limits;
 use super::pod::{self, DATA, GPU, KEPT_SECONDS, Parts, RECIPE, quantities};
 use super::script::{self, BATCH_DIRECTORY, SERVE, quoted};
 use crate::plan::layout::{BATCHES, INPUTS, TASKS};
-use crate::plan::{Plan, Pods, Step, Work};
+use crate::plan::{Placement, Plan, Pods, Step, Work};
 use crate::spec::Spec;
 use gaggle_base::pods::LARGE_SHM;
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use k8s_openapi::api::batch::v1::{self as batch, Job, JobSpec};
-use k8s_openapi::api::core::v1::{self as core, Container, PodSpec, PodTemplateSpec};
+use k8s_openapi::api::core::v1::{self as core, Container, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use std::path::Path;
-use std::time::Duration;
 
 pub(crate) const CONTAINER: &str = "main";
 /// The annotation with the [name](Pods::name) of what a Job's pods run.
@@ -26,7 +26,18 @@ pub(crate) const SUBSTITUTE_ID: i64 = 1000;
 /// Pods at a time without `--parallel`. A Job creates that many at once, whether they fit or not.
 const DEFAULT_PARALLEL: u32 = 100;
 const SHM_DIRECTORY: &str = "/dev/shm";
-const HELPER_MEMORY: &str = "64Mi";
+const SCOUT_MEMORY: &str = "64Mi";
+/// The label of helper pods and scouts.
+pub(crate) const HELPER: &str = "gaggle.dev/map-helper";
+/// Ends a helper that a sidecar keeps running after its client was killed. A client that still needs one starts another.
+const MAX_HELPER_SECONDS: i64 = 6 * 3600;
+/// What asks the usual service meshes to leave a pod alone. Some read labels, and some annotations.
+const NO_SIDECARS: [(&str, &str); 4] = [
+    ("sidecar.istio.io/inject", "false"),
+    ("linkerd.io/inject", "disabled"),
+    ("kuma.io/sidecar-injection", "disabled"),
+    ("consul.hashicorp.com/connect-inject", "false"),
+];
 
 /// What pods must know of the claim.
 #[derive(Clone, Debug, Default)]
@@ -35,8 +46,8 @@ pub(crate) struct Claim {
     pub is_bound: bool,
     /// Only one node can mount it at a time.
     pub is_single_node: bool,
-    /// `gaggle map` created it, so pods may change the group of its files.
-    pub is_own: bool,
+    /// Pods change the group of its files: `gaggle map` created it, and the namespace lets them choose one.
+    pub sets_group: bool,
 }
 
 /// Who runs the containers.
@@ -55,14 +66,17 @@ pub(crate) enum User {
 pub(crate) struct Profile {
     /// With its digest, once that is known.
     pub image: String,
+    /// The registry is asked for that digest, although the node may have it.
+    pub verifies_image: bool,
     pub user: User,
     pub claim: Claim,
     /// The other claims, which hold inputs.
     pub inputs: Vec<String>,
     /// The first of all these that only one node can mount at a time.
     pub single_node_claim: Option<String>,
-    /// The namespace refuses tasks without a CPU limit.
-    pub limits_cpu: bool,
+    pub limits: Limits,
+    /// A webhook would add containers that keep a pod running.
+    pub declines_sidecars: bool,
     /// Tasks are about to run.
     pub needs_room: bool,
 }
@@ -71,19 +85,29 @@ pub(crate) fn parallelism(spec: &Spec) -> usize {
     spec.policy.parallel.unwrap_or(DEFAULT_PARALLEL) as usize
 }
 
+/// It ends once its client has stopped renewing its lease. It is no Job, since some clusters forbid Jobs that idle.
 pub(crate) fn helper_pod(spec: &Spec, profile: &Profile, node: Option<&str>) -> PodTemplateSpec {
     let mut parts = Parts::default();
     parts.mount(DATA, "/gaggle/volume");
+    parts.add_empty("lease", "/gaggle/lease");
     parts.add_input_volumes(spec, profile.inputs.iter().collect());
     parts.set("GAGGLE_SERVE", &SERVE.replace('$', "$$"));
     parts.container.command =
         Some(vec!["sh".into(), "-c".into(), script::inline("helper", &[]).replace('$', "$$")]);
-    let resources = parts.container.resources.get_or_insert_default();
-    resources.requests = Some(quantities([("cpu", "100m"), ("memory", HELPER_MEMORY)]));
-    resources.limits = Some(quantities([("cpu", "1"), ("memory", "256Mi")]));
-    let mut template = pod_template(spec, profile, parts);
+    parts.container.termination_message_policy = Some("FallbackToLogsOnError".into());
+    // It needs no network.
+    let mut template = pod_template(spec, &Profile { declines_sidecars: true, ..profile.clone() }, parts);
+    template
+        .metadata
+        .get_or_insert_default()
+        .labels
+        .get_or_insert_default()
+        .insert(HELPER.into(), "true".into());
+    let pod = template.spec.get_or_insert_default();
+    pod.containers[0].resources = Some(profile.limits.helper(spec));
+    pod.active_deadline_seconds = Some(MAX_HELPER_SECONDS);
     if let Some(node) = node {
-        affinity::require_name(&mut template.spec.get_or_insert_default().affinity, "In", node);
+        affinity::require_name(&mut pod.affinity, "In", node);
     }
     template
 }
@@ -93,25 +117,32 @@ pub(crate) fn scout_pod(spec: &Spec, profile: &Profile) -> PodTemplateSpec {
     let needs = &spec.resources;
     let mut template = helper_pod(spec, profile, None);
     // A namespace may need limits.
-    let memory = needs.memory.as_ref().map_or(HELPER_MEMORY, |memory| &memory.text);
+    let memory = needs.memory.as_ref().map_or(SCOUT_MEMORY, |memory| &memory.text);
     let mut size = quantities([("cpu", needs.cpu.text.as_str()), ("memory", memory)]);
     size.extend(quantities((needs.gpus > 0).then_some((GPU, needs.gpus.to_string().as_str()))));
     let resources =
         core::ResourceRequirements { requests: Some(size.clone()), limits: Some(size), claims: None };
     let containers = &mut template.spec.get_or_insert_default().containers;
-    containers.push(Container { name: "task".into(), resources: Some(resources), ..containers[0].clone() });
+    let mut task = Container { name: "task".into(), resources: Some(resources), ..containers[0].clone() };
+    profile.limits.raise(&mut task);
+    containers.push(task);
     template
 }
 
-pub(crate) fn helper_job(spec: &Spec, name: &str, template: PodTemplateSpec, lease: Duration) -> Job {
-    let job = JobSpec {
-        template,
-        backoff_limit: Some(0),
-        active_deadline_seconds: Some(lease.as_secs().cast_signed()),
-        ttl_seconds_after_finished: Some(10),
-        ..JobSpec::default()
-    };
-    Job { metadata: pod::labelled(spec, Some(name)), spec: Some(job), status: None }
+/// A pod without an owner.
+pub(crate) fn bare(PodTemplateSpec { metadata, spec }: PodTemplateSpec, name: &str) -> Pod {
+    let mut pod = Pod { metadata: metadata.unwrap_or_default(), spec, status: None };
+    pod.metadata.name = Some(name.into());
+    pod
+}
+
+/// Gives a pod the memory that `--memory auto` has chosen, as far as the namespace allows.
+pub(super) fn resize(spec: &Spec, profile: &Profile, template: &mut PodTemplateSpec, placement: &Placement) {
+    if placement.memory.is_some() {
+        let container = &mut template.spec.get_or_insert_default().containers[0];
+        pod::resize(container, placement);
+        profile.limits.fit_memory(container, spec);
+    }
 }
 
 /// An Indexed Job.
@@ -126,8 +157,8 @@ pub(crate) fn job(spec: &Spec, plan: &Plan, profile: &Profile, work: &Work<'_>) 
     let rule =
         batch::PodFailurePolicyRule { action: "Ignore".into(), on_pod_conditions, on_exit_codes: None };
     let mut template = task_pod(spec, plan, profile, &work.name, work.pods);
+    resize(spec, profile, &mut template, &work.placement);
     let pod = template.spec.get_or_insert_default();
-    pod::resize(&mut pod.containers[0], &work.placement);
     work.placement.avoided.iter().for_each(|node| affinity::require_name(&mut pod.affinity, "NotIn", node));
     let job = JobSpec {
         completion_mode: Some("Indexed".into()),
@@ -190,11 +221,12 @@ pub(super) fn pod_template(spec: &Spec, profile: &Profile, mut parts: Parts) -> 
     let complete = |mut container: Container| {
         container.image = Some(profile.image.clone());
         // A node's copy of a tag may be outdated.
-        container.image_pull_policy =
-            Some(if profile.image.contains('@') { "IfNotPresent" } else { "Always" }.into());
-        if profile.limits_cpu {
+        let is_pinned = profile.image.contains('@') && !profile.verifies_image;
+        container.image_pull_policy = Some(if is_pinned { "IfNotPresent" } else { "Always" }.into());
+        if profile.limits.needs_cpu_limit {
             pod::set_limit(&mut container, "cpu", &spec.resources.cpu.text);
         }
+        profile.limits.raise(&mut container);
         container.security_context = is_restricted.then(|| core::SecurityContext {
             allow_privilege_escalation: Some(false),
             capabilities: Some(core::Capabilities { drop: Some(vec!["ALL".into()]), add: None }),
@@ -213,8 +245,8 @@ pub(super) fn pod_template(spec: &Spec, profile: &Profile, mut parts: Parts) -> 
         run_as_non_root: is_restricted.then_some(true),
         run_as_user: (profile.user == User::Substitute).then_some(SUBSTITUTE_ID),
         // A new disk belongs to root. In another claim this would change the group of other people's files.
-        fs_group: profile.claim.is_own.then_some(SUBSTITUTE_ID),
-        fs_group_change_policy: profile.claim.is_own.then(|| "OnRootMismatch".into()),
+        fs_group: profile.claim.sets_group.then_some(SUBSTITUTE_ID),
+        fs_group_change_policy: profile.claim.sets_group.then(|| "OnRootMismatch".into()),
         ..Default::default()
     };
     let mut pod = PodSpec {
@@ -232,6 +264,11 @@ pub(super) fn pod_template(spec: &Spec, profile: &Profile, mut parts: Parts) -> 
         ..PodSpec::default()
     };
     let mut metadata = pod::labelled(spec, None);
+    if profile.declines_sidecars {
+        let requests = NO_SIDECARS.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        metadata.labels.get_or_insert_default().extend(requests.clone());
+        metadata.annotations = Some(requests.into());
+    }
     // The first of these pods may go to any node, and the others follow it.
     if let Some(claim) = &profile.single_node_claim {
         let label = [(SINGLE_NODE.to_owned(), claim.clone())];

@@ -5,6 +5,7 @@ pub(crate) mod batch;
 pub(crate) mod environment;
 pub(crate) mod interactive;
 pub(crate) mod job;
+pub(crate) mod limits;
 pub(crate) mod pod;
 pub(crate) mod script;
 pub(crate) mod workflow;

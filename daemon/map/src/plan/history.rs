@@ -40,6 +40,8 @@ pub(crate) struct History {
     pub longest: Option<(i64, String)>,
     /// `None` if the cluster does not measure it.
     pub peak_bytes: Option<u64>,
+    /// The limit that the namespace has given to pods without `--memory`.
+    pub default_memory: Option<String>,
     /// The run time of each task that succeeded in a container of its own.
     pub seconds: Vec<i64>,
     pub has_shown_failure: bool,
@@ -156,6 +158,7 @@ impl History {
         }
         self.longest = self.longest.take().max(later.longest);
         self.peak_bytes = self.peak_bytes.max(later.peak_bytes);
+        self.default_memory = later.default_memory.or(self.default_memory.take());
         self.earlier_attempts.extend(later.earlier_attempts);
         self.seconds.extend(later.seconds);
     }

@@ -39,6 +39,14 @@ impl Image {
     }
 }
 
+/// What to do about an error that says that the image is not for its node's architecture.
+pub(crate) fn architecture_advice(error: &str) -> Option<&'static str> {
+    let signs = ["/sh: exec format error", "no match for platform", "no image found in"];
+    signs.iter().any(|sign| error.contains(sign)).then_some(
+        "The image is not built for that node's architecture. Choose the right nodes, as with --on kubernetes.io/arch=amd64",
+    )
+}
+
 /// Each build that a task may have run, with the digests that it is known to have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Identity(pub BTreeMap<String, BTreeSet<String>>);

@@ -32,7 +32,7 @@ pub(crate) use digest::{cache_name, digest, is_digest, of_entry};
 pub(crate) use facts::Mark;
 pub(crate) use files::{Files, Version};
 pub(crate) use history::{History, LOG_LINES, Standing};
-pub(crate) use image::{Environment, Identity, Image};
+pub(crate) use image::{Environment, Identity, Image, architecture_advice};
 pub(crate) use item::{Further, Input, Item, Source, VolumeFile};
 pub(crate) use journal::Found;
 pub(crate) use places::Placed;

@@ -1,7 +1,7 @@
 //! Failed tasks: the first one at once, and all of them in groups at the end.
 
 use crate::event::{Event, Events};
-use crate::plan::{History, LOG_LINES, Results, State};
+use crate::plan::{History, LOG_LINES, Results, State, architecture_advice};
 use std::collections::HashMap;
 
 const LINE_CHARS: usize = 300;
@@ -90,6 +90,10 @@ pub(super) fn report_nodes(failed: &[&str], results: &Results<'_>, history: &His
             results.plan.count(count),
             remedy(node)
         ));
+    }
+    let logs = failed.iter().filter_map(|key| history.states.get(*key)?.log.as_deref());
+    if let Some(advice) = logs.map(String::from_utf8_lossy).find_map(|log| architecture_advice(&log)) {
+        events.note(advice);
     }
     if let Some(node) = history.nodes.only_failing(failed).filter(|_| failed.len() > 1) {
         events.note(format!("All failures were on {node}; {}.", remedy(node)));

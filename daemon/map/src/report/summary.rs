@@ -103,7 +103,12 @@ impl Summary<'_> {
     fn report_figures(self) {
         let Self { spec, events, results, history } = self;
         let History { restarts, longest, peak_bytes, .. } = history;
-        let limit = spec.resources.memory.as_ref().map_or("a node had free", |memory| &memory.text);
+        let default = history
+            .default_memory
+            .as_ref()
+            .map(|limit| format!("{limit}, the namespace's default; pass --memory"));
+        let limit = spec.resources.memory.as_ref().map(|memory| &memory.text).or(default.as_ref());
+        let limit = limit.map_or("a node had free", String::as_str);
         let limit =
             history.sizer.as_ref().and_then(|sizer| sizer.largest()).map_or(limit.into(), sizing::quantity);
         let measured =

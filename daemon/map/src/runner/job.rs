@@ -1,23 +1,27 @@
 //! The runner on Kubernetes: each submission is an Indexed Job, and so is the reduce step.
 
+use super::entrypoint;
 use super::follow::Follower;
 use super::interface::Runner;
-use super::tracker::{Followed, attempt_of, ending, index_of};
-use crate::cluster::{Api, Helper, JOB_NAME, status};
+use super::tracker::{Followed, Tracker, attempt_of, ending, index_of};
+use crate::cluster::{Admission, Api, Helper, JOB_NAME, is_transient, reason, status};
 use crate::manifest::job::{self, Profile, WORK};
-use crate::manifest::pod::{LABEL, RECIPE, SECRETS};
+use crate::manifest::pod::{LABEL, Parts, RECIPE, SECRETS};
 use crate::plan::decide::Division;
 use crate::plan::{History, Image, Kind, Lifecycle, Plan, Pods, State, Submission, Task, Work};
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use async_trait::async_trait;
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::text::printable;
+use gaggle_client_base::workflow::POLL;
 use gaggle_workflow::record::Phase;
 use k8s_openapi::Resource;
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
+use std::convert::Infallible;
 
 /// Of one Job. Each pod reads the task list up to its own line.
 const MAX_PODS: usize = 10_000;
@@ -27,22 +31,78 @@ const MAX_LOSSES: u32 = 3;
 pub(crate) struct Jobs<'a> {
     api: Api<'a>,
     helper: &'a Helper<'a>,
-    limits_cpu: Cell<bool>,
     /// How often each task's pod was lost, by key.
     losses: RefCell<HashMap<String, u32>>,
 }
 
 impl<'a> Jobs<'a> {
     pub(crate) fn new(helper: &'a Helper<'a>) -> Self {
-        Self { api: helper.api, helper, limits_cpu: Cell::new(false), losses: RefCell::default() }
+        Self { api: helper.api, helper, losses: RefCell::default() }
     }
 
-    fn profile(&self) -> Profile {
-        Profile { limits_cpu: self.limits_cpu.get(), ..self.helper.profile() }
+    async fn admit(&self, plan: &Plan) -> Result<Admission> {
+        self.api.admit(job::task_pod(self.api.spec, plan, &self.helper.profile(), "map", Pods::Tasks)).await
     }
 
-    async fn refusal(&self, plan: &Plan) -> Result<Option<String>> {
-        self.api.refusal(job::task_pod(self.api.spec, plan, &self.profile(), "map", Pods::Tasks)).await
+    /// Changes the tasks' pods as far as the namespace needs, and says how.
+    async fn fit(&self, plan: &Plan) -> Result<Admission> {
+        let Api { spec, events, .. } = self.api;
+        let mut admission = self.admit(plan).await?;
+        if matches!(&admission, Admission::Refused(why) if why.contains("limits.cpu") || why.contains("cpu limit"))
+        {
+            self.helper.change_profile(|profile| profile.limits.needs_cpu_limit = true);
+            admission = self.admit(plan).await?;
+        }
+        // A full quota hides what a webhook would add.
+        if !matches!(&admission, Admission::Admitted(pod) if status::sidecars(pod).is_empty()) {
+            self.helper.change_profile(|profile| profile.declines_sidecars = true);
+            admission = self.admit(plan).await?;
+        }
+        let limits = self.helper.profile().limits;
+        if let raised @ [_, ..] = limits.raise(&mut Parts::new(spec).container).as_slice() {
+            events.note(format!("each container gets the namespace's minimum: {}", raised.join(", ")));
+        }
+        if limits.needs_cpu_limit {
+            events.note("the namespace needs a CPU limit, so no container gets more CPU than it asks for");
+        }
+        if let Admission::Admitted(pod) = &admission
+            && let sidecars @ [_, ..] = status::sidecars(pod).as_slice()
+        {
+            events.warn(format!(
+                "the cluster adds {} to each pod. This command stops that once the task has ended, so the run needs it \
+                 to go on, and kubectl shows the pods as failed",
+                printable(&sidecars.join(" and "))
+            ));
+        }
+        Ok(admission)
+    }
+
+    /// Ends the pods whose tasks have ended. Unlike deletion, this keeps their logs.
+    async fn stop_sidecars(&self, tracker: &RefCell<Tracker>) -> Result<Infallible> {
+        loop {
+            tokio::time::sleep(POLL).await;
+            let lingering = std::mem::take(&mut tracker.borrow_mut().lingering);
+            for pod in lingering {
+                match self.api.expire::<Pod>(&pod).await {
+                    Err(error) if is_transient(&error) => _ = tracker.borrow_mut().lingering.insert(pod),
+                    gone if reason(&gone) == Some("NotFound") => {}
+                    stopped => stopped.with_context(|| format!("cannot stop the sidecars of {pod}"))?,
+                }
+            }
+        }
+    }
+
+    /// How many of these pods one Job may have.
+    async fn room_for(&self, pods: usize) -> Result<usize> {
+        let Some(quota) = self.helper.profile().limits.max_pods else { return Ok(MAX_PODS) };
+        // A Job keeps the pod of each attempt.
+        let attempts = usize::from(self.api.spec.policy.retries) + 1;
+        let room = self.api.room_for_pods(quota, pods.max(1) * attempts).await?;
+        ensure!(
+            attempts < quota || attempts == 1,
+            "the namespace's quota of {quota} pods cannot hold the helper and {attempts} attempts of a task; lower --retries"
+        );
+        Ok((room / attempts).clamp(1, MAX_PODS))
     }
 
     /// Whether the task or batch at this index has been lost too often to be submitted again.
@@ -80,20 +140,19 @@ impl<'a> Jobs<'a> {
 #[async_trait(?Send)]
 impl Runner for Jobs<'_> {
     async fn open(&self) -> Result<(Image, String)> {
-        Ok((self.helper.start(BTreeSet::new()).await?, self.profile().claim.uid))
+        let mut image = self.helper.start(BTreeSet::new()).await?;
+        if self.api.spec.program.keep_entrypoint {
+            image.entrypoint = Some(entrypoint::read(self.api.spec, &image.id).await?);
+        }
+        Ok((image, self.helper.profile().claim.uid))
     }
 
     async fn check(&self, plan: &Plan, _: Option<&str>) -> Result<()> {
         let Api { spec, events, .. } = self.api;
-        let mut refusal = self.refusal(plan).await?;
-        if refusal.as_ref().is_some_and(|why| why.contains("limits.cpu") || why.contains("cpu limit")) {
-            let cpu = &spec.resources.cpu.text;
-            events.note(format!("the namespace needs a CPU limit, so each container gets at most {cpu} CPU"));
-            self.limits_cpu.set(true);
-            refusal = self.refusal(plan).await?;
-        }
-        let Some(why) = refusal else {
-            events.note("if the image has an entrypoint, it is skipped; begin the command with it to use it");
+        let Admission::Refused(why) = self.fit(plan).await? else {
+            if !spec.program.keep_entrypoint {
+                events.note("if the image has an entrypoint, it is skipped; --keep-entrypoint runs the command through it");
+            }
             return self.helper.make_room().await;
         };
         let advice = match &spec.resources.memory {
@@ -105,7 +164,7 @@ impl Runner for Jobs<'_> {
     }
 
     fn pod_profile(&self) -> Option<Profile> {
-        Some(self.profile())
+        Some(self.helper.profile())
     }
 
     async fn list(&self) -> Result<Vec<Submission>> {
@@ -120,12 +179,14 @@ impl Runner for Jobs<'_> {
     async fn divide<'a>(&self, _: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
         let spec = self.api.spec;
         let size = spec.policy.batch.map_or(1, |size| size.of_each(tasks.len(), job::parallelism(spec)));
-        let groups = tasks.chunks(size).take(MAX_PODS).map(<[_]>::to_vec).collect();
+        let room = self.room_for(tasks.len().div_ceil(size)).await?;
+        let groups = tasks.chunks(size).take(room).map(<[_]>::to_vec).collect();
         Ok(Division { kind: Kind::Job, groups, can_await_inputs: false })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {
-        Ok(self.submission(self.api.create(&job::job(self.api.spec, plan, &self.profile(), work)).await?))
+        let job = job::job(self.api.spec, plan, &self.helper.profile(), work);
+        Ok(self.submission(self.api.create_within_quota(&job).await?))
     }
 
     /// A Job counts a deleted pod as failed. Its task gets no state, and so runs again in the next Job.
@@ -144,18 +205,25 @@ impl Runner for Jobs<'_> {
         };
         tracker.borrow_mut().indexed = submission.pod_keys().cloned().collect();
         let follower = Follower { api: self.api, followed, label: JOB_NAME };
-        let job = follower.run(ended, why_no_pod).await?;
+        let job = tokio::select! {
+            job = follower.run(ended, why_no_pod) => job?,
+            Err(error) = self.stop_sidecars(tracker) => return Err(error),
+        };
         let mut history = tracker.borrow().history(plan);
         if status::is_stopped(&job) {
             history.stop = Some(format!("{name} was stopped"));
             history.restarts.clear();
         }
-        let pods = self.api.pods_of(name).await?;
+        let pods: Vec<_> = self.api.pods_of(name).await?.into_iter().map(status::without_sidecars).collect();
+        history.default_memory =
+            pods.first().and_then(memory_limit).filter(|_| self.api.spec.resources.memory.is_none());
         let last_attempts = pods.iter().filter(|pod| attempt_of(pod) >= submission.retries);
         let mut failures: HashMap<_, _> = last_attempts
             .filter_map(|pod| Some((index_of(pod)?, ending(pod).filter(State::has_failed)?)))
             .collect();
-        let completed = status::completed_indexes(&job);
+        let mut completed = status::completed_indexes(&job);
+        let with_sidecars = pods.iter().filter(|pod| !status::sidecars(pod).is_empty());
+        completed.extend(with_sidecars.filter(|pod| status::phase(pod) == "Succeeded").filter_map(index_of));
         for (index, key) in submission.pod_keys().enumerate() {
             let state = if completed.contains(&index) {
                 State { phase: Phase::Succeeded, ..State::default() }
@@ -177,6 +245,11 @@ impl Runner for Jobs<'_> {
 
     /// Unlike deletion, this keeps the Job until its pods have ended, and the logs of finished ones.
     async fn stop(&self, name: &str) -> Result<()> {
-        self.api.set_deadline(name, 1).await
+        self.api.expire::<Job>(name).await
     }
+}
+
+fn memory_limit(pod: &Pod) -> Option<String> {
+    let task = pod.spec.as_ref()?.containers.iter().find(|container| container.name == job::CONTAINER)?;
+    Some(task.resources.as_ref()?.limits.as_ref()?.get("memory")?.0.clone())
 }

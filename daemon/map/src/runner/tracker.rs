@@ -2,7 +2,7 @@
 //!
 //! Pods tell more than the Workflow does, and sooner: a large one is published only every few seconds.
 
-use crate::cluster::status::failure;
+use crate::cluster::status::{failure, has_ended, without_sidecars};
 use crate::event::{Counts, TaskProgress};
 use crate::manifest::job::FAILURE_COUNT;
 use crate::manifest::script::TASK_DIRECTORY;
@@ -16,7 +16,7 @@ use indicatif::ProgressBar;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::mem::discriminant;
 use std::time::Instant;
 
@@ -67,6 +67,8 @@ pub(crate) struct Tracker {
     pub succeeded: Vec<String>,
     /// The attempts that have ended, until the caller takes them. One may appear more than once.
     pub ended: Vec<(String, State)>,
+    /// The pods that only a sidecar keeps running, until the caller takes them.
+    pub lingering: BTreeSet<String>,
     /// The key and the reason of each pod that was lost with work done, by uid.
     pub lost: HashMap<String, (String, String)>,
 }
@@ -138,6 +140,24 @@ impl Tracker {
     }
 
     pub(crate) fn observe(&mut self, pod: &Pod, now: Instant) {
+        if self.indexed.is_empty() {
+            return self.observe_task(pod, now);
+        }
+        let task = without_sidecars(pod.clone());
+        if has_ended(&task)
+            && !has_ended(pod)
+            && pod.spec.as_ref().is_some_and(|it| it.active_deadline_seconds != Some(1))
+        {
+            self.lingering.extend(pod.metadata.name.clone());
+        }
+        // The Job takes a pod whose sidecars were ended for failed, and its next attempt only finds the result.
+        let attempt = index_of(pod).and_then(|index| self.attempts.get(self.indexed.get(index)?));
+        if !attempt.is_some_and(|attempt| matches!(attempt.stage, Stage::Succeeded(_))) {
+            self.observe_task(&task, now);
+        }
+    }
+
+    fn observe_task(&mut self, pod: &Pod, now: Instant) {
         let indexed = index_of(pod).and_then(|index| self.indexed.get(index));
         let key = indexed.map(String::as_str).or_else(|| key_of(pod));
         let Some((key, status)) = key.zip(pod.status.as_ref()) else { return };

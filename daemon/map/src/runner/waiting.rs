@@ -2,7 +2,7 @@
 
 use super::tracker::{Attempt, Followed, Stage};
 use crate::cluster::{Api, QUORUM_WITHIN};
-use crate::plan::Kind;
+use crate::plan::{Kind, architecture_advice};
 use anyhow::Result;
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_base::storage::INPUT_OFFLINE;
@@ -149,7 +149,9 @@ impl<'a> Waiting<'a> {
                 // A build that has lost its tag is fetched by its id.
                 let is_superseded =
                     why.contains("@sha256:") && !image.contains("sha256:") && !is_saved(image);
+                let is_superseded = is_superseded && self.api.kind == Kind::Workflow;
                 let advice = if is_superseded { SUPERSEDED } else { "" };
+                let why = architecture_advice(why).map_or(why.clone(), |advice| format!("{why}. {advice}"));
                 reasons.insert(format!("start on {node}"), format!("waiting on node {node}: {advice}{why}"));
                 continue;
             }

@@ -4,12 +4,12 @@
 
 use super::{plan, work};
 use crate::manifest::job::{self, Claim, Profile, User};
+use crate::manifest::limits::Limits;
 use crate::manifest::workflow::Workflow;
 use crate::manifest::{batch, pod, script};
 use crate::plan::{Pods, Results, Stored, Work, digest};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 const RELEASED: [&str; 4] = ["task keys", "other keys", "result list", "unpack script"];
 const CASES: [(&str, &str); 3] = [
@@ -59,10 +59,15 @@ fn made(line: &str) -> BTreeMap<&'static str, Value> {
         _ => Profile {
             image: "i@sha256:1".into(),
             user: User::Substitute,
-            claim: Claim { is_own: true, ..Claim::default() },
+            verifies_image: false,
+            claim: Claim { sets_group: true, ..Claim::default() },
             inputs: vec!["data".into()],
             single_node_claim: Some("data".into()),
-            limits_cpu: true,
+            limits: Limits::of(
+                &[],
+                &[serde_json::from_value(json!({"spec": {"hard": {"limits.cpu": "9"}}})).unwrap()],
+            ),
+            declines_sidecars: false,
             needs_room: true,
         },
     };
@@ -73,7 +78,7 @@ fn made(line: &str) -> BTreeMap<&'static str, Value> {
         made.insert(name, json!(job::job(spec, plan, &profile, &work)));
     }
     let helper = job::helper_pod(spec, &profile, Some("node"));
-    made.insert("helper job", json!(job::helper_job(spec, "name", helper, Duration::from_secs(60))));
+    made.insert("helper pod", json!(job::bare(helper, "name")));
     made.insert("scout", json!(job::scout_pod(spec, &profile)));
     made
 }

@@ -46,7 +46,7 @@ pub(crate) async fn open(api: Api<'_>) -> Result<Claim> {
         uid: claim.metadata.uid.unwrap_or_default(),
         is_bound: spec.volume_name.is_some(),
         is_single_node: note_single_node(api, name, &modes, "ReadWriteMany"),
-        is_own: claim.metadata.labels.is_some_and(|labels| labels.contains_key(LABEL)),
+        sets_group: claim.metadata.labels.is_some_and(|labels| labels.contains_key(LABEL)),
     })
 }
 

@@ -5,12 +5,14 @@ use super::launcher::{Launch, Launcher};
 use super::shell::{Error, Request, Shell};
 use crate::cluster::api::Api;
 use crate::cluster::status::{self, Start};
-use crate::manifest::job::{Profile, SUBSTITUTE_ID, User};
-use crate::plan::{Identity, Image};
-use anyhow::{Context, Result, bail};
+use crate::manifest::job::{self, Profile, SUBSTITUTE_ID, User};
+use crate::plan::{Identity, Image, architecture_advice};
+use anyhow::{Context, Result, anyhow};
 use gaggle_client_base::text::printable;
+use gaggle_sched::scheduler::familiar;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
@@ -21,6 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// An attempt that lasted this long has probably moved data.
 const LONG_ATTEMPT: Duration = Duration::from_secs(20);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The helper ends after a minute without a renewal.
+const RENEW_EVERY: Duration = Duration::from_secs(10);
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) struct Helper<'a> {
@@ -58,11 +62,31 @@ impl<'a> Helper<'a> {
     pub(crate) async fn attend(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
         let ended = tokio::select! {
             ended = work => ended,
-            never = self.launcher.renew() => match never {},
+            never = self.renew() => match never {},
         };
-        // If this fails, the deadline ends it.
+        // If this fails, it ends with its lease.
         _ = timeout(STOP_WITHIN, self.launcher.delete()).await;
         ended
+    }
+
+    /// It has a shell of its own, since a transfer may keep the others busy for long.
+    async fn renew(&self) -> Infallible {
+        let mut open: Option<(String, Shell)> = None;
+        loop {
+            sleep(RENEW_EVERY).await;
+            let Some(pod) = self.launcher.pod() else { continue };
+            let earlier = open.take().filter(|(of, _)| *of == pod);
+            let renewal = async {
+                let mut shell = match earlier {
+                    Some((_, shell)) => shell,
+                    None => Shell::open(self.api, &pod).await.ok()?,
+                };
+                shell.call(&Request::new("renew"), &mut io::empty(), &mut io::sink()).await.ok()?;
+                Some((pod, shell))
+            };
+            // A helper that has ended is replaced at the next request.
+            open = timeout(RENEW_EVERY, renewal).await.ok().flatten();
+        }
     }
 
     /// Opens the run's claim and those of `inputs`, and finds a user for the image that the namespace admits. Returns the
@@ -78,6 +102,8 @@ impl<'a> Helper<'a> {
             single_node = single_node.or(claim::check_input(self.api, input).await?.then_some(*input));
         }
         let claim = claim::open(self.api).await?;
+        self.api.delete_ended_helpers().await?;
+        let limits = self.api.limits().await?;
         self.profile.replace(Profile {
             image: name.clone(),
             inputs: inputs.into_iter().map(str::to_owned).collect(),
@@ -85,34 +111,104 @@ impl<'a> Helper<'a> {
             // The first pod may decide for good where a new volume is.
             needs_room: !claim.is_bound,
             claim,
+            limits,
             ..Profile::default()
         });
-        let (pod, image_id) = loop {
-            let user = self.profile.borrow().user;
-            let next = match (self.launcher.launch(&self.profile()).await?, user) {
-                (Launch::Running { pod, image_id }, _) => break (pod, image_id),
-                (Launch::MaybeRoot, User::NonRoot) => User::Any,
-                (Launch::Refused(_), User::Any) => User::Substitute,
-                (Launch::Refused(why), _) => bail!("the cluster refuses the helper pod: {}", printable(&why)),
-                (Launch::MaybeRoot, _) => {
-                    bail!("the cluster does not let {name} run as its user; give it a numeric USER")
-                }
-            };
-            self.profile.borrow_mut().user = next;
-        };
-        if self.profile.borrow().user == User::Substitute {
-            self.api.events.warn(format!("the namespace needs a numeric user that is not root, and {name} has none. The tasks run as user {SUBSTITUTE_ID}"));
-        }
-        let (pinned, digest) = status::pinned(&image_id).with_context(|| {
-            format!("the cluster reports no digest of {name}, only \"{}\"", printable(&image_id))
-        })?;
-        self.profile.borrow_mut().image = pinned.into();
+        let (pod, image_id) = self.launch_as_admitted().await?;
+        let (pod, digest) = self.pin(pod, &image_id).await?;
         *self.pod.lock().await = pod;
         let prepared = self.ask(&Request::new("prepare")).await;
         prepared.with_context(|| format!("the image {name} cannot use the claim {}", self.volume()))?;
-        let image = Image { id: digest.into(), identity: Identity::of_digest(digest), ..Image::default() };
+        let image = Image { identity: Identity::of_digest(&digest), id: digest, ..Image::default() };
         self.image.replace(Some(image.clone()));
         Ok(image)
+    }
+
+    /// Finds the user and group that the namespace admits. Returns the pod and its image's id.
+    async fn launch_as_admitted(&self) -> Result<(String, String)> {
+        let name = &self.api.spec.program.image;
+        loop {
+            let mut profile = self.profile();
+            match (self.launcher.launch(&profile).await?, profile.user) {
+                (Launch::Running { pod, image_id }, user) => {
+                    if user == User::Substitute {
+                        self.api.events.warn(format!("the namespace needs a numeric user that is not root, and {name} has none. The tasks run as user {SUBSTITUTE_ID}"));
+                    }
+                    return Ok((pod, image_id));
+                }
+                (Launch::Refused(_), _) if self.is_admitted_without_group(&profile).await? => {
+                    profile.claim.sets_group = false
+                }
+                (Launch::MaybeRoot, User::NonRoot) => profile.user = User::Any,
+                (Launch::Refused(_), User::Any) => profile.user = User::Substitute,
+                (failed, _) => return Err(self.explain(failed)),
+            }
+            self.profile.replace(profile);
+        }
+    }
+
+    /// OpenShift allows only the project's group, and sets it itself.
+    async fn is_admitted_without_group(&self, profile: &Profile) -> Result<bool> {
+        let mut without = profile.clone();
+        without.claim.sets_group = false;
+        Ok(profile.claim.sets_group
+            && self.api.refusal(job::helper_pod(self.api.spec, &without, None)).await?.is_none())
+    }
+
+    /// Makes later pods run the helper's build. Returns the helper, which may be a new one, and the digest.
+    async fn pin(&self, pod: String, image_id: &str) -> Result<(String, String)> {
+        let name = &self.api.spec.program.image;
+        if let Some((_, digest)) = name.split_once('@') {
+            return Ok((pod, digest.into()));
+        }
+        let (reported, digest) = status::pinned(image_id).with_context(|| {
+            format!("the cluster reports no digest of {name}, only \"{}\"", printable(image_id))
+        })?;
+        let own = format!("{}@{digest}", status::repository(name));
+        if familiar(reported) == familiar(&own) {
+            self.profile.borrow_mut().image = reported.into();
+            return Ok((pod, digest.into()));
+        }
+        // A node reports the first repository under which it knows an image. That may be another user's, and be gone.
+        let pinned = Profile { image: own, ..self.profile() };
+        match self.launcher.launch(&Profile { verifies_image: true, ..pinned.clone() }).await? {
+            Launch::Running { pod, .. } => {
+                self.profile.replace(pinned);
+                Ok((pod, digest.into()))
+            }
+            Launch::NoImage(_) => {
+                self.api.events.warn(format!(
+                    "the node knows {name} as {}, and its own repository lacks that digest. Each task pulls the tag, so do \
+                     not push it during the run",
+                    printable(reported)
+                ));
+                Ok((self.relaunch(&self.profile()).await?, digest.into()))
+            }
+            failed => Err(self.explain(failed)),
+        }
+    }
+
+    /// Why a helper does not run.
+    fn explain(&self, launch: Launch) -> anyhow::Error {
+        let image = &self.api.spec.program.image;
+        let short = image.rsplit('/').next().unwrap_or(image);
+        match launch {
+            Launch::Refused(why) => anyhow!("the cluster refuses the helper pod: {}", printable(&why)),
+            Launch::NoImage(why) => {
+                let push = format!(
+                    "If the image is only on your computer, push it to a registry that the cluster can reach:\n  docker tag \
+                     {image} REGISTRY/{short}\n  docker push REGISTRY/{short}\nThen pass --image REGISTRY/{short}"
+                );
+                anyhow!(
+                    "the cluster cannot pull {image}: {}\n{}",
+                    printable(&why),
+                    architecture_advice(&why).unwrap_or(&push)
+                )
+            }
+            Launch::MaybeRoot | Launch::Running { .. } => {
+                anyhow!("the cluster does not let {image} run as its user; give it a numeric USER")
+            }
+        }
     }
 
     /// The whole answer to a request that can be repeated.
@@ -183,12 +279,15 @@ impl<'a> Helper<'a> {
         Ok(())
     }
 
+    /// For what the tasks' pods turn out to need.
+    pub(crate) fn change_profile(&self, change: impl FnOnce(&mut Profile)) {
+        change(&mut self.profile.borrow_mut());
+    }
+
     async fn relaunch(&self, profile: &Profile) -> Result<String> {
-        let image = &self.api.spec.program.image;
         match self.launcher.launch(profile).await? {
             Launch::Running { pod, .. } => Ok(pod),
-            Launch::Refused(why) => bail!("the cluster refuses the helper pod: {}", printable(&why)),
-            Launch::MaybeRoot => bail!("the cluster no longer lets {image} run as its user"),
+            failed => Err(self.explain(failed)),
         }
     }
 }

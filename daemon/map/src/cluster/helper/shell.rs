@@ -157,11 +157,20 @@ mod tests {
     use sha2::{Digest, Sha256};
     use std::process::Command;
 
+    const SHELLS: [&str; 4] = ["sh", "bash", "sh with coreutils 8.4", "bash with coreutils 8.4"];
+
     /// Runs `serve.sh` in `dir` with the marker `#`, and returns its standard output and error.
     fn serve(shell: &str, dir: &std::path::Path, input: &[u8]) -> (String, String) {
         let mut stdin = tempfile::NamedTempFile::new().unwrap();
         stdin.write_all(input).unwrap();
         let script = script::SERVE.replace("/gaggle/volume", ".");
+        let (shell, script) = match shell.strip_suffix(" with coreutils 8.4") {
+            Some(shell) => (
+                shell,
+                format!("dd() {{ '{}/src/tests/old-dd' \"$@\"; }}\n{script}", env!("CARGO_MANIFEST_DIR")),
+            ),
+            None => (shell, script),
+        };
         let mut command = Command::new(shell);
         command.args(["-c", &script, "sh", "#"]).current_dir(dir).stdin(stdin.reopen().unwrap());
         let output = command.output().unwrap();
@@ -177,7 +186,7 @@ mod tests {
     #[test]
     fn an_upload_resumes_under_any_name_and_only_with_the_right_hash() {
         let name: Vec<u8> = b"./d/".iter().copied().chain((1..=255).filter(|byte| *byte != b'/')).collect();
-        for shell in ["sh", "bash"] {
+        for shell in SHELLS {
             let dir = tempfile::tempdir().unwrap();
             std::fs::write(dir.path().join("good"), "hel").unwrap();
             std::fs::write(dir.path().join("bad"), "hex").unwrap();
@@ -190,10 +199,28 @@ mod tests {
 
     #[test]
     fn an_upload_that_is_cut_off_stays_partial() {
-        let dir = tempfile::tempdir().unwrap();
-        let input = put("partial", b"hello", 0, b"./f");
-        assert_eq!(serve("sh", dir.path(), &input[..input.len() - 2]).0, "");
-        assert_eq!(std::fs::read(dir.path().join("partial")).unwrap(), b"hel");
+        for shell in SHELLS {
+            let dir = tempfile::tempdir().unwrap();
+            let input = put("partial", b"hello", 0, b"./f");
+            assert_eq!(serve(shell, dir.path(), &input[..input.len() - 2]).0, "", "{shell}");
+            assert_eq!(std::fs::read(dir.path().join("partial")).unwrap(), b"hel");
+        }
+    }
+
+    #[test]
+    fn files_are_read_and_written_from_any_offset() {
+        let whole: String = (0..100_000).map(|number| format!("{number:06} ")).collect();
+        for shell in SHELLS {
+            let dir = tempfile::tempdir().unwrap();
+            std::fs::write(dir.path().join("begun"), &whole[..300_001]).unwrap();
+            let uploads = [put("begun", whole.as_bytes(), 300_001, b"./f"), put("none", b"", 0, b"./empty")];
+            let requests = b"prepare\nget f 5 262150\nget f 3 262144\nget f 699990\nget f 9 0\nget empty 0\nget absent 0\n";
+            let (output, errors) = serve(shell, dir.path(), &[&uploads.concat(), &requests[..]].concat());
+            let expected =
+                format!("###{}#{}#{}###", &whole[5..262_155], &whole[3..262_147], &whole[699_990..]);
+            assert!(output == expected, "{shell}: {errors}");
+            assert!(errors.contains("absent") && !errors.contains("records"), "{shell}: {errors}");
+        }
     }
 
     #[test]
@@ -205,9 +232,15 @@ mod tests {
 
     #[test]
     fn the_content_of_a_failed_upload_is_not_run() {
-        let dir = tempfile::tempdir().unwrap();
-        let (output, errors) = serve("sh", dir.path(), &put("absent/partial", b"touch run\n", 0, b"./f"));
-        assert!(output.is_empty() && errors.contains("absent/partial") && errors.ends_with('#'), "{errors}");
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+        for shell in SHELLS {
+            let dir = tempfile::tempdir().unwrap();
+            let (output, errors) =
+                serve(shell, dir.path(), &put("absent/partial", b"touch run\n", 0, b"./f"));
+            assert!(
+                output.is_empty() && errors.contains("absent/partial") && errors.ends_with('#'),
+                "{errors}"
+            );
+            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+        }
     }
 }

@@ -22,7 +22,12 @@ set -- /gaggle/batch/batch-$((JOB_COMPLETION_INDEX + 1)) __job__ "${GAGGLE_ATTEM
 __batch__
 
 #= helper
-trap 'exit 143' TERM INT; sleep 2000000000 & wait $!
+# The client renews the lease every 10 s, through serve.sh.
+trap 'exit 143' TERM INT; missed=0
+while [ $missed -lt 6 ]; do
+  sleep 10 & wait $! || exit
+  if rm /gaggle/lease/renewed 2> /dev/null; then missed=0; else missed=$((missed + 1)); fi
+done
 
 #= serve
 eval "$GAGGLE_SERVE"

@@ -11,7 +11,7 @@ line='cat "$1" > "$2.x"; echo "$1 $2 $V $(cat code/link; ls code; stat -c "%a %u
 run() { map --include code --secret key -e "V='{{v}}\$\$" --reduce 'cat {inputs} 2> /dev/null | md5sum' "$@" in/a/* in/[!a]* -- sh -c "$line" sh {input} {output}; }
 ok run -o out --storage-class $space --storage-size 1Gi --access-mode ReadWriteOnce
 says '4 files: 4 done, 0 up to date, 0 failed' 'all tasks run on that node' 'longest time' 'peak memory'; never_says Warning; [ $(pods) = 5 ]
-kubectl get jobs -o yaml > jobs; grep 'image: .*@sha256:' jobs; grep podAffinity jobs; no lists secrets map-; no lists jobs helper
+kubectl get jobs -o yaml > jobs; grep 'image: .*@sha256:' jobs; grep podAffinity jobs; no lists secrets map-; soon no lists pods helper
 no grep -r proxy $state/disks/$space
 same() { diff -r --no-dereference out $1; [ -x $1/a/tree.x ]; }
 (cluster=(); ok run -o desktops); same desktops; same out
@@ -51,7 +51,6 @@ exits 1 map -o out --max-fails 1 --param n=2,3 -- sh -c "$line"; says '--max-fai
 pub const REFUSALS: &str = r#"
 kubectl label namespace $space pod-security.kubernetes.io/enforce=baseline; echo 1 > f
 exits 2 map -o out f -- cat {input}; says 'has no claim gaggle-map' --storage-class
-exits 2 map -o out --keep-entrypoint f -- cat {input}; says 'begin the command with it'
 echo six > r.txt; exits 2 map -o out --packages r.txt f -- cat {input}; says 'COPY ["r.txt"' 'docker push' --image
 exits 2 map -o out --in-place f -- cat {input}; says 'bind a claim'
 ok map -o out --dry-run f -- cat {input}; says 'Workflow for a gaggle cluster' 'kind: Workflow'
@@ -59,7 +58,7 @@ exits 1 map -o out data:f -- cat {input}; says 'has no claim data'
 exits 1 map -o out --dry-run data:f -- cat {input}; says 'only a pod can list a claim'
 claim
 exits 1 map -o out --mount /run f -- cat {input}; says hostPath 'Leave out --mount'; never_says upload
-image=busybox:1.36; exits 1 map -o out f -- cat {input}; says 'docker push REGISTRY/busybox:1.36'; no lists jobs map-
+image=busybox:1.36; exits 1 map -o out f -- cat {input}; says 'docker push REGISTRY/busybox:1.36'; soon no lists pods map-
 "#;
 
 /// An image of root, and one of this machine's bash and GNU tools under a quota that needs limits.
@@ -100,10 +99,10 @@ kubectl apply -f - <<< '{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClas
     "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer"}'
 disk ReadWriteOnce; nodes() { kubectl get pods -l gaggle.dev/map -o 'jsonpath={.items[*].spec.nodeName}' | xargs -n1 | uniq; }
 ok map -o out --gpus 1 --storage-class $space --storage-size 1Gi --access-mode ReadWriteOnce --param n=1,2 -- echo {n}; [ "$(nodes)" = d3 ]
-ok map -o out --gpus 1 --reduce 'cat {inputs}' --param n=1..3 -- echo {n}; says '1 done, 2 up to date'; no lists jobs 'scout\|helper'
+ok map -o out --gpus 1 --reduce 'cat {inputs}' --param n=1..3 -- echo {n}; says '1 done, 2 up to date'; soon no lists pods 'scout\|helper'
 ok map -o out --gpus 2 --param n=1..3 -- echo {n}; says '0 done, 3 up to date'
 start -o out --cpu 100m --gpus 2 --param n=4 -- echo {n}; soon says 'has room for a task' 'Insufficient nvidia.com/gpu'; interrupt
-no lists jobs 'scout\|helper'; kubectl delete pod busy; kubectl taint node d3 nvidia.com/gpu-
+soon no lists pods 'scout\|helper'; kubectl delete pod busy; kubectl taint node d3 nvidia.com/gpu-
 "#;
 
 /// The test cuts the power of d3 when `doomed` appears. A cloud then deletes the Node.
@@ -118,12 +117,12 @@ ends 0; says '2 tasks: 2 done' 'started again (on d3' 'starting another'; is 2 o
 pub const CONTROL: &str = r#"
 claim; line='[ {n} = 1 ] || until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo {n}'
 start -o out --cpu 100m --param n=1,2 -- sh -c "$line"
-soon is 1 out/n-1; interrupt; says 'stopped map-'; no lists jobs helper; soon no lists pods Running
+soon is 1 out/n-1; interrupt; says 'stopped map-'; soon no lists pods helper; soon no lists pods Running
 ok map -o out --detach --param n=1,2 -- sh -c "$line"; says ': 1 task'
-start -o out --param n=1,2 -- sh -c "$line"; soon says 'following it'; kill -KILL $run; lists jobs helper
+start -o out --param n=1,2 -- sh -c "$line"; soon says 'following it'; kill -KILL $run; lists pods 'helper.*Running'
 touch $state/disks/$space/inputs/go
-soon no lists jobs helper || soon no lists jobs helper; soon no lists pods helper
-ok map -o out --param n=1,2 -- sh -c "$line"; says '0 done, 2 up to date'; is 2 out/n-2
+soon lists pods 'helper.*Completed' || soon lists pods 'helper.*Completed'
+ok map -o out --param n=1,2 -- sh -c "$line"; says '0 done, 2 up to date'; is 2 out/n-2; soon no lists pods helper
 "#;
 
 /// A context whose parts are in two files, with a program for the token, behind a proxy that cuts long uploads.

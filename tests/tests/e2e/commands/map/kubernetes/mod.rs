@@ -1,6 +1,7 @@
 //! `gaggle map` on a real Kubernetes, which runs on d1. The user is on d2, which is also a gaggle cluster of one node.
 
 mod cases;
+mod institute;
 
 use super::{inputs, model, overnight};
 use crate::skim::{self, finish, root};
@@ -86,6 +87,13 @@ fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
         ("refusals", cases::REFUSALS),
         ("users", cases::USERS),
     ])
+}
+
+#[test]
+fn full_an_institutes_rules_only_delay_a_run() -> Result<()> {
+    let old_dd = root().join("daemon/map/src/tests/old-dd");
+    let script = format!("old_dd='{}'{}{}", old_dd.display(), institute::RULES, institute::DELAYS);
+    run(&[("images", institute::IMAGES), ("institute", &script)])
 }
 
 #[test]

@@ -1,0 +1,213 @@
+//! An image's configuration, read from its registry without its layers.
+//!
+//! Each document is asked for by its digest and verified, so a registry without TLS is safe to read. It gets no login.
+
+use super::docker_login::{self, registry_of};
+use anyhow::{Context, Result, bail, ensure};
+use axum::http::{Response, StatusCode, header};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use gaggle_base::pods::ByteStream;
+use gaggle_base::web;
+use gaggle_client_base::query::Query;
+use gaggle_sched::scheduler::familiar;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use sha2::{Digest, Sha256};
+
+const DOCKER_HUB: &str = "registry-1.docker.io";
+const MAX_BYTES: usize = 4 << 20;
+const ACCEPTED: &str = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, \
+    application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json, */*";
+
+/// One repository.
+pub(crate) struct Registry {
+    /// As `docker login` names it.
+    name: String,
+    scheme: &'static str,
+    host: String,
+    path: String,
+    authorization: Option<String>,
+}
+
+/// An image's manifest, or an index of several.
+#[derive(Deserialize)]
+struct Manifest {
+    config: Option<Descriptor>,
+    #[serde(default)]
+    manifests: Vec<Descriptor>,
+}
+
+#[derive(Deserialize)]
+struct Descriptor {
+    digest: String,
+    platform: Option<Platform>,
+}
+
+#[derive(Deserialize)]
+struct Platform {
+    os: String,
+    architecture: String,
+}
+
+#[derive(Deserialize)]
+struct Token {
+    token: Option<String>,
+    access_token: Option<String>,
+}
+
+impl Registry {
+    /// `repository` has no tag.
+    pub(crate) fn of(repository: &str) -> Self {
+        let name = registry_of(repository).to_owned();
+        let (host, path) = match repository.strip_prefix(&format!("{name}/")) {
+            Some(path) => (name.clone(), path.to_owned()),
+            None => {
+                let path = familiar(repository).trim_end_matches(":latest").to_owned();
+                (DOCKER_HUB.to_owned(), if path.contains('/') { path } else { format!("library/{path}") })
+            }
+        };
+        Self { name, scheme: "https", host, path, authorization: None }
+    }
+
+    /// Of an index, it is that for `architecture`, or else the first for Linux.
+    pub(crate) async fn config<T: DeserializeOwned>(mut self, digest: &str, architecture: &str) -> Result<T> {
+        let mut manifest: Manifest = self.document("manifests", digest).await?;
+        let linux = manifest
+            .manifests
+            .iter()
+            .filter_map(|it| Some((it.platform.as_ref().filter(|it| it.os == "linux")?, it)));
+        if let Some((_, chosen)) = linux.min_by_key(|(platform, _)| platform.architecture != architecture) {
+            manifest = self.document("manifests", &chosen.digest).await?;
+        }
+        self.document("blobs", &manifest.config.context("it has no image for Linux")?.digest).await
+    }
+
+    async fn document<T: DeserializeOwned>(&mut self, kind: &str, digest: &str) -> Result<T> {
+        let hash =
+            digest.strip_prefix("sha256:").filter(|hash| hash.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        let hash = hash.context("it names a digest that is not SHA-256")?;
+        let mut response = match self.get(kind, digest).await {
+            Err(error) if self.authorization.is_none() && self.host != DOCKER_HUB => {
+                self.scheme = "http";
+                self.get(kind, digest).await.map_err(|_| error)?
+            }
+            response => response?,
+        };
+        if response.status() == StatusCode::UNAUTHORIZED {
+            let challenge =
+                response.headers().get(header::WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
+            self.authorization = Some(self.answer(challenge.unwrap_or_default()).await?);
+            response = self.get(kind, digest).await?;
+        }
+        let bytes = body(response).await?;
+        ensure!(
+            format!("{:x}", Sha256::digest(&bytes)) == hash,
+            "its answer does not have the digest {digest}"
+        );
+        Ok(serde_json::from_slice(&bytes)?)
+    }
+
+    async fn get(&self, kind: &str, digest: &str) -> Result<Response<ByteStream>> {
+        let Self { scheme, host, path, authorization, .. } = self;
+        get(&format!("{scheme}://{host}/v2/{path}/{kind}/{digest}"), authorization.clone()).await
+    }
+
+    /// The `Authorization` header that a challenge asks for.
+    async fn answer(&self, challenge: &str) -> Result<String> {
+        let realm = parameter(challenge, "realm").filter(|_| challenge.to_lowercase().starts_with("bearer "));
+        let is_secure = self.scheme == "https" && realm.is_none_or(|realm| realm.starts_with("https://"));
+        let login = if is_secure { docker_login::find(&self.name).await? } else { None };
+        let basic =
+            login.map(|it| format!("Basic {}", STANDARD.encode(format!("{}:{}", it.username, it.password))));
+        let Some(realm) = realm else { return basic.context("it needs TLS and a `docker login`") };
+        let mut query = Query::default().with("scope", format!("repository:{}:pull", self.path));
+        if let Some(service) = parameter(challenge, "service") {
+            query = query.with("service", service);
+        }
+        let answer = body(get(&query.on(realm), basic).await?).await.context("it gives no token")?;
+        let token = serde_json::from_slice::<Token>(&answer).ok().and_then(|it| it.token.or(it.access_token));
+        Ok(format!("Bearer {}", token.context("it gives no token")?))
+    }
+}
+
+/// A quoted parameter of a `WWW-Authenticate` header.
+fn parameter<'a>(challenge: &'a str, name: &str) -> Option<&'a str> {
+    challenge.split_once(&format!("{name}=\""))?.1.split('"').next()
+}
+
+async fn get(url: &str, authorization: Option<String>) -> Result<Response<ByteStream>> {
+    let mut headers = vec![("Accept".to_owned(), ACCEPTED.to_owned())];
+    headers.extend(authorization.map(|value| ("Authorization".to_owned(), value)));
+    Ok(web::send("GET", url, &headers, String::new()).await?)
+}
+
+async fn body(response: Response<ByteStream>) -> Result<Vec<u8>> {
+    if !response.status().is_success() {
+        bail!("it answered {}", response.status());
+    }
+    let bytes = web::read_beyond(&mut response.into_body(), MAX_BYTES).await?;
+    ensure!(bytes.len() <= MAX_BYTES, "its answer exceeds {} MiB", MAX_BYTES >> 20);
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::extract::Request;
+    use axum::response::IntoResponse;
+    use serde_json::{Value, json};
+    use std::collections::HashMap;
+
+    #[test]
+    fn a_name_without_a_host_is_on_docker_hub() {
+        for (repository, host, path) in [
+            ("python", DOCKER_HUB, "library/python"),
+            ("docker.io/cmsopendata/cmssw", DOCKER_HUB, "cmsopendata/cmssw"),
+            ("lab.invalid:5000/a/b", "lab.invalid:5000", "a/b"),
+        ] {
+            let registry = Registry::of(repository);
+            assert_eq!((registry.host.as_str(), registry.path.as_str()), (host, path));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_configuration_is_found_through_a_token_and_an_index_and_is_verified() {
+        let mut documents = HashMap::new();
+        let mut add = |document: Value| {
+            let digest = format!("sha256:{:x}", Sha256::digest(document.to_string()));
+            documents.insert(digest.clone(), document.to_string());
+            digest
+        };
+        let images = ["unknown", "arm64", "amd64"].map(|architecture| {
+            let config = add(json!(architecture));
+            let os = if architecture == "unknown" { architecture } else { "linux" };
+            json!({"digest": add(json!({"config": {"digest": config}})), "platform": {"os": os, "architecture": architecture}})
+        });
+        let index = add(json!({"manifests": images}));
+        let forged = format!("sha256:{}", "0".repeat(64));
+        documents.insert(forged.clone(), documents[&index].clone());
+
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let serve = move |request: Request| async move {
+            let last = request.uri().path().rsplit('/').next().unwrap();
+            let challenge = format!(r#"Bearer realm="http://{address}/token",service="test""#);
+            match request.headers().get(header::AUTHORIZATION) {
+                None if last == "token" && request.uri().query().unwrap().contains("service=test") => {
+                    r#"{"token": "t"}"#.into_response()
+                }
+                Some(token) if token == "Bearer t" => documents[last].clone().into_response(),
+                _ => (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, challenge)]).into_response(),
+            }
+        };
+        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(serve)).into_future());
+
+        let config = async |digest, wanted| {
+            Registry::of(&format!("{address}/a")).config::<String>(digest, wanted).await
+        };
+        assert_eq!(config(&index, "amd64").await.unwrap(), "amd64");
+        assert_eq!(config(&index, "riscv64").await.unwrap(), "arm64");
+        assert!(config(&forged, "amd64").await.unwrap_err().to_string().contains("does not have the digest"));
+    }
+}
