@@ -8,7 +8,7 @@ use crate::identity::spec_hash;
 use crate::spec::{self, Volume, is_sidecar};
 use gaggle_sched::controller::node::FIXED_RESTART_DELAY;
 use gaggle_sched::state::Key;
-use gaggle_workflow::names::WORKFLOW;
+use gaggle_workflow::names::NODE_NAME;
 use k8s_openapi::api::core::v1::{Container, Node};
 use std::time::Duration;
 
@@ -73,8 +73,10 @@ pub fn restarts(input: &Input, container: &Container, ended: &Ended) -> bool {
 /// The failed container whose files a restart keeps. Argo repeats the command of a container set inside its container.
 fn retried_container<'a>(input: &Input, standing: &'a Standing) -> Option<&'a str> {
     let Current::Ended(ended) = &standing.current else { return None };
+    let pod = input.context.pod;
     let is_step =
-        input.context.pod.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(WORKFLOW));
+        pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(NODE_NAME))
+            && pod.spec.as_ref().is_some_and(|spec| spec.restart_policy.as_deref() == Some("OnFailure"));
     let is_same = ended.spec_hash == Some(spec_hash(&standing.container));
     let id = ended.terminated.container_id.as_deref()?.strip_prefix("docker://");
     id.filter(|_| is_step && is_same && !is_sidecar(&standing.container))
