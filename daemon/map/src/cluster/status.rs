@@ -49,8 +49,9 @@ pub(crate) fn start(pod: &Pod) -> Start {
 
 /// In the words of containerd and CRI-O.
 fn is_final(pull_error: &str) -> bool {
-    const SIGNS: [&str; 13] = [
+    const SIGNS: [&str; 14] = [
         ": not found",
+        ": no such host",
         "manifest unknown",
         "name unknown",
         "access denied",
@@ -234,6 +235,7 @@ mod tests {
             ("pull access denied, repository does not exist or may require authorization", true),
             ("failed to fetch anonymous token: unexpected status: 401 Unauthorized", true),
             ("reading manifest 1 in quay.io/a/b: manifest unknown", true),
+            ("failed to do request: dial tcp: lookup regsitry.invalid: no such host", true),
             ("pull QPS exceeded", false),
             ("failed to do request: dial tcp 10.0.0.1:5000: connect: connection refused", false),
             ("429 Too Many Requests - Server message: toomanyrequests", false),

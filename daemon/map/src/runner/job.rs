@@ -9,7 +9,8 @@ use crate::manifest::job::{self, Profile, WORK};
 use crate::manifest::pod::{LABEL, Parts, RECIPE, SECRETS};
 use crate::plan::decide::Division;
 use crate::plan::{History, Image, Kind, Lifecycle, Plan, Pods, State, Submission, Task, Work};
-use anyhow::{Context, Result, bail, ensure};
+use crate::spec::Mode;
+use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::text::printable;
@@ -98,10 +99,8 @@ impl<'a> Jobs<'a> {
         // A Job keeps the pod of each attempt.
         let attempts = usize::from(self.api.spec.policy.retries) + 1;
         let room = self.api.room_for_pods(quota, pods.max(1) * attempts).await?;
-        ensure!(
-            attempts < quota || attempts == 1,
-            "the namespace's quota of {quota} pods cannot hold the helper and {attempts} attempts of a task; lower --retries"
-        );
+        // After --detach nothing submits the rest, so that run keeps no room for retries.
+        let attempts = if self.api.spec.policy.mode == Mode::Detach { 1 } else { attempts };
         Ok((room / attempts).clamp(1, MAX_PODS))
     }
 
