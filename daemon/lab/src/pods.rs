@@ -130,7 +130,8 @@ fn why_not_ready(container: &ContainerStatus) -> Option<String> {
         (None, Some(ended)) => format!("has exited with {}", ended.exit_code),
         (None, None) => "runs, but has not passed its probes".to_owned(),
     };
-    if let Some(last) = container.last_state.as_ref().and_then(|last| last.terminated.as_ref()) {
+    let last = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());
+    if let Some(last) = last.filter(|_| state.terminated.is_none()) {
         text +=
             &format!(", after {} restart(s) and the exit code {}", container.restart_count, last.exit_code);
     }

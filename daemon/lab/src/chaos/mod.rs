@@ -94,9 +94,9 @@ impl Run {
         let evidence = Evidence::new(&cluster)?;
         let recovery =
             Recovery { cluster: &cluster, within: self.recover_within, settle: self.settle, interrupt, tell };
-        let workloads = self.start(&scene, &recovery).or_else(|error| {
-            evidence.write(&self.dir)?;
-            Err(anyhow!("{error:#}\nthe pods' logs and Events are in {}", self.dir.display()))
+        let workloads = self.start(&scene, &recovery).map_err(|error| match evidence.write(&self.dir) {
+            Ok(()) => anyhow!("{error:#}\nthe pods' logs and Events are in {}", self.dir.display()),
+            Err(unsaved) => anyhow!("{error:#}\ncannot save the pods' logs and Events: {unsaved:#}"),
         })?;
         let monitor = Monitor::new(&cluster, &evidence)?;
         let runner = Runner {

@@ -4,6 +4,7 @@ use super::action::Action;
 use super::words::{self, Size};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gaggle_model::format::document::{decode, read_all};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::time::Duration;
@@ -87,6 +88,11 @@ pub(crate) struct Replay {
     schedule: Option<Vec<Value>>,
 }
 
+/// An error names its key.
+fn typed<T: DeserializeOwned>(value: &Value) -> Result<T> {
+    serde_path_to_error::deserialize(value).map_err(|error| anyhow!("{error}"))
+}
+
 impl Replay {
     /// Reads JSON or YAML.
     pub fn read(bytes: &[u8]) -> Result<Self> {
@@ -98,7 +104,10 @@ impl Replay {
         let document = documents.pop().filter(|_| count == 1);
         let document = document.with_context(|| format!("it must hold one document, and has {count}"))?;
         ensure!(document.value.is_object(), "it must be a mapping with the key `schedule`");
-        Ok(serde_json::from_value(document.value)?)
+        if let Some(duplicate) = document.duplicates.first() {
+            bail!("it has {} twice: keep one", duplicate.path);
+        }
+        typed(&document.value)
     }
 
     /// Not empty.
@@ -113,8 +122,7 @@ impl Replay {
             _ => bail!("it needs a `schedule` with at least one step"),
         };
         let stage = |(entry, number): (&Value, usize)| {
-            let stage =
-                Entry::deserialize(entry).map_err(anyhow::Error::from).and_then(|entry| entry.stage(size));
+            let stage = typed::<Entry>(entry).and_then(|entry| entry.stage(size));
             stage.with_context(|| format!("step {number}"))
         };
         let stages: Vec<Stage> = entries.iter().zip(1..).map(stage).collect::<Result<_>>()?;
@@ -200,6 +208,8 @@ mod tests {
             ("{faults: [kill d1], hold: 1}", "unknown field `hold`"),
             ("{faults: [kill d1], hold_s: -1}", "hold_s must be from 0"),
             ("{faults: [kill d1], hold_s: 14400}", "split it"),
+            ("{faults: [kill d1], hold_s: 5s}", "step 2: hold_s: invalid type"),
+            ("{faults: [kill d1], faults: [kill d2], hold_s: 1}", "faults twice"),
             ("kill d1", "expected a step"),
         ] {
             let error = read(&format!("schedule: [{{faults: [kill d1], hold_s: 1}}, {step}]")).unwrap_err();
