@@ -44,10 +44,16 @@ impl<'a> Service<'a> {
             bail!("the {} of {} runs already as process {pid}", self.name, self.desktop.name());
         }
         let log = OpenOptions::new().create(true).append(true).open(self.file("log"))?;
+        // The programs that enter the node must not load a library. libfaketime would leave files in the machine's /dev/shm.
+        let (preload, others): (Vec<_>, Vec<_>) =
+            environment.iter().partition(|(name, _)| name == "LD_PRELOAD");
+        let prefix: Vec<_> =
+            preload.iter().flat_map(|(name, value)| ["env".to_owned(), format!("{name}={value}")]).collect();
         let mut child = self
             .desktop
-            .command(program)?
-            .envs(environment.iter().map(|(key, value)| (key, value)))
+            .command(&prefix)?
+            .args(program)
+            .envs(others.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

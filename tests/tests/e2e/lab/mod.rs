@@ -133,9 +133,8 @@ docker rmi app:dev; prints 4 d3
 #[test]
 fn a_lab_survives_a_lost_disk_and_leaves_nothing() {
     in_shell(|shell| {
-        let printed = shell.ok("gaggle lab up --nodes 3")?;
+        let printed = shell.ok("touch began; gaggle lab up --nodes 3")?;
         let name = shell.name()?;
-        shell.ok(&format!("gaggle lab exec d1 -- touch /dev/shm/{name}; [ ! -e /dev/shm/{name} ]"))?;
         shell.ok(&format!("FILES={FILES}{REBUILDS}"))?;
 
         shell.ok("gaggle lab chaos --seed 1 --minutes 0.1 --settle 1s -- gaggle get nodes")?;
@@ -173,6 +172,8 @@ fn a_lab_survives_a_lost_disk_and_leaves_nothing() {
 
         shell.ok("gaggle lab down")?;
         ensure!(!shell.lab.exists(), "the lab's directory is left");
+        let shared_memory = shell.ok("find /dev/shm -name '*faketime*' -newer began")?;
+        ensure!(shared_memory.is_empty(), "{shared_memory}");
         shell.nothing_is_left(&name)
     });
 }
