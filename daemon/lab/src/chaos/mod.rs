@@ -49,6 +49,8 @@ pub struct Run {
     pub(crate) recover_within: Duration,
     /// For how long the cluster must stay healthy to have recovered.
     pub(crate) settle: Duration,
+    /// Whether the run fails if it never does.
+    pub(crate) must_settle: bool,
     /// Whether a `power-cut` is injected as a `power-loss`.
     pub(crate) loses_unsynced: bool,
 }
@@ -74,6 +76,7 @@ impl Run {
             client: None,
             recover_within: Duration::from_secs(180),
             settle: Duration::ZERO,
+            must_settle: false,
             loses_unsynced: false,
         }
     }
@@ -92,8 +95,14 @@ impl Run {
             report_dir: &self.dir,
         };
         let evidence = Evidence::new(&cluster)?;
-        let recovery =
-            Recovery { cluster: &cluster, within: self.recover_within, settle: self.settle, interrupt, tell };
+        let recovery = Recovery {
+            cluster: &cluster,
+            within: self.recover_within,
+            settle: self.settle,
+            must_settle: self.must_settle,
+            interrupt,
+            tell,
+        };
         let workloads = self.start(&scene, &recovery).map_err(|error| match evidence.write(&self.dir) {
             Ok(()) => anyhow!("{error:#}\nthe pods' logs and Events are in {}", self.dir.display()),
             Err(unsaved) => anyhow!("{error:#}\ncannot save the pods' logs and Events: {unsaved:#}"),

@@ -15,6 +15,8 @@ pub struct Recovery<'a> {
     pub cluster: &'a Cluster<'a>,
     pub within: Duration,
     pub settle: Duration,
+    /// Otherwise pods that are healthy only now and then get a warning.
+    pub must_settle: bool,
     pub interrupt: &'a Stop,
     pub tell: &'a dyn Fn(&str),
 }
@@ -22,11 +24,25 @@ pub struct Recovery<'a> {
 impl Recovery<'_> {
     /// Waits until the cluster has been healthy, and `also` has held, for the settling time. Returns when that began.
     pub fn settled(&self, also: &dyn Fn() -> Result<()>) -> Result<Instant> {
+        let mut was_healthy = false;
+        match self.await_settling(also, &mut was_healthy) {
+            Err(error) if was_healthy && !self.must_settle && !self.interrupt.is_stopped() => {
+                (self.tell)(&format!(
+                    "Warning: the pods do not stay ready; with --settle this fails the run: {error:#}"
+                ));
+                Self { settle: Duration::ZERO, ..*self }.await_settling(also, &mut was_healthy)
+            }
+            settled => settled,
+        }
+    }
+
+    fn await_settling(&self, also: &dyn Fn() -> Result<()>, was_healthy: &mut bool) -> Result<Instant> {
         let mut healthy: Option<(Instant, Started)> = None;
         self.poll(|| {
             let earlier = healthy.take();
             let started = self.cluster.check_health()?;
             also()?;
+            *was_healthy = true;
             if let Some(pod) = earlier.as_ref().and_then(|(_, earlier)| started.restarted_since(earlier)) {
                 return Err(anyhow!("pod {pod} was restarted while it settled"));
             }

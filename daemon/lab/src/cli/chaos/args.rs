@@ -87,7 +87,7 @@ pub struct ChaosArgs {
     pub(super) recover_within: Duration,
     /// How long the pods must stay ready to have recovered [default: 5s, or 0s with only built-in workloads]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    settle: Option<Duration>,
+    pub(super) settle: Option<Duration>,
     /// Fail if CHECK takes longer
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     pub(super) check_timeout: Duration,

@@ -99,6 +99,7 @@ fn run_on(
     let mut run = Run::of_stages(seed, steps, args.workloads(), dir.clone());
     run.recover_within = args.recover_within;
     run.settle = args.settle();
+    run.must_settle = args.settle.is_some();
     run.loses_unsynced = !args.has_application() && cluster.setup.has_journal;
     let check = |command, timeout, timeout_option| Check {
         command,
