@@ -1,5 +1,6 @@
 //! What a namespace's LimitRanges and ResourceQuotas allow, and containers that fit it.
 
+use super::pod::quantities;
 use crate::spec::Spec;
 use gaggle_sched::scheduler::quantity::{self, Format};
 use k8s_openapi::api::core::v1::{Container, LimitRange, ResourceQuota, ResourceRequirements};
@@ -21,7 +22,7 @@ pub(crate) struct Limits {
     pub max_pods: Option<usize>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Bounds {
     min: Option<i64>,
     max: Option<i64>,
@@ -80,8 +81,14 @@ impl Limits {
         if name == CPU { self.cpu } else { self.memory }
     }
 
-    /// Its requests equal its limits, and leave room for a task in the quota.
+    /// Where the namespace bounds CPU or memory, its requests equal its limits, and leave room for a task in the quota.
+    /// Elsewhere it asks for little, so that it fits beside a task that nearly fills a node.
     pub(crate) fn helper(&self, spec: &Spec) -> ResourceRequirements {
+        if [self.cpu, self.memory] == [Bounds::default(); 2] && !self.needs_cpu_limit {
+            let requests = Some(quantities([(CPU, "100m"), (MEMORY, "64Mi")]));
+            let limits = Some(quantities([(CPU, "1"), (MEMORY, "256Mi")]));
+            return ResourceRequirements { requests, limits, claims: None };
+        }
         let size = HELPER.map(|(name, wanted, least)| {
             let Bounds { min, max, default, quota } = self.bounds(name);
             let asked = if name == CPU { Some(&spec.resources.cpu) } else { spec.resources.memory.as_ref() };
@@ -143,7 +150,12 @@ mod tests {
         let container =
             |bounds: Value| json!({"type": "Container", "min": bounds["min"], "max": bounds["max"]});
         for (range, hard, cpu, memory) in [
-            (json!({"type": "PersistentVolumeClaim", "min": {"cpu": "9"}}), json!({}), "250m", "256Mi"),
+            (
+                json!({"type": "PersistentVolumeClaim", "min": {"cpu": "9"}}),
+                json!({"cpu": "9"}),
+                "250m",
+                "256Mi",
+            ),
             (container(json!({"min": {"cpu": "1", "memory": "1Gi"}})), json!({}), "1", "1Gi"),
             (container(json!({"max": {"cpu": "200m", "memory": "100Mi"}})), json!({}), "200m", "100Mi"),
             (container(json!({})), json!({"limits.cpu": "2"}), "100m", "256Mi"),
@@ -157,6 +169,14 @@ mod tests {
             let size = json!({"cpu": cpu, "memory": memory});
             assert_eq!(json!(limits(range, hard).helper(&spec)), json!({"requests": size, "limits": size}));
         }
+    }
+
+    #[test]
+    fn without_bounds_the_helper_has_the_size_of_release_0_3() {
+        let (spec, _) = crate::tests::plan("@/a/x -- cat {input}").unwrap();
+        let size =
+            json!({"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"cpu": "1", "memory": "256Mi"}});
+        assert_eq!(json!(Limits::default().helper(&spec)), size);
     }
 
     #[test]
