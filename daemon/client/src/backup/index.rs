@@ -140,3 +140,23 @@ impl Index {
         Ok(listing.content)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seed has the form of release 0.3.0, since no mutation would keep a checksum correct.
+    #[test]
+    fn fuzz_backup_indexes() {
+        let seed = r#"{"format": 1, "objects": [{"collection": "c", "object": {"kind": "PersistentVolumeClaim",
+            "metadata": {"name": "v", "namespace": "n"}, "status": {"phase": "Bound"}}}],
+            "volumes": [{"namespace": "n", "name": "v", "listing": "1", "bytes": 2, "missing": ["m"]}]}"#;
+        assert!(Index::decode("seed", seed.as_bytes()).is_ok());
+        gaggle_fuzz::run([seed], |bytes| {
+            let Ok(index) = Index::decode("old", bytes) else { return };
+            let saved = Index::decode("new", &checksum::encode(&index.manifest).unwrap()).unwrap();
+            assert!(saved.has_checksum);
+            assert_eq!(saved.manifest.summary(), index.manifest.summary());
+        });
+    }
+}

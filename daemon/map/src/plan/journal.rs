@@ -160,6 +160,21 @@ mod tests {
     }
 
     #[test]
+    fn fuzz_journals() {
+        let seeds = [
+            ">150,packed,.txt,aGVs bG8=:key:ok:\n+1,0,7,e,pc1\n>1,stored,,:new:ok:\n",
+            "+1,2,,mp,pc2\n>0,late,,bm8=:key:2:\n>key 0\nbm8=\n<\n",
+        ];
+        gaggle_fuzz::run(seeds, |journal| {
+            let records = |part| entries(part).filter_map(|(_, record)| record);
+            let first = &journal[..journal.len() / 2];
+            let read: usize = entries(first).map(|(bytes, _)| bytes.len()).sum();
+            assert!(records(first).chain(records(&journal[read..])).eq(records(journal)));
+            logs(journal).for_each(drop);
+        });
+    }
+
+    #[test]
     fn a_failure_has_its_cause_attempt_and_log() {
         for (what, cause) in [("3", Cause::Exit(3)), ("late", Cause::Timeout), ("empty", Cause::NoOutput)] {
             let record = Record::parse(format!(">0,{what},,bm8=:key:2:").as_bytes()).unwrap();

@@ -114,6 +114,16 @@ mod tests {
     }
 
     #[test]
+    fn fuzz_locks() {
+        let seed = lock("https://a.invalid/c/noarch/x-1-0.conda#11\n", PIP).to_text();
+        gaggle_fuzz::run([seed], |bytes| {
+            if let Ok(lock) = Lock::parse(&String::from_utf8_lossy(bytes)) {
+                assert_eq!(Lock::parse(&lock.to_text()).unwrap(), lock);
+            }
+        });
+    }
+
+    #[test]
     fn keys_depend_on_the_packages_and_not_on_their_mirror() {
         let key = |conda, pip| lock(conda, pip).digest(&Packages::default());
         let first = key("https://a.invalid/c/x-1-0.conda#11", PIP);

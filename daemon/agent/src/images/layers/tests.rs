@@ -82,6 +82,28 @@ fn the_senders_index_stays_only_if_it_names_the_local_blobs() {
 }
 
 #[test]
+fn fuzz_image_layers() {
+    let seeds = [
+        archive(&["a/layer.tar", "top/layer.tar", "c/layer.tar>top/layer.tar"], false),
+        archive(&["blobs/sha256/1", "blobs/sha256/2"], true),
+    ];
+    let own = [Blob { media_type: "own".into(), digest: "sha256:1".into(), size: 1 }];
+    let transfer = |whole: &[u8]| {
+        let layers = layout::read(whole)?;
+        let digests = Vec::from_iter(layers.iter().map(|layer| layer.path.clone()));
+        let mut partial = Vec::new();
+        omit::rewrite(whole, &mut partial, &layers, &digests, layers.len().min(own.len()))?;
+        complete::rewrite(&partial[..], io::sink(), &own)
+    };
+    seeds.iter().for_each(|seed| transfer(seed).unwrap());
+    gaggle_fuzz::run(seeds, |bytes| {
+        let archive = gaggle_fuzz::archive::with_checksums(bytes);
+        _ = transfer(&archive);
+        _ = complete::rewrite(&archive[..], io::sink(), &own);
+    });
+}
+
+#[test]
 fn an_image_that_changes_after_its_survey_is_not_sent() {
     let layers = layout::read(&archive(&["a/layer.tar"], false)[..]).unwrap();
     let sent = omit::rewrite(&archive(&["b/layer.tar"], false)[..], io::sink(), &layers, &["a".into()], 1);

@@ -232,3 +232,26 @@ fn fuzz_package_lists() {
         }
     });
 }
+
+/// The input is the files, with a NUL between them.
+#[test]
+fn fuzz_installer_settings() {
+    let seed = "[global]\nindex-url = https://a:b@c/s\nextra-index-url =\n  http://d\n\0\
+        [[index]]\nurl = 'https://e'\ndefault = true\n\0channels: [https://f/t/1/g]\nssl_verify: false\n\0\
+        machine e login \"h\\\" i\" password j\n";
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("uv")).unwrap();
+    let home = Home { dir: dir.path().into(), system: dir.path().into(), variables: &|_| None };
+    gaggle_fuzz::run([seed], |bytes| {
+        let mut texts = bytes.split(|byte| *byte == 0);
+        for file in ["pip.conf", "uv/uv.toml", ".condarc", ".netrc"] {
+            std::fs::write(dir.path().join(file), texts.next().unwrap_or_default()).unwrap();
+        }
+        match home.mirrors(&Packages::default(), &silent()) {
+            Ok(mirrors) => {
+                assert!(mirrors.secret["variables"].lines().all(|line| line.starts_with("export ")))
+            }
+            Err(error) => assert!(bytes != seed.as_bytes(), "{error:#}"),
+        }
+    });
+}
