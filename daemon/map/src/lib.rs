@@ -14,6 +14,7 @@
 //! | `run` | The description, plan and volume of a run |
 //! | `store` | Files in shared volumes or claims, and their removal |
 //! | `cluster` | Requests to the API, and the helper pod on Kubernetes |
+//! | `local_docker` | Asks this computer's Docker about an image |
 //! | `manifest` | Workflows, Jobs, pods and their scripts. Pure |
 //! | `plan` | Tasks and keys; what is up to date, what to submit and what to accept. Pure |
 //! | `event`, `spec` | What a run reports, and its description |
@@ -24,6 +25,7 @@ mod cli;
 mod cluster;
 mod event;
 mod inputs;
+mod local_docker;
 mod manifest;
 mod output;
 mod plan;

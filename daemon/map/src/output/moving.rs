@@ -5,6 +5,7 @@
 
 use super::receipts::{Group, Receipt, Receipts};
 use crate::event::{Activity, Event};
+use crate::local_docker::{self, Inspected};
 use crate::plan::layout::SMALL_BYTES;
 use crate::plan::{Delivery, Identity, Item, Results, Stored, Task, files};
 use crate::run::Run;
@@ -18,12 +19,6 @@ use std::cell::RefCell;
 use std::collections::{HashMap, HashSet, hash_map};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::Duration;
-use tokio::process::Command;
-use tokio::time::timeout;
-
-const DOCKER_WITHIN: Duration = Duration::from_secs(10);
 
 /// The name of a task's receipt, or of the reduce step's.
 fn name(task: Option<&Task>) -> String {
@@ -133,16 +128,9 @@ async fn is_same_image(mut own: Identity, mut other: Identity, docker: Option<&P
 /// A build gets its digest when it is pushed, which may be after its run. So this computer's Docker is asked, if it has one.
 async fn add_local_digests(docker: &Path, image: &mut Identity) {
     for (id, digests) in &mut image.0 {
-        digests.extend(local_digests(docker, id).await.unwrap_or_default());
+        let inspected = local_docker::inspect(docker, id).await;
+        digests.extend(inspected.iter().flat_map(Inspected::digests).map(str::to_owned));
     }
-}
-
-async fn local_digests(docker: &Path, id: &str) -> Option<Vec<String>> {
-    let mut docker = Command::new(docker);
-    docker.args(["image", "inspect", "--format", "{{json .RepoDigests}}", "--", id]);
-    let output = timeout(DOCKER_WITHIN, docker.stdin(Stdio::null()).kill_on_drop(true).output()).await;
-    let references: Vec<String> = serde_json::from_slice(&output.ok()?.ok()?.stdout).ok()?;
-    Some(references.iter().filter_map(|reference| Some(reference.split_once('@')?.1.to_owned())).collect())
 }
 
 /// `None` unless each entry is at its path. If `packs`, a result that is one small file gets its content, as in a journal.

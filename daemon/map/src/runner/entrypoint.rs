@@ -2,45 +2,25 @@
 
 use crate::cluster::status::repository;
 use crate::inputs::registry::Registry;
+use crate::local_docker::{self, Config};
 use crate::spec::Spec;
 use anyhow::{Result, anyhow};
 use serde::Deserialize;
-use std::path::Path;
-use std::process::Stdio;
-use std::time::Duration;
-use tokio::process::Command;
-use tokio::time::timeout;
-
-const DOCKER_WITHIN: Duration = Duration::from_secs(10);
-
-/// What `docker image inspect` prints.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Inspected {
-    repo_digests: Vec<String>,
-    config: Config,
-}
 
 /// An image's configuration in a registry.
 #[derive(Deserialize)]
 struct Stored {
-    #[serde(default)]
-    config: Config,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Config {
-    entrypoint: Option<Vec<String>>,
+    config: Option<Config>,
 }
 
 /// From this computer's Docker if that has the build, and otherwise from the registry.
 pub(super) async fn read(spec: &Spec, digest: &str) -> Result<Vec<String>> {
     let image = &spec.program.image;
     if let Some(docker) = &spec.host.docker
-        && let Some(config) = from_docker(docker, image, digest).await
+        && let Some(inspected) = local_docker::inspect(docker, image).await
+        && inspected.digests().any(|known| known == digest)
     {
-        return Ok(config.entrypoint.unwrap_or_default());
+        return Ok(entrypoint(inspected.config));
     }
     let is_arm = spec.resources.labels.get("kubernetes.io/arch").is_some_and(|label| label == "arm64");
     let stored = Registry::of(repository(image))
@@ -52,13 +32,9 @@ pub(super) async fn read(spec: &Spec, digest: &str) -> Result<Vec<String>> {
              leave out --keep-entrypoint and begin the command with it, as in: -- /opt/entrypoint.sh COMMAND"
         )
     })?;
-    Ok(stored.config.entrypoint.unwrap_or_default())
+    Ok(entrypoint(stored.config))
 }
 
-async fn from_docker(docker: &Path, image: &str, digest: &str) -> Option<Config> {
-    let mut docker = Command::new(docker);
-    docker.args(["image", "inspect", "--format", "{{json .}}", "--", image]);
-    let output = timeout(DOCKER_WITHIN, docker.stdin(Stdio::null()).kill_on_drop(true).output()).await;
-    let inspected: Inspected = serde_json::from_slice(&output.ok()?.ok()?.stdout).ok()?;
-    inspected.repo_digests.iter().any(|known| known.ends_with(digest)).then_some(inspected.config)
+fn entrypoint(config: Option<Config>) -> Vec<String> {
+    config.and_then(|config| config.entrypoint).unwrap_or_default()
 }

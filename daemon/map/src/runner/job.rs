@@ -1,12 +1,12 @@
 //! The runner on Kubernetes: each submission is an Indexed Job, and so is the reduce step.
 
-use super::entrypoint;
 use super::follow::Follower;
 use super::interface::Runner;
 use super::tracker::{Followed, Tracker, attempt_of, ending, index_of};
+use super::{admission, entrypoint};
 use crate::cluster::{Admission, Api, Helper, JOB_NAME, is_transient, reason, status};
 use crate::manifest::job::{self, Profile, WORK};
-use crate::manifest::pod::{LABEL, Parts, RECIPE, SECRETS};
+use crate::manifest::pod::{LABEL, RECIPE, SECRETS};
 use crate::plan::decide::Division;
 use crate::plan::{History, Image, Kind, Lifecycle, Plan, Pods, State, Submission, Task, Work};
 use crate::spec::Mode;
@@ -39,43 +39,6 @@ pub(crate) struct Jobs<'a> {
 impl<'a> Jobs<'a> {
     pub(crate) fn new(helper: &'a Helper<'a>) -> Self {
         Self { api: helper.api, helper, losses: RefCell::default() }
-    }
-
-    async fn admit(&self, plan: &Plan) -> Result<Admission> {
-        self.api.admit(job::task_pod(self.api.spec, plan, &self.helper.profile(), "map", Pods::Tasks)).await
-    }
-
-    /// Changes the tasks' pods as far as the namespace needs, and says how.
-    async fn fit(&self, plan: &Plan) -> Result<Admission> {
-        let Api { spec, events, .. } = self.api;
-        let mut admission = self.admit(plan).await?;
-        if matches!(&admission, Admission::Refused(why) if why.contains("limits.cpu") || why.contains("cpu limit"))
-        {
-            self.helper.change_profile(|profile| profile.limits.needs_cpu_limit = true);
-            admission = self.admit(plan).await?;
-        }
-        // A full quota hides what a webhook would add.
-        if !matches!(&admission, Admission::Admitted(pod) if status::sidecars(pod).is_empty()) {
-            self.helper.change_profile(|profile| profile.declines_sidecars = true);
-            admission = self.admit(plan).await?;
-        }
-        let limits = self.helper.profile().limits;
-        if let raised @ [_, ..] = limits.raise(&mut Parts::new(spec).container).as_slice() {
-            events.note(format!("each container gets the namespace's minimum: {}", raised.join(", ")));
-        }
-        if limits.needs_cpu_limit {
-            events.note("the namespace needs a CPU limit, so no container gets more CPU than it asks for");
-        }
-        if let Admission::Admitted(pod) = &admission
-            && let sidecars @ [_, ..] = status::sidecars(pod).as_slice()
-        {
-            events.warn(format!(
-                "the cluster adds {} to each pod. This command stops that once the task has ended, so the run needs it \
-                 to go on, and kubectl shows the pods as failed",
-                printable(&sidecars.join(" and "))
-            ));
-        }
-        Ok(admission)
     }
 
     /// Ends the pods whose tasks have ended. Unlike deletion, this keeps their logs.
@@ -148,7 +111,7 @@ impl Runner for Jobs<'_> {
 
     async fn check(&self, plan: &Plan, _: Option<&str>) -> Result<()> {
         let Api { spec, events, .. } = self.api;
-        let Admission::Refused(why) = self.fit(plan).await? else {
+        let Admission::Refused(why) = admission::fit(self.helper, plan).await? else {
             if !spec.program.keep_entrypoint {
                 events.note("if the image has an entrypoint, it is skipped; --keep-entrypoint runs the command through it");
             }

@@ -1,5 +1,6 @@
 //! Running tasks: the interface and its two back ends.
 
+mod admission;
 mod entrypoint;
 pub(crate) mod follow;
 pub(crate) mod interface;
