@@ -1,6 +1,5 @@
 //! What a namespace's LimitRanges and ResourceQuotas allow, and containers that fit it.
 
-use super::pod::quantities;
 use crate::spec::Spec;
 use gaggle_sched::scheduler::quantity::{self, Format};
 use k8s_openapi::api::core::v1::{Container, LimitRange, ResourceQuota, ResourceRequirements};
@@ -9,8 +8,10 @@ use std::collections::BTreeMap;
 
 const CPU: &str = "cpu";
 const MEMORY: &str = "memory";
-/// What the helper gets, and the least with which it works. CPU is in thousandths, and memory in bytes.
-const HELPER: [(&str, i64, i64); 2] = [(CPU, 250, 10), (MEMORY, 256 << 20, 32 << 20)];
+/// The helper's usual requests and limits. CPU is in thousandths, and memory in bytes.
+const BURSTABLE_HELPER: [(&str, i64, i64); 2] = [(CPU, 100, 1000), (MEMORY, 64 << 20, 256 << 20)];
+/// What the helper gets if its requests equal its limits, and the least with which it works.
+const FIXED_HELPER: [(&str, i64, i64); 2] = [(CPU, 250, 10), (MEMORY, 256 << 20, 32 << 20)];
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Limits {
@@ -18,18 +19,21 @@ pub(crate) struct Limits {
     memory: Bounds,
     /// A task needs a CPU limit, and the default one could be refused or use up the quota.
     pub needs_cpu_limit: bool,
+    /// The namespace may have refused the helper for its usual size.
+    pub needs_fixed_helper: bool,
     /// The quota on `count/pods`, which includes finished ones.
     pub max_pods: Option<usize>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Bounds {
     min: Option<i64>,
     max: Option<i64>,
     /// The limit of a container that names none.
     default: Option<i64>,
-    /// Of all pods together.
+    /// On the requests or the limits of all pods together, whichever is lower.
     quota: Option<i64>,
+    limits_quota: Option<i64>,
 }
 
 fn lower<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
@@ -65,6 +69,7 @@ impl Limits {
                     .iter()
                     .filter_map(|kind| quota(&format!("{kind}{name}"), name))
                     .min(),
+                limits_quota: quota(&format!("limits.{name}"), name),
             }
         };
         let has_ratio =
@@ -73,6 +78,7 @@ impl Limits {
             cpu: bounds(CPU),
             memory: bounds(MEMORY),
             needs_cpu_limit: has_ratio || quota("limits.cpu", CPU).is_some(),
+            needs_fixed_helper: false,
             max_pods: quota("count/pods", "").and_then(|count| count.try_into().ok()),
         }
     }
@@ -81,24 +87,38 @@ impl Limits {
         if name == CPU { self.cpu } else { self.memory }
     }
 
-    /// Where the namespace bounds CPU or memory, its requests equal its limits, and leave room for a task in the quota.
-    /// Elsewhere it asks for little, so that it fits beside a task that nearly fills a node.
+    /// It asks for little, so that it fits beside a task that nearly fills a node. If the namespace refuses that size, or
+    /// its quota would have no room for a task, the requests equal the limits and are fitted to the namespace.
     pub(crate) fn helper(&self, spec: &Spec) -> ResourceRequirements {
-        if [self.cpu, self.memory] == [Bounds::default(); 2] && !self.needs_cpu_limit {
-            let requests = Some(quantities([(CPU, "100m"), (MEMORY, "64Mi")]));
-            let limits = Some(quantities([(CPU, "1"), (MEMORY, "256Mi")]));
-            return ResourceRequirements { requests, limits, claims: None };
+        let leaves_room = |&(name, request, limit): &(&str, i64, i64)| {
+            let Bounds { quota, limits_quota, .. } = self.bounds(name);
+            let task = self.task(spec, name);
+            quota.is_none_or(|quota| quota.saturating_sub(task) >= request)
+                && limits_quota.is_none_or(|quota| quota.saturating_sub(task) >= limit)
+        };
+        let sizes = if !self.needs_fixed_helper && BURSTABLE_HELPER.iter().all(leaves_room) {
+            BURSTABLE_HELPER
+        } else {
+            FIXED_HELPER.map(|(name, wanted, least)| {
+                let Bounds { min, max, quota, .. } = self.bounds(name);
+                let left = quota.map(|quota| quota.saturating_sub(self.task(spec, name)).max(least));
+                let amount = lower(left, max).map_or(wanted, |most| most.min(wanted)).max(min.unwrap_or(0));
+                (name, amount, amount)
+            })
+        };
+        ResourceRequirements {
+            requests: Some(sizes.map(|(name, request, _)| (name.into(), written(name, request))).into()),
+            limits: Some(sizes.map(|(name, _, limit)| (name.into(), written(name, limit))).into()),
+            claims: None,
         }
-        let size = HELPER.map(|(name, wanted, least)| {
-            let Bounds { min, max, default, quota } = self.bounds(name);
-            let asked = if name == CPU { Some(&spec.resources.cpu) } else { spec.resources.memory.as_ref() };
-            let task =
-                asked.map(|asked| quantity::amount(name, &Quantity(asked.text.clone()))).or(default).max(min);
-            let left = quota.map(|quota| quota.saturating_sub(task.unwrap_or(0)).max(least));
-            let amount = lower(left, max).map_or(wanted, |most| most.min(wanted));
-            (name.to_owned(), written(name, amount.max(min.unwrap_or(0))))
-        });
-        ResourceRequirements { requests: Some(size.clone().into()), limits: Some(size.into()), claims: None }
+    }
+
+    /// How much of a resource one task takes from the quota.
+    fn task(&self, spec: &Spec, name: &str) -> i64 {
+        let Bounds { min, default, .. } = self.bounds(name);
+        let asked = if name == CPU { Some(&spec.resources.cpu) } else { spec.resources.memory.as_ref() };
+        let asked = asked.map(|asked| quantity::amount(name, &Quantity(asked.text.clone())));
+        asked.or(default).max(min).unwrap_or(0)
     }
 
     /// Raises what is below the minimum. Returns each raised request, as in `cpu 200m`.
@@ -145,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn the_helper_fits_the_namespace_and_leaves_room_for_a_task() {
+    fn a_refused_helper_fits_the_namespace_and_leaves_room_for_a_task() {
         let (spec, _) = crate::tests::plan("@/a/x --cpu 1.9 -- cat {input}").unwrap();
         let container =
             |bounds: Value| json!({"type": "Container", "min": bounds["min"], "max": bounds["max"]});
@@ -167,16 +187,27 @@ mod tests {
             ),
         ] {
             let size = json!({"cpu": cpu, "memory": memory});
-            assert_eq!(json!(limits(range, hard).helper(&spec)), json!({"requests": size, "limits": size}));
+            let refused = Limits { needs_fixed_helper: true, ..limits(range, hard) };
+            assert_eq!(json!(refused.helper(&spec)), json!({"requests": size, "limits": size}));
         }
     }
 
     #[test]
-    fn without_bounds_the_helper_has_the_size_of_release_0_3() {
+    fn the_helper_has_the_size_of_release_0_3_if_the_quota_has_room_for_a_task() {
         let (spec, _) = crate::tests::plan("@/a/x -- cat {input}").unwrap();
         let size =
             json!({"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"cpu": "1", "memory": "256Mi"}});
         assert_eq!(json!(Limits::default().helper(&spec)), size);
+        let range = json!({"type": "Container", "default": {"memory": "1Gi"}});
+        for (hard, has_room) in [
+            (json!({"cpu": "1100m", "memory": "1088Mi"}), true),
+            (json!({"limits.cpu": "2", "limits.memory": "1280Mi"}), true),
+            (json!({"requests.cpu": "1050m"}), false),
+            (json!({"limits.cpu": "1900m"}), false),
+            (json!({"limits.memory": "1200Mi"}), false),
+        ] {
+            assert_eq!(json!(limits(range.clone(), hard.clone()).helper(&spec)) == size, has_room, "{hard}");
+        }
     }
 
     #[test]

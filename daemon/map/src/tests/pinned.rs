@@ -65,7 +65,7 @@ fn made(line: &str) -> BTreeMap<&'static str, Value> {
             single_node_claim: Some("data".into()),
             limits: Limits::of(
                 &[],
-                &[serde_json::from_value(json!({"spec": {"hard": {"limits.cpu": "9"}}})).unwrap()],
+                &[serde_json::from_value(json!({"spec": {"hard": {"limits.cpu": "2500m"}}})).unwrap()],
             ),
             declines_sidecars: false,
             needs_room: true,

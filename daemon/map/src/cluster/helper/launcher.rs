@@ -34,9 +34,16 @@ pub(crate) struct Launcher<'a> {
     told: RefCell<HashSet<String>>,
 }
 
-/// With `MaybeRoot`, the image's user is root, or has a name that the kubelet cannot check.
-pub(crate) enum Launch {
-    Running { pod: String, image_id: String },
+type Launch = Result<Running, Obstacle>;
+
+pub(crate) struct Running {
+    pub pod: String,
+    pub image_id: String,
+}
+
+/// Why a helper does not run.
+pub(crate) enum Obstacle {
+    /// The image's user is root, or has a name that the kubelet cannot check.
     MaybeRoot,
     NoImage(String),
     Refused(String),
@@ -50,7 +57,7 @@ impl<'a> Launcher<'a> {
     /// Replaces the pod, and waits until it runs.
     pub(crate) async fn launch(&self, profile: &Profile) -> Result<Launch> {
         if let Some(why) = self.api.refusal(job::helper_pod(self.api.spec, profile, None)).await? {
-            return Ok(Launch::Refused(why));
+            return Ok(Err(Obstacle::Refused(why)));
         }
         for _ in 0..MAX_LAUNCHES {
             let node = self.scout(profile).await?;
@@ -102,12 +109,12 @@ impl<'a> Launcher<'a> {
         loop {
             let Some(pod) = self.poll(name).await?.map(status::without_sidecars) else { return Ok(None) };
             match status::start(&pod) {
-                Start::Running(image_id) => return Ok(Some(Launch::Running { pod: name.into(), image_id })),
-                Start::MaybeRoot => return Ok(Some(Launch::MaybeRoot)),
-                Start::NoImage(why) => return Ok(Some(Launch::NoImage(why))),
+                Start::Running(image_id) => return Ok(Some(Ok(Running { pod: name.into(), image_id }))),
+                Start::MaybeRoot => return Ok(Some(Err(Obstacle::MaybeRoot))),
+                Start::NoImage(why) => return Ok(Some(Err(Obstacle::NoImage(why)))),
                 Start::PullFailed(why) => {
                     if first_failed_pull.get_or_insert_with(Instant::now).elapsed() > PULL_WITHIN {
-                        return Ok(Some(Launch::NoImage(why)));
+                        return Ok(Some(Err(Obstacle::NoImage(why))));
                     }
                     if self.told.borrow_mut().insert("pull".into()) {
                         self.api

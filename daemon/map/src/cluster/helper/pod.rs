@@ -1,7 +1,7 @@
 //! The helper pod. It runs the tasks' image as the tasks' user, reports the image's digest, and gives access to the claim.
 
 use super::claim;
-use super::launcher::{Launch, Launcher};
+use super::launcher::{Launcher, Obstacle, Running};
 use super::shell::{Error, Request, Shell};
 use crate::cluster::api::Api;
 use crate::cluster::status::{self, Start};
@@ -124,24 +124,27 @@ impl<'a> Helper<'a> {
         Ok(image)
     }
 
-    /// Finds the user and group that the namespace admits. Returns the pod and its image's id.
+    /// Finds the size, user and group that the namespace admits. Returns the pod and its image's id.
     async fn launch_as_admitted(&self) -> Result<(String, String)> {
         let name = &self.api.spec.program.image;
         loop {
             let mut profile = self.profile();
             match (self.launcher.launch(&profile).await?, profile.user) {
-                (Launch::Running { pod, image_id }, user) => {
+                (Ok(Running { pod, image_id }), user) => {
                     if user == User::Substitute {
                         self.api.events.warn(format!("the namespace needs a numeric user that is not root, and {name} has none. The tasks run as user {SUBSTITUTE_ID}"));
                     }
                     return Ok((pod, image_id));
                 }
-                (Launch::Refused(_), _) if self.is_admitted_without_group(&profile).await? => {
+                (Err(Obstacle::Refused(_)), User::NonRoot) if !profile.limits.needs_fixed_helper => {
+                    profile.limits.needs_fixed_helper = true
+                }
+                (Err(Obstacle::Refused(_)), _) if self.is_admitted_without_group(&profile).await? => {
                     profile.claim.sets_group = false
                 }
-                (Launch::MaybeRoot, User::NonRoot) => profile.user = User::Any,
-                (Launch::Refused(_), User::Any) => profile.user = User::Substitute,
-                (failed, _) => return Err(self.explain(failed)),
+                (Err(Obstacle::MaybeRoot), User::NonRoot) => profile.user = User::Any,
+                (Err(Obstacle::Refused(_)), User::Any) => profile.user = User::Substitute,
+                (Err(obstacle), _) => return Err(self.explain(obstacle)),
             }
             self.profile.replace(profile);
         }
@@ -172,11 +175,11 @@ impl<'a> Helper<'a> {
         // A node reports the first repository under which it knows an image. That may be another user's, and be gone.
         let pinned = Profile { image: own, ..self.profile() };
         match self.launcher.launch(&Profile { verifies_image: true, ..pinned.clone() }).await? {
-            Launch::Running { pod, .. } => {
+            Ok(Running { pod, .. }) => {
                 self.profile.replace(pinned);
                 Ok((pod, digest.into()))
             }
-            Launch::NoImage(_) => {
+            Err(Obstacle::NoImage(_)) => {
                 self.api.events.warn(format!(
                     "the node knows {name} as {}, and its own repository lacks that digest. Each task pulls the tag, so do \
                      not push it during the run",
@@ -184,17 +187,16 @@ impl<'a> Helper<'a> {
                 ));
                 Ok((self.relaunch(&self.profile()).await?, digest.into()))
             }
-            failed => Err(self.explain(failed)),
+            Err(obstacle) => Err(self.explain(obstacle)),
         }
     }
 
-    /// Why a helper does not run.
-    fn explain(&self, launch: Launch) -> anyhow::Error {
+    fn explain(&self, obstacle: Obstacle) -> anyhow::Error {
         let image = &self.api.spec.program.image;
         let short = image.rsplit('/').next().unwrap_or(image);
-        match launch {
-            Launch::Refused(why) => anyhow!("the cluster refuses the helper pod: {}", printable(&why)),
-            Launch::NoImage(why) => {
+        match obstacle {
+            Obstacle::Refused(why) => anyhow!("the cluster refuses the helper pod: {}", printable(&why)),
+            Obstacle::NoImage(why) => {
                 let push = format!(
                     "If the image is only on your computer, push it to a registry that the cluster can reach:\n  docker tag \
                      {image} REGISTRY/{short}\n  docker push REGISTRY/{short}\nThen pass --image REGISTRY/{short}"
@@ -205,7 +207,7 @@ impl<'a> Helper<'a> {
                     architecture_advice(&why).unwrap_or(&push)
                 )
             }
-            Launch::MaybeRoot | Launch::Running { .. } => {
+            Obstacle::MaybeRoot => {
                 anyhow!("the cluster does not let {image} run as its user; give it a numeric USER")
             }
         }
@@ -285,9 +287,6 @@ impl<'a> Helper<'a> {
     }
 
     async fn relaunch(&self, profile: &Profile) -> Result<String> {
-        match self.launcher.launch(profile).await? {
-            Launch::Running { pod, .. } => Ok(pod),
-            failed => Err(self.explain(failed)),
-        }
+        Ok(self.launcher.launch(profile).await?.map_err(|obstacle| self.explain(obstacle))?.pod)
     }
 }
