@@ -1,4 +1,4 @@
-//! The start and end of a pod with one container.
+//! The start and end of one container of a pod. A cluster may have added others.
 
 use crate::connection::Connection;
 use crate::follow::follow_one;
@@ -18,20 +18,32 @@ const STUCK: [&str; 7] = [
     "RunContainerError",
 ];
 
+fn status_of<'a>(pod: &'a Value, container: &str) -> &'a Value {
+    let mut all = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
+    all.find(|status| status["name"] == container).unwrap_or(&Value::Null)
+}
+
 /// How the container, or else the pod, has ended.
-pub fn end_of(pod: &Value) -> Option<Value> {
-    let (status, container) = (&pod["status"], &pod["status"]["containerStatuses"][0]);
+pub fn end_of(pod: &Value, container: &str) -> Option<Value> {
+    let status = &pod["status"];
+    let container = status_of(pod, container);
     let end = container["state"].get("terminated").or(container["lastState"].get("terminated"));
     end.or((status["phase"] == "Failed").then_some(status)).cloned()
 }
 
-/// Waits until a pod's only container has started, and tells once why it is not scheduled.
-pub async fn started(connection: &Connection, pods: &str, name: &str, tell: impl Fn(String)) -> Result<()> {
+/// Waits until a container has started, and tells once why its pod is not scheduled.
+pub async fn started(
+    connection: &Connection,
+    pods: &str,
+    name: &str,
+    container: &str,
+    tell: impl Fn(String),
+) -> Result<()> {
     let mut has_told = false;
     follow_one(connection, pods, name, |pod| {
         let pod = pod.context("the pod was deleted")?;
-        let state = &pod["status"]["containerStatuses"][0]["state"];
-        if state.get("running").is_some() || end_of(pod).is_some() {
+        let state = &status_of(pod, container)["state"];
+        if state.get("running").is_some() || end_of(pod, container).is_some() {
             return Ok(ControlFlow::Break(()));
         }
         let reason = text(&state["waiting"]["reason"]);

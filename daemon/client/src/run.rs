@@ -80,6 +80,10 @@ fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
 }
 
 impl RunArgs {
+    fn container(&self) -> String {
+        self.name.replace('.', "-")
+    }
+
     fn is_attached(&self) -> bool {
         self.attach || self.stdin || self.rm
     }
@@ -94,7 +98,7 @@ impl RunArgs {
         let is_expanded = |text: &str| text.contains("$$") || text.contains("$(");
         let literal = |text: &String| if is_expanded(text) { text.replace('$', "$$") } else { text.clone() };
         let env = self.env.iter().map(|(name, value)| json!({"name": name, "value": literal(value)}));
-        let mut container = json!({"name": self.name.replace('.', "-"), "image": self.image});
+        let mut container = json!({"name": self.container(), "image": self.image});
         for (field, value) in [
             (if self.command { "command" } else { "args" }, self.words.iter().map(literal).collect()),
             ("env", env.collect()),
@@ -168,7 +172,8 @@ pub async fn run(place: &Place, args: RunArgs) -> Result<()> {
 /// Shows the container's first run, and ends as it did.
 async fn attend(connection: &Connection, pods: &str, args: &RunArgs) -> Result<()> {
     let name = &args.name;
-    started(connection, pods, name, |why| eprintln!("{why}"))
+    let container = &args.container();
+    started(connection, pods, name, container, |why| eprintln!("{why}"))
         .await
         .with_context(|| format!("the pod {name} cannot start"))?;
     let log = Query::default().with("follow", "true").on(&format!("{pods}/{name}/log"));
@@ -187,13 +192,16 @@ async fn attend(connection: &Connection, pods: &str, args: &RunArgs) -> Result<(
             let feeding = async { exec::talk(socket, true, false).await.and(Ok(())) };
             tokio::try_join!(feeding, logs::print(connection, &log, None))?;
         }
-        Some(Err(error)) if end_of(&connection.get(&format!("{pods}/{name}"), JSON).await?).is_none() => {
+        Some(Err(error))
+            if end_of(&connection.get(&format!("{pods}/{name}"), JSON).await?, container).is_none() =>
+        {
             return Err(error.into());
         }
         _ => logs::print(connection, &log, None).await?,
     }
     let end = follow_one(connection, pods, name, |pod| {
-        Ok(end_of(pod.context("the pod was deleted")?).map_or(ControlFlow::Continue(()), ControlFlow::Break))
+        Ok(end_of(pod.context("the pod was deleted")?, container)
+            .map_or(ControlFlow::Continue(()), ControlFlow::Break))
     });
     let end = end.await?;
     if let Some(reason) = end["reason"].as_str().filter(|reason| !matches!(*reason, "Completed" | "Error")) {

@@ -5,7 +5,7 @@ use super::status;
 use crate::manifest::job::HELPER;
 use crate::manifest::limits::Limits;
 use crate::manifest::pod::LABEL;
-use crate::plan::Lifecycle;
+use crate::plan::{Kind, Lifecycle};
 use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_client_base::connection::RequestError;
@@ -32,11 +32,14 @@ impl Api<'_> {
         Ok(Limits::of(&ranges, &unless_forbidden(self.list("", "").await)?))
     }
 
-    /// Waits while a quota is full, and deletes what earlier runs have left in it.
+    /// On Kubernetes, waits while a quota is full, and deletes what earlier runs have left in it.
     pub(crate) async fn create_within_quota<T>(&self, object: &T) -> Result<T>
     where
         T: Resource + Serialize + DeserializeOwned,
     {
+        if self.kind == Kind::Workflow {
+            return self.create(object).await;
+        }
         let mut is_told = false;
         loop {
             let created = self.create(object).await;

@@ -27,6 +27,7 @@ pub(crate) const LABEL: &str = "gaggle.dev/map";
 pub(crate) const RECIPE: &str = "gaggle.dev/map-recipe";
 /// The pod's volume of the run.
 pub(crate) const DATA: &str = "data";
+pub(crate) const TRIAL_CONTAINER: &str = "pull";
 /// The pod's volume of the Secret.
 pub(crate) const SECRETS: &str = "secrets";
 /// The pod's volume of the inputs that are read in place.
@@ -254,7 +255,7 @@ pub(crate) fn annotations(spec: &Spec) -> BTreeMap<String, String> {
 /// A pod that does nothing, on a node that could run a task.
 pub(crate) fn trial(spec: &Spec, name: &str) -> Pod {
     let mut parts = Parts::new(spec);
-    parts.container.name = "pull".into();
+    parts.container.name = TRIAL_CONTAINER.into();
     parts.container.command = Some(["sh", "-c", ":"].map(String::from).into());
     single(spec, name, parts)
 }

@@ -3,7 +3,7 @@
 use super::interface::Namespace;
 use crate::cluster::{ABANDONED_AFTER, Api, Lock, reason};
 use crate::manifest::job::CONTAINER;
-use crate::plan::{Kind, Submission};
+use crate::plan::Submission;
 use anyhow::{Context, Result};
 use async_trait::async_trait;
 use axum::http::Method;
@@ -85,11 +85,7 @@ impl Namespace for ApiNamespace<'_> {
         let mut secret = Secret { data: Some(files.clone()), ..Secret::default() };
         secret.metadata.name = Some(owner.name().into());
         secret.metadata.owner_references = Some(vec![owner.object.clone()]);
-        let created = match self.api.kind {
-            Kind::Job => self.api.create_within_quota(&secret).await,
-            Kind::Workflow => self.api.create(&secret).await,
-        };
-        created.map(drop).context("cannot store the secrets")
+        self.api.create_within_quota(&secret).await.map(drop).context("cannot store the secrets")
     }
 
     async fn delete_secret(&self, name: &str) -> Result<()> {

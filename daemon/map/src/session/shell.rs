@@ -68,7 +68,8 @@ async fn enter(api: Api<'_>, backend: Backend<'_>, mut gathered: Gathered<'_>, n
     pins.hold_work(&work).await?;
     Upload::begin(run, pins, &work).await?.finish().await?;
     let has_tty = io::stdin().is_terminal();
-    let pod = api.create(&interactive::pod(spec, plan, &work, runner.pod_profile(), has_tty)).await?;
+    let pod =
+        api.create_within_quota(&interactive::pod(spec, plan, &work, runner.pod_profile(), has_tty)).await?;
     let uid = pod.metadata.uid.unwrap_or_default();
     let object = OwnerReference {
         api_version: "v1".into(),
@@ -97,7 +98,9 @@ async fn enter(api: Api<'_>, backend: Backend<'_>, mut gathered: Gathered<'_>, n
 async fn attach(api: Api<'_>, name: &str, has_tty: bool) -> Result<()> {
     let connection = &api.client.connection;
     let pods = &api.collection::<Pod>();
-    started(connection, pods, name, |why| api.events.note(why)).await.context("the shell cannot start")?;
+    started(connection, pods, name, CONTAINER, |why| api.events.note(why))
+        .await
+        .context("the shell cannot start")?;
     let query = Query::default().with("container", CONTAINER).with("stdin", "true").with("stdout", "true");
     let path =
         query.with(if has_tty { "tty" } else { "stderr" }, "true").on(&format!("{pods}/{name}/attach"));
@@ -110,7 +113,8 @@ async fn attach(api: Api<'_>, name: &str, has_tty: bool) -> Result<()> {
     talk(socket, true, has_tty).await?;
     drop(raw);
     let end = follow_one(connection, pods, name, |pod| {
-        Ok(end_of(pod.context("the pod was deleted")?).map_or(ControlFlow::Continue(()), ControlFlow::Break))
+        Ok(end_of(pod.context("the pod was deleted")?, CONTAINER)
+            .map_or(ControlFlow::Continue(()), ControlFlow::Break))
     });
     let end = tokio::time::timeout(ENDS_WITHIN, end).await.context("the connection to the shell broke")??;
     let code = end["exitCode"].as_u64().and_then(|code| code.try_into().ok()).unwrap_or(1);

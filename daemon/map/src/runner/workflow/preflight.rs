@@ -77,7 +77,8 @@ impl<'a> Preflight<'a> {
         let name = self.start_trial().await?;
         let pods = self.api.collection::<Pod>();
         let Api { client, events, .. } = self.api;
-        let pulled = started(&client.connection, &pods, &name, |why| events.note(why)).await;
+        let pulled =
+            started(&client.connection, &pods, &name, pod::TRIAL_CONTAINER, |why| events.note(why)).await;
         self.clean_up().await.map(|()| pulled)
     }
 
