@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop};
 use std::time::{Duration, Instant};
 
-const SCRIPT_WITHIN: Duration = Duration::from_secs(480);
+const SCRIPT_SECONDS: u64 = 480;
 
 /// `ok` and `exits CODE` run a command and keep its output for `says`. `is TEXT FILE` compares a file. `soon` repeats.
 const PRELUDE: &str = r#"
@@ -31,8 +31,9 @@ pub fn script(node: &Desktop, name: &str, text: &str) -> Result<String> {
         data.display()
     );
     // A script that hangs is ended from inside, so that its trace is kept.
-    let limit = SCRIPT_WITHIN.as_secs().to_string();
-    crate::skim::finish(node.command(&["timeout", &limit, "bash", "-c", &text])?, 2 * SCRIPT_WITHIN)
+    let seconds = std::env::var("GAGGLE_SCRIPT_SECONDS").map_or(Ok(SCRIPT_SECONDS), |text| text.parse())?;
+    let command = node.command(&["timeout", &seconds.to_string(), "bash", "-c", &text])?;
+    crate::skim::finish(command, 2 * Duration::from_secs(seconds))
 }
 
 /// Runs all scripts, and then reports the ends of those that failed.

@@ -65,6 +65,8 @@ soon lists pods 'map-.....-0-.*Running'
 kubectl get pods -l gaggle.dev/map-helper -o 'jsonpath={.items[*].spec.containers[0].resources}' > helper
 is '{"limits":{"cpu":"250m","memory":"256Mi"},"requests":{"cpu":"250m","memory":"256Mi"}}' helper; no lists jobs helper
 logins=$(wc -l < logins); expire; has_renewed() { [ $(wc -l < logins) -gt $logins ]; }; soon has_renewed
+helper=$(kubectl get pods -l gaggle.dev/map-helper -o name); lease() { kubectl exec $helper -c main -- "$@" /gaggle/lease/renewed; }
+lease rm -f; soon lease stat
 touch $state/disks/$space/inputs/go
 ends 0; says '5 files: 5 done' 'adds audit to each pod' 'do not fit one job'; never_says istio 'started again' 'starting another'
 for n in 1 2 3 4 5; do { echo set 4711; cat in/$n; } | cmp - out/$n; done; [ "$(cat out/? | sha256sum)" = "$(cat out/reduced)" ]
@@ -73,9 +75,35 @@ exits 1 map -o out --param n=1,2 -- sh -c '[ {n} = 1 ] || dd if=/dev/zero of=/de
 says 'minimum: cpu 150m' '1 done' "more than 128Mi, the namespace's default; pass --memory"
 exits 1 map -o out --retries 1 --batch 2 --param n=3,4 -- sh -c '[ {n} = 3 ] && echo {n}'; says '1 done' 'FAILED n=4'
 ok map -o out --retries 1 --param n=5 -- echo {n}; says '1 done'; is 5 out/n-5
+exits 7 map -o out --shell n=6 --param n=6 -- echo {n} <<< 'echo user $(id -u); exit 7'; says 'user 4711'
 
 echo '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": "stale"}}' > token
 exits 1 map -o out --param n=6 -- echo {n}; says Unauthorized 'Jobs that have started go on'
+"#;
+
+/// More tasks than the quota on pods admits, with and without batches. It prints what they cost.
+pub const MANY: &str = r#"
+mirror; mkdir in; seq $tasks | split -l 1 -a 5 -d - in/
+measure() {
+    out=$1; shift; began=$(date +%s%3N); ok map -o $out "${new_claim[@]}" "$@" in/* -- sh -c "cat {input} # $out"
+    echo "$out: $(( ($(date +%s%3N) - began) / tasks )) ms for each of $tasks tasks" >> ~/costs
+    says "$tasks done"; never_says 'starting another' 'started again'; diff <(cat $out/*) <(seq $tasks)
+}
+measure pods; measure batches --batch auto
+"#;
+
+/// A policy that no LimitRange shows: limits may exceed requests by a fifth.
+pub const POLICY: &str = r#"
+claim; admission=/apis/admissionregistration.k8s.io/v1
+kubectl create --raw $admission/validatingadmissionpolicies -f - <<< '{"metadata": {"name": "close"}, "spec": {
+    "matchConstraints": {"resourceRules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}]},
+    "validations": [{"message": "limits are too far from requests", "expression": "object.spec.containers.all(c, !has(c.resources.limits) || '\
+'c.resources.limits.all(r, quantity(c.resources.limits[r]).asApproximateFloat() <= 1.2 * quantity(c.resources.requests[r]).asApproximateFloat()))"}]}}'
+kubectl create --raw $admission/validatingadmissionpolicybindings -f - <<< '{"metadata": {"name": "close"}, "spec": {"policyName": "close",
+    "validationActions": ["Deny"], "matchResources": {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "'$space'"}}}}}'
+is_enforced() { kubectl create --dry-run=server -f - 2>&1 <<< '{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"containers": [
+    {"name": "c", "image": "i", "resources": {"requests": {"cpu": "1"}, "limits": {"cpu": "2"}}}]}}' | grep 'too far'; }; soon is_enforced
+ok map -o out --param n=1 -- echo {n}; is 1 out/n-1
 "#;
 
 /// An image that the node first knew under another name, one for another architecture, and an entrypoint that only this

@@ -91,9 +91,25 @@ fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
 
 #[test]
 fn full_an_institutes_rules_only_delay_a_run() -> Result<()> {
+    let delays = in_institute("", institute::DELAYS);
+    run(&[("images", institute::IMAGES), ("policy", institute::POLICY), ("institute", &delays)])
+}
+
+/// `GAGGLE_TASKS` sets their number. The quota admits half as many pods.
+#[test]
+fn full_many_tasks_pass_through_an_institutes_quotas() -> Result<()> {
+    let tasks: usize = std::env::var("GAGGLE_TASKS").map_or(Ok(40), |text| text.parse())?;
+    let many = in_institute(&format!("tasks={tasks}; max_pods={}", tasks / 2), institute::MANY);
+    on_clusters(2, |bench, run| {
+        run(&[("many", &many)])?;
+        println!("{}", bench.desktop(2).exec("cat ~/costs")?.ok()?);
+        Ok(())
+    })
+}
+
+fn in_institute(variables: &str, script: &str) -> String {
     let old_dd = root().join("daemon/map/src/tests/old-dd");
-    let script = format!("old_dd='{}'{}{}", old_dd.display(), institute::RULES, institute::DELAYS);
-    run(&[("images", institute::IMAGES), ("institute", &script)])
+    format!("old_dd='{}'; {variables}{}{script}", old_dd.display(), institute::RULES)
 }
 
 #[test]
