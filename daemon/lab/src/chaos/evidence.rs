@@ -119,6 +119,7 @@ impl<'a> Evidence<'a> {
                 }
             }
         }
+        remove_logs(&dir.join(LOGS_DIR)).context("removing the logs of an earlier run")?;
         for (name, mut parts) in logs {
             parts.sort_by_key(|(began, ..)| began.parse::<Timestamp>().ok());
             let file = dir.join(LOGS_DIR).join(format!("{name}.log"));
@@ -143,6 +144,18 @@ impl Container {
             }
         }
     }
+}
+
+/// Removes the files that are named as containers' logs, since the directory may be the user's own.
+fn remove_logs(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir).into_iter().flatten() {
+        let entry = entry?;
+        let name = entry.file_name();
+        if name.to_string_lossy().strip_suffix(".log").is_some_and(|stem| stem.split('_').count() == 3) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
 }
 
 /// A line that a power cut has left incomplete is skipped.

@@ -15,6 +15,12 @@ kubectl exec etcd-1 -- etcdctl put key "$now"
 [ "$(kubectl exec etcd-2 -- etcdctl get key --print-value-only)" = "$now" ]
 echo "$now" > last"#;
 
+/// Its pod is ready for two seconds in four.
+const BLINKING: &str = r#"{apiVersion: apps/v1, kind: Deployment, metadata: {name: blink}, spec: {
+  selector: {matchLabels: {app: blink}}, template: {metadata: {labels: {app: blink}}, spec: {containers: [{
+    name: main, image: blink, command: [sleep, "999"],
+    readinessProbe: {periodSeconds: 1, failureThreshold: 1, exec: {command: [sh, -c, "[ $(( $(date +%s) % 4 )) -lt 2 ]"]}}}]}}}}"#;
+
 /// Debian's `redis-server` is a link to the other program.
 fn build_redis(shell: &Shell) -> Result<()> {
     shell
@@ -113,6 +119,23 @@ fn full_a_failure_names_its_pod_and_keeps_its_log() {
         let words = format!("fault 1 erased the local claim default/data-redis-0 on {node}");
         shell.refuses(&format!("{erased} {REDIS_TESTS}"), 1, &words)?;
         shell.ok("[ $(grep -c 'Ready to accept' erased/pods/default_redis-0_redis.log) -ge 2 ]").map(drop)
+    });
+}
+
+#[test]
+fn full_pods_that_do_not_stay_ready_fail_only_with_settle() {
+    in_shell(|shell| {
+        shell.ok(&format!("{FILES}/image.sh blink"))?;
+        fs::write(shell.home.join("blink.yaml"), BLINKING)?;
+        shell.ok(
+            "gaggle lab up --nodes 3; mkdir -p blink/pods; touch blink/pods/{default_old_main,mine}.log",
+        )?;
+        fs::write(shell.home.join("steps.yaml"), "schedule: [{faults: [delay 5ms], hold_s: 0}]")?;
+        let chaos = "gaggle lab chaos -f blink.yaml --replay steps.yaml --recover-within 20s --report blink";
+        let said = shell.ok(&format!("{chaos} 2>&1"))?;
+        ensure!(said.contains("Warning: the pods do not stay ready"), "{said}");
+        shell.ok("[ ! -e blink/pods/default_old_main.log ]; [ -e blink/pods/mine.log ]")?;
+        shell.refuses(&format!("{chaos} --settle 5s"), 1, "is not healthy")
     });
 }
 
