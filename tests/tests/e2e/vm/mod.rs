@@ -68,6 +68,15 @@ fn full_a_lab_has_the_machines_images_and_leaves_nothing() -> Result<()> {
         gaggle lab fault power-cut d1
         gaggle lab heal
         gaggle run hello --attach --image own:1 -- /bin/busybox echo from the lab
+        gaggle run idle --image own:1 -- /bin/busybox sleep 9999
+        soon() { for _ in $(seq 120); do "$@" && return; sleep 1; done; "$@"; }
+        has_run() { gaggle get pod idle | grep -E "Running +$1"; }
+        is_in_state() { grep "^State:.$1" /proc/$(pidof busybox)/status; }
+        soon has_run 0
+        gaggle lab fault pause-pods run=idle; soon is_in_state T; gaggle lab heal; soon is_in_state S
+        gaggle lab fault isolate-pods run=idle; gaggle lab heal
+        gaggle lab fault kill-pods run=idle; gaggle lab heal; soon has_run 1
+        gaggle lab fault power-loss d1; gaggle lab heal; soon has_run 2
         gaggle lab fault suspend d1
         gaggle lab down
         ! ls -d /var/lib/gaggle-lab && ! ls -d /sys/fs/cgroup/gagglelab-* && [ -z "$(ip netns)" ]"#;
