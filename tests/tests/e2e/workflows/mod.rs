@@ -175,6 +175,7 @@ fn workflows_run_and_survive_the_loss_of_the_leader() {
             &[BASICS, options::START, CONTROL, ARTIFACTS, REACH, options::END, QUOTA].concat(),
         )?;
         inputs::inputs_arrive(bench, &dir)?;
+        options::images_of_retries_are_removed(bench)?;
         only_the_lost_step_runs_again(bench, &dir)
     });
 }

@@ -1,5 +1,7 @@
 //! Options that involve the API, the scheduler or the agent: warnings, budgets, retries and resubmission.
 
+use anyhow::Result;
+use gaggle_tests::bench::Bench;
 use gaggle_tests::script::{Line, line, refused, without};
 
 /// Starts a workflow that takes as long as a container's back-off. [`END`] waits for it.
@@ -23,3 +25,13 @@ pub const END: &[Line] = &[
     line("./argo resubmit -n options fails --memoized -p code=0 --watch", &["reused from fails"]),
     line("kubectl delete namespace options --wait=false", &[]),
 ];
+
+/// After [`END`].
+pub fn images_of_retries_are_removed(bench: &Bench) -> Result<()> {
+    bench.desktops().iter().try_for_each(|node| {
+        bench.wait_until(super::PATIENCE, "no image of a retry is left", || {
+            let images = node.docker("images --all --quiet --filter label=gaggle.dev/retry-image")?.ok()?;
+            Ok(images.trim().is_empty().then_some(()))
+        })
+    })
+}
