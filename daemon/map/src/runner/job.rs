@@ -163,7 +163,9 @@ impl Runner for Jobs<'_> {
         let why_no_pod = async || {
             let event =
                 self.api.warning(name).await?.filter(|event| event.reason.as_deref() == Some("FailedCreate"));
-            Ok(event.and_then(|event| event.message))
+            // Before this stands the name of a pod, which differs each time.
+            let cause = |message: String| Some(message.rsplit("is forbidden: ").next()?.to_owned());
+            Ok(event.and_then(|event| cause(event.message?)))
         };
         tracker.borrow_mut().indexed = submission.pod_keys().cloned().collect();
         let follower = Follower { api: self.api, followed, label: JOB_NAME };

@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 const STALL: Duration = Duration::from_secs(3);
 /// Events and the whole Workflow are read at most this often.
 const INQUIRE_EVERY: Duration = Duration::from_secs(5);
+/// The topic of a submission that has no pod.
+const NO_POD: &str = "pod";
 const SUPERSEDED: &str = "the build of the image that this run began with is out of reach; start a node that has it, \
                           or press Ctrl-C and repeat the command with a newer build. ";
 
@@ -34,6 +36,8 @@ pub(crate) struct Waiting<'a> {
     details: BTreeMap<String, String>,
     /// The UIDs of the Events that have been printed.
     shown_events: HashSet<Option<String>>,
+    /// The reasons of [`NO_POD`] that have been printed. Under a quota, one returns whenever a few tasks have ended.
+    shown_refusals: HashSet<String>,
 }
 
 /// The scheduler's message without the part that only repeats it.
@@ -55,6 +59,7 @@ impl<'a> Waiting<'a> {
             told: HashSet::new(),
             details: BTreeMap::new(),
             shown_events: HashSet::new(),
+            shown_refusals: HashSet::new(),
         }
     }
 
@@ -113,14 +118,17 @@ impl<'a> Waiting<'a> {
             self.inquired = Some(Instant::now());
             self.details = if has_no_pod {
                 let why = no_pod().await?;
-                why.map(|why| ("pod".into(), format!("waiting: {why}"))).into_iter().collect()
+                why.map(|why| (NO_POD.into(), format!("waiting: {why}"))).into_iter().collect()
             } else {
                 self.starting(slow.into_values()).await?
             };
         }
         reasons.extend(self.details.clone());
-        let new = reasons.iter().filter(|(topic, _)| !self.told.contains(*topic));
-        new.for_each(|(_, why)| self.api.events.note(why));
+        for (topic, why) in reasons.iter().filter(|(topic, _)| !self.told.contains(*topic)) {
+            if topic != NO_POD || self.shown_refusals.insert(why.clone()) {
+                self.api.events.note(why);
+            }
+        }
         self.told = reasons.into_keys().collect();
         Ok(())
     }

@@ -88,6 +88,7 @@ measure() {
     out=$1; shift; began=$(date +%s%3N); ok map -o $out "${new_claim[@]}" "$@" in/* -- sh -c "cat {input} # $out"
     echo "$out: $(( ($(date +%s%3N) - began) / tasks )) ms for each of $tasks tasks" >> ~/costs
     says "$tasks done"; never_says 'starting another' 'started again'; diff <(cat $out/*) <(seq $tasks)
+    [ $(grep -c 'exceeded quota' ~/said) -le $((2 * $(grep -c '^job map-' ~/said))) ]
 }
 measure pods; measure batches --batch auto
 "#;
