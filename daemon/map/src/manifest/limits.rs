@@ -19,7 +19,7 @@ pub(crate) struct Limits {
     memory: Bounds,
     /// A task needs a CPU limit, and the default one could be refused or use up the quota.
     pub needs_cpu_limit: bool,
-    /// The namespace may have refused the helper for its usual size.
+    /// The namespace may have refused the helper for its usual size, or adds sidecars to it.
     pub needs_fixed_helper: bool,
     /// The quota on `count/pods`, which includes finished ones.
     pub max_pods: Option<usize>,

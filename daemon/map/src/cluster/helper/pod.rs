@@ -3,7 +3,7 @@
 use super::claim;
 use super::launcher::{Launcher, Obstacle, Running};
 use super::shell::{Error, Request, Shell};
-use crate::cluster::api::Api;
+use crate::cluster::api::{Admission, Api};
 use crate::cluster::status::{self, Start};
 use crate::manifest::job::{self, Profile, SUBSTITUTE_ID, User};
 use crate::plan::{Identity, Image, architecture_advice};
@@ -127,6 +127,11 @@ impl<'a> Helper<'a> {
     /// Finds the size, user and group that the namespace admits. Returns the pod and its image's id.
     async fn launch_as_admitted(&self) -> Result<(String, String)> {
         let name = &self.api.spec.program.image;
+        let usual = self.api.admit(job::helper_pod(self.api.spec, &self.profile(), None)).await?;
+        // Sidecars take from the quota too, so the usual limits might leave no room for a task.
+        if matches!(usual, Admission::Admitted(pod) if !status::sidecars(&pod).is_empty()) {
+            self.change_profile(|profile| profile.limits.needs_fixed_helper = true);
+        }
         loop {
             let mut profile = self.profile();
             match (self.launcher.launch(&profile).await?, profile.user) {

@@ -76,6 +76,7 @@ says 'minimum: cpu 150m' '1 done' "more than 128Mi, the namespace's default; pas
 exits 1 map -o out --retries 1 --batch 2 --param n=3,4 -- sh -c '[ {n} = 3 ] && echo {n}'; says '1 done' 'FAILED n=4'
 ok map -o out --retries 1 --param n=5 -- echo {n}; says '1 done'; is 5 out/n-5
 exits 7 map -o out --shell n=6 --param n=6 -- echo {n} <<< 'echo user $(id -u); exit 7'; says 'user 4711'
+kubectl delete limitrange sizes; start -o out --cpu 1 --param n=7 -- echo {n}; soon is 7 out/n-7; ends 0
 
 echo '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": "stale"}}' > token
 exits 1 map -o out --param n=6 -- echo {n}; says Unauthorized 'Jobs that have started go on'
