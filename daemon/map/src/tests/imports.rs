@@ -4,9 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Each may import only those after it.
-const LAYERS: [&str; 13] = [
-    "cli", "session", "report", "runner", "inputs", "output", "run", "store", "cluster", "manifest", "plan",
-    "event", "spec",
+const LAYERS: [&str; 14] = [
+    "cli",
+    "session",
+    "report",
+    "runner",
+    "inputs",
+    "output",
+    "run",
+    "store",
+    "cluster",
+    "local_docker",
+    "manifest",
+    "plan",
+    "event",
+    "spec",
 ];
 
 /// The code of each module, without its tests and comments.
