@@ -11,7 +11,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, BufWriter, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::DirEntryExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,6 +20,8 @@ use tempfile::TempDir;
 /// In the report's directory.
 pub const LOGS_DIR: &str = "pods";
 const EVENTS_FILE: &str = "events.txt";
+/// Begins each container's part of a log, and so each log. The node's number follows.
+const HEADING: &str = "--- a new container, on d";
 
 pub struct Evidence<'a> {
     cluster: &'a Cluster<'a>,
@@ -146,16 +148,26 @@ impl Container {
     }
 }
 
-/// Removes the files that are named as containers' logs, since the directory may be the user's own.
+/// Removes only the logs that a run has written, since the directory may be the user's own.
 fn remove_logs(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir).into_iter().flatten() {
         let entry = entry?;
-        let name = entry.file_name();
-        if name.to_string_lossy().strip_suffix(".log").is_some_and(|stem| stem.split('_').count() == 3) {
-            fs::remove_file(entry.path())?;
+        let path = entry.path();
+        if entry.file_type()?.is_file() && is_named_as_log(&path) && has_heading(&path) {
+            fs::remove_file(path)?;
         }
     }
     Ok(())
+}
+
+fn is_named_as_log(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.strip_suffix(".log").is_some_and(|stem| stem.split('_').count() == 3)
+}
+
+fn has_heading(path: &Path) -> bool {
+    let mut start = [0; HEADING.len()];
+    File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == HEADING.as_bytes()
 }
 
 /// A line that a power cut has left incomplete is skipped.
@@ -170,7 +182,7 @@ fn write_log<'a>(file: &Path, parts: impl Iterator<Item = (&'a Container, &'a Pa
     let mut previous: Option<&Container> = None;
     for (container, part) in parts {
         if !previous.replace(container).is_some_and(|previous| std::ptr::eq(previous, container)) {
-            writeln!(out, "--- a new container, on d{}", container.node)?;
+            writeln!(out, "{HEADING}{}", container.node)?;
         }
         let mut is_line_start = true;
         for LogEntry { log, time } in entries(part)? {
@@ -204,4 +216,26 @@ fn describe(event: &Event) -> String {
         text(&event.reason),
         text(&event.message).replace('\n', " "),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_logs_of_an_earlier_run_are_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        fs::write(at("docker.json"), r#"{"log": "text", "time": "1"}"#).unwrap();
+        let container = Container { name: String::new(), node: 2, files: Vec::new(), is_removed: false };
+        for name in ["default_web_main.log", "saved.log"] {
+            write_log(&at(name), [(&container, at("docker.json").as_path())].into_iter()).unwrap();
+        }
+        fs::write(at("my_own_notes.log"), "longer than the heading of a container's log").unwrap();
+        fs::write(at("my_empty_notes.log"), "").unwrap();
+        fs::create_dir(at("my_own_directory.log")).unwrap();
+        remove_logs(dir.path()).unwrap();
+        assert!(!at("default_web_main.log").exists());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 5);
+    }
 }

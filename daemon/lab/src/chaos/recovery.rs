@@ -15,7 +15,7 @@ pub struct Recovery<'a> {
     pub cluster: &'a Cluster<'a>,
     pub within: Duration,
     pub settle: Duration,
-    /// Otherwise pods that are healthy only now and then get a warning.
+    /// Otherwise a cluster that is healthy only now and then gets a warning.
     pub must_settle: bool,
     pub interrupt: &'a Stop,
     pub tell: &'a dyn Fn(&str),
@@ -28,7 +28,7 @@ impl Recovery<'_> {
         match self.await_settling(also, &mut was_healthy) {
             Err(error) if was_healthy && !self.must_settle && !self.interrupt.is_stopped() => {
                 (self.tell)(&format!(
-                    "Warning: the pods do not stay ready; with --settle this fails the run: {error:#}"
+                    "Warning: the cluster does not stay healthy; with --settle this fails the run: {error:#}"
                 ));
                 Self { settle: Duration::ZERO, ..*self }.await_settling(also, &mut was_healthy)
             }

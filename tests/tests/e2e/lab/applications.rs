@@ -127,14 +127,14 @@ fn full_pods_that_do_not_stay_ready_fail_only_with_settle() {
     in_shell(|shell| {
         shell.ok(&format!("{FILES}/image.sh blink"))?;
         fs::write(shell.home.join("blink.yaml"), BLINKING)?;
-        shell.ok(
-            "gaggle lab up --nodes 3; mkdir -p blink/pods; touch blink/pods/{default_old_main,mine}.log",
-        )?;
+        shell.ok("gaggle lab up --nodes 3; mkdir -p blink/pods; touch blink/pods/my_own_notes.log
+            echo '--- a new container, on d1' > blink/pods/default_old_main.log")?;
         fs::write(shell.home.join("steps.yaml"), "schedule: [{faults: [delay 5ms], hold_s: 0}]")?;
         let chaos = "gaggle lab chaos -f blink.yaml --replay steps.yaml --recover-within 20s --report blink";
         let said = shell.ok(&format!("{chaos} 2>&1"))?;
-        ensure!(said.contains("Warning: the pods do not stay ready"), "{said}");
-        shell.ok("[ ! -e blink/pods/default_old_main.log ]; [ -e blink/pods/mine.log ]")?;
+        let warning = said.lines().find(|line| line.contains("Warning: the cluster does not stay healthy"));
+        ensure!(warning.is_some_and(|line| line.contains("blink")), "{said}");
+        shell.ok("[ ! -e blink/pods/default_old_main.log ]; [ -e blink/pods/my_own_notes.log ]")?;
         shell.refuses(&format!("{chaos} --settle 5s"), 1, "is not healthy")
     });
 }
