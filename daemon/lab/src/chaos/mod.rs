@@ -6,6 +6,7 @@
 mod check;
 mod client;
 mod evidence;
+mod judge;
 mod monitor;
 mod page;
 mod recovery;
@@ -117,7 +118,7 @@ impl Run {
             interrupt,
             tell,
         };
-        let mut report = runner.report(&scene);
+        let mut report = judge::run_and_judge(&runner, &scene);
         if let Err(error) = evidence.write(&self.dir) {
             tell(&format!("Warning: the report lacks pods' logs or Events: {error:#}"));
         }

@@ -1,12 +1,11 @@
-//! The steps of a run, beside its workloads and its monitor.
+//! The steps of a run: each fault, its healing, and the recovery.
 
+use super::Run;
 use super::monitor::Monitor;
 use super::recovery::Recovery;
-use super::report::{Findings, Report, StepReport, Verdict};
-use super::timeline::{self, seconds};
-use super::workload::{Ending, Scene, Workload};
-use super::{Client, Run, WorkloadName};
-use crate::bench::Desktop;
+use super::report::StepReport;
+use super::timeline::seconds;
+use super::workload::Workload;
 use crate::cluster::Cluster;
 use crate::history::clients::Stop;
 use crate::nemesis::act::Roles;
@@ -17,7 +16,6 @@ use crate::nemesis::schedule::Stage;
 use anyhow::{Context, Result, anyhow, ensure};
 use gaggle_sched::claims::LOCAL_DRIVER;
 use k8s_openapi::api::core::v1::PersistentVolume;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Before the first fault, so that the timeline shows the healthy cluster.
@@ -34,59 +32,7 @@ pub struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    pub fn report(&self, scene: &Scene) -> Report {
-        let mut report = Report::new(self.run, self.cluster);
-        let earlier_panics = self.panics();
-        let ending = Ending::default();
-        let monitored = Stop::default();
-        std::thread::scope(|scope| {
-            self.monitor.spawn(scope, &monitored);
-            if let Some(client) = &self.run.client {
-                let monitor = self.monitor;
-                let monitored = &monitored;
-                scope.spawn(move || client.repeat(|| monitor.now(), monitored));
-            }
-            let ending = &ending;
-            let loads: Vec<_> = self
-                .workloads
-                .iter()
-                .map(|workload| scope.spawn(move || workload.run(scene, ending)))
-                .collect();
-            let stepped = self.steps(&mut report.faults);
-            let is_judged = stepped.is_ok() && !self.interrupt.is_stopped();
-            ending.announce(is_judged);
-            if self.interrupt.is_stopped() {
-                report.verdict = Verdict::Interrupted;
-            } else if let Err(error) = stepped {
-                report.fail(format!("{error:#}"));
-            } else if !loads.is_empty() {
-                (self.tell)("judging the workloads");
-            }
-            for (name, load) in self.run.workloads.iter().zip(loads) {
-                let findings = load.join().unwrap_or_else(|_| Err(anyhow::anyhow!("its checker panicked")));
-                if is_judged {
-                    report.add(name.to_string(), findings.unwrap_or_else(|error| Findings::of_error(&error)));
-                }
-            }
-            monitored.stop();
-        });
-        report.finish(self.monitor.now(), self.monitor.take(), self.run.client.as_ref().map(Client::take));
-        let has_tasks = |name: &WorkloadName| matches!(name, WorkloadName::Map | WorkloadName::Workflows);
-        if !report.checks.is_empty() && self.run.workloads.iter().any(has_tasks) {
-            report.add("reruns".to_owned(), timeline::reruns(&report.timeline.pods));
-        }
-        if let Some((client, downtime)) = self.run.client.as_ref().zip(report.downtime.as_ref()) {
-            report.add("client".to_owned(), downtime.findings(client.max_downtime));
-        }
-        let violations: Vec<_> = self.panics().difference(&earlier_panics).cloned().collect();
-        report.add(
-            "panics".to_owned(),
-            Findings { summary: format!("{} in the daemons' logs", violations.len()), violations },
-        );
-        report
-    }
-
-    fn steps(&self, reports: &mut Vec<StepReport>) -> Result<()> {
+    pub fn steps(&self, reports: &mut Vec<StepReport>) -> Result<()> {
         let count = self.run.steps.len();
         // The application may fail for their loss only after a later fault.
         let mut erased = String::new();
@@ -211,17 +157,5 @@ impl Runner<'_> {
             );
         }
         Ok(())
-    }
-
-    /// The lines of each daemon's log that report a panic, which the daemon may have survived.
-    fn panics(&self) -> BTreeSet<String> {
-        let panics = |node: &Desktop| {
-            let log = node.daemon_log();
-            let lines = log.lines().enumerate().filter(|(_, line)| line.contains("panicked"));
-            lines
-                .map(|(index, line)| format!("{}.log:{}: {line}", node.name(), index + 1))
-                .collect::<Vec<_>>()
-        };
-        self.cluster.bench.desktops().iter().flat_map(panics).collect()
     }
 }
