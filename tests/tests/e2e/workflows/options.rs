@@ -26,11 +26,11 @@ pub const END: &[Line] = &[
     line("kubectl delete namespace options --wait=false", &[]),
 ];
 
-/// After [`END`].
+/// After [`END`]. These images have no tag, and the workflows make no other such image.
 pub fn images_of_retries_are_removed(bench: &Bench) -> Result<()> {
     bench.desktops().iter().try_for_each(|node| {
         bench.wait_until(super::PATIENCE, "no image of a retry is left", || {
-            let images = node.docker("images --all --quiet --filter label=gaggle.dev/retry-image")?.ok()?;
+            let images = node.docker("images --all --quiet --filter dangling=true")?.ok()?;
             Ok(images.trim().is_empty().then_some(()))
         })
     })
