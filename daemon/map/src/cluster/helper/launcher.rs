@@ -59,6 +59,11 @@ impl<'a> Launcher<'a> {
         if let Some(why) = self.api.refusal(job::helper_pod(self.api.spec, profile, None)).await? {
             return Ok(Err(Obstacle::Refused(why)));
         }
+        self.launch_admitted(profile).await
+    }
+
+    /// [`Self::launch`] after a dry run that the caller has made.
+    pub(crate) async fn launch_admitted(&self, profile: &Profile) -> Result<Launch> {
         for _ in 0..MAX_LAUNCHES {
             let node = self.scout(profile).await?;
             let name =

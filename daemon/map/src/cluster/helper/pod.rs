@@ -127,14 +127,22 @@ impl<'a> Helper<'a> {
     /// Finds the size, user and group that the namespace admits. Returns the pod and its image's id.
     async fn launch_as_admitted(&self) -> Result<(String, String)> {
         let name = &self.api.spec.program.image;
-        let usual = self.api.admit(job::helper_pod(self.api.spec, &self.profile(), None)).await?;
-        // Sidecars take from the quota too, so the usual limits might leave no room for a task.
-        if matches!(usual, Admission::Admitted(pod) if !status::sidecars(&pod).is_empty()) {
-            self.change_profile(|profile| profile.limits.needs_fixed_helper = true);
-        }
         loop {
             let mut profile = self.profile();
-            match (self.launcher.launch(&profile).await?, profile.user) {
+            let launch = match self.api.admit(job::helper_pod(self.api.spec, &profile, None)).await? {
+                Admission::Refused(why) => Err(Obstacle::Refused(why)),
+                // Sidecars take from the quota too, so the usual limits might leave no room for a task.
+                Admission::Admitted(pod)
+                    if !profile.limits.needs_fixed_helper && !status::sidecars(&pod).is_empty() =>
+                {
+                    self.change_profile(|profile| profile.limits.needs_fixed_helper = true);
+                    continue;
+                }
+                Admission::Admitted(_) | Admission::OverQuota => {
+                    self.launcher.launch_admitted(&profile).await?
+                }
+            };
+            match (launch, profile.user) {
                 (Ok(Running { pod, image_id }), user) => {
                     if user == User::Substitute {
                         self.api.events.warn(format!("the namespace needs a numeric user that is not root, and {name} has none. The tasks run as user {SUBSTITUTE_ID}"));
