@@ -46,7 +46,8 @@ release() { kill $holder; kubectl delete --raw $flow/flowschemas/jail; }
 
 mkdir -p slc/{bin,usr/bin} $state/d1/hosts/$address:5001; cp "$(command -v bash)" slc/bin/sh
 for tool in base64 cat chmod cp cut date dd env find head id ln mkdir mv readlink rm sha256sum sleep stat sync tail tee touch wc; do cp /bin/$tool slc/bin; done
-cp --parents $(ldd slc/bin/* | grep -o '[[:space:]]/[^ ]*' | sort -u) slc; cp $old_dd slc/usr/bin/dd
+[ -z "$old_tools" ] || cp "$old_tools"/* slc/bin
+cp --parents $(ldd slc/bin/* | grep -o '[[:space:]]/[^ ]*' | sort -u) slc; [ "$old_tools" ] || cp $old_dd slc/usr/bin/dd
 tar -C slc -c --mode=a+rX . | docker import -c 'USER cmsusr' -c 'ENTRYPOINT ["env", "A=set"]' - slc:6; push slc:6
 printf 'server = "http://%s"\n[host."http://%s"]\n' $address:5001 $address:5001 > $state/d1/hosts/$address:5001/hosts.toml
 image=$address:5001/library/slc:6

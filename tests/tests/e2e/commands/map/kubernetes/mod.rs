@@ -107,9 +107,11 @@ fn full_many_tasks_pass_through_an_institutes_quotas() -> Result<()> {
     })
 }
 
+/// `GAGGLE_OLD_TOOLS` names a directory with a real old `sh` and coreutils, which replace the stand-in.
 fn in_institute(variables: &str, script: &str) -> String {
     let old_dd = root().join("daemon/map/src/tests/old-dd");
-    format!("old_dd='{}'; {variables}{}{script}", old_dd.display(), institute::RULES)
+    let old_tools = std::env::var("GAGGLE_OLD_TOOLS").unwrap_or_default();
+    format!("old_dd='{}'; old_tools='{old_tools}'; {variables}{}{script}", old_dd.display(), institute::RULES)
 }
 
 #[test]
