@@ -96,17 +96,33 @@ async fn find_in(file: &Path, registry: &str) -> Result<Option<Login>, LoginErro
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         text => text.map_err(|error| LoginError::Unreadable(file.into(), error))?,
     };
+    match stored(&text, file, registry)? {
+        Stored::InHelper(program) => ask_helper(program, registry).await,
+        Stored::InFile(login) => Ok(login),
+    }
+}
+
+/// Where Docker keeps a registry's login.
+enum Stored {
+    /// The program's name.
+    InHelper(String),
+    InFile(Option<Login>),
+}
+
+/// `text` is that of `file`.
+fn stored(text: &[u8], file: &Path, registry: &str) -> Result<Stored, LoginError> {
     let malformed = || LoginError::Malformed(file.into());
-    let config: Config = serde_json::from_slice(&text).map_err(|_| malformed())?;
+    let config: Config = serde_json::from_slice(text).map_err(|_| malformed())?;
     let helper = config.cred_helpers.get(registry).unwrap_or(&config.creds_store);
     if !helper.is_empty() {
-        return ask_helper(format!("docker-credential-{helper}"), registry).await;
+        return Ok(Stored::InHelper(format!("docker-credential-{helper}")));
     }
-    match config.auths.iter().find(|(key, _)| host_of(key) == host_of(registry)) {
-        Some((_, entry)) if !entry.identitytoken.is_empty() => Err(LoginError::IdentityToken),
-        Some((_, entry)) if !entry.auth.is_empty() => decode(&entry.auth).map(Some).ok_or_else(malformed),
-        _ => Ok(None),
-    }
+    let login = match config.auths.iter().find(|(key, _)| host_of(key) == host_of(registry)) {
+        Some((_, entry)) if !entry.identitytoken.is_empty() => return Err(LoginError::IdentityToken),
+        Some((_, entry)) if !entry.auth.is_empty() => Some(decode(&entry.auth).ok_or_else(malformed)?),
+        _ => None,
+    };
+    Ok(Stored::InFile(login))
 }
 
 fn decode(auth: &str) -> Option<Login> {
@@ -128,10 +144,14 @@ async fn ask_helper(program: String, registry: &str) -> Result<Option<Login>, Lo
         child.wait_with_output().await
     };
     let output = run.await.map_err(|error| LoginError::NoHelper(program.clone(), error))?;
-    match serde_json::from_slice::<Login>(&output.stdout) {
+    helper_answer(&output.stdout, program)
+}
+
+fn helper_answer(output: &[u8], program: String) -> Result<Option<Login>, LoginError> {
+    match serde_json::from_slice::<Login>(output) {
         Ok(login) if login.username == TOKEN_USER => Err(LoginError::IdentityToken),
         Ok(login) => Ok((!login.password.is_empty()).then_some(login)),
-        Err(_) if String::from_utf8_lossy(&output.stdout).contains(NOT_FOUND) => Ok(None),
+        Err(_) if String::from_utf8_lossy(output).contains(NOT_FOUND) => Ok(None),
         Err(_) => Err(LoginError::HelperFailed(program)),
     }
 }
@@ -174,5 +194,21 @@ mod tests {
             let error = found(&config, "ana").await.unwrap_err();
             assert!(error.contains(why) && !error.contains("s3cret"), "{error}");
         }
+    }
+
+    /// The input is `config.json` or a credential helper's answer.
+    #[test]
+    fn fuzz_docker_logins() {
+        let seeds = [
+            r#"{"auths": {"https://a.invalid/v1/": {"auth": "YTpi", "identitytoken": ""}, "b": {"auth": "s3cret"}}}"#,
+            r#"{"auths": {"a.invalid": {"auth": "s3cret"}}, "credHelpers": {"b": "x"}, "credsStore": ""}"#,
+            r#"{"Username": "<token>", "Secret": "s3cret"}"#,
+            NOT_FOUND,
+        ];
+        gaggle_fuzz::run(seeds, |bytes| {
+            let errors =
+                [stored(bytes, "f".as_ref(), "a.invalid").err(), helper_answer(bytes, "p".into()).err()];
+            assert!(errors.iter().flatten().all(|error| !error.to_string().contains("s3cret")));
+        });
     }
 }

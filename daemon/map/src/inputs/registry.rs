@@ -73,20 +73,14 @@ impl Registry {
     /// Of an index, it is that for `architecture`, or else the first for Linux.
     pub(crate) async fn config<T: DeserializeOwned>(mut self, digest: &str, architecture: &str) -> Result<T> {
         let mut manifest: Manifest = self.document("manifests", digest).await?;
-        let linux = manifest
-            .manifests
-            .iter()
-            .filter_map(|it| Some((it.platform.as_ref().filter(|it| it.os == "linux")?, it)));
-        if let Some((_, chosen)) = linux.min_by_key(|(platform, _)| platform.architecture != architecture) {
+        if let Some(chosen) = manifest.image_for(architecture) {
             manifest = self.document("manifests", &chosen.digest).await?;
         }
         self.document("blobs", &manifest.config.context("it has no image for Linux")?.digest).await
     }
 
     async fn document<T: DeserializeOwned>(&mut self, kind: &str, digest: &str) -> Result<T> {
-        let hash =
-            digest.strip_prefix("sha256:").filter(|hash| hash.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        let hash = hash.context("it names a digest that is not SHA-256")?;
+        let hash = hash_of(digest).context("it names a digest that is not SHA-256")?;
         let mut response = match self.get(kind, digest).await {
             Err(error) if self.authorization.is_none() && self.host != DOCKER_HUB => {
                 self.scheme = "http";
@@ -121,14 +115,40 @@ impl Registry {
         let basic =
             login.map(|it| format!("Basic {}", STANDARD.encode(format!("{}:{}", it.username, it.password))));
         let Some(realm) = realm else { return basic.context("it needs TLS and a `docker login`") };
-        let mut query = Query::default().with("scope", format!("repository:{}:pull", self.path));
-        if let Some(service) = parameter(challenge, "service") {
-            query = query.with("service", service);
-        }
-        let answer = body(get(&query.on(realm), basic).await?).await.context("it gives no token")?;
-        let token = serde_json::from_slice::<Token>(&answer).ok().and_then(|it| it.token.or(it.access_token));
-        Ok(format!("Bearer {}", token.context("it gives no token")?))
+        let address = token_address(realm, parameter(challenge, "service"), &self.path);
+        let answer = body(get(&address, basic).await?).await.context("it gives no token")?;
+        Ok(format!("Bearer {}", token(&answer).context("it gives no token")?))
     }
+}
+
+impl Manifest {
+    /// Of an index, the image for `architecture`, or else the first for Linux.
+    fn image_for(&self, architecture: &str) -> Option<&Descriptor> {
+        let linux = self
+            .manifests
+            .iter()
+            .filter_map(|it| Some((it.platform.as_ref().filter(|it| it.os == "linux")?, it)));
+        linux.min_by_key(|(platform, _)| platform.architecture != architecture).map(|(_, image)| image)
+    }
+}
+
+fn hash_of(digest: &str) -> Option<&str> {
+    digest.strip_prefix("sha256:").filter(|hash| hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// A realm may have a query of its own.
+fn token_address(realm: &str, service: Option<&str>, path: &str) -> String {
+    let query =
+        Query::default().with("scope", format!("repository:{path}:pull")).with_some("service", service);
+    match realm.split_once('?') {
+        Some((address, own)) => format!("{}&{own}", query.on(address)),
+        None => query.on(realm),
+    }
+}
+
+fn token(answer: &[u8]) -> Option<String> {
+    let Token { token, access_token } = serde_json::from_slice(answer).ok()?;
+    token.or(access_token)
 }
 
 /// A quoted parameter of a `WWW-Authenticate` header.
@@ -209,5 +229,32 @@ mod tests {
         assert_eq!(config(&index, "amd64").await.unwrap(), "amd64");
         assert_eq!(config(&index, "riscv64").await.unwrap(), "arm64");
         assert!(config(&forged, "amd64").await.unwrap_err().to_string().contains("does not have the digest"));
+    }
+
+    /// The input is a manifest, a token's answer or a challenge.
+    #[test]
+    fn fuzz_registry_answers() {
+        let seeds = [
+            r#"{"manifests": [{"digest": "sha256:0a", "platform": {"os": "linux", "architecture": "arm64"}}]}"#,
+            r#"{"config": {"digest": "sha256:../a"}, "token": "a", "access_token": "b"}"#,
+            r#"Bearer realm="https://a.invalid/token",service="a b""#,
+            r#"Bearer realm="https://a.invalid/token?tenant=lab""#,
+        ];
+        gaggle_fuzz::run(seeds, |bytes| {
+            if let Ok(manifest) = serde_json::from_slice::<Manifest>(bytes) {
+                let digests = manifest.image_for("amd64").into_iter().chain(&manifest.config);
+                let mut hashes = digests.filter_map(|it| hash_of(&it.digest));
+                assert!(hashes.all(|hash| !hash.contains(['/', '?', '#'])));
+            }
+            _ = token(bytes);
+            let challenge = String::from_utf8_lossy(bytes);
+            if let Some(realm) = parameter(&challenge, "realm") {
+                let address = token_address(realm, parameter(&challenge, "service"), "a");
+                assert!(
+                    address.split_once('?').unwrap().1.starts_with("scope=repository%3Aa%3Apull"),
+                    "{address}"
+                );
+            }
+        });
     }
 }

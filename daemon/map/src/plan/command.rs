@@ -323,4 +323,33 @@ mod tests {
             assert_eq!(command(&["sh", "-c", "x {input}", "--n={n}"]).check(&item), Ok(()));
         }
     }
+
+    /// The input is the line of `--reduce` and the command's words, with a NUL between them.
+    #[test]
+    fn fuzz_commands() {
+        let seeds = [
+            "hadd {output} \"{inputs:.root}\" {inputs-file:!.txt} ${inputs}\0sh\0-c\0cat {input} | x '{n}' {m} ${n}",
+            "cat '{inputs}'\0root\0skim.C(\"{input}\", \"{output}\")\0{{é}} $(A) \\0101",
+        ];
+        let mut spec = crate::tests::spec("-o out f -- x");
+        gaggle_fuzz::run(seeds, |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            let mut words = text.split('\0').map(str::to_owned);
+            spec.program.reduce = words.next();
+            spec.program.command = words.collect();
+            let Ok(command) = Command::parse(&spec, &["n"], true) else {
+                return assert!(!seeds.contains(&&*text));
+            };
+            _ = (command.hides_pipe_failures(), command.unknown_placeholders(&["n"]).count());
+            let [input, output, value] = [INPUT, OUTPUT, "{n}"].map(|name| escape(name.as_bytes()));
+            for (word, escaped) in command.words.iter().zip(command.map_words(&input, &output, &[value])) {
+                assert!(!escaped.contains(['{', '}']));
+                assert_eq!(gaggle_sched::scheduler::unescape(&escaped), word.as_bytes());
+            }
+            let results: Vec<_> =
+                command.selections().iter().map(|it| (it.placeholder, "#".to_owned())).collect();
+            let line = command.reduce_line("#", &results);
+            assert!(Selection::all_in(&line).is_empty() && !has(&line, OUTPUT), "{line}");
+        });
+    }
 }

@@ -57,3 +57,46 @@ pub async fn read(
         _ => Err(malformed()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::executor::block_on;
+    use gaggle_base::served::{decode, encode};
+    use std::path::Path;
+
+    /// A source that always sends these bytes.
+    struct Sends<'a>(&'a [u8]);
+
+    impl Ask for Sends<'_> {
+        async fn ask(&self, _: Request) -> Answer {
+            decode(self.0).map_err(|_| malformed())?
+        }
+    }
+
+    #[test]
+    fn fuzz_served_answers() {
+        let entry = |name: &str| (ByteBuf::from(name), Attributes::default());
+        let seeds: [Answer; 6] = [
+            Ok(Reply::Attributes(Attributes { size: u64::MAX, ..Attributes::default() })),
+            Ok(Reply::Entries(vec![entry("a"), entry(".b")])),
+            Ok(Reply::Entries(vec![entry("a/..")])),
+            Ok(Reply::Bytes(ByteBuf::from("abc"))),
+            Ok(Reply::Sent(true)),
+            Err(Failure::Unavailable("why".into())),
+        ];
+        gaggle_fuzz::run(seeds.map(|answer| encode(&answer).unwrap()), |bytes| {
+            let source = Sends(bytes);
+            if let Ok(attributes) = block_on(stat(&source, b"f")) {
+                assert!(attributes.size.cast_signed() >= 0);
+            }
+            for (name, _) in block_on(list(&source, b"")).unwrap_or_default() {
+                let path = gaggle_base::platform::to_path(&name);
+                assert_eq!(path.file_name().map(Path::new), Some(path.as_path()));
+            }
+            if let Ok(bytes) = block_on(read(&source, b"f", Version::default(), 0, 3)) {
+                assert_eq!(bytes.len(), 3);
+            }
+        });
+    }
+}

@@ -333,4 +333,40 @@ mod tests {
         assert_eq!(server.stat("2/b"), Err(Failure::NotFound));
         assert_eq!(server.read("2/a".as_ref(), server.settled_version("2/a"), 0, 1), Ok(b"a".into()));
     }
+
+    #[test]
+    fn fuzz_served_requests() {
+        use gaggle_base::served::{decode, encode};
+        let dir = tempfile::tempdir().unwrap();
+        let at = |path: &str| dir.path().join(path);
+        fs::create_dir_all(at("data/sub")).unwrap();
+        fs::write(at("data/sub/f"), "in").unwrap();
+        fs::write(at("x"), "outside").unwrap();
+        symlink("../x", at("data/l")).unwrap();
+        symlink("..", at("data/u")).unwrap();
+        let server = server_of(&at("data"));
+        let version = server.settled_version("sub/f");
+        let seeds = [
+            Request::Stat { path: Name::from("l") },
+            Request::Stat { path: Name::from("sub/../../x") },
+            Request::List { path: Name::from("u"), after: Name::from("a") },
+            Request::List { path: Name::from("sub"), after: Name::from("a") },
+            Request::Read { path: Name::from("sub/f"), version, offset: 1, length: 1 },
+            Request::Send {
+                path: Name::from("sub/f"),
+                version,
+                to: Mailbox { id: [1; 16], secret: [2; 16] },
+            },
+        ];
+        gaggle_fuzz::run(seeds.map(|request| encode(&request).unwrap()), |bytes| {
+            match decode(bytes).map(|request| server.answer(request)) {
+                Ok(Ok(Reply::Attributes(attributes))) => assert!(attributes.size <= 2),
+                Ok(Ok(Reply::Entries(entries))) => {
+                    assert!(entries.iter().all(|(name, _)| **name == *b"sub" || **name == *b"f"))
+                }
+                Ok(Ok(Reply::Bytes(bytes))) => assert!(b"in".starts_with(&bytes) || *bytes == *b"n"),
+                _ => {}
+            }
+        });
+    }
 }
