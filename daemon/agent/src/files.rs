@@ -40,6 +40,10 @@ pub struct FileError {
 }
 
 impl FileError {
+    pub fn is_denied(&self) -> bool {
+        self.source.kind() == io::ErrorKind::PermissionDenied
+    }
+
     /// With its cause, for a message that has no chain.
     pub fn full(&self) -> String {
         format!("{self}: {}", self.source)

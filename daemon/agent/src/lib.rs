@@ -18,6 +18,7 @@ mod mounts;
 pub mod offer;
 pub mod planner;
 mod power;
+mod removal;
 mod required_paths;
 mod shell;
 pub mod spec;

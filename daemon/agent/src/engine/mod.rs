@@ -357,6 +357,10 @@ pub trait Engine: Send + Sync + 'static {
     async fn check(&self, _dir: &std::path::Path) -> Result<(), EngineError> {
         Ok(())
     }
+    /// Replaces each directory in `dir` by an empty file, whoever owns it. Needs [`PAUSE_IMAGE`].
+    async fn erase_subdirectories(&self, _dir: &std::path::Path) -> Result<(), EngineError> {
+        Err(EngineError::Refused("this engine cannot delete files".into()))
+    }
     /// Changes whenever the engine starts without its containers, as after a reboot. `None` if it cannot be told.
     async fn incarnation(&self) -> Result<Option<String>, EngineError> {
         Ok(None)

@@ -4,7 +4,8 @@
 //! the object is never a reason: it may be missing only until two groups have merged.
 
 use super::{Mounter, blocking};
-use crate::files;
+use crate::engine::Engine;
+use crate::removal;
 use gaggle_common::ticks;
 use gaggle_sched::claims::{self, LOCAL_DRIVER, VOLUMES};
 use gaggle_sched::controller::Note;
@@ -48,6 +49,7 @@ pub async fn create(agent_dir: &Path, handle: &str) -> Result<PathBuf, String> {
 /// Removes the directories of this node's released volumes, then their objects.
 pub async fn reclaim_forever(
     mounter: Arc<Mounter>,
+    engine: watch::Receiver<Option<Arc<dyn Engine>>>,
     view: View,
     current: watch::Receiver<bool>,
     propose: Arc<dyn Propose>,
@@ -61,7 +63,8 @@ pub async fn reclaim_forever(
             continue;
         }
         for (key, handle, deletion) in view.read(|store| released(store, &mounter.node)) {
-            match remove(&mounter.dir, &handle).await {
+            let engine = engine.borrow().clone();
+            match remove(&mounter.dir, &handle, engine.as_deref()).await {
                 // A deletion that fails is found again in the next round.
                 Ok(()) => drop(propose.propose(deletion.into()).await),
                 Err(error) => {
@@ -84,9 +87,9 @@ fn released(store: &Store, node: &str) -> Vec<(Key, String, Write)> {
     due.collect()
 }
 
-async fn remove(agent_dir: &Path, handle: &str) -> io::Result<()> {
+async fn remove(agent_dir: &Path, handle: &str, engine: Option<&dyn Engine>) -> io::Result<()> {
     let path = path(agent_dir, handle).map_err(io::Error::other)?;
-    blocking(move || files::remove(&path).map_err(|error| io::Error::other(error.full()))).await
+    removal::remove(&path, engine).await.map_err(io::Error::other)
 }
 
 #[cfg(test)]

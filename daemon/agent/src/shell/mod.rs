@@ -166,6 +166,8 @@ pub struct Shell {
     early_ends: BTreeMap<String, (i32, Timestamp)>,
     proposals: FuturesUnordered<BoxFuture<'static, Outcome>>,
     tasks: JoinSet<()>,
+    /// Of the files of pods that are gone. Each counts as a pod, so that a node that leaves waits for it.
+    removals: JoinSet<()>,
     /// A question to the group is under way, and when it was asked.
     confirming: Option<BoxFuture<'static, confirm::Confirmed>>,
     ask_at_ms: u64,
@@ -190,6 +192,7 @@ impl Shell {
         let Inputs { mounter, view, propose, notes, .. } = &shell.inputs;
         shell.tasks.spawn(local::reclaim_forever(
             mounter.clone(),
+            shell.inputs.engine.subscribe(),
             view.clone(),
             current.clone(),
             propose.clone(),
@@ -218,7 +221,7 @@ impl Shell {
         loop {
             shell.heed_the_hold();
             shell.settle();
-            let pods = shell.entries.len();
+            let pods = shell.entries.len() + shell.removals.len();
             shell.inputs.pods.send_if_modified(|last| std::mem::replace(last, pods) != pods);
             let wake = shell.next_wake();
             tokio::select! {
@@ -255,6 +258,7 @@ impl Shell {
                         std::panic::resume_unwind(panic);
                     }
                 }
+                Some(_) = shell.removals.join_next() => {}
                 confirmed = confirm::answer(&mut shell.confirming) => shell.confirmed(confirmed),
                 () = tokio::time::sleep(wake) => shell.woken(),
             }
@@ -295,6 +299,7 @@ impl Shell {
             early_ends: BTreeMap::new(),
             proposals: FuturesUnordered::new(),
             tasks: JoinSet::new(),
+            removals: JoinSet::new(),
             confirming: None,
             ask_at_ms: 0,
             looked_ms: boottime_ms(),

@@ -9,6 +9,7 @@ use crate::identity::{Role, attempt_of};
 use crate::mounts::PodMounts;
 use crate::offer::{self, Offer};
 use crate::planner::{self, Action, Hook, Input, PodNote, note_for, notes_between};
+use crate::removal;
 use crate::spec::{self, Context, ImageWish, Source};
 use futures::FutureExt;
 use gaggle_common::panics::contain;
@@ -257,9 +258,10 @@ impl Shell {
         self.entries.remove(uid);
         self.single_candidates.remove(uid);
         let dir = self.pod_dir(uid);
-        self.tasks.spawn_blocking(move || {
-            if let Err(error) = files::remove(&dir) {
-                tracing::warn!(error = %error.full(), "a pod's files stay behind");
+        let engine = self.inputs.engine.borrow().clone();
+        self.removals.spawn(async move {
+            if let Err(error) = removal::remove(&dir, engine.as_deref()).await {
+                tracing::warn!(%error, "a pod's files stay behind");
             }
         });
     }
@@ -272,10 +274,15 @@ impl Shell {
         self.swept = true;
         let root = self.inputs.dir.join("pods");
         let known: BTreeSet<String> = self.entries.keys().cloned().collect();
-        self.tasks.spawn_blocking(move || {
-            for uid in files::pods_with_files(&root).into_iter().filter(|uid| !known.contains(uid)) {
-                if let Err(error) = files::remove(&root.join(uid)) {
-                    tracing::warn!(error = %error.full(), "an old pod's files stay behind");
+        let engine = self.inputs.engine.borrow().clone();
+        self.removals.spawn(async move {
+            let listed = root.clone();
+            let uids = tokio::task::spawn_blocking(move || files::pods_with_files(&listed))
+                .await
+                .unwrap_or_default();
+            for uid in uids.into_iter().filter(|uid| !known.contains(uid)) {
+                if let Err(error) = removal::remove(&root.join(uid), engine.as_deref()).await {
+                    tracing::warn!(%error, "an old pod's files stay behind");
                 }
             }
         });

@@ -82,12 +82,12 @@ impl Hands {
                 }
                 Action::Remove { id, volumes, is_over } => {
                     if is_over {
-                        remove_files(&pod, dir.join(VOLUMES)).await;
+                        self.remove_files(&pod, dir.join(VOLUMES)).await;
                     }
                     self.remove(&id, &volumes).await;
                 }
                 Action::Forget => {
-                    remove_files(&pod, dir.clone()).await;
+                    self.remove_files(&pod, dir.clone()).await;
                     self.report(Report::Forgotten { uid: pod.uid.clone() }).await;
                 }
                 // These have tasks of their own.
@@ -287,11 +287,10 @@ impl Hands {
         }
         String::from_utf8_lossy(&text).into_owned()
     }
-}
 
-async fn remove_files(pod: &PodId, dir: PathBuf) {
-    let removed = tokio::task::spawn_blocking(move || files::remove(&dir)).await;
-    if let Ok(Err(error)) = removed {
-        tracing::warn!(error = %error.full(), pod = %pod.name, "a pod's files stay behind");
+    async fn remove_files(&self, pod: &PodId, dir: PathBuf) {
+        if let Err(error) = crate::removal::remove(&dir, Some(&*self.engine)).await {
+            tracing::warn!(%error, pod = %pod.name, "a pod's files stay behind");
+        }
     }
 }

@@ -7,6 +7,7 @@ mod control;
 mod copies;
 mod create;
 mod emulation;
+mod erase;
 mod freeze;
 mod gpus;
 mod groups;
@@ -205,6 +206,10 @@ impl Engine for Docker {
 
     async fn check(&self, dir: &std::path::Path) -> Result<(), EngineError> {
         self.trial(dir).await
+    }
+
+    async fn erase_subdirectories(&self, dir: &std::path::Path) -> Result<(), EngineError> {
+        self.erase(dir).await
     }
 
     /// Docker makes its default network anew at such a start.
