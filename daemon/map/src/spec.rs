@@ -61,6 +61,8 @@ pub(crate) struct Program {
     pub command: Vec<String>,
     pub reduce: Option<String>,
     pub include: Vec<PathBuf>,
+    /// Further files of the current directory, which only the reduce step gets. So an edit of them outdates no task.
+    pub reduce_include: Vec<PathBuf>,
     pub references: Vec<PathBuf>,
     pub keep_entrypoint: bool,
     pub variables: BTreeMap<String, Vec<u8>>,

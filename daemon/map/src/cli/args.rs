@@ -275,6 +275,7 @@ impl MapArgs {
                 command,
                 reduce,
                 include,
+                reduce_include: Vec::new(),
                 references: self.reference,
                 keep_entrypoint,
                 variables,

@@ -1,7 +1,7 @@
 //! The versions of local files: the hashes of those that are uploaded, and the stamps of those that are read in place.
 
 use crate::event::{Activity, Event, Events};
-use crate::plan::{Files, Input, Item, Version, cache_name, digest};
+use crate::plan::{Files, Input, Item, Version, WorkingDirectory, cache_name, digest};
 use crate::spec::Spec;
 use anyhow::{Context, Result};
 use futures::channel::mpsc;
@@ -68,6 +68,8 @@ pub(crate) fn sizes(spec: &Spec, items: &[Item], references: &[Arc<Input>]) -> S
 pub(crate) struct Hashing {
     files: Files,
     included: Vec<Local>,
+    /// The names among those that only the reduce step gets.
+    only_for_reduce: Vec<PathBuf>,
     rest: Readings<Version>,
     /// The number of files that have yet to be hashed.
     pub left: usize,
@@ -104,6 +106,7 @@ impl Hashing {
         Ok(Self {
             files,
             included,
+            only_for_reduce: spec.program.reduce_include.clone(),
             left: paths.len(),
             bytes: 0,
             rest: hasher(paths, spec.host.cache.clone()),
@@ -132,7 +135,7 @@ impl Hashing {
 
     /// The files so far, once some item is [ready](Self::ready).
     pub(crate) fn files(&self) -> Result<Files> {
-        with_includes(self.files.clone(), self.included.clone())
+        with_includes(self.files.clone(), self.included.clone(), &self.only_for_reduce)
     }
 
     pub(crate) async fn finish(mut self, events: &Events) -> Result<Files> {
@@ -141,11 +144,20 @@ impl Hashing {
             self.step().await?;
             events.send(Event::Counted(1));
         }
-        with_includes(self.files, self.included)
+        with_includes(self.files, self.included, &self.only_for_reduce)
     }
 }
 
-fn with_includes(mut files: Files, included: Vec<Local>) -> Result<Files> {
+fn with_includes(mut files: Files, mut included: Vec<Local>, only_for_reduce: &[PathBuf]) -> Result<Files> {
+    if !only_for_reduce.is_empty() {
+        files.reduce_includes = working_directory(&files, included.clone())?;
+        included.retain(|file| !only_for_reduce.iter().any(|name| file.relative.starts_with(name)));
+    }
+    files.includes = working_directory(&files, included)?;
+    Ok(files)
+}
+
+fn working_directory(files: &Files, included: Vec<Local>) -> Result<Option<WorkingDirectory>> {
     let mut parts = Vec::new();
     for Local { relative, source, metadata } in &included {
         let content = if metadata.is_symlink() {
@@ -161,8 +173,7 @@ fn with_includes(mut files: Files, included: Vec<Local>) -> Result<Files> {
         };
         parts.extend([to_bytes(relative).into_owned(), content.into()]);
     }
-    files.includes = (!included.is_empty()).then(|| (digest(parts), included));
-    Ok(files)
+    Ok((!included.is_empty()).then(|| (digest(parts), included)))
 }
 
 async fn stamps(

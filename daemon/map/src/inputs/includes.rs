@@ -18,8 +18,8 @@ const SYSTEM: [&str; 8] = ["/bin", "/cvmfs", "/dev", "/gaggle", "/lib", "/lib64"
 /// Lists the files, without the output directory and the secrets.
 pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
     // "." stands for its contents.
-    let tops =
-        spec.program.include.iter().map(|path| (Path::new(path.file_name().unwrap_or_default()), &**path));
+    let paths = spec.program.include.iter().chain(&spec.program.reduce_include);
+    let tops = paths.map(|path| (Path::new(path.file_name().unwrap_or_default()), &**path));
     let tops: Vec<_> = tops.collect();
     let are_distinct = repeated(tops.iter().map(|(name, _)| name)).is_none();
     ensure!(are_distinct, "two --include paths have the same name; include their directory");

@@ -23,7 +23,7 @@ pub(crate) fn pod(spec: &Spec, plan: &Plan, work: &Work<'_>, profile: Option<Pro
     let [input, output] = paths(plan, work.groups[0][0]);
     let shell = escape(script::inline("interact", &[]).as_bytes());
     let words = vec!["sh".into(), "-c".into(), shell, "sh".into(), input, output.clone()];
-    let text = script::lines("enter", &[("start", &script::start(spec, plan))]);
+    let text = script::lines("enter", &[("start", &script::start(spec, plan, Step::Map))]);
     parts.run("shell", &text, script::arguments(spec, plan, Step::Map, &output, words));
     parts.container.name = CONTAINER.into();
     parts.container.stdin = Some(true);

@@ -162,7 +162,7 @@ impl Parts {
         for (index, secret) in spec.program.secrets.iter().enumerate() {
             self.mount("private", &secret.path).sub_path = Some(index.to_string());
         }
-        if let Some((hash, _)) = &plan.files.includes {
+        if let Some((hash, _)) = plan.files.working_directory(step) {
             self.mount_data("/gaggle/include", &format!("{INCLUDES}/{hash}")).read_only = Some(true);
             self.container.working_dir = Some("/gaggle/work".into());
         }

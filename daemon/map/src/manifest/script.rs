@@ -86,8 +86,9 @@ pub(crate) fn prelude(spec: &Spec) -> String {
 }
 
 /// Reads the [`arguments`], and prepares the directories.
-pub(crate) fn start(spec: &Spec, plan: &Plan) -> String {
-    let directory = lines(if plan.files.includes.is_some() { "copy-includes" } else { "mirror" }, &[]);
+pub(crate) fn start(spec: &Spec, plan: &Plan, step: Step) -> String {
+    let directory =
+        lines(if plan.files.working_directory(step).is_some() { "copy-includes" } else { "mirror" }, &[]);
     lines("start", &[("directory", &directory), ("prelude", &prelude(spec))])
 }
 
@@ -98,7 +99,7 @@ pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String 
     lines(
         "task",
         &[
-            ("start", &start(spec, plan)),
+            ("start", &start(spec, plan, step)),
             ("timeout", &timeout.unwrap_or_default()),
             ("owner", owner),
             ("log", &MAX_LOG_BYTES.to_string()),

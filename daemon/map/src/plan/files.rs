@@ -1,5 +1,6 @@
 //! The local files of a run, and the hash that stands for each input in keys.
 
+use super::command::Step;
 use super::digest::digest;
 use super::item::{Input, Source};
 use gaggle_base::platform::to_bytes;
@@ -11,6 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+/// Its hash, and its files.
+pub(crate) type WorkingDirectory = (String, Vec<Local>);
+
 /// The local files of a run, as they were hashed.
 #[derive(Clone, Default)]
 pub(crate) struct Files {
@@ -18,8 +22,10 @@ pub(crate) struct Files {
     pub versions: HashMap<PathBuf, Version>,
     /// Set if local inputs and references are read in place: the attributes of their files.
     pub in_place: Option<HashMap<PathBuf, Attributes>>,
-    /// The hash of the working directory, and its files.
-    pub includes: Option<(String, Vec<Local>)>,
+    /// That of the tasks.
+    pub includes: Option<WorkingDirectory>,
+    /// That of the reduce step, if it has further files.
+    pub reduce_includes: Option<WorkingDirectory>,
     /// What all tasks read.
     pub references: Vec<Arc<Input>>,
     /// The hashes of local directories.
@@ -36,6 +42,19 @@ pub(crate) struct Version {
 }
 
 impl Files {
+    /// `None` if the step runs in the image's.
+    pub(crate) fn working_directory(&self, step: Step) -> Option<&WorkingDirectory> {
+        self.reduce_includes.as_ref().filter(|_| step == Step::Reduce).or(self.includes.as_ref())
+    }
+
+    /// Those of the tasks and, `with_reduce`, of that step.
+    pub(crate) fn working_directories(
+        &self,
+        with_reduce: bool,
+    ) -> impl Iterator<Item = &WorkingDirectory> + Clone {
+        self.includes.iter().chain(self.reduce_includes.iter().filter(move |_| with_reduce))
+    }
+
     /// Must come before [`Self::content`] for a directory.
     pub(super) fn add_directory(&mut self, input: &Input) {
         let (Source::File(path), Some(tree)) = (&input.source, &input.tree) else { return };

@@ -30,7 +30,7 @@ pub(crate) mod window;
 pub(crate) use command::{Command, Step, escape, is_identifier, quote, repeated};
 pub(crate) use digest::{cache_name, digest, is_digest, of_entry};
 pub(crate) use facts::Mark;
-pub(crate) use files::{Files, Version};
+pub(crate) use files::{Files, Version, WorkingDirectory};
 pub(crate) use history::{History, LOG_LINES, Standing};
 pub(crate) use image::{Environment, Identity, Image, architecture_advice};
 pub(crate) use item::{Further, Input, Item, Source, VolumeFile};

@@ -113,14 +113,14 @@ impl<'a> Results<'a> {
     /// The reduce step, if the submission `next` produces the results that are missing. Running a task again may give
     /// another result under the same key, so the submissions are part of this step's key.
     pub(crate) fn reduce(&self, next: &str) -> Option<Reduce> {
-        let line = self.plan.command.reduce.as_deref()?;
+        let recipe = self.plan.reduce_recipe()?;
         let tasks = Vec::from_iter(self.plan.tasks.iter().filter(|task| !self.excused.contains(&task.key)));
         let sources = tasks.iter().map(|task| match self.of(task) {
             Some(stored) => (stored.key.as_str(), stored.workflow.as_str()),
             None => (task.key.as_str(), next),
         });
         let (keys, workflows): (Vec<_>, Vec<_>) = sources.unzip();
-        let list = digest([line].iter().chain(&keys));
+        let list = digest([recipe.as_str()].iter().chain(&keys));
         let is_old = tasks.iter().zip(&keys).all(|(task, key)| task.key != *key);
         let key = if is_old { list.clone() } else { digest([&list, &digest(workflows)]) };
         let parts =
@@ -152,9 +152,9 @@ impl<'a> Results<'a> {
         if let Some(task) = task {
             return Some(plan.portable_key(task));
         }
-        let line = plan.command.reduce.clone()?;
+        let recipe = plan.reduce_recipe()?;
         let parts =
             plan.tasks.iter().map(|task| Some(digest([&plan.portable_key(task), &self.of(task)?.workflow])));
-        Some(digest([line, digest(&plan.entrypoint), digest(parts.collect::<Option<Vec<_>>>()?)]))
+        Some(digest([recipe, digest(&plan.entrypoint), digest(parts.collect::<Option<Vec<_>>>()?)]))
     }
 }

@@ -89,6 +89,15 @@ impl Plan {
         digest([&self.portable_recipe, &task.content, &names, &values(&task.item)])
     }
 
+    /// What the reduce step's key has besides the tasks' results: its line, with the files that only it gets.
+    pub(crate) fn reduce_recipe(&self) -> Option<String> {
+        let line = self.command.reduce.clone()?;
+        Some(match &self.files.reduce_includes {
+            Some((hash, _)) => digest([&line, hash]),
+            None => line,
+        })
+    }
+
     /// By either of its keys.
     pub(crate) fn task(&self, key: &str) -> Option<&Task> {
         self.by_key.get(key).map(|index| &self.tasks[*index])
@@ -115,8 +124,11 @@ fn add_references(files: &mut Files) {
     for input in files.references.clone() {
         files.add_directory(&input);
         let content = files.content(&input);
-        let (hash, _) = files.includes.get_or_insert_default();
-        *hash = digest([hash.as_bytes(), &to_bytes(input.name()), content.as_bytes()]);
+        for (hash, _) in
+            [files.includes.get_or_insert_default()].into_iter().chain(&mut files.reduce_includes)
+        {
+            *hash = digest([hash.as_bytes(), &to_bytes(input.name()), content.as_bytes()]);
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::event::{Activity, Event, Events};
 use crate::inputs::hashing::read_each;
 use crate::output::directory::write_file;
-use crate::plan::{History, Input, Plan, Results, Source, Standing, files};
+use crate::plan::{History, Input, Plan, Results, Source, Standing, Step, files};
 use crate::spec::Spec;
 use anyhow::Result;
 use futures::{StreamExt, TryStreamExt};
@@ -107,7 +107,7 @@ impl<'a> Record<'a> {
 }
 
 fn included(plan: &Plan) -> impl Iterator<Item = InputRecord> {
-    plan.files.includes.iter().flat_map(|(_, files)| files).filter_map(|file| {
+    plan.files.working_directory(Step::Reduce).into_iter().flat_map(|(_, files)| files).filter_map(|file| {
         let version = plan.files.versions.get(&file.source)?.content.clone();
         Some(InputRecord { path: file.source.to_string_lossy().into(), version })
     })

@@ -36,7 +36,7 @@ fn of_results(plan: &Plan, reduce: Option<&str>) -> Pin {
 
 fn of_work(plan: &Plan, work: &Work<'_>) -> Pin {
     let mut pin = of_results(plan, work.reduce.as_ref().map(|reduce| reduce.key.as_str()));
-    plan.files.includes.iter().for_each(|(hash, _)| pin.add(None, INCLUDES, hash));
+    plan.files.working_directories(work.reduce.is_some()).for_each(|(hash, _)| pin.add(None, INCLUDES, hash));
     plan.uploaded_references().for_each(|placed| pin.add(None, REFERENCES, &placed.hash));
     if let Some(reduce) = &work.reduce {
         pin.add(None, INPUTS, &reduce.list);

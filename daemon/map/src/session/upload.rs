@@ -113,14 +113,14 @@ impl<'a> Upload<'a> {
     pub(crate) async fn begin(run: &'a Run<'a>, pins: &'a Pins<'a>, work: &Work<'a>) -> Result<Self> {
         let Run { plan, volume: Volume { store, root }, .. } = run;
         let Inputs { trees: inputs, signals, mut portions, packed, .. } = Inputs::of(run, work).await?;
-        let includes =
-            plan.files.includes.as_ref().map(|(hash, files)| (root.join(INCLUDES).join(hash), files));
+        let includes = plan.files.working_directories(work.reduce.is_some());
+        let includes = includes.map(|(hash, files)| (root.join(INCLUDES).join(hash), files));
         let results = work.reduce.iter().flat_map(|reduce| reduce.elsewhere.values());
         let results = results.filter(|stored| stored.packed.is_none());
         let results =
             results.filter_map(|stored| Some((root.join(stored.as_input()), stored.local.clone()?)));
         let mut others: Vec<_> =
-            includes.iter().map(|(top, files)| (top.clone(), files.to_vec())).chain(results).collect();
+            includes.clone().map(|(top, files)| (top, files.clone())).chain(results).collect();
         for placed in plan.uploaded_references() {
             others.push(tree(&root.join(REFERENCES), &placed)?);
         }
@@ -148,7 +148,7 @@ impl<'a> Upload<'a> {
                 .sum();
         }
         pace.set_portions(portions);
-        if let Some((top, _)) = includes {
+        for (top, _) in includes {
             for (name, target) in script::reference_links(plan) {
                 store.link(&top.join(name), &target).await?;
             }

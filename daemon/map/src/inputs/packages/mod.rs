@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 
 /// Sets the program's packages: those of `--packages`, or without `--image` those in the header of its script.
 pub(crate) fn attach(program: &mut Program, software: &Software, events: &Events) -> Result<()> {
-    let scripts = local_scripts(program);
+    let scripts = local_scripts(program, program.command.iter().chain(&program.reduce));
     let file = match &software.packages {
         Some(file) => file.clone(),
         None if software.has_image => {
@@ -50,15 +50,20 @@ pub(crate) fn attach(program: &mut Program, software: &Software, events: &Events
     program.packages = Some(packages);
     // No image can have the script.
     if !software.has_image && program.include.is_empty() {
-        let here = scripts.into_iter().filter(|script| script.file_name() == Some(script.as_ref()));
-        program.include = modules::with_imports(".".as_ref(), here.collect());
+        let needed = |mut scripts: Vec<PathBuf>| {
+            scripts.retain(|script| script.file_name() == Some(script.as_ref()));
+            modules::with_imports(".".as_ref(), scripts)
+        };
+        program.include = needed(local_scripts(program, program.command.iter()));
+        program.reduce_include = needed(scripts);
+        program.reduce_include.retain(|path| !program.include.contains(path));
     }
     Ok(())
 }
 
-/// The local Python files that the command or `--reduce` names, as an included file or by their paths.
-fn local_scripts(program: &Program) -> Vec<PathBuf> {
-    let words = program.command.iter().chain(&program.reduce).flat_map(|word| word.split_whitespace());
+/// The local Python files that these words name, as an included file or by their paths.
+fn local_scripts<'a>(program: &Program, words: impl Iterator<Item = &'a String>) -> Vec<PathBuf> {
+    let words = words.flat_map(|word| word.split_whitespace());
     let mut scripts = Vec::new();
     for word in
         words.filter(|word| word.ends_with(".py")).map(|word| Path::new(word.trim_start_matches("./")))

@@ -38,6 +38,12 @@ grep greeting==1.0 ann.lock; grep 'python-3.*#' ann.lock
 is_clean() { ! gaggle get pods,secrets | grep map-install; }; soon is_clean
 ok gaggle volume ls gaggle-map:environments; never_says map-install
 
+# Only the reduce step gets its script, so an edit of that repeats no task.
+echo 'import lab; print("first", lab.TEXT)' > sum.py
+ok skim --reduce 'python sum.py {inputs}'; says '3 up to date'; is 'first 1.0 1' ann/reduced
+sed -i s/first/second/ sum.py; ok skim --reduce 'python sum.py {inputs}' --report report; says '3 up to date'; is 'second 1.0 1' ann/reduced
+grep sum.py report; rm ann/reduced
+
 # The versions stay when the index moves on, for edits of the script, and when the image is lost.
 curl -s $server/release; : > $index/requests
 echo '# An edit' >> skim.py
