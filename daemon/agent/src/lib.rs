@@ -89,6 +89,9 @@ pub struct AgentConfig {
     pub api: Option<ApiPlace>,
 }
 
+/// The [problem](EngineState::problem) until the engine has been tried.
+const LOOKING: &str = "looking for Docker";
+
 /// What is known of this desktop's engine.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EngineState {
@@ -108,6 +111,11 @@ pub struct EngineState {
 }
 
 impl EngineState {
+    /// Why the engine cannot be used, once it has been tried.
+    pub fn failure(&self) -> Option<&str> {
+        self.problem.as_deref().filter(|problem| *problem != LOOKING)
+    }
+
     fn of(facts: &Facts) -> Self {
         Self {
             version: facts.version.clone(),
@@ -272,8 +280,7 @@ impl Agent {
         (storage, network): Facilities,
         connector: Connector,
     ) -> Self {
-        let looking =
-            EngineState { problem: Some("looking for Docker".to_owned()), ..EngineState::default() };
+        let looking = EngineState { problem: Some(LOOKING.to_owned()), ..EngineState::default() };
         let (engine_state_sender, engine_state) = watch::channel(looking);
         let (images_sender, images) = watch::channel(Vec::new());
         let (engine_sender, engine) = watch::channel(None);

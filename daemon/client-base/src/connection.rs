@@ -53,6 +53,15 @@ pub fn explain(error: kube::Error) -> anyhow::Error {
     }
 }
 
+/// No daemon has left its kubeconfig in this data directory.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "no gaggle daemon has run with the data directory {}: start one with `gaggle up`, or name the directory of the one \
+     that runs with --data-dir DIR. For a cluster elsewhere, pass --kubeconfig FILE",
+    .0.display()
+)]
+pub struct NoDaemon(PathBuf);
+
 pub type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
 type Transport = BoxCloneSyncService<Request<Body>, Response<hyper::body::Incoming>, BoxError>;
@@ -343,11 +352,7 @@ pub fn read_kubeconfig(place: &Place, file: &Path) -> anyhow::Result<String> {
              `gaggle up` or pass --data-dir DIR. For a cluster elsewhere, pass --kubeconfig FILE",
             remedy::for_closed_directory()
         ),
-        ErrorKind::NotFound | ErrorKind::NotADirectory => format!(
-            "no gaggle daemon has run with the data directory {}: start one with `gaggle up`, or name the \
-             directory of the one that runs with --data-dir DIR. For a cluster elsewhere, pass --kubeconfig FILE",
-            dir.display()
-        ),
+        ErrorKind::NotFound | ErrorKind::NotADirectory => return Err(NoDaemon(dir).into()),
         ErrorKind::PermissionDenied => {
             format!(
                 "permission denied: {} belongs to another user; {}",

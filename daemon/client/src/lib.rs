@@ -39,8 +39,8 @@ mod workflow;
 pub use follow::lines;
 pub use gaggle_client_base::logins::Logins;
 pub use gaggle_client_base::{Place, connection, duration, failure};
-pub use gaggle_map::Janitor;
-pub use platform::{create_dir_all, give_to_invoker};
+pub use gaggle_map::{Janitor, MapArgs, Runs};
+pub use platform::{as_process_user, create_dir_all, give_to_invoker};
 
 use clap::Subcommand;
 use gaggle_base::paths::admin_kubeconfig;

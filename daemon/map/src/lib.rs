@@ -39,6 +39,7 @@ mod store;
 pub use cli::args::MapArgs;
 pub use cli::janitor::{Janitor, KEEP_RESULTS, Tended};
 pub use cli::run::run;
+pub use cli::runs::Runs;
 pub use plan::retention::{Amount, Selection, StoredRun};
 pub use store::{MapVolume, Pruned};
 

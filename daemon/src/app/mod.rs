@@ -102,6 +102,9 @@ pub struct MoreOptions {
     pub has_invitation: bool,
     /// Whether pods' processes are capped. By default they are on a node that has joined by invitation.
     pub caps_processes: Option<bool>,
+    /// The node of `map --local`. It looks for no peers, takes no fixed port, has no pod network, and leaves no container.
+    /// So it can run beside a cluster's node.
+    pub(crate) is_private: bool,
 }
 
 /// Runs the daemon until it is told to leave (`gaggle down`) or switched off (SIGINT, SIGTERM, SIGHUP).
@@ -168,6 +171,7 @@ struct Daemon {
     owner: watch::Receiver<OwnerState>,
     power: power::Power,
     sleep_after: Option<Duration>,
+    is_private: bool,
     availability: watch::Receiver<sharing::Availability>,
     sleep_request: watch::Sender<Option<WakeAddress>>,
     offer: watch::Sender<Offer>,
@@ -300,6 +304,10 @@ impl Daemon {
             let now = status.borrow_and_update().clone();
             // Not marked as seen: that is for the branch above, which tells the others.
             let problem = engine.borrow().problem.clone().unwrap_or_default();
+            // A command waits for this node, so it does not wait for Docker.
+            if self.is_private && !ready && engine.borrow().failure().is_some() {
+                return self.stop_without_engine(problem).await;
+            }
             if problem != last_problem && !problem.is_empty() {
                 report(Milestone::Problem(problem.clone()));
             }
@@ -340,6 +348,7 @@ impl Daemon {
     fn is_ready(&self, status: &FlockStatus) -> bool {
         status.current
             && status.quorum
+            && (!self.is_private || self.agent.engine().borrow().problem.is_none())
             && self.view.read(|store| {
                 let (name, peer) = (self.options.name.as_str(), self.transport.local().to_string());
                 facts::holds_name(store, name, &peer) && facts::node_is_ready(store, name)

@@ -73,6 +73,15 @@ impl Service {
         Ok(Self { network: started.ok(), labels: labels.subscribe(), problems: problems.subscribe() })
     }
 
+    /// For a node whose pods are meant to be on Docker's bridge.
+    pub fn absent() -> Self {
+        Self {
+            network: None,
+            labels: watch::channel(BTreeMap::new()).1,
+            problems: watch::channel(Vec::new()).1,
+        }
+    }
+
     /// Removes everything that the pod network added to the desktop.
     pub async fn remove(&mut self, tell: &(impl Fn(String) + ?Sized)) {
         if let Some(network) = self.network.take()

@@ -64,6 +64,11 @@ impl Daemon {
         Err(Resumed.into())
     }
 
+    pub(super) async fn stop_without_engine(mut self, problem: String) -> anyhow::Result<()> {
+        self.stop_in_place().await;
+        Err(anyhow::anyhow!(problem))
+    }
+
     async fn stop_in_place(&mut self) {
         self.remember();
         self.flock.stop(false).await;
@@ -115,6 +120,9 @@ impl Daemon {
             if !matches!(left, leave::Left::Gone(_)) && logind::is_shutting_down().await {
                 leave::halt(&self.agent, &tell).await;
             }
+            if self.is_private {
+                leave::clear(&self.agent, &tell).await;
+            }
             // Nodes that gossip takes for dead may only be behind a saturated link.
             let me = self.transport.local().to_string();
             let is_alone =
@@ -138,7 +146,7 @@ impl Daemon {
         if departure == Departure::Down || matches!(left, leave::Left::Gone(_)) {
             self.network.remove(&tell).await;
         }
-        if departure == Departure::Down {
+        if departure == Departure::Down || self.is_private {
             self.remove_cgroup(&tell).await;
         }
         match &request {

@@ -19,21 +19,24 @@ pub fn controllers() -> Vec<Box<dyn Controller>> {
     gaggle_workflow::controllers(Arc::new(WorkflowRules))
 }
 
-/// Returns the API, extended so that a port-forward to `argo-server` reaches this port.
+/// Returns the API, extended so that a port-forward to `argo-server` reaches this port. Without an address, that is the
+/// only way to it.
 pub fn start(
     state: ApiState,
     api: Router,
     lead: watch::Receiver<Option<Lead>>,
     network: Option<Arc<dyn PodNetwork>>,
     loopback: Loopback,
-    (address, tls): (IpAddr, Arc<rustls::ServerConfig>),
+    (address, tls): (Option<IpAddr>, Arc<rustls::ServerConfig>),
     stop: CancellationToken,
 ) -> Router {
     let router = gaggle_dashboard::on_node(api.clone(), rest_router(api.clone(), state.tokens.clone()));
     let server = ArgoServer { router, tls, stop };
     let executor = Executor::new(state, api.clone(), network).with_loopback(loopback);
     tasks::spawn_forever("workflow executor", executor.run(lead));
-    tasks::spawn("Argo server", serve(address, server.clone()));
+    if let Some(address) = address {
+        tasks::spawn("Argo server", serve(address, server.clone()));
+    }
     api.layer(axum::Extension(server))
 }
 

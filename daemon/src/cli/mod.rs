@@ -9,6 +9,7 @@ mod guard;
 mod hand_over;
 mod help;
 mod invite;
+mod local;
 mod log;
 mod memory;
 mod prompt;
@@ -64,6 +65,11 @@ enum Command {
     Mounts {
         dir: PathBuf,
     },
+    /// The node of `map --local`; started by that command
+    #[command(hide = true)]
+    PrivateNode {
+        dir: PathBuf,
+    },
     #[command(flatten)]
     Node(NodeCommand),
     #[command(flatten)]
@@ -111,13 +117,14 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
             memory::share_pages();
             let lines = Lines::to(std::io::stderr())?;
             log_to(said_by(&lines), args.log_filter());
-            let runtime = tokio::runtime::Builder::new_multi_thread()
-                .worker_threads(DAEMON_THREADS)
-                .enable_all()
-                .build()?;
+            let runtime = daemon_runtime()?;
             let ended = runtime.block_on(up::run(&place, args.clone(), secret));
             lines.finish();
             ended.map_err(|error| up::restart_if_asked(error, &place, args))
+        }
+        Command::PrivateNode { dir } => {
+            log_to(std::io::stderr, "warn,gaggle::cli=info,openraft=off");
+            daemon_runtime()?.block_on(local::node::run(&dir))
         }
         Command::Lab(args) => gaggle_lab::cli::run(&place, args),
         Command::Completion(args) => completion::run(&args),
@@ -145,9 +152,16 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
         Command::Node(NodeCommand::Rekey(args)) => run_client(rekey::run(&place, args)),
         Command::Client(command) => {
             memory::keep_buffers();
-            run_client(gaggle_client::run(&place, command))
+            match command {
+                gaggle_client::Command::Map(args) if args.is_local() => local::run(&place, *args),
+                command => run_client(gaggle_client::run(&place, command)),
+            }
         }
     }
+}
+
+fn daemon_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(DAEMON_THREADS).enable_all().build()
 }
 
 /// Lets this process pretend to be the build before or after this one. The only place that reads the variable.

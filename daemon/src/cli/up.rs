@@ -301,6 +301,7 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
         replaces_passphrase: args.replace_passphrase,
         has_invitation: args.invitation,
         caps_processes: args.owner.cap_processes,
+        is_private: false,
     };
     if args.service {
         return service::install(&options, more, &args).await;

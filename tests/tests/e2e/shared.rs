@@ -67,3 +67,8 @@ fn map_failures_and_records() {
 fn map_in_batches() {
     share(1, scenarios![commands::map::batch::batches_give_each_task_its_own_result]);
 }
+
+#[test]
+fn map_on_a_private_node() {
+    share(1, scenarios![commands::map::local::a_private_node_runs_beside_the_clusters]);
+}

@@ -99,7 +99,7 @@ pub(super) fn is_acting_as_invoker() -> bool {
 }
 
 /// Does `work` as without [`choose_file_user`].
-pub(crate) fn as_process_user<T>(work: impl FnOnce() -> T) -> T {
+pub fn as_process_user<T>(work: impl FnOnce() -> T) -> T {
     if !is_acting_as_invoker() {
         return work();
     }

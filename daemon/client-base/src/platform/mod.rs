@@ -9,8 +9,7 @@ mod system;
 #[cfg_attr(not(target_os = "linux"), path = "one_file_user.rs")]
 mod file_user;
 
-pub(crate) use file_user::as_process_user;
-pub use file_user::choose_file_user;
+pub use file_user::{as_process_user, choose_file_user};
 pub use system::*;
 
 use std::path::Path;

@@ -11,6 +11,6 @@ pub(super) fn is_acting_as_invoker() -> bool {
     false
 }
 
-pub(crate) fn as_process_user<T>(work: impl FnOnce() -> T) -> T {
+pub fn as_process_user<T>(work: impl FnOnce() -> T) -> T {
     work()
 }

@@ -16,7 +16,7 @@ use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
 
-// The groups of --help. The six options that a beginner needs are in none, and so come first.
+// The groups of --help. The seven options that a beginner needs are in none, and so come first.
 const INPUTS: &str = "Inputs";
 const ENVIRONMENT: &str = "Environment";
 const RESOURCES: &str = "Resources";
@@ -60,6 +60,9 @@ pub struct MapArgs {
     /// them, and {inputs:.bam} chooses by suffix
     #[arg(long, value_name = "LINE")]
     reduce: Option<String>,
+    /// Use no cluster: run on this computer's Docker, in a private node that lasts as long as the command
+    #[arg(long, conflicts_with_all = ["detach", "context", "storage_class"])]
+    local: bool,
     /// A list of inputs, one a line: files, or addresses (root://, https://) that the container reads itself
     #[arg(help_heading = INPUTS, long, value_name = "FILE|-")]
     from_list: Option<PathBuf>,
@@ -193,6 +196,7 @@ pub struct MapArgs {
 
 const EXAMPLES: &str = "\
 Examples:
+  gaggle map --local --image busybox -o counts/ *.txt -- wc -l {input}
   gaggle map --packages requirements.txt --output results/ data/*.root -- python skim.py {input} {output}
   gaggle map --image analysis:1 --output results/ data/*.root -- python skim.py {input} {output}
   gaggle map --image busybox -o counts/ --reduce 'cat {inputs} | sort -n' *.txt -- wc -l {input}
@@ -205,8 +209,24 @@ impl MapArgs {
         self.context.is_some()
     }
 
+    /// Whether `--local` asks for a private node.
+    pub fn is_local(&self) -> bool {
+        self.local
+    }
+
+    /// The same command for a private node that the caller has started.
+    #[must_use]
+    pub fn on_private_node(self) -> Self {
+        Self { local: false, ..self }
+    }
+
     /// Refuses options that contradict each other.
     pub(crate) fn into_spec(self) -> Result<Spec> {
+        if self.local {
+            bail!(Usage(
+                "--local runs a node, and this program is only the client; install the whole of gaggle, on Linux".into()
+            ));
+        }
         check_name(&self.volume)?;
         let Self { image, command, reduce, include, keep_entrypoint, mounts, secrets, .. } = self;
         let Self { files, from_list, params, param, cpu, memory, gpus, access_mode, .. } = self;

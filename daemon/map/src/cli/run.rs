@@ -19,8 +19,8 @@ use crate::session::shell;
 use crate::session::start::Gathered;
 use crate::spec::{Mode, Packages, Spec};
 use crate::store::{Claims, SharedVolumes, Store};
-use anyhow::{Context, Result, bail, ensure};
-use gaggle_client_base::connection::{Connection, JSON};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use gaggle_client_base::connection::{Connection, JSON, NoDaemon, RequestError};
 use gaggle_client_base::failure::Usage;
 use gaggle_client_base::json::text;
 use gaggle_client_base::volume::serve::ServedClaim;
@@ -58,7 +58,13 @@ async fn dispatch(place: &Place, spec: &Spec, events: &Events) -> Result<()> {
         // Mistakes in the command line are reported first, and a dry run needs no cluster.
         Err(error) => {
             let gathered = Gathered::read(spec, Err(&format!("{error:#}")), events).await?;
-            return if is_dry { dry_run(Err(error), gathered).await } else { Err(error) };
+            let is_cluster_named = spec.context.is_some() || place.kubeconfig.is_some();
+            return match error.downcast_ref() {
+                _ if is_dry => dry_run(Err(error), gathered).await,
+                Some(RequestError::Unreachable { .. }) if !is_cluster_named => Err(offer_local(&error)),
+                _ if error.is::<NoDaemon>() => Err(offer_local(&error)),
+                _ => Err(error),
+            };
         }
     };
     let api = Api { client: &client, kind, spec, events };
@@ -73,6 +79,10 @@ async fn dispatch(place: &Place, spec: &Spec, events: &Events) -> Result<()> {
     }
     let helper = &Helper::new(api);
     helper.attend(run_on(api, &Claims(helper), &Jobs::new(helper))).await
+}
+
+fn offer_local(error: &anyhow::Error) -> anyhow::Error {
+    anyhow!("{error:#}\nTo run on this computer alone, with no cluster, add --local")
 }
 
 async fn run_on(api: Api<'_>, store: &dyn Store, runner: &dyn Runner) -> Result<()> {

@@ -97,7 +97,7 @@ impl Endpoint {
             flock.lead.clone(),
             workloads.network.network.as_ref().map(gaggle_network::Network::pods),
             setup.more.workflow_loopback,
-            (address.ip(), certificate.tls_config()),
+            ((!setup.more.is_private).then_some(address.ip()), certificate.tls_config()),
             stop.clone(),
         );
 

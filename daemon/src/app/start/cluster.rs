@@ -166,7 +166,7 @@ fn start_transport(setup: &Setup<'_>, threads: &Threads) -> anyhow::Result<Trans
         listen: vec![options.listen],
         peers: options.peers.iter().map(ToString::to_string).collect(),
         remembered: dir.remembered().peers,
-        mdns: true,
+        mdns: !setup.more.is_private,
     };
     let _on_its_thread = threads.runtimes.gossip.enter();
     Transport::start(config, key, dir.node_key()?).with_context(|| {

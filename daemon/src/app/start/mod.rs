@@ -97,6 +97,7 @@ impl Daemon {
             owner,
             power,
             sleep_after: more.sleep_after,
+            is_private: more.is_private,
             availability: workloads.availability,
             sleep_request: watch::Sender::default(),
             offer: watch::Sender::new(offer),

@@ -40,16 +40,13 @@ impl Workloads {
         let peer = transport.local().to_string();
 
         let own = (transport.local(), api.address);
-        let network = network::Service::start(
-            options,
-            more.confinement,
-            own,
-            view,
-            membership,
-            data_port,
-            events.clone(),
-        )
-        .await?;
+        let network = if more.is_private {
+            network::Service::absent()
+        } else {
+            let events = events.clone();
+            network::Service::start(options, more.confinement, own, view, membership, data_port, events)
+                .await?
+        };
         if network.network.as_ref().is_none_or(|network| network.outage().is_some()) {
             let problems = network.problems.borrow().clone();
             problems.into_iter().for_each(|problem| (setup.report)(Milestone::Problem(problem)));

@@ -12,9 +12,14 @@ pub async fn check(options: &UpOptions) -> Finding {
     Finding::of("engine", try_engine(options).await)
 }
 
-async fn try_engine(options: &UpOptions) -> Result<String, String> {
+/// The error names the remedy.
+pub async fn connect(options: &UpOptions) -> Result<Docker, String> {
     let host = options.docker_host.as_str();
-    let docker = Docker::connect(Some(host)).await.map_err(|error| unreachable(host, &error))?;
+    Docker::connect(Some(host)).await.map_err(|error| unreachable(host, &error))
+}
+
+async fn try_engine(options: &UpOptions) -> Result<String, String> {
+    let docker = connect(options).await?;
     let facts = docker.facts().await.map_err(|error| error.to_string())?;
     let dir = machine::nearest_existing(&options.data_dir);
     let source = tempfile::Builder::new().prefix(".gaggle-doctor-").tempdir_in(dir).map_err(|error| {

@@ -6,6 +6,8 @@ mod machine;
 mod peers;
 mod pods;
 
+pub(super) use engine::connect as connect_to_engine;
+
 use super::{Place, saved_options, say};
 use crate::datadir::peek_remembered;
 use crate::node::firewall::PROBLEM_PREFIX;

@@ -5,7 +5,7 @@ use anyhow::Result;
 use gaggle_tests::bench::{Bench, Desktop};
 
 /// `map` is quick to type and lets many tasks run at once. `start` and `interrupt` are for a run in the background.
-const FUNCTIONS: &str = r#"
+pub const FUNCTIONS: &str = r#"
 map() { gaggle map --image "${image:-busybox}" --cpu 100m "$@"; }
 start() { : > ~/said; env --default-signal=INT gaggle map --image "${image:-busybox}" "$@" > ~/said 2>&1 & run=$!; }
 ends() { code=0; wait $run || code=$?; cat ~/said; [ $code = $1 ]; }
