@@ -10,6 +10,7 @@ use std::time::Duration;
 
 /// Making the Python environment from nothing downloads some hundred megabytes.
 const PREPARED_WITHIN: Duration = Duration::from_secs(600);
+const BUILT_WITHIN: Duration = Duration::from_secs(3000);
 const SKIMMED_WITHIN: Duration = Duration::from_secs(300);
 /// The workflow's tasks besides those for the files.
 const OTHER_TASKS: usize = 3;
@@ -124,6 +125,18 @@ fn uproot_writes_to_a_volume(bench: &Bench) -> Result<()> {
         pod["spec"]["containers"][0]["command"] = serde_json::json!(["python3", "-c", code]);
         first.apply(&pod.to_string())?;
         first.log_of_succeeded(name)?;
+    }
+    Ok(())
+}
+
+/// It builds gaggle once more, in the profile that a new user gets.
+#[test]
+fn full_the_readmes_skim_command_survives_a_lost_node() -> Result<()> {
+    let mut command = Command::new("bash");
+    command.args(["-c", "exec \"$0\" --lose 3 --check 2>&1"]).arg(root().join("examples/skim/run"));
+    let said = finish(command, BUILT_WITHIN)?;
+    for expected in ["node 3 is off", "36 files: 36 done", "match the direct run", "dimuon.png"] {
+        ensure!(said.contains(expected), "no {expected} in {said}");
     }
     Ok(())
 }
