@@ -141,7 +141,12 @@ fn run(node: &Desktop, dir: &Path, namespace: &str, case: &Case, support: &str) 
 }
 
 /// `GAGGLE_ONLY=a,b` runs only the files whose names contain one of the words.
-fn check(nodes: usize, mut cases: Vec<Case>) {
+fn check(nodes: usize, cases: Vec<Case>) {
+    check_with(nodes, cases, Some(&find("argo").join("support")));
+}
+
+/// `support` has the templates and ConfigMaps that Argo's files refer to.
+fn check_with(nodes: usize, mut cases: Vec<Case>, support: Option<&Path>) {
     let only = std::env::var("GAGGLE_ONLY").unwrap_or_default();
     let different = cases.iter().filter(|case| case.difference().is_some()).count();
     assert!(different * 20 <= cases.len(), "fewer than 95% of the files can end as expected");
@@ -150,7 +155,9 @@ fn check(nodes: usize, mut cases: Vec<Case>) {
     // Schedules take longest.
     cases.sort_by_key(|case| !case.file.contains("cron"));
     on_bench(nodes, |bench| {
-        let read = |file: &str| std::fs::read_to_string(find("argo").join("support").join(file));
+        let read =
+            |file: &str| support.map_or(Ok(String::new()), |dir| std::fs::read_to_string(dir.join(file)));
+        let cluster_templates = read("cluster-workflow-template/clustertemplates.yaml")?;
         let support = [
             SUPPORT.into(),
             read("workflow-template/templates.yaml")?,
@@ -163,7 +170,9 @@ fn check(nodes: usize, mut cases: Vec<Case>) {
         let _servers = prepare(bench, &dir)?;
         let needs_bucket = cases.iter().any(|case| case.manifest.contains("artifactRepositoryRef"));
         let _cloud = needs_bucket.then(|| Cloud::start(bench, &dir, &["my-bucket"])).transpose()?;
-        node.kubectl_with("apply -f -", &read("cluster-workflow-template/clustertemplates.yaml")?)?.ok()?;
+        if !cluster_templates.is_empty() {
+            node.kubectl_with("apply -f -", &cluster_templates)?.ok()?;
+        }
         node.kubectl("create clusterrolebinding editors --clusterrole=edit --group=system:serviceaccounts")?
             .ok()?;
         let queue = Mutex::new(cases.iter().enumerate());
@@ -223,18 +232,14 @@ fn full_daemons_serve_steps_on_other_nodes() {
 }
 
 #[test]
-#[ignore = "needs GAGGLE_CORPUS"]
 fn full_reported_bugs_stay_fixed() {
     let mut cases = Vec::new();
-    for entry in find("../cases/workflows").read_dir().unwrap().map(Result::unwrap) {
+    for entry in crate::skim::root().join("tests/cases/workflows").read_dir().unwrap().map(Result::unwrap) {
         let manifest = std::fs::read_to_string(entry.path()).unwrap();
         let expected = manifest.lines().find_map(|line| line.strip_prefix("# expect: ")).unwrap().into();
-        cases.push(Case {
-            file: entry.file_name().to_string_lossy().into(),
-            manifest,
-            expected,
-            message: String::new(),
-        });
+        let file: String = entry.file_name().to_string_lossy().into();
+        let message = if file == "exit-after-deadline.yaml" { "✔ exit-after-deadline.onExit" } else { "" };
+        cases.push(Case { file, manifest, expected, message: message.into() });
     }
-    check(1, cases);
+    check_with(1, cases, None);
 }
