@@ -61,6 +61,8 @@ fn full_the_deb_and_the_tarball_install_and_run_the_skim() -> Result<()> {
             diff -r root/usr/lib/gaggle local/lib/gaggle
         fi
         dpkg-deb --field gaggle_*.deb Depends
+        dpkg --root="$PWD/root" --log=dpkg.log --force-depends --install gaggle-client_*.deb
+        root/usr/bin/gaggle-client map --help
         zcat local/share/man/man1/gaggle-up.1.gz
         . local/share/bash-completion/completions/gaggle
         COMP_WORDS=(gaggle doc) COMP_CWORD=1; _gaggle gaggle doc gaggle; echo "completes to ${COMPREPLY[*]}""#;
@@ -75,6 +77,29 @@ fn full_the_deb_and_the_tarball_install_and_run_the_skim() -> Result<()> {
     }
     skim_with(dir.path().join("root/usr/bin/gaggle"));
     Ok(())
+}
+
+/// The root has only busybox, for the packages' scripts.
+#[test]
+fn full_the_rpms_install_upgrade_and_remove_the_service() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    package(dir.path())?;
+    let install = r#"
+        set -x; units=root/etc/systemd/system; mkdir -p root/{bin,run/systemd/system} $units local
+        cp "$(command -v busybox)" root/bin; for tool in sh grep rm; do ln -s busybox root/bin/$tool; done
+        printf '#!/bin/sh\necho "$@" >> /calls\n' > root/bin/systemctl; chmod +x root/bin/systemctl
+        in_root() { rpm --root "$PWD/root" --dbpath /rpm --nodeps "$@"; }
+        in_root --install gaggle-[0-9]*.rpm gaggle-client-*.rpm
+        tar -xf gaggle-*.tar.gz --strip-components=1 -C local; diff -r local root/usr --exclude gaggle-client
+        root/usr/bin/gaggle up --help; root/usr/bin/gaggle-client map --help
+        rpm -qp --requires gaggle-[0-9]*.rpm > needs; grep nftables needs; grep 'libc.so.6(GLIBC_' needs
+        [ -z "$(rpm -qp --requires gaggle-client-*.rpm | grep nftables)" ]; [ ! -e root/calls ]
+
+        echo 'ExecStart="/usr/bin/gaggle" up' > $units/gaggle.service
+        in_root --reinstall gaggle-[0-9]*.rpm; [ "$(cat root/calls)" = 'try-restart gaggle.service' ]; [ -e $units/gaggle.service ]
+        in_root --erase gaggle gaggle-client; grep -x 'stop gaggle.service' root/calls
+        [ -z "$(find root/etc root/usr -name 'gaggle*')" ]"#;
+    shell(dir.path(), install, dir.path()).map(drop)
 }
 
 /// It installs the last commit, not the working tree.

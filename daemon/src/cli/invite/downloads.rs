@@ -31,11 +31,12 @@ struct Catalog {
     files: BTreeMap<String, PathBuf>,
 }
 
-/// Whether `scripts/package` makes a file of this name.
+/// Whether `scripts/package` makes a file of this name for a node.
 fn is_package(name: &str) -> bool {
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
     is_plain
         && name.starts_with("gaggle")
+        && !name.starts_with("gaggle-client")
         && [".deb", ".tar.gz", ".tgz"].iter().any(|ending| name.ends_with(ending))
 }
 
