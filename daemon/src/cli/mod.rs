@@ -13,6 +13,8 @@ mod local;
 mod log;
 mod memory;
 mod prompt;
+#[cfg(test)]
+mod reference;
 mod rekey;
 mod reset;
 mod saved_options;
