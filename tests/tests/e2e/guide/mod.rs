@@ -1,13 +1,22 @@
-//! Runs the commands of docs/getting-started.md as they are written.
+//! Runs the commands of the guides as they are written.
+
+mod first_analysis;
+mod page;
+mod troubleshooting;
 
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, on_bench};
 use gaggle_tests::kube::SOON;
+use page::{blocks, check_shown};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(180);
+
+fn read_page(name: &str) -> Result<String> {
+    Ok(std::fs::read_to_string(crate::skim::root().join("docs").join(name))?)
+}
 
 /// Wraps a block so that it behaves as in a user's terminal, where exported variables persist.
 /// The test is root already, and its nodes share a file system, so each needs its own data directory.
@@ -22,29 +31,55 @@ pub fn script(node: &Desktop, block: &str) -> String {
     )
 }
 
-/// Runs every `sh` block on the nodes that its first line names, and returns the output.
+/// Returns both streams.
+fn run_block(node: &Desktop, block: &str) -> Result<String> {
+    let began = Instant::now();
+    let mut running = node.start(&script(node, &format!("exec 2>&1\n{block}")))?;
+    running.end_input();
+    let output = running.wait(BLOCK_TIMEOUT)?.with_context(|| format!("timed out: {block}"))?.ok()?;
+    println!("{block}\n{output}took {:.1?}", began.elapsed());
+    Ok(output)
+}
+
+/// Runs every `sh` block on the nodes that its first line names, and returns the output. The `install` suite tests
+/// `--service`, which needs systemd.
 fn run_blocks(bench: &Bench, page: &str) -> Result<String> {
     let mut output = String::new();
-    for rest in page.split("```sh\n").skip(1) {
-        let (block, _) = rest.split_once("```").context("unclosed code block")?;
+    for (language, block) in blocks(page) {
+        if language == "text" {
+            check_shown(block, &output)?;
+        }
+        if language != "sh" {
+            continue;
+        }
         let hosts = block.lines().next().and_then(|line| line.strip_prefix("# On pc"));
         for number in hosts.with_context(|| format!("no `# On pcN` line in {block}"))?.split(" and pc") {
             let node = bench.desktop(number.parse()?);
             if block.contains("gaggle up") {
                 let log = bench.desktop(1).daemon_log();
                 let passphrase = log.lines().find_map(|line| line.strip_prefix("  gaggle up "));
-                let block = block.replace("PASSPHRASE", passphrase.unwrap_or_default());
+                let block =
+                    block.replace(" --service", "").replace("PASSPHRASE", passphrase.unwrap_or_default());
                 node.daemon().start(&["bash", "-c", &script(node, &block)], &[])?;
                 wait_for_line(bench, node, &format!("pc{number} is ready"))?;
+                // A node is ready a moment before the others count it.
+                let counted = format!("{number} of {number} node");
+                bench.wait_until(SOON, &counted, || {
+                    Ok(bench.desktop(1).gaggle("status")?.ok()?.contains(&counted).then_some(()))
+                })?;
             } else {
-                let mut running = node.start(&script(node, block))?;
-                running.end_input();
-                output +=
-                    &running.wait(BLOCK_TIMEOUT)?.with_context(|| format!("timed out: {block}"))?.ok()?;
+                output += &run_block(node, block)?;
             }
         }
     }
     Ok(output)
+}
+
+/// Up to the next heading of that level.
+fn section<'a>(page: &'a str, heading: &str) -> Result<&'a str> {
+    let (_, rest) =
+        page.split_once(&format!("\n## {heading}\n")).with_context(|| format!("no section {heading}"))?;
+    Ok(rest.split("\n## ").next().unwrap_or(rest))
 }
 
 #[track_caller]
@@ -53,7 +88,7 @@ pub fn wait_for_line(bench: &Bench, node: &Desktop, text: &str) -> Result<()> {
 }
 
 #[test]
-fn the_getting_started_commands_work_as_written() {
+fn a_lab_is_set_up_and_repaired_as_the_guides_say() {
     on_bench(3, |bench| {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         for node in bench.desktops() {
@@ -63,7 +98,14 @@ fn the_getting_started_commands_work_as_written() {
         let home = first.dir().join("home");
         symlink(root.join("examples"), home.join("examples"))?;
 
-        let output = run_blocks(bench, &std::fs::read_to_string(root.join("docs/getting-started.md"))?)?;
+        // The logins' kubeconfigs must not reach the machine's own /var/lib.
+        first
+            .exec("mount -t tmpfs -o mode=755 lib /var/lib && echo 'export USER=nobody' > ~/exports")?
+            .ok()?;
+
+        run_blocks(bench, &read_page("setting-up-a-lab.md")?)?;
+        run_blocks(bench, section(&read_page("images.md")?, "Your own image")?)?;
+        let output = run_blocks(bench, section(&read_page("commands.md")?, "Examples")?)?;
         for index in 0..12 {
             let line = format!("{index} squared is {}", index * index);
             ensure!(output.contains(&line), "{line:?} is missing from {output}");
@@ -81,6 +123,6 @@ fn the_getting_started_commands_work_as_written() {
             println!("{log}");
             ensure!(log.lines().count() <= 20 && !log.contains("12D3Koo"), "noisy output: {log}");
         }
-        Ok(())
+        troubleshooting::messages_and_remedies_are_real(bench)
     });
 }
