@@ -263,7 +263,10 @@ fn full_a_debian_desktop_is_a_good_node() -> Result<()> {
     let dist = tempfile::tempdir()?;
     crate::install::package(dist.path())?;
     let mut files = std::fs::read_dir(dist.path())?.flatten().map(|entry| entry.path());
-    let package = files.find(|file| file.extension().is_some_and(|it| it == "deb")).context("no package")?;
+    let is_nodes_deb = |name: &str| name.starts_with("gaggle_") && name.ends_with(".deb");
+    let package = files
+        .find(|file| file.file_name().is_some_and(|name| is_nodes_deb(&name.to_string_lossy())))
+        .context("no package")?;
     on_bench(1, |bench| {
         let mut lab = Lab { bench, other: bench.desktop(1), vm: Guest::boot(bench)? };
         lab.check_all(&package).with_context(|| lab.vm.report())
