@@ -179,6 +179,13 @@ pub struct Shell {
     is_halting: bool,
 }
 
+/// The task's pod would wait for a report for ever. A new agent starts from what Docker shows.
+fn pass_on_panic(ended: Result<(), tokio::task::JoinError>) {
+    if let Some(panic) = ended.err().and_then(|error| error.try_into_panic().ok()) {
+        std::panic::resume_unwind(panic);
+    }
+}
+
 impl Shell {
     pub async fn run(inputs: Inputs) {
         let (reports, mut reported) = mpsc::channel(REPORTS_WAITING);
@@ -252,13 +259,8 @@ impl Shell {
                     Some(question) => shell.answer(question),
                     None => questions_open = false,
                 },
-                Some(ended) = shell.tasks.join_next() => {
-                    // Its pod would wait for a report for ever. A new agent starts from what Docker shows.
-                    if let Some(panic) = ended.err().and_then(|error| error.try_into_panic().ok()) {
-                        std::panic::resume_unwind(panic);
-                    }
-                }
-                Some(_) = shell.removals.join_next() => {}
+                Some(ended) = shell.tasks.join_next() => pass_on_panic(ended),
+                Some(ended) = shell.removals.join_next() => pass_on_panic(ended),
                 confirmed = confirm::answer(&mut shell.confirming) => shell.confirmed(confirmed),
                 () = tokio::time::sleep(wake) => shell.woken(),
             }
