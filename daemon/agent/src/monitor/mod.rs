@@ -94,6 +94,16 @@ impl Shortage {
     }
 }
 
+fn short_memory(engine: &dyn Engine) -> Option<Supply> {
+    let capped = engine
+        .capped_memory()
+        .map(|(used, cap)| Supply::new("offered-memory", cap.saturating_sub(used), cap));
+    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let (available, capacity) = crate::usage::memory(&meminfo);
+    let mut supplies = capped.into_iter().chain([Supply::new("system-memory", available, capacity)]);
+    supplies.find(|supply| supply.is_short(Resource::Memory))
+}
+
 impl Monitor {
     /// Runs until it is dropped. A slow walk of files holds up neither the ledger nor the watch on memory.
     pub async fn run(self, pressure: watch::Sender<Pressure>) {
@@ -149,18 +159,16 @@ impl Monitor {
 
     async fn watch_memory(&self, pressure: &watch::Sender<Pressure>) {
         let mut shortage = Shortage::default();
+        let mut has_waited = false;
         loop {
             let engine = self.engine_after(CHECK_EVERY).await;
-            let capped = engine
-                .capped_memory()
-                .map(|(used, cap)| Supply::new("offered-memory", cap.saturating_sub(used), cap));
-            let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-            let (available, capacity) = crate::usage::memory(&meminfo);
-            let supplies = capped.into_iter().chain([Supply::new("system-memory", available, capacity)]);
-            let short = supplies.into_iter().find(|supply| supply.is_short(Resource::Memory));
+            let short = short_memory(&*engine);
             let name = shortage.update(short.as_ref());
             pressure.send_if_modified(|now| std::mem::replace(&mut now.memory, name) != name);
-            let Some(short) = short else { continue };
+            if short.is_none() {
+                has_waited = false;
+                continue;
+            }
             let (pods, mut used) = (self.pods(false).await, Vec::new());
             for pod in &pods {
                 let mut bytes = 0;
@@ -170,6 +178,14 @@ impl Monitor {
                     }
                 }
                 used.push((pod, bytes));
+            }
+            // Asking Docker takes time, in which the cause may have ended.
+            let Some(short) = short_memory(&*engine) else { continue };
+            // The cause may also be a pod that was just deleted, and is no longer listed.
+            has_waited = !has_waited && eviction::are_within_requests(&used);
+            if has_waited {
+                sleep(BETWEEN_EVICTIONS).await;
+                continue;
             }
             if let Some((pod, eviction)) = eviction::choose(Resource::Memory, &short, used) {
                 self.evict(pod, eviction).await;
