@@ -7,6 +7,7 @@ use gaggle_client_base::connection::JSON;
 use gaggle_client_base::json::text;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::workflow::{Client, POLL, WORKFLOWS, is_finished};
+use gaggle_workflow::submit::Change;
 use k8s_openapi::List;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
@@ -23,7 +24,7 @@ impl Runs {
     /// Terminates the unfinished Workflows, and deletes the unfinished pods that belong to none, such as that of a
     /// `--shell`. Finished tasks keep their results.
     pub async fn stop(&self) -> Result<()> {
-        let terminate = json!({"spec": {"shutdown": "Terminate"}});
+        let terminate = Change::default().patch("terminate").map_err(anyhow::Error::msg)?;
         for workflow in self.0.list(WORKFLOWS, Query::default()).await? {
             if !is_finished(&workflow) {
                 self.0
