@@ -305,8 +305,9 @@ impl Daemon {
             // Not marked as seen: that is for the branch above, which tells the others.
             let problem = engine.borrow().problem.clone().unwrap_or_default();
             // A command waits for this node, so it does not wait for Docker.
-            if self.is_private && !ready && engine.borrow().failure().is_some() {
-                return self.stop_without_engine(problem).await;
+            let failure = engine.borrow().failure().filter(|_| self.is_private && !ready).map(str::to_owned);
+            if let Some(failure) = failure {
+                return self.stop_without_engine(failure).await;
             }
             if problem != last_problem && !problem.is_empty() {
                 report(Milestone::Problem(problem.clone()));
