@@ -39,6 +39,10 @@ pub struct State {
     pub silent: bool,
     /// What containers take: billionths of a processor, and bytes.
     pub takes: BTreeMap<String, (u64, u64)>,
+    /// The cap on the memory of all containers.
+    pub memory_cap: Option<u64>,
+    /// Containers that neither stop nor can be removed for now.
+    pub lingering: Vec<String>,
     /// Starts of containers whose name has this in it fail.
     pub start_fails: Option<String>,
     /// The engine goes when it has started a container whose name has this in it, before it says so.
@@ -80,6 +84,12 @@ impl FakeEngine {
     fn here(&self) -> Result<MutexGuard<'_, State>, EngineError> {
         let state = self.state();
         if state.away { Err(gone()) } else { Ok(state) }
+    }
+
+    async fn linger(&self, id: &str) {
+        while self.state().lingering.iter().any(|lingering| lingering == id) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     pub fn add_image(&self, name: &str) {
@@ -253,11 +263,20 @@ impl Engine for FakeEngine {
 
     async fn stop(&self, id: &str, grace: Duration) -> Result<(), EngineError> {
         self.here()?.calls.push(format!("stop {id} {}", grace.as_secs()));
+        self.linger(id).await;
         self.exit(id, 143);
         Ok(())
     }
 
+    fn capped_memory(&self) -> Option<(u64, u64)> {
+        let state = self.state();
+        let running = state.containers.iter().filter(|(_, it)| matches!(it.state, RunState::Running { .. }));
+        let used = running.filter_map(|(id, _)| state.takes.get(id)).map(|(_, bytes)| bytes).sum();
+        Some((used, state.memory_cap?))
+    }
+
     async fn remove(&self, id: &str) -> Result<(), EngineError> {
+        self.linger(id).await;
         {
             let mut state = self.here()?;
             state.calls.push(format!("remove {id}"));

@@ -87,14 +87,6 @@ pub(super) fn choose<'a>(
     Some((victim, for_shortage(resource, short, bytes, !is_cause)))
 }
 
-/// Whether no pod that is worth evicting uses more memory than it requests.
-pub(super) fn are_within_requests(used: &[(&Tracked, u64)]) -> bool {
-    used.iter().all(|(it, bytes)| {
-        *bytes < WORTH_EVICTING
-            || *bytes <= containers(&it.pod).map(|it| request(it, Resource::Memory)).sum::<u64>()
-    })
-}
-
 pub(super) fn for_shortage(resource: Resource, short: &Supply, used: u64, disrupted: bool) -> Eviction {
     let (name, of) = (resource.name(), short.name.replace('-', " "));
     let (available, used) = (short.available >> 20, used >> 20);
@@ -205,14 +197,6 @@ mod tests {
             ("guaranteed", true),
         ];
         assert_eq!(order, expected);
-    }
-
-    #[test]
-    fn only_a_pod_beyond_its_request_explains_a_shortage() {
-        let [modest, idle] = [json!({"requests": {"memory": "50Mi"}}), json!({})].map(|it| pod("p", 0, it));
-        assert!(are_within_requests(&[(&modest, 50 * MIB), (&idle, MIB - 1)]));
-        assert!(!are_within_requests(&[(&modest, 51 * MIB), (&idle, 0)]));
-        assert!(!are_within_requests(&[(&modest, MIB), (&idle, MIB)]));
     }
 
     #[test]

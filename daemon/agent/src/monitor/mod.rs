@@ -94,14 +94,24 @@ impl Shortage {
     }
 }
 
-fn short_memory(engine: &dyn Engine) -> Option<Supply> {
+/// The supply that is short even if `departing` more bytes become free.
+fn short_memory(engine: &dyn Engine, departing: u64) -> Option<Supply> {
     let capped = engine
         .capped_memory()
-        .map(|(used, cap)| Supply::new("offered-memory", cap.saturating_sub(used), cap));
+        .map(|(used, cap)| Supply::new("offered-memory", (cap + departing).saturating_sub(used), cap));
     let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let (available, capacity) = crate::usage::memory(&meminfo);
-    let mut supplies = capped.into_iter().chain([Supply::new("system-memory", available, capacity)]);
+    let mut supplies =
+        capped.into_iter().chain([Supply::new("system-memory", available + departing, capacity)]);
     supplies.find(|supply| supply.is_short(Resource::Memory))
+}
+
+async fn memory_of(engine: &dyn Engine, containers: &[String]) -> u64 {
+    let mut bytes = 0;
+    for id in containers {
+        bytes += engine.counters(id).await.unwrap_or_default().memory_bytes;
+    }
+    bytes
 }
 
 impl Monitor {
@@ -120,6 +130,12 @@ impl Monitor {
     async fn pods(&self, with_finished: bool) -> Vec<Tracked> {
         let (answer, answered) = oneshot::channel();
         _ = self.questions.send(Question::Pods { with_finished, answer }).await;
+        answered.await.unwrap_or_default()
+    }
+
+    async fn departing_containers(&self) -> Vec<String> {
+        let (answer, answered) = oneshot::channel();
+        _ = self.questions.send(Question::DepartingContainers { answer }).await;
         answered.await.unwrap_or_default()
     }
 
@@ -159,34 +175,23 @@ impl Monitor {
 
     async fn watch_memory(&self, pressure: &watch::Sender<Pressure>) {
         let mut shortage = Shortage::default();
-        let mut has_waited = false;
         loop {
             let engine = self.engine_after(CHECK_EVERY).await;
-            let short = short_memory(&*engine);
+            let short = short_memory(&*engine, 0);
             let name = shortage.update(short.as_ref());
             pressure.send_if_modified(|now| std::mem::replace(&mut now.memory, name) != name);
             if short.is_none() {
-                has_waited = false;
                 continue;
             }
             let (pods, mut used) = (self.pods(false).await, Vec::new());
             for pod in &pods {
-                let mut bytes = 0;
-                for container in &pod.containers {
-                    if container.started.is_some() {
-                        bytes += engine.counters(&container.id).await.unwrap_or_default().memory_bytes;
-                    }
-                }
-                used.push((pod, bytes));
+                let running = pod.containers.iter().filter(|container| container.started.is_some());
+                let ids: Vec<_> = running.map(|container| container.id.clone()).collect();
+                used.push((pod, memory_of(&*engine, &ids).await));
             }
+            let departing = memory_of(&*engine, &self.departing_containers().await).await;
             // Asking Docker takes time, in which the cause may have ended.
-            let Some(short) = short_memory(&*engine) else { continue };
-            // The cause may also be a pod that was just deleted, and is no longer listed.
-            has_waited = !has_waited && eviction::are_within_requests(&used);
-            if has_waited {
-                sleep(BETWEEN_EVICTIONS).await;
-                continue;
-            }
+            let Some(short) = short_memory(&*engine, departing) else { continue };
             if let Some((pod, eviction)) = eviction::choose(Resource::Memory, &short, used) {
                 self.evict(pod, eviction).await;
                 sleep(BETWEEN_EVICTIONS).await;

@@ -26,6 +26,8 @@ pub enum Question {
     Address { pod: PodRef, reach: Reach, answer: Answer<Address> },
     /// From the monitor: which pods are here.
     Pods { with_finished: bool, answer: oneshot::Sender<Vec<crate::monitor::Tracked>> },
+    /// From the monitor: the containers whose pod is no longer assigned to this node.
+    DepartingContainers { answer: oneshot::Sender<Vec<String>> },
     /// From the monitor: what containers use now, by the uid of their pod.
     Sampled(Vec<(String, crate::monitor::Total)>),
     /// From the monitor: this pod must go.
@@ -45,6 +47,11 @@ impl Shell {
     pub fn answer(&mut self, question: Question) {
         match question {
             Question::Pods { with_finished, answer } => _ = answer.send(self.tracked(with_finished)),
+            Question::DepartingContainers { answer } => {
+                let departing = self.entries.values().filter(|entry| entry.wanted.is_none());
+                let containers = departing.flat_map(|entry| entry.containers.values());
+                _ = answer.send(containers.map(|container| container.id.clone()).collect());
+            }
             Question::Sampled(samples) => self.sampled(samples),
             Question::Evict { uid, eviction } => self.evict(uid, eviction),
             Question::Note { uid, note } => {

@@ -6,6 +6,7 @@ mod hooks;
 mod identities;
 mod images;
 mod pods;
+mod pressure;
 mod starts;
 mod volumes;
 mod yielding;
