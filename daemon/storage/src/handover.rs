@@ -2,7 +2,7 @@
 
 use crate::Storage;
 use crate::retry::Retry;
-use crate::storage::{blocking, load_json, save_json};
+use crate::storage::{blocking, load_json, locked, save_json};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use gaggle_sched::storage::{ARTIFACTS, Demand, Error, Hash, LOGS, NodeId, Records, Survey};
@@ -65,18 +65,21 @@ impl Storage {
 
     /// The other nodes that run and are not about to stop. Each leaving node announces before it asks, so of two that
     /// stop together at least one knows of the other.
-    async fn staying(&self) -> Vec<NodeId> {
+    ///
+    /// Those of `relied_on` count as long as they answer. They announced after this node had asked them, so they hand
+    /// over the pieces that they share with it, or warn of them.
+    async fn staying(&self, relied_on: &[NodeId]) -> Vec<NodeId> {
         if self.read(|records| records.piece_count()) == 0 {
             return Vec::new();
         }
         let mut peers = self.config.cluster.peers();
-        peers.retain(|peer| peer.id != self.config.id && peer.is_reachable() && peer.takes_copies);
+        peers.retain(|peer| peer.id != self.config.id && peer.is_reachable());
+        peers.retain(|peer| peer.takes_copies || relied_on.contains(&peer.id));
         let statuses = join_all(peers.iter().map(|peer| self.status_of(peer.id, STATUS_WITHIN))).await;
         let can_answer = self.is_upgraded();
-        let staying = peers
-            .iter()
-            .zip(statuses)
-            .filter(|(_, status)| status.map_or(!can_answer, |status| !status.is_leaving));
+        let staying = peers.iter().zip(statuses).filter(|(peer, status)| {
+            status.map_or(!can_answer, |status| !status.is_leaving || relied_on.contains(&peer.id))
+        });
         staying.map(|(peer, _)| peer.id).collect()
     }
 
@@ -87,7 +90,8 @@ impl Storage {
         let mut retry = Retry::default();
         // Pods go on writing meanwhile, and a node that has taken copies may begin to stop.
         while self.config.cluster.peers().iter().any(|peer| peer.id != me) {
-            let staying = self.staying().await;
+            let staying = self.staying(&[]).await;
+            locked(&self.statuses.relied_on).clone_from(&staying);
             self.catch_up().await;
             let snapshot = self.snapshot();
             let others = staying.clone();
@@ -130,7 +134,8 @@ impl Storage {
 
     /// Finds what only this node holds, and notes it for [`LastCopies::noted`].
     pub async fn note_last_copies(&self) -> Result<LastCopies, Error> {
-        let staying = self.staying().await;
+        let relied_on = locked(&self.statuses.relied_on).clone();
+        let staying = self.staying(&relied_on).await;
         let snapshot = self.snapshot();
         let me = self.config.id;
         let file = self.config.dir.join(NOTE_FILE);

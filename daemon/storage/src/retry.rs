@@ -77,6 +77,25 @@ mod tests {
         assert!(error.to_string().contains("no quorum"), "{error}");
     }
 
+    #[tokio::test]
+    async fn of_two_holders_that_stop_together_the_later_one_answers_for_the_data() {
+        let dir = TempDir::new().unwrap();
+        let network = Network::start(&dir, "writer");
+        let [writer, others @ ..] = network.nodes() else { panic!("no node") };
+        let content = vec![1; 1 << 20];
+        writer.write_for_namespace("default", LOGS, log_name("pod", "main"), &content[..]).await.unwrap();
+        let later = others.iter().find(|node| !node.disk.list().unwrap().is_empty()).unwrap();
+        writer.announce_leaving();
+        writer.hand_over(&|_| {}).await.unwrap();
+        later.announce_leaving();
+        assert!(writer.note_last_copies().await.unwrap().is_empty());
+        assert!(!later.note_last_copies().await.unwrap().is_empty());
+
+        // If it fails before its handover, it warns nobody.
+        network.set_is_off(if later.config.node == "first" { "first" } else { "second" }, true);
+        assert!(!writer.note_last_copies().await.unwrap().is_empty());
+    }
+
     struct OneLine;
 
     #[async_trait::async_trait]

@@ -28,6 +28,8 @@ pub struct Statuses {
     /// With the time of its last update, on a clock that stands during suspend.
     uptime: Mutex<(Uptime, Instant)>,
     is_leaving: AtomicBool,
+    /// The nodes that were staying in the last round of this node's handover.
+    pub relied_on: Mutex<Vec<NodeId>>,
     last_write: Mutex<Option<Instant>>,
     /// When each node was last asked, and its answer.
     answers: tokio::sync::Mutex<HashMap<NodeId, (Instant, Option<Status>)>>,
@@ -46,6 +48,7 @@ impl Statuses {
         Self {
             uptime: Mutex::new((uptime, Instant::now())),
             is_leaving: AtomicBool::new(false),
+            relied_on: Mutex::default(),
             last_write: Mutex::default(),
             known: Mutex::default(),
             answers: tokio::sync::Mutex::default(),
