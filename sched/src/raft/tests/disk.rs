@@ -37,7 +37,7 @@ async fn a_flock_that_was_switched_off_comes_back() {
     for peer in ["c", "b", "a"] {
         groups.insert(peer, bench.restart(peer).await);
     }
-    let after = write(leader(groups.values()).await, "after").await;
+    let after = write_to_leader(groups.values(), "after").await;
     assert!(after.revision > last.revision);
     for view in bench.views.values() {
         reached(view, after.revision).await;
@@ -380,7 +380,7 @@ async fn a_leader_whose_disk_fails_says_so_and_another_one_leads() {
     failing.propose(put("lost", "in between")).await.unwrap_err();
     let failed = until(&failing, |status| status.failed.is_some()).await;
     assert!(failed.failed.unwrap().contains("no space left") && !failed.quorum);
-    let after = write(leader(others.iter()).await, "after").await;
+    let after = write_to_leader(&others, "after").await;
     assert!(after.revision > kept.revision);
     bench.end(others.into_iter().chain([failing])).await;
 }

@@ -85,8 +85,7 @@ async fn a_follower_changes_voters_without_a_gap() {
     bench.kill("a").await;
     groups.remove("a");
     task.await.unwrap();
-    let leader = leader(groups.values()).await.clone();
-    let second = write(&leader, "second").await;
+    let second = write_to_leader(groups.values(), "second").await;
     // From any voter, also one that does not lead.
     for (peer, group) in &groups {
         let (task, _status) = following(group, &bench.views[peer], &follower);

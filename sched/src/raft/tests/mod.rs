@@ -134,11 +134,17 @@ pub(super) struct Bench {
     pub hub: Arc<Hub>,
     dir: TempDir,
     pub views: BTreeMap<String, View>,
+    timings: Timings,
 }
 
 impl Bench {
     pub fn new() -> Self {
-        Self { hub: Arc::default(), dir: tempfile::tempdir().unwrap(), views: BTreeMap::new() }
+        Self {
+            hub: Arc::default(),
+            dir: tempfile::tempdir().unwrap(),
+            views: BTreeMap::new(),
+            timings: Timings::lan(),
+        }
     }
 
     pub fn dir(&self, peer: &str) -> PathBuf {
@@ -149,7 +155,7 @@ impl Bench {
         let timings = Timings {
             propose_deadline: Duration::from_secs(20),
             change_deadline: PATIENCE,
-            ..Timings::lan()
+            ..self.timings.clone()
         };
         GroupConfig {
             dir: self.dir(peer),
@@ -248,20 +254,29 @@ pub(super) fn put(name: &str, value: &str) -> Txn {
 
 /// Writes as a client does: what is not answered, because a busy disk held up the quorum, is sent again.
 pub(super) async fn write(group: &Group, name: &str) -> Applied {
+    write_to_leader([group], name).await
+}
+
+/// The same through the first of `groups`, and then through whichever leads. Until a new leader has committed, an
+/// election that was already under way may depose it.
+async fn write_to_leader<'a>(groups: impl IntoIterator<Item = &'a Group>, name: &str) -> Applied {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let txn = Txn { id: Some(TxnId(0, NEXT.fetch_add(1, Ordering::Relaxed))), ..put(name, "1") };
     let written = async {
+        let groups: Vec<_> = groups.into_iter().collect();
+        let mut group = groups[0];
         loop {
             match group.propose(txn.clone()).await {
                 Ok(outcome) => return outcome.unwrap(),
                 Err(ProposeError::Unknown(_) | ProposeError::NoQuorum) => {
-                    until(group, |status| status.role == Role::Leader && status.quorum).await;
+                    group = leader(groups.clone()).await
                 }
+                Err(ProposeError::NotLeader(_)) if groups.len() > 1 => group = leader(groups.clone()).await,
                 Err(error) => panic!("{error}"),
             }
         }
     };
-    tokio::time::timeout(PATIENCE, written).await.expect("the write is not answered")
+    tokio::time::timeout(PATIENCE, written).await.unwrap_or_else(|_| panic!("{name} is not answered"))
 }
 
 pub(super) async fn reached(view: &View, revision: Revision) {

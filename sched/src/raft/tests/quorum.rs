@@ -78,8 +78,7 @@ async fn without_a_quorum_nothing_is_written_and_it_is_said_soon() {
     assert_eq!(refused, Err(ProposeError::NotLeader(None)));
     bench.hub.heal("b");
     bench.hub.heal("c");
-    let leader = leader(groups.values()).await;
-    let after = write(leader, "after").await;
+    let after = write_to_leader(groups.values(), "after").await;
     for view in bench.views.values() {
         reached(view, after.revision).await;
         assert!(has(view, "before") && !has(view, "lost"));

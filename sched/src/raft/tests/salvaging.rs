@@ -144,14 +144,16 @@ async fn a_leader_that_resigns_is_followed_by_another_and_alone_goes_on() {
     write(&groups["a"], "before").await;
     groups["a"].resign(PATIENCE);
     let others = [groups["b"].clone(), groups["c"].clone()];
-    let heir = leader(&others).await;
-    let after = write(heir, "after").await;
+    let after = write_to_leader(&others, "after").await;
     // It hears the others, and follows.
     reached(&bench.views["a"], after.revision).await;
     until(&groups["a"], |status| status.role == Role::Voter && status.quorum).await;
     bench.end(groups.into_values()).await;
 
+    // With the usual lease, a stall of this machine would be cause for an election.
     let mut bench = Bench::new();
+    bench.timings =
+        Timings { lease: Duration::from_secs(10), quorum_timeout: Duration::from_secs(20), ..Timings::lan() };
     let groups = bench.flock(&["b", "c"]).await;
     let term = until(&groups["a"], |status| status.quorum).await.term;
     // Too short for anybody to miss it.
