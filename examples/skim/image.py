@@ -13,10 +13,14 @@ import subprocess
 import sys
 import sysconfig
 import tarfile
+from shutil import which
+from site import getsitepackages
 
 VERSION = f"python{sys.version_info.major}.{sys.version_info.minor}"
 # What no analysis imports.
-LEFT_OUT = {"test", "tests", "idlelib", "ensurepip", "lib2to3", "turtledemo", "tkinter", "pip", "setuptools"}
+LEFT_OUT = {"test", "tests", "idlelib", "ensurepip", "lib2to3", "turtledemo", "tkinter", "pip", "setuptools", "site-packages"}
+# What gaggle map runs. Not every busybox finds them without links.
+APPLETS = "sh base64 cat cp cut head ln mkdir rm sleep tail tee".split()
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
@@ -51,8 +55,8 @@ def main():
     if not os.path.isdir(site):
         sys.exit(f"{venv} has no packages for {VERSION}")
     contents = {path: path for path in tree(standard)}
-    # Debian's Python looks here without being told to.
-    packages = f"/usr/local/lib/{VERSION}/dist-packages" if os.path.exists("/etc/debian_version") else site
+    # This Python looks here without being told to.
+    packages = getsitepackages()[0]
     contents |= {packages + path[len(site) :]: path for path in tree(site)}
     contents[python] = python
     binaries = [path for path in contents.values() if path == python or ".so" in os.path.basename(path)]
@@ -61,10 +65,8 @@ def main():
     binaries += added.values()
     # What a package brings along (numpy.libs) is in its place already.
     contents |= {path: path for path in libraries(binaries) if not path.startswith(os.path.realpath(venv))}
-    for busybox in ["/bin/busybox", "/usr/bin/busybox"]:
-        if os.path.isfile(busybox):
-            contents["/bin/busybox"] = busybox
-    links = {"/usr/bin/python3": python, "/bin/sh": "/bin/busybox"}
+    contents["/bin/busybox"] = which("busybox") or sys.exit("no busybox on the PATH: run scripts/setup")
+    links = {"/usr/bin/python3": python} | {f"/bin/{applet}": "/bin/busybox" for applet in APPLETS}
 
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w") as tar:

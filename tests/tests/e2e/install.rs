@@ -48,6 +48,27 @@ fn skim_with(binary: PathBuf) {
 }
 
 #[test]
+fn without_apt_the_setup_names_what_is_missing_and_then_goes_on() -> Result<()> {
+    let script = r#"
+        mkdir bin
+        for directory in ${PATH//:/ }; do cp -ns "$directory"/* bin 2> /dev/null || true; done
+        # Without cargo, neither command can get far.
+        rm -f bin/apt*; mv bin/{cargo,curl,chromium} .
+        export PATH=$PWD/bin
+        for command in examples/skim/run scripts/test; do
+            if "$1/$command" 2>&1; then exit 1; fi
+        done
+        mv cargo curl bin; "$1/scripts/setup" --skim
+        mv chromium bin; "$1/scripts/setup""#;
+    let dir = tempfile::tempdir()?;
+    let said = shell(dir.path(), script, dir.path())?;
+    let named: Vec<_> =
+        said.lines().filter_map(|line| line.split_once(" (on Debian")).map(|it| it.0.trim()).collect();
+    ensure!(named == ["curl", "curl", "chromium"] && said.contains("repeat the command"), "{said}");
+    Ok(())
+}
+
+#[test]
 fn full_the_deb_and_the_tarball_install_and_run_the_skim() -> Result<()> {
     let dir = tempfile::tempdir()?;
     package(dir.path())?;
