@@ -1,6 +1,6 @@
 //! Runs the commands of the guides as they are written.
 
-mod first_analysis;
+pub mod first_analysis;
 mod page;
 mod troubleshooting;
 
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(180);
 
-fn read_page(name: &str) -> Result<String> {
+pub fn read_page(name: &str) -> Result<String> {
     Ok(std::fs::read_to_string(crate::skim::root().join("docs").join(name))?)
 }
 

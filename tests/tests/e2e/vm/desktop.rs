@@ -1,8 +1,7 @@
 //! A real desktop as a node: the checks that need its kernel, systemd, logind or firewall.
 
-use super::guest::{Guest, SLOW};
+use super::guest::{Guest, SLOW, build_image_and_package};
 use crate::power::{is_interrupted, job_of};
-use crate::skim::{finish, root};
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
 use gaggle_tests::kube::{is_ready, pod_on};
@@ -10,7 +9,6 @@ use gaggle_tests::network::{client, service};
 use gaggle_tests::shared_volume::volume_pod;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::process::Command;
 
 /// Without gaggle's care, systemd ends `sleep` at a shutdown, and the script goes on.
 const SCRIPT: &str = "trap 'echo stopped >> $HOSTNAME; exit 0' TERM; echo begun >> $HOSTNAME; sleep 9999 & wait; \
@@ -241,8 +239,7 @@ impl Lab<'_> {
     }
 
     fn check_all(&mut self, package: &Path) -> Result<()> {
-        self.vm.upload(package, "gaggle.deb")?;
-        self.vm.run("sudo apt install --yes --no-install-recommends ./gaggle.deb")?;
+        self.vm.install(package)?;
         self.bench.up()?;
         self.other.gaggle("volume create data")?.ok()?;
         self.a_login_screen_and_an_ssh_connection_are_no_owner()?;
@@ -257,16 +254,8 @@ impl Lab<'_> {
 
 #[test]
 fn full_a_debian_desktop_is_a_good_node() -> Result<()> {
-    let mut build = Command::new(root().join("scripts/vm"));
-    build.arg("--build");
-    finish(build, super::ENDS_WITHIN)?;
     let dist = tempfile::tempdir()?;
-    crate::install::package(dist.path())?;
-    let mut files = std::fs::read_dir(dist.path())?.flatten().map(|entry| entry.path());
-    let is_nodes_deb = |name: &str| name.starts_with("gaggle_") && name.ends_with(".deb");
-    let package = files
-        .find(|file| file.file_name().is_some_and(|name| is_nodes_deb(&name.to_string_lossy())))
-        .context("no package")?;
+    let package = build_image_and_package(dist.path())?;
     on_bench(1, |bench| {
         let mut lab = Lab { bench, other: bench.desktop(1), vm: Guest::boot(bench)? };
         lab.check_all(&package).with_context(|| lab.vm.report())

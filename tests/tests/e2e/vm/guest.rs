@@ -1,18 +1,32 @@
 //! The virtual machine of `scripts/vm --desktop`, on a test cluster's switch.
 
-use crate::skim::root;
+use crate::skim::{finish, root};
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Outcome, Running, poll};
 use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 /// For any one step on the emulated CPU.
 pub const SLOW: Duration = Duration::from_secs(400);
 const SSH: &str = "ssh -F /dev/null -i key -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
                    -o LogLevel=error -o ConnectTimeout=30 -o ServerAliveInterval=20 -o ControlPath=ssh";
+
+/// Returns the node's `.deb`, which it writes into `dist`.
+pub fn build_image_and_package(dist: &Path) -> Result<PathBuf> {
+    let mut build = Command::new(root().join("scripts/vm"));
+    build.arg("--build");
+    finish(build, super::ENDS_WITHIN)?;
+    crate::install::package(dist)?;
+    let mut files = std::fs::read_dir(dist)?.flatten().map(|entry| entry.path());
+    let is_nodes_deb = |name: &str| name.starts_with("gaggle_") && name.ends_with(".deb");
+    files
+        .find(|file| file.file_name().is_some_and(|name| is_nodes_deb(&name.to_string_lossy())))
+        .context("no package")
+}
 
 pub struct Guest<'a> {
     bench: &'a Bench,
@@ -66,6 +80,18 @@ impl<'a> Guest<'a> {
     /// Runs a script as root, and returns its output if it succeeds.
     pub fn run(&self, script: &str) -> Result<String> {
         self.exec(script)?.ok()
+    }
+
+    /// Runs a script in a login shell of `user`.
+    pub fn run_as(&self, user: &str, script: &str, within: Duration) -> Result<String> {
+        let quoted = script.replace('\'', r"'\''");
+        let running = self.ssh("-n", &format!("su --login {user} --command 'set -e; {quoted}'"))?;
+        running.wait(within)?.with_context(|| format!("no end of: {script}"))?.ok()
+    }
+
+    pub fn install(&self, package: &Path) -> Result<()> {
+        self.upload(package, "gaggle.deb")?;
+        self.run("sudo apt install --yes --no-install-recommends ./gaggle.deb").map(drop)
     }
 
     pub fn upload(&self, file: &Path, to: &str) -> Result<()> {

@@ -1,6 +1,7 @@
 //! gaggle on a stock Debian 13, with systemd and cgroup v2, in the virtual machine of `scripts/vm`.
 
 mod desktop;
+mod first_analysis;
 mod guest;
 
 use crate::skim::{finish, prepare, real_data, root, same_as_direct, scratch};
