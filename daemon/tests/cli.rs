@@ -14,6 +14,8 @@ use std::process::{Command, Output, Stdio};
 fn gaggle(data_dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gaggle"));
     command.env_clear().env("HOME", data_dir).env("GAGGLE_DATA_DIR", data_dir).stdin(Stdio::null());
+    // For scripts/test-arm64.
+    command.envs(std::env::var_os("QEMU_LD_PREFIX").map(|prefix| ("QEMU_LD_PREFIX", prefix)));
     command
 }
 
