@@ -29,8 +29,9 @@ edit=third; ok sum -o auto --batch auto --parallel 1; says '40 done'; cat auto/*
 [ -z "$(gaggle volume ls -o json gaggle-map:pins | grep path)" ]
 
 # Another volume needs the room, and the leader evicts the inputs for it. No result goes.
+# Only the last batch, of four inputs, is sure to be there: the one before may have made room for it.
 cached() { gaggle volume results -o json | python3 -c 'import json, sys; print(json.load(sys.stdin)["cached"]["bytes"] >> 20)'; }
-gaggle volume create other; before=$(cached); [ $before -gt 50 ]
+gaggle volume create other; before=$(cached); [ $before -ge 40 ]
 for n in $(seq 10 17); do head -c 10M /dev/urandom > new; soon gaggle volume put new other:$n; done
 is_evicted() { [ $(cached) -lt 30 ]; }; soon is_evicted
 edit=first; ok sum -o again; says '40 up to date'
