@@ -177,6 +177,11 @@ impl Shell {
         told || self.inputs.left.is_cancelled()
     }
 
+    /// Whether the entry's pod is known not to belong on this node.
+    pub fn is_orphan(&self, entry: &Entry) -> bool {
+        entry.wanted.is_none() && (self.knows_all_wanted() || self.is_refused(&entry.id))
+    }
+
     fn is_bound_here(&self, object: &Object) -> bool {
         object.node() == Some(&self.inputs.owner.node)
     }

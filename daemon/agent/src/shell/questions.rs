@@ -26,7 +26,7 @@ pub enum Question {
     Address { pod: PodRef, reach: Reach, answer: Answer<Address> },
     /// From the monitor: which pods are here.
     Pods { with_finished: bool, answer: oneshot::Sender<Vec<crate::monitor::Tracked>> },
-    /// From the monitor: the containers whose pod is no longer assigned to this node.
+    /// From the monitor: the containers that are being removed because their pod is no longer assigned to this node.
     DepartingContainers { answer: oneshot::Sender<Vec<String>> },
     /// From the monitor: what containers use now, by the uid of their pod.
     Sampled(Vec<(String, crate::monitor::Total)>),
@@ -48,7 +48,8 @@ impl Shell {
         match question {
             Question::Pods { with_finished, answer } => _ = answer.send(self.tracked(with_finished)),
             Question::DepartingContainers { answer } => {
-                let departing = self.entries.values().filter(|entry| entry.wanted.is_none());
+                let departing =
+                    self.entries.values().filter(|entry| self.is_orphan(entry) && entry.offered.is_none());
                 let containers = departing.flat_map(|entry| entry.containers.values());
                 _ = answer.send(containers.map(|container| container.id.clone()).collect());
             }

@@ -56,9 +56,7 @@ impl Shell {
                         self.settle_held(&uid, now);
                     }
                 }
-                None if self.knows_all_wanted() || self.is_refused(&entry.id) => {
-                    self.settle_orphan(&uid, now)
-                }
+                None if self.is_orphan(entry) => self.settle_orphan(&uid, now),
                 None => self.settle_held(&uid, now),
             }
         }

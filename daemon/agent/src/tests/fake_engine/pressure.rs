@@ -7,7 +7,7 @@ const MIB: u64 = 1 << 20;
 /// Two checks of the monitor.
 const TWO_CHECKS: Duration = Duration::from_millis(4500);
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_pod_is_evicted_for_the_memory_of_one_that_was_deleted() {
     let bench = bench();
     let pressure = bench.agent.monitor();
@@ -32,5 +32,28 @@ async fn no_pod_is_evicted_for_the_memory_of_one_that_was_deleted() {
     bench.engine.takes(&neighbour, 0, 98 * MIB);
     assert_eq!(bench.group.until_phase("neighbour", "Failed").await["reason"], "Evicted");
     bench.engine.state().lingering.clear();
+    bench.agent.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_memory_of_a_pod_that_waits_for_a_merge_is_not_free() {
+    let bench = bench();
+    let _pressure = bench.agent.monitor();
+    bench.group.pod("waiting", one("app:1"));
+    bench.group.change("waiting", |pod| {
+        pod["metadata"]["ownerReferences"] = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet",
+            "name": "web", "uid": "of-the-old-group", "controller": true}]);
+    });
+    bench.group.until_phase("waiting", "Running").await;
+    bench.turn_to_another_group(&[("", "nodes", NODE, json!({"metadata": {"name": NODE, "uid": "n"}}))]);
+    bench.group.pod("hog", one("app:1"));
+    bench.group.until_phase("hog", "Running").await;
+
+    for name in ["waiting", "hog"] {
+        bench.engine.takes(&bench.engine.ids(name, "main").remove(0), 0, 49 * MIB);
+    }
+    bench.engine.state().memory_cap = Some(100 * MIB);
+    assert_eq!(bench.group.until_phase("hog", "Failed").await["reason"], "Evicted");
+    assert!(bench.runs("waiting"));
     bench.agent.stop().await;
 }

@@ -5,7 +5,7 @@ use gaggle_sched::state::{Expect, Key, Lineage, Resource, Store, Write};
 
 impl Bench {
     /// The desktop turns to another group, which knows this desktop and these objects.
-    fn turn_to_another_group(&self, objects: &[(&str, &str, &str, Value)]) {
+    pub(super) fn turn_to_another_group(&self, objects: &[(&str, &str, &str, Value)]) {
         let mut store = Store::default();
         for (group, plural, name, value) in objects {
             let namespace = if *plural == "nodes" { "" } else { "default" };
