@@ -102,8 +102,11 @@ fn scratch(dir: &Path, group: Option<u32>) -> Result<(), FileError> {
 fn own(path: &Path, group: Option<u32>, with_mode: u32) -> Result<(), FileError> {
     let Some(group) = group else { return Ok(()) };
     match chown(path, None, Some(group)) {
-        // Only root may. Everyone gets the group's access instead; the data directory keeps the node's users out.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+        // Only root may, and in a user namespace only to a mapped group. Everyone gets the group's access instead; the data
+        // directory keeps the node's users out.
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) =>
+        {
             mode(path, with_mode & 0o777 | with_mode >> 3 & 0o7)
         }
         owned => {
