@@ -418,4 +418,9 @@ impl Engine for FakeEngine {
         self.add_image(image);
         Ok(())
     }
+
+    /// It runs nothing, so it needs no program for the architecture that it reports.
+    async fn import_pause_image(&self, _: &str) -> Result<(), EngineError> {
+        self.import(PAUSE_IMAGE, Vec::new(), "").await
+    }
 }

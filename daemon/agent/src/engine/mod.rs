@@ -487,4 +487,8 @@ pub trait Engine: Send + Sync + 'static {
     async fn load(&self, archive: ByteStream) -> Result<Vec<String>, EngineError>;
     /// Makes an image out of one layer.
     async fn import(&self, image: &str, layer: Vec<u8>, entrypoint: &str) -> Result<(), EngineError>;
+    /// Makes [`PAUSE_IMAGE`] for the engine's architecture, as [`Facts::arch`] spells it.
+    async fn import_pause_image(&self, arch: &str) -> Result<(), EngineError> {
+        self.import(PAUSE_IMAGE, pause_image(arch)?, "/pause").await
+    }
 }

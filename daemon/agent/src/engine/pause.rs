@@ -19,8 +19,7 @@ const X86_64_PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/pause"))
 /// A layer for `docker import` with `/pause` in it, for a machine as `uname -m` spells it.
 pub fn pause_image(arch: &str) -> Result<Vec<u8>, EngineError> {
     let program = match arch {
-        // The tests' fake engine is x86-64 on every machine, and runs nothing.
-        "x86_64" | "amd64" if cfg!(any(target_arch = "x86_64", test)) => X86_64_PROGRAM,
+        "x86_64" | "amd64" if cfg!(target_arch = "x86_64") => X86_64_PROGRAM,
         "aarch64" | "arm64" => &aarch64::program(),
         other => {
             return Err(EngineError::Refused(format!(

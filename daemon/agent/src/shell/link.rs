@@ -2,7 +2,7 @@
 
 use super::Report;
 use super::work::Hands;
-use crate::engine::{Engine, EngineError, Facts, Image, PAUSE_IMAGE, RunState, pause_image};
+use crate::engine::{Engine, EngineError, Facts, Image, PAUSE_IMAGE, RunState};
 use crate::identity::Observed;
 use crate::planner::ImageIndex;
 use futures::future::BoxFuture;
@@ -57,7 +57,7 @@ async fn list(
     let facts = engine.facts().await?;
     let mut images = engine.images().await?;
     if ImageIndex::new(&images).find(PAUSE_IMAGE).is_none() {
-        engine.import(PAUSE_IMAGE, pause_image(&facts.arch)?, "/pause").await?;
+        engine.import_pause_image(&facts.arch).await?;
         images = engine.images().await?;
     }
     let hands = hands_for(engine.clone());

@@ -4,10 +4,7 @@ use super::solo::Placeholders;
 use super::subject::Subject;
 use super::{Limits, Report, hooks};
 use crate::PodTokens;
-use crate::engine::{
-    ContainerSpec, Engine, EngineError, Exit, Found, Network, PAUSE_IMAGE, ROUTED_ADDRESS, RunState,
-    pause_image,
-};
+use crate::engine::{ContainerSpec, Engine, EngineError, Exit, Found, Network, ROUTED_ADDRESS, RunState};
 use crate::files::{self, Upkeep};
 use crate::hold::Hold;
 use crate::identity::{Observed, Owner, PodId, Role};
@@ -130,7 +127,7 @@ impl Hands {
                 // Somebody has removed it; nothing else provides it.
                 Err(EngineError::NotFound(_)) => {
                     let arch = self.engine.facts().await?.arch;
-                    self.engine.import(PAUSE_IMAGE, pause_image(&arch)?, "/pause").await?;
+                    self.engine.import_pause_image(&arch).await?;
                     self.create(spec).await?
                 }
                 created => created?,

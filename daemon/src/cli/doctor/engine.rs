@@ -1,9 +1,7 @@
 //! The engine check: a container with a mount from the data directory and resource limits, as every pod has.
 
 use super::{Finding, machine};
-use crate::agent::engine::{
-    ContainerSpec, Docker, Engine, EngineError, Mount, PAUSE_IMAGE, RunState, pause_image,
-};
+use crate::agent::engine::{ContainerSpec, Docker, Engine, EngineError, Mount, PAUSE_IMAGE, RunState};
 use crate::options::UpOptions;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -77,7 +75,7 @@ async fn run_container(docker: &Docker, arch: &str, source: &Path) -> Result<(),
     };
     let id = match docker.create(&spec).await {
         Err(EngineError::NotFound(_)) => {
-            docker.import(PAUSE_IMAGE, pause_image(arch)?, "/pause").await?;
+            docker.import_pause_image(arch).await?;
             docker.create(&spec).await?
         }
         created => created?,
