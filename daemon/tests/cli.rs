@@ -263,10 +263,15 @@ fn wait_ends_with_the_condition_or_the_time() {
     run(api.data_dir(), &[&wait[..], &["--timeout=1s"]].concat())
         .expect(1, "")
         .says(&["timed out waiting for the condition on jobs.batch/j"]);
+    let mut done = job("True");
+    done["metadata"]["name"] = json!("done");
+    api.put("/apis/batch/v1/namespaces/default/jobs/done", done);
+    run(api.data_dir(), &["wait", "job", "j", "done", "--for=condition=Complete", "--timeout=1s"])
+        .expect(1, "job.batch/done condition met\n");
     api.event(json!({"type": "MODIFIED", "object": job("True")}));
     run(api.data_dir(), &[&wait[..], &["--timeout=60s"]].concat()).expect(0, "job.batch/j condition met\n");
     run(api.data_dir(), &["wait", "job/none", "--for=condition=Complete"]).expect(1, "").says(&["NotFound"]);
-    for timeout in ["--timeout=500ms", "--timeout=1.5h", "--timeout=7d", "--timeout=30"] {
+    for timeout in ["--timeout=1ms", "--timeout=500ms", "--timeout=1.5h", "--timeout=7d", "--timeout=30"] {
         run(api.data_dir(), &["wait", "job/none", "--for=delete", timeout])
             .expect(0, "job.batch/none condition met\n");
     }

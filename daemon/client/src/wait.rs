@@ -17,7 +17,11 @@ use std::io::Write;
 use std::ops::ControlFlow;
 use std::str::FromStr;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+/// How long after the timeout an object may still be read for the first time.
+const FIRST_READ_GRACE: Duration = Duration::from_secs(5);
 
 /// Wait for a condition on objects
 ///
@@ -138,7 +142,9 @@ pub async fn run(place: &Place, args: WaitArgs) -> anyhow::Result<()> {
     let mut tally = Tally::default();
     for Awaited { resource, name } in &awaited {
         let collection = resource.collection_path(Some(&namespace));
+        let first_read = Notify::new();
         let judge = |object: Option<&Value>| {
+            first_read.notify_one();
             if args.state.reached(object) {
                 return Ok(ControlFlow::Break(()));
             }
@@ -148,14 +154,19 @@ pub async fn run(place: &Place, args: WaitArgs) -> anyhow::Result<()> {
             }
         };
         let waiting = ride_out(async || follow_one(&connection, &collection, name, judge).await);
-        let outcome = match tokio::time::timeout_at(deadline, waiting).await {
-            Ok(Ok(())) => writeln!(std::io::stdout(), "{}/{name} condition met", resource.full_singular())
-                .map_err(Into::into),
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(anyhow::anyhow!(
-                "timed out waiting for the condition on {}/{name}",
-                resource.full_plural()
-            )),
+        // An object that already meets the condition does not time out, however little time is left.
+        let expired = async {
+            sleep_until(deadline).await;
+            _ = timeout_at(deadline + FIRST_READ_GRACE, first_read.notified()).await;
+        };
+        let outcome = tokio::select! {
+            biased;
+            met = waiting => met.and_then(|()| {
+                Ok(writeln!(std::io::stdout(), "{}/{name} condition met", resource.full_singular())?)
+            }),
+            () = expired => {
+                Err(anyhow::anyhow!("timed out waiting for the condition on {}/{name}", resource.full_plural()))
+            }
         };
         tally.note(outcome);
     }
