@@ -59,6 +59,16 @@ impl Api<'_> {
         self.await_quorum().await.map(drop)
     }
 
+    /// Returns once too few nodes are left for quorum.
+    pub(crate) async fn majority_lost(&self) {
+        loop {
+            sleep(QUORUM_WITHIN).await;
+            if matches!(self.lacks_quorum().await, Ok(Some(NoQuorum::TooFewNodes))) {
+                return;
+            }
+        }
+    }
+
     /// Returns whether it had to wait.
     async fn await_quorum(&self) -> Result<bool> {
         let began = Instant::now();

@@ -3,7 +3,7 @@
 //! A session has a pin for its results, and each submission one for these and its inputs. Without a pin the run goes on:
 //! nothing is removed from a volume that has a Workflow without one.
 
-use crate::cluster::{QUORUM_WITHIN, unique_name};
+use crate::cluster::unique_name;
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
 use crate::plan::retention::Pin;
 use crate::plan::{Plan, Task, Work};
@@ -87,23 +87,14 @@ impl<'a> Pins<'a> {
             biased;
             // A full volume must still give its results, and the upload names the limit.
             written = self.write(name, pin) => written.is_ok(),
-            () = self.quorum_lost() => false,
+            // The write would take most of a minute to fail.
+            () = self.run.volume.store.majority_lost() => false,
         };
         if is_written {
             // A user who may not read Leases has only the pin.
             _ = volume.await_removers().await;
         }
         Ok(())
-    }
-
-    /// A write that began just as quorum was lost would fail only after most of a minute.
-    async fn quorum_lost(&self) {
-        loop {
-            sleep(QUORUM_WITHIN).await;
-            if matches!(self.run.volume.store.is_writable().await, Ok(false)) {
-                return;
-            }
-        }
     }
 
     async fn write(&self, name: &str, pin: &Pin) -> Result<()> {

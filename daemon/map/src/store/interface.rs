@@ -61,6 +61,11 @@ pub(crate) trait Store {
 
     async fn is_writable(&self) -> Result<bool>;
 
+    /// Returns once too few nodes are left for a write. An election does not count.
+    async fn majority_lost(&self) {
+        std::future::pending().await
+    }
+
     /// Whether a download is worth repeating, because it failed in an outage that is over now. The other methods repeat
     /// themselves.
     async fn has_recovered_from(&self, _: &anyhow::Error) -> bool {

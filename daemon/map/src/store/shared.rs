@@ -81,6 +81,10 @@ impl Store for SharedVolumes<'_> {
         self.0.ride_out(async || self.0.has_quorum().await).await
     }
 
+    async fn majority_lost(&self) {
+        self.0.majority_lost().await
+    }
+
     async fn has_recovered_from(&self, error: &anyhow::Error) -> bool {
         self.0.has_recovered_from(error).await
     }
