@@ -437,6 +437,17 @@ mod tests {
     }
 
     #[test]
+    fn a_group_that_the_user_namespace_does_not_map_can_still_read() {
+        let output = std::process::Command::new("unshare")
+            .args(["--user", "--map-root-user"])
+            .arg(std::env::current_exe().unwrap())
+            .args(["--exact", "files::tests::without_root_the_pods_group_can_still_read"])
+            .output()
+            .unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
+    }
+
+    #[test]
     fn a_restart_keeps_what_is_in_an_empty_dir() {
         let dir = tempfile::tempdir().unwrap();
         let message = MessageFile(dir.path().join("messages/main.0"));
