@@ -122,7 +122,7 @@ async fn what_is_ordered_late_is_acknowledged_only_by_a_leader_that_may_still_ac
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_a_snapshot_above_the_limit_of_earlier_releases_is_sent_and_read_again() {
+async fn a_snapshot_above_the_limit_of_earlier_releases_is_sent_and_read_again() {
     const MEBIBYTES: usize = 560;
     let mut bench = Bench::new();
     bench.view("a").write(|store| {
