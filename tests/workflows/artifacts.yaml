@@ -42,6 +42,7 @@ spec:
       podSpecPatch: "containers: [{name: main, securityContext: {runAsUser: 1000, readOnlyRootFilesystem: true}}]"
       sidecars:
         - {name: idle, image: busybox, command: [sh, -c, "trap 'exit 1' TERM; sleep 600 & wait"]}
+        - {name: short, image: busybox, command: [sh, -c, exit]}
       inputs:
         parameters: [{name: sum}]
         artifacts:

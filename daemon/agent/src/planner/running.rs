@@ -73,13 +73,15 @@ pub fn restarts(input: &Input, container: &Container, ended: &Ended) -> bool {
 /// The failed container whose files a restart keeps. Argo repeats the command of a container set inside its container.
 fn retried_container<'a>(input: &Input, standing: &'a Standing) -> Option<&'a str> {
     let Current::Ended(ended) = &standing.current else { return None };
-    let pod = input.context.pod;
-    let is_step =
-        pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(NODE_NAME))
-            && pod.spec.as_ref().is_some_and(|spec| spec.restart_policy.as_deref() == Some("OnFailure"));
+    let policy = input.context.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
+    let is_retried = is_workflow_step(input) && policy == Some("OnFailure");
     let is_same = ended.spec_hash == Some(spec_hash(&standing.container));
     let id = ended.terminated.container_id.as_deref()?.strip_prefix("docker://");
-    id.filter(|_| is_step && is_same && !is_sidecar(&standing.container))
+    id.filter(|_| is_retried && is_same && !is_sidecar(&standing.container))
+}
+
+fn is_workflow_step(input: &Input) -> bool {
+    input.context.pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(NODE_NAME))
 }
 
 /// The wait before a container that has crashed so many times in a row is restarted.
@@ -176,6 +178,16 @@ pub fn has_started(input: &Input, standing: &Standing) -> bool {
         || input.memory.health.get(&observed.id).is_some_and(|health| health.started)
 }
 
+/// Whether the containers after this sidecar must still wait. Argo's sidecars may be short commands, which are never seen running.
+pub fn blocks_start(input: &Input, sidecar: &Standing) -> bool {
+    let last_exit = match &sidecar.current {
+        Current::Ended(ended) => Some(&ended.terminated),
+        _ => sidecar.previous.as_ref(),
+    };
+    let is_done = is_workflow_step(input) && last_exit.is_some_and(|exit| exit.exit_code == 0);
+    !is_done && !has_started(input, sidecar)
+}
+
 struct Starts<'d, 'a> {
     input: &'d Input<'a>,
     pod: &'d PodStanding<'a>,
@@ -194,7 +206,7 @@ impl Starts<'_, '_> {
             let done = match &standing.current {
                 _ if is_sidecar(&standing.container) => {
                     self.bring_up(standing);
-                    has_started(self.input, standing)
+                    !blocks_start(self.input, standing)
                 }
                 _ if passed => true,
                 Current::Ended(ended)

@@ -1,7 +1,7 @@
 //! A pod's status, as the kubelet writes it.
 
 use super::conditions::{self, Verdict as Condition};
-use super::running::{has_started, restarts};
+use super::running::{blocks_start, has_started, restarts};
 use super::standing::{Current, PodStanding, Standing};
 use super::{Draft, Input, Waiting, ending, interruption};
 use crate::spec::{is_sidecar, qos_class};
@@ -273,7 +273,7 @@ fn own_conditions(
 ) -> Vec<(&'static str, Condition)> {
     let passed = pod.main.iter().any(|main| !main.is_absent());
     let incomplete = pod.init.iter().filter(|standing| match &standing.current {
-        _ if is_sidecar(&standing.container) => !passed && !has_started(input, standing),
+        _ if is_sidecar(&standing.container) => !passed && blocks_start(input, standing),
         Current::Ended(ended) => !ended.succeeded(),
         _ => !passed,
     });

@@ -54,6 +54,23 @@ fn init_containers_go_first_and_in_order() {
 }
 
 #[test]
+fn a_step_starts_after_a_sidecar_that_succeeded_before_it_was_seen_running() {
+    for (is_step, code, starts) in [(true, 0, true), (true, 1, false), (false, 0, false)] {
+        let mut spec = containers(&["main"], "Never");
+        spec["initContainers"] = json!([{"name": "side", "image": "app:1", "restartPolicy": "Always"}]);
+        let mut world = World::new(spec);
+        world.pod.metadata.annotations =
+            is_step.then(|| [(gaggle_workflow::names::NODE_NAME.into(), "step".into())].into());
+        world.step();
+        world.step();
+        world.exit("side", code);
+        let status = world.step().status;
+        assert_eq!(world.starts.iter().any(|(name, _)| name == "main"), starts, "{is_step}, {code}");
+        assert_eq!(condition(&status, "Initialized") == "True", starts);
+    }
+}
+
+#[test]
 fn images_are_pulled_as_the_policy_says() {
     for (image, policy, pulls, reason) in [
         ("app:1", None, false, "ContainerCreating"),
