@@ -5,10 +5,9 @@ use super::standing::{Current, Ended, PodStanding, Standing};
 use super::{Action, Draft, Hook, Input, Verdict, Waiting, ending, images};
 use crate::engine::Options;
 use crate::identity::spec_hash;
-use crate::spec::{self, Volume, is_sidecar};
+use crate::spec::{self, Volume, is_sidecar, is_workflow_step};
 use gaggle_sched::controller::node::FIXED_RESTART_DELAY;
 use gaggle_sched::state::Key;
-use gaggle_workflow::names::NODE_NAME;
 use k8s_openapi::api::core::v1::{Container, Node};
 use std::time::Duration;
 
@@ -74,14 +73,10 @@ pub fn restarts(input: &Input, container: &Container, ended: &Ended) -> bool {
 fn retried_container<'a>(input: &Input, standing: &'a Standing) -> Option<&'a str> {
     let Current::Ended(ended) = &standing.current else { return None };
     let policy = input.context.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
-    let is_retried = is_workflow_step(input) && policy == Some("OnFailure");
+    let is_retried = is_workflow_step(input.context.pod) && policy == Some("OnFailure");
     let is_same = ended.spec_hash == Some(spec_hash(&standing.container));
     let id = ended.terminated.container_id.as_deref()?.strip_prefix("docker://");
     id.filter(|_| is_retried && is_same && !is_sidecar(&standing.container))
-}
-
-fn is_workflow_step(input: &Input) -> bool {
-    input.context.pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(NODE_NAME))
 }
 
 /// The wait before a container that has crashed so many times in a row is restarted.
@@ -184,7 +179,7 @@ pub fn blocks_start(input: &Input, sidecar: &Standing) -> bool {
         Current::Ended(ended) => Some(&ended.terminated),
         _ => sidecar.previous.as_ref(),
     };
-    let is_done = is_workflow_step(input) && last_exit.is_some_and(|exit| exit.exit_code == 0);
+    let is_done = is_workflow_step(input.context.pod) && last_exit.is_some_and(|exit| exit.exit_code == 0);
     !is_done && !has_started(input, sidecar)
 }
 

@@ -32,6 +32,7 @@ pub use volumes::{
 
 use super::identity::Owner;
 use gaggle_sched::state::Store;
+use gaggle_workflow::names::NODE_NAME;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use std::net::IpAddr;
 use std::path::Path;
@@ -87,6 +88,11 @@ impl<'a> Context<'a> {
 /// Whether an init container goes on running beside the others.
 pub fn is_sidecar(container: &Container) -> bool {
     container.restart_policy.as_deref() == Some("Always")
+}
+
+/// Whether the pod runs a step of a workflow.
+pub(crate) fn is_workflow_step(pod: &Pod) -> bool {
+    pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(NODE_NAME))
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@
 
 use crate::engine::{ContainerSpec, Mount, Options};
 use crate::files::tree;
-use crate::spec::SubPath;
-use gaggle_workflow::names::NODE_NAME;
+use crate::spec::{SubPath, is_workflow_step};
 use gaggle_workflow::task::{GIT_VOLUME, INPUTS_VOLUME};
 use k8s_openapi::api::core::v1::Pod;
 use std::collections::BTreeMap;
@@ -37,8 +36,7 @@ pub struct Placement(Vec<IntoVolume>);
 
 impl Inputs {
     pub fn of(pod: &Pod) -> Self {
-        let is_step = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(NODE_NAME));
-        let spec = pod.spec.iter().filter(|_| is_step);
+        let spec = pod.spec.iter().filter(|_| is_workflow_step(pod));
         let containers =
             spec.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
         let mut inputs = Self::default();
