@@ -1,7 +1,7 @@
 //! Nodes that run as pods: creating the pod, and reading its status.
 
 use super::input_mounts::needs_current_agent;
-use super::restarts::{HOSTNAME, exhausted};
+use super::restarts::{HOSTNAME, broken_sidecar, exhausted};
 use super::root::FORBIDDEN_WAIT;
 use super::{Outcome, Pass};
 use crate::names::{self, NODE_NAME, PODS};
@@ -128,6 +128,10 @@ impl Pass<'_> {
             _ if let Some((name, end)) = exhausted => {
                 node.outputs.exit_code = Some(end["exitCode"].to_string());
                 self.end(node, Phase::Failed, Some(format!("{}; no more retries left", ending(name, end))));
+            }
+            "Pending" if let Some((name, end)) = broken_sidecar(pod.value()) => {
+                let why = format!("sidecar {}; it keeps failing at its start", ending(name, end));
+                self.end(node, Phase::Failed, Some(why));
             }
             "Running" => {
                 (node.phase, node.message) = (Phase::Running, None);

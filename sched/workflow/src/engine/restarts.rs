@@ -1,4 +1,4 @@
-//! What retries change in a pod: the nodes that it avoids, and the restarts of a container set.
+//! What retries change in a pod: the nodes that it avoids, and the restarts of its containers.
 
 use super::variables::Scope;
 use super::{Outcome, Pass};
@@ -14,6 +14,8 @@ use std::collections::BTreeSet;
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
 /// How many earlier attempts `retryStrategy.affinity` looks at.
 const REMEMBERED_ATTEMPTS: u32 = 100;
+/// How often a sidecar that fails at its start is restarted before the step fails. The back-off makes that a few minutes.
+const SIDECAR_RESTARTS: u64 = 5;
 
 impl Pass<'_> {
     /// The hostname labels of the nodes on which this step has failed. Empty if no other node is ready, since
@@ -81,20 +83,31 @@ fn is_available(host: &Value) -> bool {
 
 /// The name and the last end of a container that has failed in the last attempt that `limit` allows.
 pub fn exhausted(pod: &Value, limit: u64) -> Option<(&str, &Value)> {
-    let is_sidecar = |name: &Value| {
-        let mut containers = items(&pod["spec"]["initContainers"]).iter();
-        containers.any(|container| container["name"] == *name && container["restartPolicy"] == "Always")
-    };
     let lists = ["initContainerStatuses", "containerStatuses"].map(|list| items(&pod["status"][list]));
-    lists.into_iter().flatten().filter(|status| !is_sidecar(&status["name"])).find_map(|status| {
-        let restarts = status["restartCount"].as_u64()?;
-        let last = &status["lastState"]["terminated"];
-        let end = match &status["state"] {
-            _ if restarts > limit => last,
-            _ if restarts < limit => return None,
-            state if state["waiting"]["reason"] == "CrashLoopBackOff" => last,
-            state => &state["terminated"],
-        };
-        (end["exitCode"].as_i64()? != 0).then_some((text(&status["name"]), end))
-    })
+    let mut statuses = lists.into_iter().flatten().filter(|status| !is_sidecar(pod, status));
+    statuses.find_map(|status| last_failure(status, limit))
+}
+
+/// The same for a sidecar of a pending pod, whose main container waits for it.
+pub(super) fn broken_sidecar(pod: &Value) -> Option<(&str, &Value)> {
+    let statuses = items(&pod["status"]["initContainerStatuses"]).iter();
+    let mut waited_for = statuses.filter(|status| is_sidecar(pod, status) && status["started"] != true);
+    waited_for.find_map(|status| last_failure(status, SIDECAR_RESTARTS))
+}
+
+fn is_sidecar(pod: &Value, status: &Value) -> bool {
+    let mut containers = items(&pod["spec"]["initContainers"]).iter();
+    containers.any(|container| container["name"] == status["name"] && container["restartPolicy"] == "Always")
+}
+
+fn last_failure(status: &Value, limit: u64) -> Option<(&str, &Value)> {
+    let restarts = status["restartCount"].as_u64()?;
+    let last = &status["lastState"]["terminated"];
+    let end = match &status["state"] {
+        _ if restarts > limit => last,
+        _ if restarts < limit => return None,
+        state if state["waiting"]["reason"] == "CrashLoopBackOff" => last,
+        state => &state["terminated"],
+    };
+    (end["exitCode"].as_i64()? != 0).then_some((text(&status["name"]), end))
 }
