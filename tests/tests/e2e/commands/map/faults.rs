@@ -21,7 +21,8 @@ says '12 tasks: 12 done' 'started again (on d3: '
 is "$(bash -c "$(grep '^for seed' README.md)")" out/reduced
 "#;
 
-/// The first command starts before the node has noticed the loss. It must not wait for its first write, which takes 40 s to fail.
+/// The first command usually starts before the node has noticed the loss. It must then not wait for its first write, which takes
+/// 40 s to fail. If the node is quicker, it only repeats the second command's check.
 const WITHOUT_QUORUM: &str = r#"
 exits 1 timeout 35 gaggle map --image busybox -o out --param n=1 -- echo {n}; says 'no quorum' 'gaggle recover'
 soon no kubectl get --raw /readyz
