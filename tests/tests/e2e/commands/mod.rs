@@ -25,13 +25,17 @@ set -ex
 
 /// Runs a script in a directory of its own, where `gaggle` talks to the node's daemon.
 pub fn script(node: &Desktop, name: &str, text: &str) -> Result<String> {
+    script_within(node, name, text, SCRIPT_SECONDS)
+}
+
+fn script_within(node: &Desktop, name: &str, text: &str, seconds: u64) -> Result<String> {
     let data = node.data_dir();
     let text = format!(
         "export GAGGLE_DATA_DIR='{}'; mkdir -p ~/{name}; cd ~/{name}\n{PRELUDE}{text}",
         data.display()
     );
     // A script that hangs is ended from inside, so that its trace is kept.
-    let seconds = std::env::var("GAGGLE_SCRIPT_SECONDS").map_or(Ok(SCRIPT_SECONDS), |text| text.parse())?;
+    let seconds = std::env::var("GAGGLE_SCRIPT_SECONDS").map_or(Ok(seconds), |text| text.parse())?;
     let command = node.command(&["timeout", &seconds.to_string(), "bash", "-c", &text])?;
     crate::skim::finish(command, 2 * Duration::from_secs(seconds))
 }

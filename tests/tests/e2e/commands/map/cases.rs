@@ -176,10 +176,14 @@ gaggle delete pod $(lists pods "$first.*Running" | cut -d' ' -f1); soon says '1 
 gaggle workflow terminate $first $second
 "#;
 
-pub fn run(node: &Desktop, named: &[(&str, &str)]) -> Result<()> {
+/// Prepares the node for scripts of `gaggle map`, and returns their first lines.
+pub fn prelude(node: &Desktop) -> Result<String> {
     node.make_kubeconfig()?;
-    let socket = node.engine_socket();
-    let prelude = format!("export DOCKER_HOST='unix://{}'{FUNCTIONS}", socket.display());
+    Ok(format!("export DOCKER_HOST='unix://{}'{FUNCTIONS}", node.engine_socket().display()))
+}
+
+pub fn run(node: &Desktop, named: &[(&str, &str)]) -> Result<()> {
+    let prelude = prelude(node)?;
     let texts: Vec<_> = named.iter().map(|(name, text)| (*name, format!("{prelude}{text}"))).collect();
     scripts(node, &texts.iter().map(|(name, text)| (*name, text.as_str())).collect::<Vec<_>>())
 }

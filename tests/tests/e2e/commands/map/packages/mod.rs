@@ -1,15 +1,18 @@
 //! `gaggle map --packages`, as a login that has neither root nor Docker.
 
-use super::cases::run;
+use super::cases::{prelude, run};
+use crate::commands::script_within;
 use crate::skim::{finish, real_data, root};
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, Running, on_bench};
+use gaggle_tests::bench::{Running, on_bench};
 use gaggle_tests::kube::SOON;
 use gaggle_tests::package_proxy::PackageProxy;
 use std::process::Command;
 use std::time::Duration;
 
 const INSTALLED_WITHIN: Duration = Duration::from_secs(1500);
+/// The image with ROOT has 2.5 GB. It is built, saved twice and loaded twice on one disk, which takes about eight minutes.
+const REAL_SECONDS: u64 = 1200;
 
 /// `user` runs a command as `nobody`, with only the kubeconfig of `$who` and the variables in `$settings`.
 const USERS: &str = r#"
@@ -140,10 +143,6 @@ pub fn set_up(option: &str) -> Result<String> {
     Ok(finish(setup, INSTALLED_WITHIN)?.trim().to_owned())
 }
 
-fn play(bench: &Bench, variables: &str, script: &str) -> Result<()> {
-    run(bench.desktop(1), &[("packages", &format!("{variables}{USERS}{script}"))])
-}
-
 #[test]
 fn packages_are_installed_once_locked_and_kept_apart() -> Result<()> {
     let installers = set_up("--installers")?;
@@ -157,11 +156,9 @@ fn packages_are_installed_once_locked_and_kept_apart() -> Result<()> {
         bench.up()?;
         bench.desktop(1).load(&bench.image(&gaggle_tests::bench::Image::busybox())?)?;
         server.wait_for("ready", SOON)?;
-        play(
-            bench,
-            &format!("server={gateway}:8080 index='{}' installers='{installers}'", index.display()),
-            GENERATED,
-        )
+        let variables =
+            format!("server={gateway}:8080 index='{}' installers='{installers}'", index.display());
+        run(bench.desktop(1), &[("packages", &format!("{variables}{USERS}{GENERATED}"))])
     });
     Ok(())
 }
@@ -176,7 +173,9 @@ fn full_uproot_and_root_from_the_real_indexes_equal_a_direct_run() -> Result<()>
     on_bench(3, |bench| {
         let proxy = PackageProxy::start(bench)?;
         bench.up()?;
-        play(bench, &format!("{variables} settings='{}'", proxy.variable()), REAL)
+        let node = bench.desktop(1);
+        let text = format!("{}{variables} settings='{}'{USERS}{REAL}", prelude(node)?, proxy.variable());
+        script_within(node, "packages", &text, REAL_SECONDS).map(drop)
     });
     Ok(())
 }
