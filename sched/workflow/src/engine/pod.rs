@@ -129,7 +129,7 @@ impl Pass<'_> {
                 node.outputs.exit_code = Some(end["exitCode"].to_string());
                 self.end(node, Phase::Failed, Some(format!("{}; no more retries left", ending(name, end))));
             }
-            "Pending" if let Some((name, end)) = broken_sidecar(pod.value()) => {
+            "Pending" if let Some((name, end)) = broken_sidecar(pod.value(), template) => {
                 let why = format!("sidecar {}; it keeps failing at its start", ending(name, end));
                 self.end(node, Phase::Failed, Some(why));
             }

@@ -88,10 +88,12 @@ pub fn exhausted(pod: &Value, limit: u64) -> Option<(&str, &Value)> {
     statuses.find_map(|status| last_failure(status, limit))
 }
 
-/// The same for a sidecar of a pending pod, whose main container waits for it.
-pub(super) fn broken_sidecar(pod: &Value) -> Option<(&str, &Value)> {
+/// The same for one of the template's `sidecars`, while the main container waits for it. An init container that the user
+/// gave `restartPolicy: Always` is restarted without a limit, as in Kubernetes.
+pub(super) fn broken_sidecar<'a>(pod: &'a Value, template: &Template) -> Option<(&'a str, &'a Value)> {
+    let is_listed = |name: &Value| template.sidecars.iter().any(|sidecar| sidecar.get("name") == Some(name));
     let statuses = items(&pod["status"]["initContainerStatuses"]).iter();
-    let mut waited_for = statuses.filter(|status| is_sidecar(pod, status) && status["started"] != true);
+    let mut waited_for = statuses.filter(|status| is_listed(&status["name"]) && status["started"] != true);
     waited_for.find_map(|status| last_failure(status, SIDECAR_RESTARTS))
 }
 

@@ -94,28 +94,30 @@ fn a_container_set_fails_after_its_last_restart() {
 #[test]
 fn a_step_fails_when_a_sidecar_keeps_it_from_starting() {
     let mut cluster = Cluster::with([workflow(
-        "templates: [{name: main, container: {image: i, args: [slow]}, sidecars: [{name: db, image: i}]}]",
+        "templates: [{name: main, container: {image: i, args: [slow]}, sidecars: [{name: db, image: i}],
+            initContainers: [{name: native, image: i, restartPolicy: Always}]}]",
     )]);
     cluster.pass(2);
     let backs_off = "state: {waiting: {reason: CrashLoopBackOff}}";
-    for (pod_phase, restarts, state, code, fails) in [
-        ("Pending", 4, backs_off, 3, false),
-        ("Pending", 5, backs_off, 0, false),
-        ("Pending", 6, "started: true, state: {running: {}}", 3, false),
-        ("Running", 5, backs_off, 3, false),
-        ("Pending", 5, backs_off, 3, true),
+    for (name, pod_phase, restarts, state, code, fails) in [
+        ("native", "Pending", 9, backs_off, 3, false),
+        ("db", "Pending", 4, backs_off, 3, false),
+        ("db", "Pending", 5, backs_off, 0, false),
+        ("db", "Pending", 6, "started: true, state: {running: {}}", 3, false),
+        ("db", "Running", 5, backs_off, 3, false),
+        ("db", "Pending", 5, backs_off, 3, true),
     ] {
         let (key, mut pod) = cluster.open_pods().remove(0);
         let last = format!("lastState: {{terminated: {{exitCode: {code}, reason: Error}}}}");
         pod["status"] = yaml(&format!(
-            "{{phase: {pod_phase}, initContainerStatuses: [{{name: db, restartCount: {restarts}, {state}, {last}}}]}}"
+            "{{phase: {pod_phase}, initContainerStatuses: [{{name: {name}, restartCount: {restarts}, {state}, {last}}}]}}"
         ));
         cluster.put(key, pod);
         // Only the controllers run: the simulated agent would start the pod.
         assert!((0..100).any(|_| !cluster.round()));
         cluster.now += 2;
         assert!((0..100).any(|_| !cluster.round()));
-        assert_eq!(cluster.node("w")["phase"] == "Failed", fails, "{pod_phase}, {restarts}, {code}");
+        assert_eq!(cluster.node("w")["phase"] == "Failed", fails, "{name}, {pod_phase}, {restarts}, {code}");
     }
     assert_eq!(
         cluster.node("w")["message"],
