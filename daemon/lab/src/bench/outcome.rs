@@ -79,11 +79,13 @@ pub fn run(mut command: Command, stdin: &[u8], deadline: Duration) -> Result<Out
     outcome.with_context(|| format!("`{line}` had not ended after {deadline:?}"))
 }
 
-/// A command that goes on beside the test, such as `kubectl logs -f`. Dropping it kills it.
+/// A command that goes on beside the test, such as `kubectl logs -f`. It is killed with its process group when this is
+/// dropped, and when this process ends in any other way.
 #[derive(Debug)]
 pub struct Running {
     line: String,
     child: Child,
+    watchdog: Option<Child>,
     stdout: Arc<Mutex<Vec<u8>>>,
     stderr: Arc<Mutex<Vec<u8>>>,
     readers: Vec<std::thread::JoinHandle<()>>,
@@ -107,7 +109,9 @@ impl Running {
         if let Some(pipe) = child.stderr.take() {
             readers.push(collect(pipe, Arc::clone(&stderr)));
         }
-        Ok(Self { line, child, stdout, stderr, readers })
+        let mut running = Self { line, child, watchdog: None, stdout, stderr, readers };
+        running.watchdog = Some(process::watch_group(running.child.id())?);
+        Ok(running)
     }
 
     /// What it has printed so far.
@@ -178,6 +182,7 @@ impl Drop for Running {
     fn drop(&mut self) {
         self.kill();
         let _ = self.child.wait();
+        let _ = self.watchdog.as_mut().map(Child::wait);
     }
 }
 

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
-use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Child, Command, ExitStatus, Stdio};
 
 /// The children of a process, oldest first.
 #[must_use]
@@ -50,8 +50,36 @@ pub fn kill_group(leader: u32) {
     }
 }
 
+/// Adds a process to the group that kills the group once its standard input closes, as it does when this process is
+/// killed. A parent-death signal would reach only the leader, and would be sent when the starting thread ends.
+pub(super) fn watch_group(leader: u32) -> Result<Child> {
+    Command::new("/bin/sh")
+        .args(["-c", "read -r _; kill -s KILL 0"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .process_group(i32::try_from(leader)?)
+        .spawn()
+        .context("starting a process group's watchdog")
+}
+
 /// An exit status as a shell's `$?`.
 #[must_use]
 pub fn code(status: ExitStatus) -> i32 {
     status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_killed_when_its_watchdogs_input_closes() -> Result<()> {
+        let mut leader = Command::new("sleep").arg("30").process_group(0).spawn()?;
+        let mut watchdog = watch_group(leader.id())?;
+        assert!(leader.try_wait()?.is_none());
+        drop(watchdog.stdin.take());
+        assert_eq!([code(leader.wait()?), code(watchdog.wait()?)], [137, 137]);
+        Ok(())
+    }
 }
