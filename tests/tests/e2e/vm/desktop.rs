@@ -122,18 +122,29 @@ impl Lab<'_> {
         let start = |name: &str, request: &str, script: &str| {
             let mut pod: Value = serde_json::from_str(&pod_on(name, Some("vm"), "busybox", script))?;
             pod["spec"]["containers"][0]["resources"] = json!({"requests": {"memory": request}});
-            self.other.apply(&pod.to_string())?;
-            self.runs(name)
+            self.other.apply(&pod.to_string())
         };
         start("neighbour", "250Mi", "dd if=/dev/zero bs=200M count=1 | sleep 3600")?;
-        start(
-            "pool",
-            "128Mi",
-            "for i in $(seq 10); do dd if=/dev/zero bs=60M count=1 | sleep 600 & sleep 2; done; wait",
-        )?;
-        self.shows("describe pod pool", "NodeOutOfMemory")?;
+        self.runs("neighbour")?;
+        // If the agent sees the pod within the last 5% of the cap, it evicts it before the kernel has to act.
+        for attempt in 1.. {
+            let pool = format!("pool-{attempt}");
+            let script =
+                "for i in $(seq 10); do dd if=/dev/zero bs=60M count=1 | sleep 600 & sleep 2; done; wait";
+            start(&pool, "128Mi", script)?;
+            let shown = poll(SLOW, "the pod to lose a process or be evicted", || {
+                let shown = self.other.kubectl(&format!("describe pod {pool}"))?.ok()?;
+                ensure!(shown.contains("NodeOutOfMemory") || shown.contains("offered memory"), "{shown}");
+                Ok(Some(shown))
+            })?;
+            self.other.kubectl(&format!("delete pod {pool}"))?.ok()?;
+            if shown.contains("NodeOutOfMemory") {
+                break;
+            }
+            ensure!(attempt < 5, "the kernel never killed a process: {shown}");
+        }
         self.other.in_pod("neighbour", "pidof dd")?;
-        self.other.kubectl("delete pod neighbour pool")?.ok()?;
+        self.other.kubectl("delete pod neighbour")?.ok()?;
         self.vm
             .run("[ $(cat /sys/fs/cgroup/gaggle_*.slice/pids.max) -lt $(cat /proc/sys/kernel/threads-max) ]")
             .map(drop)

@@ -37,12 +37,17 @@ all=$(cat /sys/fs/cgroup/{pids/,}gaggle_*/pids.max 2> /dev/null || true); [ $all
 [ $(gaggle exec hog -- sh -c 'cat /sys/fs/cgroup/pids/pids.max /sys/fs/cgroup/pids.max 2> /dev/null; true') = $((all / 4)) ]
 id=$(gaggle get pod hog -o 'jsonpath={.status.containerStatuses[0].containerID}')
 echo 30 > $(ls /sys/fs/cgroup/{pids/,}gaggle_*/${id#*//}/pids.max 2> /dev/null || true)
-gaggle exec hog -- sh -c 'for i in $(seq 40); do sleep 2 & done' > forks 2>&1 || true; grep "can't fork" forks
+gaggle exec hog -- sh -c 'for i in $(seq 40); do sleep 600 > /dev/null 2>&1 & done' > forks 2>&1 || true; grep "can't fork" forks
 is_capped() { gaggle describe pod hog | grep -E "TooManyProcesses.* 30 for one container, and $all for all"; }; soon is_capped
 
-pod pool 'for i in $(seq 10); do dd if=/dev/zero bs=50M count=1 | sleep 60 & sleep 1; done; wait' | gaggle apply -f -
-is_told() { gaggle describe pod pool | grep -E 'NodeOutOfMemory.*--memory of 600Mi'; }; soon is_told
-gaggle delete pod pool
+# If the agent sees the pod within the last 5% of the cap, it evicts it before the kernel has to act. Then another one tries.
+is_told() { gaggle describe pod $1 | grep -E 'NodeOutOfMemory.*--memory of 600Mi|Evicted.*offered memory' > told; }
+for pool in pool-{1..5}; do
+    pod $pool 'for i in $(seq 10); do dd if=/dev/zero bs=50M count=1 | sleep 60 & sleep 1; done; wait' | gaggle apply -f -
+    soon is_told $pool; gaggle delete pod $pool
+    if grep NodeOutOfMemory told; then break; fi
+done
+grep NodeOutOfMemory told
 ok other exec neighbour -- pidof dd; ok other describe pod neighbour; says Running; [ $(grep -cE 'OOM|OutOfMemory' ~/said) = 0 ]
 "#;
 
