@@ -37,7 +37,16 @@ fn script_within(node: &Desktop, name: &str, text: &str, seconds: u64) -> Result
     // A script that hangs is ended from inside, so that its trace is kept.
     let seconds = std::env::var("GAGGLE_SCRIPT_SECONDS").map_or(Ok(seconds), |text| text.parse())?;
     let command = node.command(&["timeout", &seconds.to_string(), "bash", "-c", &text])?;
-    crate::skim::finish(command, 2 * Duration::from_secs(seconds))
+    crate::skim::finish(command, 2 * Duration::from_secs(seconds)).map_err(|error| {
+        // The whole script and trace follow, and a log that is cut short would lose their end.
+        let end = last_lines(&format!("{error:#}"), 20);
+        error.context(format!("the script {name} ended with\n{end}\n"))
+    })
+}
+
+fn last_lines(text: &str, count: usize) -> String {
+    let lines: Vec<_> = text.lines().collect();
+    lines[lines.len().saturating_sub(count)..].join("\n")
 }
 
 /// Runs all scripts, and then reports the ends of those that failed.
@@ -46,8 +55,7 @@ fn scripts(node: &Desktop, named: &[(&str, &str)]) -> Result<()> {
         let started = Instant::now();
         let said = script(node, name, text).err().map(|error| format!("{error:#}"));
         println!("{name}: {:.1?}", started.elapsed());
-        let lines: Vec<_> = said.as_ref()?.lines().collect();
-        Some(format!("== {name}\n{}", lines[lines.len().saturating_sub(40)..].join("\n")))
+        Some(format!("== {name}\n{}", last_lines(&said?, 40)))
     });
     let failures: Vec<_> = failures.collect();
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
