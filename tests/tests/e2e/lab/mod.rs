@@ -121,7 +121,7 @@ const REBUILDS: &str = r#"
 build() { echo "echo $1" > number; chmod +x number; "$FILES/image.sh" app:dev ./number; }
 prints() {
     kubectl run "p$1-$2" --attach --restart Never --image app:dev --overrides '{"spec": {"nodeName": "'$2'"}}' -- sh /bin/number
-    # Attaching shows only what is printed from then on.
+    # Attaching to a container without stdin shows only what is printed from then on.
     kubectl logs "p$1-$2" | grep -x "$1"
 }
 build 1; prints 1 d1
