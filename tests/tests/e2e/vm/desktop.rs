@@ -200,7 +200,10 @@ impl Lab<'_> {
                 complaint.lines().filter(|line| line.trim_start().starts_with(&format!("sudo {name} ")));
             let mut commands: Vec<_> = printed.collect();
             commands.dedup();
-            self.vm.run(&commands.join("\n")).with_context(|| complaint.clone())?;
+            let opened = self.vm.exec(&commands.join("\n"))?;
+            // On the emulated CPU, firewalld's reload can end after D-Bus has stopped waiting for its reply.
+            let is_late = opened.stderr.contains("Did not receive a reply");
+            ensure!(opened.success() || is_late, "{complaint}{opened}");
             poll(SLOW, "traffic to pass", || {
                 for port in [7474, 7475, 6443, 2746].map(Value::from).iter().chain([&node_port]) {
                     self.other
