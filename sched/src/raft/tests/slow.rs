@@ -131,7 +131,8 @@ async fn a_snapshot_above_the_limit_of_earlier_releases_is_sent_and_read_again()
         }
     });
     let mut config = bench.config("a");
-    config.timings.change_deadline = PATIENCE;
+    // The newcomer shows no progress while it decodes the snapshot, which can take over a minute in an unoptimised build.
+    config.timings.change_deadline = 5 * PATIENCE;
     let leader = Group::found(config, bench.hub.port("a"), bench.view("a"), group_id(), 1).await.unwrap();
     bench.hub.put("a", &leader);
     until(&leader, |status| status.quorum).await;
