@@ -17,7 +17,7 @@ const NOT_FROZEN: &str =
 
 impl Agent {
     /// Stops all pods gracefully, and starts nothing any more. The next agent restarts services, and fails
-    /// interrupted work as disrupted.
+    /// interrupted work as disrupted. If pods were running, it waits for an unreachable engine without a limit.
     pub async fn halt(&self) {
         loop {
             let (answer, answered) = oneshot::channel();

@@ -113,8 +113,14 @@ pub async fn finish_merge(flock: &Flock, tell: &impl Fn(String)) {
 /// Stops the pods where they are, within a time.
 pub async fn halt(agent: &Agent, tell: &impl Fn(String)) {
     tell("the machine is shutting down: stopping this node's pods".into());
-    if tokio::time::timeout(PODS_WITHIN, agent.halt()).await.is_err() {
-        tell("timed out stopping pods; Docker stops the rest".into());
+    let halted = tokio::time::timeout(PODS_WITHIN, agent.halt()).await;
+    let problem = agent.engine().borrow().problem.clone();
+    match (halted, problem) {
+        (Ok(()), _) => {}
+        (Err(_), None) => tell("timed out stopping pods; Docker stops the rest".into()),
+        (Err(_), Some(problem)) => {
+            tell(format!("timed out stopping pods, which may get no hooks or grace periods: {problem}"))
+        }
     }
 }
 

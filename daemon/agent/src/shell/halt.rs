@@ -11,12 +11,13 @@ use k8s_openapi::jiff::Timestamp;
 
 impl Shell {
     /// From now on, pods are only stopped, and their statuses stay as they are. Returns whether all have stopped.
+    ///
+    /// While the engine is unreachable, containers count as they were last seen: it may only be slow.
     pub(super) fn halt(&mut self) -> bool {
         self.is_halting = true;
         self.dirty.extend(self.entries.keys().cloned());
         let runs = |it: &Observed| it.is_running() && !is_placeholder(&it.id);
-        self.linked.is_none()
-            || self.entries.values().all(|entry| !entry.busy && !entry.containers.values().any(runs))
+        self.entries.values().all(|entry| !entry.busy && !entry.containers.values().any(runs))
     }
 
     pub(super) fn settle_halting(&mut self, uid: &str, pod: &Pod, now: Timestamp) {

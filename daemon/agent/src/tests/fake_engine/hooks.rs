@@ -1,6 +1,7 @@
 //! What containers want done after their start and before their end.
 
 use super::*;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -39,6 +40,30 @@ async fn a_halt_stops_pods_gracefully_and_the_next_agent_restarts_only_services(
     bench.restart();
     assert_eq!(bench.group.until_phase("work", "Failed").await["reason"], "Terminated");
     bench.until_engine("the service to start again", |_| bench.runs("service")).await;
+    bench.agent.stop().await;
+}
+
+#[tokio::test]
+async fn a_halt_waits_for_a_silent_engine_while_pods_run() {
+    let bench = bench();
+    bench.group.pod("web", with(json!({"preStop": exec("save")})));
+    bench.group.until_phase("web", "Running").await;
+    let silence = async || {
+        bench.engine.state().silent = true;
+        within("the problem", bench.agent.engine().wait_for(|state| state.problem.is_some())).await.unwrap();
+    };
+    silence().await;
+    let early = tokio::time::timeout(Duration::from_millis(300), bench.agent.halt()).await;
+    assert!(early.is_err(), "the halt skipped a running pod");
+
+    bench.engine.state().silent = false;
+    within("the halt", bench.agent.halt()).await;
+    let saved = format!("exec {} save", bench.engine.ids("web", "main")[0]);
+    assert!(bench.engine.state().calls.contains(&saved));
+    assert!(!bench.runs("web"));
+
+    silence().await;
+    within("a halt with nothing to stop", bench.agent.halt()).await;
     bench.agent.stop().await;
 }
 
