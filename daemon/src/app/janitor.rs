@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 /// Between two rounds while files change. After a long round it is longer, which bounds the CPU share.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -18,7 +19,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Returns only if a round panics.
-pub async fn tend_forever(view: View, flock: Flock, data_dir: PathBuf) {
+pub async fn tend_forever(view: View, flock: Flock, data_dir: PathBuf, stop_api: CancellationToken) {
     let place = Place { data_dir: Some(data_dir), kubeconfig: None };
     let mut janitor = Janitor::default();
     let mut last: Option<(Clock, Instant)> = None;
@@ -51,6 +52,10 @@ pub async fn tend_forever(view: View, flock: Flock, data_dir: PathBuf) {
             }
             Err(error) => [format!("cannot start the upkeep of map's volumes: {error}")].into(),
         };
+        // The daemon is stopping, so a failed request is no problem to report.
+        if stop_api.is_cancelled() {
+            return std::future::pending().await;
+        }
         now.difference(&problems).for_each(|problem| tracing::warn!("{problem}"));
         problems = now;
         pause = (began.elapsed() * PAUSE_PER_ROUND).clamp(PAUSE, MAX_PAUSE);

@@ -65,6 +65,7 @@ impl Daemon {
             cluster.view.clone(),
             cluster.flock.clone(),
             options.data_dir.clone(),
+            api.stop.clone(),
         );
         gaggle_common::tasks::spawn_forever("map upkeep", tending);
         cluster.spawn_tasks(&setup, api.certificate.authority().certificate_pem().into(), events);
