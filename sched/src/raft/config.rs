@@ -33,8 +33,8 @@ pub(super) const APPEND_PATIENCE: Duration = Duration::from_secs(3);
 /// One part of a snapshot on the wire.
 const SNAPSHOT_PART_BYTES: u64 = 1 << 20;
 
-/// A part of a snapshot, the last one with installing it, may take this long on a slow disk.
-const SNAPSHOT_PART_TIME: Duration = Duration::from_secs(10);
+/// How long a peer that keeps answering may take to [install](super::install) a snapshot.
+const INSTALL_LIMIT: Duration = Duration::from_secs(600);
 
 /// How much of the log is kept beside the snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,7 +167,7 @@ impl GroupConfig {
             election_timeout_min: millis(self.timings.lease).saturating_sub(1),
             election_timeout_max: millis(self.timings.lease),
             enable_elect: false,
-            install_snapshot_timeout: millis(SNAPSHOT_PART_TIME),
+            install_snapshot_timeout: millis(INSTALL_LIMIT),
             max_payload_entries: ENTRIES_PER_APPEND,
             replication_lag_threshold: LAG,
             // Bytes count, and not entries: the keeper asks for snapshots, and purges behind them.

@@ -4,6 +4,7 @@ use super::change;
 use super::config::GroupConfig;
 use super::election;
 use super::heart;
+use super::install::Installer;
 use super::keeper::Keeper;
 use super::left;
 use super::log::{Identity, Log, LogError};
@@ -93,6 +94,7 @@ pub(super) struct Inner {
     pub given: tokio::sync::Mutex<Option<Ballot>>,
     /// Nothing was ever written to this node's log. See [`super::receive`].
     pub blank: AtomicBool,
+    pub installer: Installer,
     pub stop: CancellationToken,
     status: watch::Receiver<Status>,
     queue: mpsc::Sender<Proposal>,
@@ -313,6 +315,7 @@ impl Group {
                 told: Mutex::default(),
                 given: tokio::sync::Mutex::default(),
                 blank,
+                installer: Installer::default(),
                 stop,
                 status,
                 queue,

@@ -18,6 +18,7 @@ mod files;
 pub mod follow;
 mod group;
 mod heart;
+mod install;
 mod item;
 mod keeper;
 mod left;

@@ -64,7 +64,7 @@ pub(super) struct Links {
     pub flushed: Arc<Flushed>,
     /// Until then this node asks nobody for anything; see [`super::Group::resign`].
     pub resigned_until: Arc<Mutex<Option<Instant>>>,
-    /// When each peer last took entries or a part of a snapshot.
+    /// When each peer last took entries or a part of a snapshot, or was installing one.
     pub progress: Arc<Mutex<HashMap<NodeId, Instant>>>,
 }
 
@@ -131,8 +131,7 @@ impl Link {
     }
 
     async fn ask<E: std::error::Error>(&self, request: Request) -> Result<Reply, CallError<E>> {
-        let reply = self.links.ask(&self.peer, request).await;
-        reply.map_err(|error| RPCError::Unreachable(Unreachable::new(&CallFailed(error))))
+        self.links.ask(&self.peer, request).await.map_err(unreachable)
     }
 
     /// A late append may be on a dead connection, and is sent again. That one waits longer: a slow peer would otherwise only
@@ -152,6 +151,10 @@ impl Link {
     ) -> Result<T, CallError<E>> {
         result.map_err(|error| RPCError::RemoteError(RemoteError::new(self.target, error)))
     }
+}
+
+fn unreachable<E: std::error::Error>(why: String) -> CallError<E> {
+    RPCError::Unreachable(Unreachable::new(&CallFailed(why)))
 }
 
 fn confused<E: std::error::Error>() -> CallError<E> {
@@ -190,9 +193,15 @@ impl RaftNetwork<Types> for Link {
         rpc: InstallSnapshotRequest<Types>,
         _option: RPCOption,
     ) -> Result<InstallSnapshotResponse<NodeId>, CallError<InstallSnapshotError>> {
-        match self.ask(Request::Snapshot { part: rpc.into(), counted: self.counted() }).await? {
-            Reply::Snapshot(result) => self.remote(result).inspect(|_| self.note_progress()),
-            _ => Err(confused()),
+        loop {
+            let request = Request::Snapshot { part: rpc.clone().into(), counted: self.counted() };
+            let reply = tokio::time::timeout(SERVE_LIMIT, self.links.ask(&self.peer, request)).await;
+            match reply.map_err(|late| RPCError::Network(NetworkError::new(&late)))? {
+                Ok(Reply::Snapshot(result)) => return self.remote(result).inspect(|_| self.note_progress()),
+                Ok(_) => return Err(confused()),
+                Err(why) if why == wire::INSTALLING => self.note_progress(),
+                Err(why) => return Err(unreachable(why)),
+            }
         }
     }
 

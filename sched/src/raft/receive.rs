@@ -162,7 +162,7 @@ impl Group {
             }
             Request::Snapshot { part, .. } => {
                 let (vote, covered) = (part.vote, part.last());
-                let result = raft.install_snapshot(part.into()).await;
+                let result = self.inner.installer.receive(raft, part.into()).await?;
                 if result.as_ref().is_ok_and(|response| response.vote <= vote) {
                     pulse.heard_leader(vote.leader_id().term, true);
                     self.filled(None, covered).await?;

@@ -16,6 +16,9 @@ pub const MAX_FRAME_BYTES: usize = 16 << 20;
 /// How long a peer works on one request, and the longest that the caller waits.
 pub(super) const SERVE_LIMIT: std::time::Duration = std::time::Duration::from_secs(10);
 
+/// Leaders recognise this text, so it is part of the wire format. It is a refusal because 0.3.0 could not decode a new [`Reply`].
+pub(super) const INSTALLING: &str = "the snapshot is still being installed";
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct Frame<T> {
     pub group: GroupId,
@@ -120,6 +123,8 @@ pub(super) enum Rejected {
     Stopping,
     #[error("it took too long")]
     Slow,
+    #[error("{INSTALLING}")]
+    Installing,
     #[error("this node is stuck")]
     Stuck,
     #[error(transparent)]

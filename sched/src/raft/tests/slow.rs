@@ -95,6 +95,54 @@ async fn a_newcomer_whose_snapshot_takes_longer_than_the_deadline_becomes_a_vote
     bench.end([leader, newcomer]).await;
 }
 
+/// Counts how often a snapshot's first part is sent.
+struct Transfers {
+    port: Arc<dyn Network>,
+    begun: AtomicU64,
+}
+
+#[async_trait::async_trait]
+impl Network for Transfers {
+    async fn call(&self, to: &str, frame: Vec<u8>) -> Result<Vec<u8>, String> {
+        if let wire::Request::Snapshot { part, .. } = wire::decode(&group_id(), 1, &frame).unwrap()
+            && openraft::raft::InstallSnapshotRequest::from(part).offset == 0
+        {
+            self.begun.fetch_add(1, Ordering::SeqCst);
+        }
+        self.port.call(to, frame).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_installation_counts_as_progress_and_the_snapshot_is_sent_once() {
+    let mut bench = Bench::new();
+    for name in ["x", "y", "z"] {
+        bench.view("a").write(|store| store.apply(&large(name, 512))).unwrap();
+    }
+    let config = GroupConfig { timings: Timings::lan(), ..bench.config("a") };
+    let delay = config.timings.change_deadline.max(wire::SERVE_LIMIT) + Duration::from_secs(2);
+    let transfers = Arc::new(Transfers { port: bench.hub.port("a"), begun: AtomicU64::new(0) });
+    let leader = Group::found(config, transfers.clone(), bench.view("a"), group_id(), 1).await.unwrap();
+    bench.hub.put("a", &leader);
+    until(&leader, |status| status.quorum).await;
+    let newcomer = bench.join("b", "a").await;
+
+    // The installation needs the store's lock.
+    let view = bench.view("b");
+    let (locked, is_locked) = tokio::sync::oneshot::channel();
+    tokio::task::spawn_blocking(move || {
+        view.read(|_| {
+            locked.send(()).unwrap();
+            std::thread::sleep(delay);
+        })
+    });
+    is_locked.await.unwrap();
+    leader.set_voters(set(&["a", "b"])).await.unwrap();
+    assert!(has(&bench.view("b"), "z"));
+    assert_eq!(transfers.begun.load(Ordering::SeqCst), 1);
+    bench.end([leader, newcomer]).await;
+}
+
 /// A batch takes so long that another group may have been founded: its writers are not told that it counts.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_ordered_late_is_acknowledged_only_by_a_leader_that_may_still_act() {
@@ -131,7 +179,7 @@ async fn a_snapshot_above_the_limit_of_earlier_releases_is_sent_and_read_again()
         }
     });
     let mut config = bench.config("a");
-    // The newcomer shows no progress while it decodes the snapshot, which can take over a minute in an unoptimised build.
+    // So few objects get one minute in all, which is too little for an unoptimised build on a busy machine.
     config.timings.change_deadline = 5 * PATIENCE;
     let leader = Group::found(config, bench.hub.port("a"), bench.view("a"), group_id(), 1).await.unwrap();
     bench.hub.put("a", &leader);
