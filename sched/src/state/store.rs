@@ -1,18 +1,15 @@
 //! The store itself: objects by key, their indexes, and the recent history that watches read.
 
+mod apply;
 mod load;
 mod memory;
 
 pub(crate) use load::Loaded;
 
-use super::by_key::Slot;
 use super::history::History;
 use super::ordered::Ordered;
 use super::records;
-use super::{
-    Adopted, Applied, ByKey, Expect, Gaps, Heads, Key, Object, Place, Refused, Resource, Revision, Seen, Txn,
-    TxnId, Write, resource_of,
-};
+use super::{Adopted, ByKey, Gaps, Heads, Key, Object, Place, Resource, Revision, Seen, TxnId, resource_of};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -110,13 +107,6 @@ impl Default for Store {
     fn default() -> Self {
         Self::starting_at(Revision::default())
     }
-}
-
-/// What a key held.
-struct Before {
-    key: Key,
-    object: Option<Arc<Object>>,
-    heads: Option<Arc<Heads>>,
 }
 
 impl Store {
@@ -282,11 +272,6 @@ impl Store {
         self.objects.get(key)
     }
 
-    /// As [`Store::get`], for a key that may be a record's.
-    fn current(&self, key: &Key) -> Option<Arc<Object>> {
-        self.objects.slot(key).map(Slot::load)
-    }
-
     /// An object as its Kubernetes type; `namespace` is empty for cluster-scoped kinds.
     pub fn get_as<T>(&self, namespace: &str, name: &str) -> Option<Arc<T>>
     where
@@ -390,48 +375,6 @@ impl Store {
         Ok(changes)
     }
 
-    /// Applies a transaction: all of it, or, when an expectation does not hold, nothing. One that was applied before,
-    /// by its id, is answered as it was then.
-    pub fn apply(&mut self, txn: &Txn) -> Result<Applied, Refused> {
-        if let Some(revision) = txn.id.and_then(|id| self.ordered.get(id)) {
-            return Ok(Applied { revision });
-        }
-        // Later writes of a transaction see earlier ones, so a refusal half-way must undo what came before.
-        let first = self.revision;
-        let mut undo = Vec::new();
-        for (number, write) in txn.writes.iter().enumerate() {
-            // Nothing comes after the last one that could be refused, and one that is refused has changed nothing.
-            if number + 1 < txn.writes.len() {
-                undo.push(self.before(write.key()));
-            }
-            if let Err(refused) = self.write(write) {
-                undo.into_iter().rev().for_each(|before| self.undo(before));
-                self.history.roll_back_to(first);
-                self.record_history.roll_back_to(first);
-                self.revision = first;
-                return Err(refused);
-            }
-        }
-        self.trim();
-        if let Some(id) = txn.id {
-            self.ordered.insert(id, self.revision);
-        }
-        Ok(Applied { revision: self.revision })
-    }
-
-    fn before(&self, key: &Key) -> Before {
-        Before { key: key.clone(), object: self.current(key), heads: self.adopted.get(key).cloned() }
-    }
-
-    fn undo(&mut self, before: Before) {
-        self.set(&before.key, before.object);
-        match before.heads {
-            Some(heads) => self.adopted.insert(&before.key, heads),
-            None => self.adopted.remove(&before.key),
-        };
-        self.index_gone(&before.key);
-    }
-
     /// Takes over which transactions were ordered from a store with the same content: every voter must know the same ones,
     /// and a view that only followed knows none.
     pub fn learn_ordered(&mut self, from: Store) {
@@ -451,62 +394,6 @@ impl Store {
         self.revision = change.revision;
         self.commit(&change.key, change.object.clone(), change.intent.clone());
         self.trim();
-    }
-
-    fn write(&mut self, write: &Write) -> Result<(), Refused> {
-        let key = write.key();
-        let current = self.current(key);
-        match write {
-            Write::Put { value, expect, intent, .. } => {
-                check(key, current.as_deref(), expect)?;
-                self.check_base(key, current.as_deref(), intent.as_ref())?;
-                self.revision = self.revision.next();
-                let object = Object::new(self.revision, value.clone());
-                self.commit(key, Some(Arc::new(object)), intent.clone());
-            }
-            Write::Status { uid, status, seen, .. } => {
-                let Some(current) = current.filter(|object| object.uid() == uid) else { return Ok(()) };
-                if current.value().get("status").unwrap_or(&Value::Null) == status {
-                    return Ok(());
-                }
-                if let Some(seen) = seen {
-                    check(key, Some(&current), &Expect::Revision(*seen))?;
-                }
-                let mut value = current.value().clone();
-                if let Some(fields) = value.as_object_mut() {
-                    fields.insert("status".into(), status.clone());
-                }
-                self.revision = self.revision.next();
-                self.commit(key, Some(Arc::new(Object::new(self.revision, value))), None);
-            }
-            Write::Delete { expect, intent, .. } => {
-                if current.is_none() && (*expect != Expect::Absent || intent.is_none()) {
-                    return Err(Refused::NotFound(key.clone()));
-                }
-                check(key, current.as_deref(), expect)?;
-                self.check_base(key, current.as_deref(), intent.as_ref())?;
-                self.revision = self.revision.next();
-                self.commit(key, None, intent.clone());
-            }
-        }
-        Ok(())
-    }
-
-    /// A change of a document is taken only on top of what was adopted last.
-    fn check_base(
-        &self,
-        key: &Key,
-        current: Option<&Object>,
-        intent: Option<&Adopted>,
-    ) -> Result<(), Refused> {
-        let Some(base) = intent.and_then(|intent| intent.base.as_ref()) else { return Ok(()) };
-        match self.adopted(key) {
-            Some(adopted) if adopted != base && !adopted.is_empty() => {
-                let current = current.map_or(self.revision, Object::revision);
-                Err(Refused::Conflict { key: key.clone(), current })
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Objects that something was adopted for, and that are gone, in order of their keys; those after that key.
@@ -592,16 +479,5 @@ fn unindex(index: &mut HashMap<String, BTreeSet<Key>>, at: &str, key: &Key) {
         if keys.is_empty() {
             index.remove(at);
         }
-    }
-}
-
-fn check(key: &Key, current: Option<&Object>, expect: &Expect) -> Result<(), Refused> {
-    match (expect, current) {
-        (Expect::Any, _) | (Expect::Absent, None) | (Expect::Present, Some(_)) => Ok(()),
-        (Expect::Absent, Some(_)) => Err(Refused::AlreadyExists(key.clone())),
-        (Expect::Present | Expect::Revision(_) | Expect::Uid(_), None) => Err(Refused::NotFound(key.clone())),
-        (Expect::Revision(wanted), Some(object)) if object.revision() == *wanted => Ok(()),
-        (Expect::Uid(wanted), Some(object)) if object.uid() == wanted => Ok(()),
-        (_, Some(object)) => Err(Refused::Conflict { key: key.clone(), current: object.revision() }),
     }
 }

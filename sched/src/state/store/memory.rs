@@ -1,6 +1,7 @@
 //! Bounds on the store's memory: its history, and the decoded caches of its objects.
 
-use super::{Key, Resource, Slot, Store};
+use super::{Key, Resource, Store};
+use crate::state::by_key::Slot;
 
 /// Readers fill the caches of old objects again. After this many writes, as many objects in turn lose theirs.
 const SWEEP_BATCH: usize = 64;
