@@ -1,4 +1,4 @@
-//! Progress lines of `gaggle up`: nodes that come and go, and changes of quorum.
+//! Progress lines of `gaggle up`: a slow start, nodes that come and go, and changes of quorum.
 
 use super::{Milestone, facts};
 use crate::flock::FlockStatus;
@@ -12,6 +12,7 @@ use tokio::sync::watch;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Consecutive samples before a wait or a loss of quorum is reported. Startup and elections take fewer.
 const GRACE_SAMPLES: u32 = 4;
+const LOADING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Whether each node is Ready, by name.
 type Readiness = BTreeMap<String, bool>;
@@ -86,6 +87,21 @@ fn other_nodes(store: &Store, own_name: &str) -> Readiness {
         .collect()
 }
 
+/// Reports at intervals until the saved state is loaded, which takes long with many files in volumes.
+pub async fn while_loading<T>(load: impl Future<Output = T>, report: impl Fn(Milestone)) -> T {
+    let began = tokio::time::Instant::now();
+    let mut load = std::pin::pin!(load);
+    loop {
+        if let Ok(loaded) = tokio::time::timeout(LOADING_INTERVAL, &mut load).await {
+            return loaded;
+        }
+        report(Milestone::Step(format!(
+            "loading the cluster's saved state ({} s)",
+            began.elapsed().as_secs()
+        )));
+    }
+}
+
 pub async fn report_forever(
     view: View,
     status: watch::Receiver<FlockStatus>,
@@ -114,6 +130,19 @@ mod tests {
     fn sample(progress: &mut Progress, quorum: bool, nodes: &[(&str, bool)]) -> Vec<String> {
         let status = FlockStatus { quorum, there: 1, roster: 3, ..FlockStatus::default() };
         progress.sample(&status, nodes.iter().map(|&(name, ready)| (name.to_owned(), ready)).collect())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_slow_load_is_reported() {
+        let lines = std::cell::RefCell::new(Vec::new());
+        let report = |milestone| {
+            let Milestone::Step(line) = milestone else { panic!("not a step") };
+            lines.borrow_mut().push(line);
+        };
+        for seconds in [4, 12] {
+            while_loading(tokio::time::sleep(Duration::from_secs(seconds)), report).await;
+        }
+        assert_eq!(lines.take(), [5, 10].map(|at| format!("loading the cluster's saved state ({at} s)")));
     }
 
     #[test]

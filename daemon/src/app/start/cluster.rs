@@ -3,7 +3,7 @@
 use super::Setup;
 
 use crate::app::watches::{derived, runner_inputs};
-use crate::app::{Milestone, notes, revocations, workflows};
+use crate::app::{Milestone, notes, progress, revocations, workflows};
 use crate::flock::{self, Flock, FlockConfig, FlockDocuments, Threads};
 use crate::invitation::Host;
 use crate::rekey::{Rekey, watch_other_keys};
@@ -71,7 +71,8 @@ impl Cluster {
             view.clone(),
             intent.clone(),
         );
-        let flock = threads.runtimes.consensus.spawn(supervised("consensus start", flock)).await??;
+        let flock = threads.runtimes.consensus.spawn(supervised("consensus start", flock));
+        let flock = progress::while_loading(flock, report).await??;
 
         let revoked = Revocations::default();
         // Before the first request, so that a revocation holds over a restart, with or without quorum.
