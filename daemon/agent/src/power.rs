@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
+const ENGINE_RETURNS_WITHIN: Duration = Duration::from_secs(60);
 /// Together these stay below the 5 s for which logind delays a suspend.
 const FREEZES_WITHIN: Duration = Duration::from_millis(2500);
 const DIES_WITHIN: Duration = Duration::from_millis(1500);
@@ -17,12 +18,18 @@ const NOT_FROZEN: &str =
 
 impl Agent {
     /// Stops all pods gracefully, and starts nothing any more. The next agent restarts services, and fails
-    /// interrupted work as disrupted. If pods were running, it waits for an unreachable engine without a limit.
+    /// interrupted work as disrupted. If pods were running, it waits up to a minute for an unreachable engine.
     pub async fn halt(&self) {
+        let mut last_reachable = Instant::now();
         loop {
             let (answer, answered) = oneshot::channel();
             if self.ask(Question::Halt { answer }, answered).await.unwrap_or(true) {
                 return;
+            }
+            if self.engine.borrow().is_some() {
+                last_reachable = Instant::now();
+            } else if last_reachable.elapsed() >= ENGINE_RETURNS_WITHIN {
+                return tracing::warn!("cannot stop the pods: Docker does not answer");
             }
             sleep(POLL_EVERY).await;
         }

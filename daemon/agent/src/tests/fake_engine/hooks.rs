@@ -67,6 +67,18 @@ async fn a_halt_waits_for_a_silent_engine_while_pods_run() {
     bench.agent.stop().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_halt_gives_up_on_an_engine_that_stays_silent() {
+    let bench = bench();
+    bench.group.pod("web", one("app:1"));
+    bench.group.until_phase("web", "Running").await;
+    bench.engine.state().silent = true;
+    within("the problem", bench.agent.engine().wait_for(|state| state.problem.is_some())).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(90), bench.agent.halt()).await.expect("the halt never ends");
+    assert!(bench.runs("web"));
+    bench.agent.stop().await;
+}
+
 #[tokio::test]
 async fn a_container_runs_when_its_post_start_hook_is_over_and_the_next_one_waits_for_it() {
     let bench = bench();
