@@ -180,6 +180,11 @@ pub(crate) fn reason<T>(answer: &Result<T>) -> Option<&str> {
     Some(answer.as_ref().err()?.downcast_ref::<RequestError>()?.reason())
 }
 
+/// Whether a write was refused for lack of room.
+pub(crate) fn is_full<T>(answer: &Result<T>) -> bool {
+    reason(answer) == Some("InsufficientStorage")
+}
+
 /// Whether a node of an earlier release has refused a request for its parameters.
 pub(crate) fn is_unknown_parameter<T>(answer: &Result<T>) -> bool {
     let refusal = answer.as_ref().err().and_then(|error| error.downcast_ref());

@@ -1,5 +1,6 @@
 //! What the volume remembers about the runs into one output directory. No result depends on it.
 
+use crate::cluster::is_full;
 use crate::plan::digest;
 use crate::plan::layout::ORIGINS;
 use crate::run::Run;
@@ -26,8 +27,18 @@ pub(crate) async fn read<T: DeserializeOwned>(run: &Run<'_>, note: &Location) ->
     serde_json::from_slice(&timeout(READ_WITHIN, run.volume.store.read(note, None)).await.ok()?.ok()?).ok()
 }
 
-/// Does nothing if the volume cannot be changed.
+/// Does nothing if the volume cannot be changed, and only warns if it is full.
 pub(crate) async fn write(run: &Run<'_>, note: &Location, value: &impl Serialize) -> Result<()> {
     let store = run.volume.store;
-    if store.is_writable().await? { store.write(note, serde_json::to_vec(value)?).await } else { Ok(()) }
+    if !store.is_writable().await? {
+        return Ok(());
+    }
+    let written = store.try_write(note, serde_json::to_vec(value)?).await;
+    if !is_full(&written) {
+        return written;
+    }
+    written.or_else(|error| {
+        run.events.warn(format!("later runs into this --output will not know of this one: {error:#}"));
+        Ok(())
+    })
 }

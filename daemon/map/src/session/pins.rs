@@ -3,14 +3,15 @@
 //! A session has a pin for its results, and each submission one for these and its inputs. Without a pin the run goes on:
 //! nothing is removed from a volume that has a Workflow without one.
 
-use crate::cluster::unique_name;
+use crate::cluster::{is_full, unique_name};
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
 use crate::plan::retention::Pin;
 use crate::plan::{Plan, Task, Work};
 use crate::run::Run;
-use crate::store::{MapVolume, PIN_LIFETIME, pin_path};
+use crate::store::{Location, MapVolume, PIN_LIFETIME, pin_path};
 use anyhow::Result;
 use axum::http::Method;
+use futures::FutureExt;
 use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashSet};
@@ -69,15 +70,24 @@ impl<'a> Pins<'a> {
                 pin
             },
         );
-        self.hold(&unique_name("command"), &pin).await
+        let name = unique_name("command");
+        // A full volume must still give its results.
+        self.hold(&name, self.try_write(&name, &pin).map(|written| Ok(written.is_ok()))).await
     }
 
     /// Comes before the upload.
     pub(crate) async fn hold_work(&self, work: &Work<'_>) -> Result<()> {
-        self.hold(&work.name, &of_work(self.run.plan, work)).await
+        let write = async {
+            let pin = of_work(self.run.plan, work).to_text();
+            let written = self.run.volume.store.write(&self.at(&work.name), pin.into()).await;
+            // The inputs and results would find no room either.
+            if is_full(&written) { written.map(|()| false) } else { Ok(written.is_ok()) }
+        };
+        self.hold(&work.name, write).await
     }
 
-    async fn hold(&self, name: &str, pin: &Pin) -> Result<()> {
+    /// `write` returns whether the pin was stored.
+    async fn hold(&self, name: &str, write: impl Future<Output = Result<bool>>) -> Result<()> {
         let Some(volume) = self.volume() else { return Ok(()) };
         if !self.run.volume.store.is_writable().await? {
             return Ok(());
@@ -85,8 +95,7 @@ impl<'a> Pins<'a> {
         self.own.borrow_mut().insert(name.to_owned());
         let is_written = tokio::select! {
             biased;
-            // A full volume must still give its results, and the upload names the limit.
-            written = self.write(name, pin) => written.is_ok(),
+            written = write => written?,
             // The write would take most of a minute to fail.
             () = self.run.volume.store.majority_lost() => false,
         };
@@ -97,9 +106,12 @@ impl<'a> Pins<'a> {
         Ok(())
     }
 
-    async fn write(&self, name: &str, pin: &Pin) -> Result<()> {
-        let volume = &self.run.volume;
-        volume.store.write(&volume.root.join(pin_path(name)), pin.to_text().into()).await
+    fn at(&self, name: &str) -> Location {
+        self.run.volume.root.join(pin_path(name))
+    }
+
+    async fn try_write(&self, name: &str, pin: &Pin) -> Result<()> {
+        self.run.volume.store.try_write(&self.at(name), pin.to_text().into()).await
     }
 
     /// From now on the pin lasts as long as its Workflow runs.
@@ -111,7 +123,7 @@ impl<'a> Pins<'a> {
     pub(crate) async fn release_inputs(&self, submission: &str, ended: &HashSet<String>) -> Result<()> {
         let Some(volume) = self.volume() else { return Ok(()) };
         let mut pin = Pin::parse(&String::from_utf8_lossy(&volume.at(&pin_path(submission))?.read().await?));
-        if pin.release(ended) { self.write(submission, &pin).await } else { Ok(()) }
+        if pin.release(ended) { self.try_write(submission, &pin).await } else { Ok(()) }
     }
 
     pub(crate) async fn remove(&self, name: &str) {

@@ -117,8 +117,13 @@ pub(crate) trait Store {
     /// `entry` is this file's, and is complete.
     async fn download(&self, at: &Location, entry: &Entry, to: &mut dyn Write) -> Result<()>;
 
-    /// Replaces the file in one step.
+    /// Replaces the file in one step. It may evict cached files, and wait for room.
     async fn write(&self, at: &Location, content: Vec<u8>) -> Result<()>;
+
+    /// As [`Self::write`], but fails at once if there is no room.
+    async fn try_write(&self, at: &Location, content: Vec<u8>) -> Result<()> {
+        self.write(at, content).await
+    }
 
     /// Replaces the file by a symbolic link.
     async fn link(&self, at: &Location, target: &[u8]) -> Result<()>;

@@ -4,6 +4,7 @@ mod batches;
 mod claims;
 mod interface;
 mod shared;
+mod shortage;
 pub(crate) mod surveys;
 mod upkeep;
 mod volume;

@@ -1,6 +1,7 @@
 //! The store on gaggle: shared volumes.
 
 use super::interface::{Deferred, Gate, Location, Room, Store, Tree, Trees};
+use super::shortage::Shortage;
 use super::upkeep::MapVolume;
 use crate::cluster::{Api, is_unknown_parameter, reason};
 use crate::plan::layout::RUNS;
@@ -60,12 +61,8 @@ impl<'a> SharedVolumes<'a> {
     }
 
     async fn send(&self, upload: &Upload<'_>, progress: &Progress, gate: &dyn Gate) -> Result<()> {
-        loop {
-            let sent = self.0.ride_out(async || upload.send(progress).await).await;
-            if reason(&sent) != Some("InsufficientStorage") || !gate.relieve(upload.bytes()).await {
-                return sent;
-            }
-        }
+        let relieve = async |_: &_| gate.relieve(upload.bytes()).await;
+        Shortage(self.0).write_with(async || upload.send(progress).await, relieve).await
     }
 
     async fn uploads(&self, trees: Vec<Tree>) -> Result<Vec<Upload<'a>>> {
@@ -155,13 +152,17 @@ impl Store for SharedVolumes<'_> {
     }
 
     async fn write(&self, at: &Location, content: Vec<u8>) -> Result<()> {
+        Shortage(self.0).write(async || self.remote(at)?.write(content.clone()).await).await
+    }
+
+    async fn try_write(&self, at: &Location, content: Vec<u8>) -> Result<()> {
         self.0.ride_out(async || self.remote(at)?.write(content.clone()).await).await
     }
 
     async fn link(&self, at: &Location, target: &[u8]) -> Result<()> {
         let path = self.remote(at)?;
-        self.0
-            .ride_out(async || path.change(Method::PUT, path.query().with("target", escape(target))).await)
+        Shortage(self.0)
+            .write(async || path.change(Method::PUT, path.query().with("target", escape(target))).await)
             .await
     }
 

@@ -19,9 +19,18 @@ END
     has_ended() { as $ann get pod $1 | grep -E 'Completed|Error|Failed'; }; soon has_ended $1
 }
 ok gaggle status; [ $(grep -c '^!' ~/said) = 0 ]
+# Enough tasks that a run's pins and notes are not stored inline.
+for n in 1 2 3 4 5; do echo $n > early$n; done; ok as $ben map --image busybox -o before early? -- wc -c {input}
 as $ann volume create out --size 1Gi; fill unfair
 ok as $ann describe pod unfair; says 'is nearly full; remove files'; [ $(grep -c 'kept for' ~/said) = 0 ]
-as $ann volume rm -r out:
+
+# No piece fits. Finished results are downloaded at once, and a new run waits until another volume has made room.
+head -c 10M /dev/zero > $GAGGLE_DATA_DIR/ballast
+ok as $ben map --image busybox -o again early[1-4] -- wc -c {input}; says '4 up to date' 'will not know of this one'
+[ $(grep -c waiting ~/said) = 0 ]; cmp before/early1 again/early1
+as $ben map --image busybox -o after early? -- wc -l {input} > waited 2>&1 & waiting=$!
+soon grep 'the disks are full; waiting' waited
+as $ann volume rm -r out:; wait $waiting; grep '5 done' waited; rm $GAGGLE_DATA_DIR/ballast
 kubectl --kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig annotate namespace kube-system gaggle.dev/fair-disks=true
 fill first; [ $(stored) -gt 100 ]
 ok as $ann describe pod first; says 'kept for namespaces that store less'
