@@ -55,7 +55,10 @@ fn an_image_leaves_its_registry_once(bench: &Bench) -> Result<()> {
     // Docker downloads a layer that it has, unless it has learnt that layer's digest from a push or a pull.
     let base = format!("{}/base:1", registry.address());
     let steps = [format!("tag busybox {base}"), format!("push {base}"), format!("image rm {base}")];
-    bench.each(|node| steps.iter().try_for_each(|step| node.docker(step)?.ok().map(drop)))?;
+    // In turn: the registry can refuse a manifest while another client pushes the same blobs.
+    for node in bench.desktops() {
+        steps.iter().try_for_each(|step| node.docker(step)?.ok().map(drop))?;
+    }
     bench.slow_gateway(8000)?;
     for (tag, policy) in [("fixed", "IfNotPresent"), ("latest", "Always")] {
         let name = format!("{}/{tag}:{tag}", registry.address());
