@@ -1,7 +1,7 @@
 //! Keeps what a run needs in the volume from being evicted or pruned.
 //!
 //! A session has a pin for its results, and each submission one for these and its inputs. Without a pin the run goes on:
-//! nothing is removed from a volume that has a Workflow without one.
+//! nothing is removed from a volume that has a Workflow without one. But a submission whose pin finds no room is not made.
 
 use crate::cluster::{is_full, unique_name};
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
