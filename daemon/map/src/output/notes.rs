@@ -34,11 +34,11 @@ pub(crate) async fn write(run: &Run<'_>, note: &Location, value: &impl Serialize
         return Ok(());
     }
     let written = store.try_write(note, serde_json::to_vec(value)?).await;
-    if !is_full(&written) {
-        return written;
-    }
-    written.or_else(|error| {
+    if let Err(error) = &written
+        && is_full(&written)
+    {
         run.events.warn(format!("later runs into this --output will not know of this one: {error:#}"));
-        Ok(())
-    })
+        return Ok(());
+    }
+    written
 }

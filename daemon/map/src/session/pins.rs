@@ -11,7 +11,6 @@ use crate::run::Run;
 use crate::store::{Location, MapVolume, PIN_LIFETIME, pin_path};
 use anyhow::Result;
 use axum::http::Method;
-use futures::FutureExt;
 use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashSet};
@@ -71,35 +70,39 @@ impl<'a> Pins<'a> {
             },
         );
         let name = unique_name("command");
-        // A full volume must still give its results.
-        self.hold(&name, self.try_write(&name, &pin).map(|written| Ok(written.is_ok()))).await
+        match self.hold(&name, self.try_write(&name, &pin)).await {
+            // A full volume must still give its results.
+            held if is_full(&held) => Ok(()),
+            held => held,
+        }
     }
 
     /// Comes before the upload.
     pub(crate) async fn hold_work(&self, work: &Work<'_>) -> Result<()> {
         let write = async {
             let pin = of_work(self.run.plan, work).to_text();
-            let written = self.run.volume.store.write(&self.at(&work.name), pin.into()).await;
-            // The inputs and results would find no room either.
-            if is_full(&written) { written.map(|()| false) } else { Ok(written.is_ok()) }
+            self.run.volume.store.write(&self.at(&work.name), pin.into()).await
         };
         self.hold(&work.name, write).await
     }
 
-    /// `write` returns whether the pin was stored.
-    async fn hold(&self, name: &str, write: impl Future<Output = Result<bool>>) -> Result<()> {
+    /// A failed `write` is an error only if it found no room.
+    async fn hold(&self, name: &str, write: impl Future<Output = Result<()>>) -> Result<()> {
         let Some(volume) = self.volume() else { return Ok(()) };
         if !self.run.volume.store.is_writable().await? {
             return Ok(());
         }
         self.own.borrow_mut().insert(name.to_owned());
-        let is_written = tokio::select! {
+        let written = tokio::select! {
             biased;
-            written = write => written?,
+            written = write => written,
             // The write would take most of a minute to fail.
-            () = self.run.volume.store.majority_lost() => false,
+            () = self.run.volume.store.majority_lost() => return Ok(()),
         };
-        if is_written {
+        if is_full(&written) {
+            return written;
+        }
+        if written.is_ok() {
             // A user who may not read Leases has only the pin.
             _ = volume.await_removers().await;
         }
