@@ -2,9 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// What `/readyz` says if quorum is missing although no node needs to be switched on.
 pub const NO_LEADER: &str = "most nodes are connected, but the cluster has no leader at the moment";
+
+/// How long a write waits for cached inputs to be evicted from full disks. A run releases its finished inputs within a
+/// minute, and the leader evicts them within half of one.
+pub const WAIT_FOR_ROOM: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

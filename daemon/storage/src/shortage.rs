@@ -5,12 +5,11 @@
 
 use crate::Storage;
 use crate::storage::locked;
+use gaggle_base::health::WAIT_FOR_ROOM;
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{Error, FAIL_WHEN_FULL};
 use std::time::{Duration, Instant};
 
-/// A run releases its finished inputs within a minute, and the leader evicts them within half of one.
-const WAIT_FOR: Duration = Duration::from_secs(120);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// The time during which this node's tasks have been refused room. They share one wait, so on disks that stay full only the
@@ -23,16 +22,16 @@ pub struct Shortage {
 impl Shortage {
     /// Returns whether the refused write should wait.
     fn note_refusal(&mut self, now: Instant) -> bool {
-        let ongoing = self.first_and_last_refusal.filter(|(_, last)| now - *last < WAIT_FOR);
+        let ongoing = self.first_and_last_refusal.filter(|(_, last)| now - *last < WAIT_FOR_ROOM);
         let first = ongoing.map_or(now, |(first, _)| first);
         self.first_and_last_refusal = Some((first, now));
-        now - first < WAIT_FOR
+        now - first < WAIT_FOR_ROOM
     }
 
     /// Whether a task is waiting.
     pub fn is_acute(&self, now: Instant) -> bool {
         self.first_and_last_refusal
-            .is_some_and(|(first, last)| now - first < WAIT_FOR && now - last < WAIT_FOR / 10)
+            .is_some_and(|(first, last)| now - first < WAIT_FOR_ROOM && now - last < WAIT_FOR_ROOM / 10)
     }
 }
 

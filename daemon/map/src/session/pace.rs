@@ -2,7 +2,6 @@
 //! those of pods that have ended are evicted.
 
 use super::pins::Pins;
-use crate::plan::retention::Amount;
 use crate::plan::window::{self, Portion};
 use crate::run::Run;
 use crate::runner::tracker::{Stage, Tracker};
@@ -112,15 +111,10 @@ impl<'a> Pace<'a> {
     /// Returns whether anything was freed.
     async fn evict(&self, volume: MapVolume<'_>, fullness: &Fullness, upcoming: u64) -> bool {
         self.release().await;
-        match volume.evict(Amount::excess(fullness, upcoming)).await {
-            Ok(freed) => freed != Amount::default(),
-            Err(error) => {
-                self.explain(|| {
-                    self.run.events.warn(format!("cannot remove older inputs to make room: {error:#}"))
-                });
-                false
-            }
-        }
+        volume.make_room(fullness, upcoming).await.unwrap_or_else(|error| {
+            self.explain(|| self.run.events.warn(format!("{error:#}")));
+            false
+        })
     }
 
     fn explain(&self, say: impl FnOnce()) {

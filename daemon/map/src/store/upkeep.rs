@@ -215,6 +215,12 @@ impl<'a> MapVolume<'a> {
         }
     }
 
+    /// Evicts what the limits call for with `upcoming` more bytes. Returns whether anything was freed.
+    pub(crate) async fn make_room(&self, fullness: &Fullness, upcoming: u64) -> Result<bool> {
+        let freed = self.evict(Amount::excess(fullness, upcoming)).await;
+        Ok(freed.context("cannot remove older inputs to make room")? != Amount::default())
+    }
+
     /// Removes the oldest cached files that no unfinished run needs, until `excess` is freed. Returns what was.
     pub(crate) async fn evict(&self, excess: Amount) -> Result<Amount> {
         let cached = if excess == Amount::default() { Vec::new() } else { self.cached_units().await? };

@@ -29,8 +29,11 @@ head -c 10M /dev/zero > $GAGGLE_DATA_DIR/ballast
 ok as $ben map --image busybox -o again early[1-4] -- wc -c {input}; says '4 up to date' 'will not know of this one'
 [ $(grep -c waiting ~/said) = 0 ]; cmp before/early1 again/early1
 as $ben map --image busybox -o after early? -- wc -l {input} > waited 2>&1 & waiting=$!
-soon grep 'the disks are full; waiting' waited
-as $ann volume rm -r out:; wait $waiting; grep '5 done' waited; rm $GAGGLE_DATA_DIR/ballast
+# The pin of one task is inline, so here the upload is refused.
+head -c 1M /dev/urandom > late; as $ben map --image busybox -o uploaded late -- wc -c {input} > sent 2>&1 & sending=$!
+for log in waited sent; do soon grep 'the disks are full; waiting' $log; done
+as $ann volume rm -r out:; wait $waiting; wait $sending; grep '5 done' waited; grep 1048576 uploaded/late
+rm $GAGGLE_DATA_DIR/ballast
 kubectl --kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig annotate namespace kube-system gaggle.dev/fair-disks=true
 fill first; [ $(stored) -gt 100 ]
 ok as $ann describe pod first; says 'kept for namespaces that store less'
