@@ -73,11 +73,12 @@ impl Monitor {
         loop {
             let engine = self.engine_after(SAMPLE_EVERY).await;
             let Some((_, cap)) = engine.capped_memory() else { continue };
-            let is_at_cap = watcher.is_at_cap();
+            let is_at_cap = watcher.is_at_cap(cap);
             let before = std::mem::take(&mut watcher.running);
             for pod in &self.pods(is_at_cap).await {
                 let mut killed = watcher.rank(pod, cap, &before);
-                if is_at_cap {
+                // The cap may have been reached since the check above.
+                if is_at_cap || (!killed.is_empty() && watcher.is_at_cap(cap)) {
                     killed.extend(watcher.find_killed(&*engine, pod, &before).await);
                     for container in killed.into_iter().filter(|name| can_exceed_request(pod, name)) {
                         let uid = pod.pod.metadata.uid.clone().unwrap_or_default();
@@ -104,10 +105,10 @@ fn note(pod: &Tracked, container: &str, cap: u64) -> PodNote {
 }
 
 impl Watcher {
-    fn is_at_cap(&mut self) -> bool {
+    fn is_at_cap(&mut self, cap: u64) -> bool {
         let now = Timestamp::now();
         let hits = self.cgroup.memory_cap_hits();
-        if std::mem::replace(&mut self.hits, hits) < hits {
+        if std::mem::replace(&mut self.hits, hits) < hits || self.cgroup.take_peak_at(cap) {
             self.last_hit = Some(now);
         }
         self.ended.retain(|_, at| now.duration_since(*at) < 4 * BLAME_FOR);

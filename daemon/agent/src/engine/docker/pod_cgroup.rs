@@ -13,6 +13,8 @@ const DROP_IN: &str = "\
 [Unit]
 DefaultDependencies=no
 ";
+/// A refused allocation is not part of the peak, and the kernel rounds a limit down to whole pages.
+const PEAK_MARGIN: u64 = 1 << 20;
 
 pub(crate) struct ContainerMemory {
     /// What the kernel cannot drop as it does cached files.
@@ -87,12 +89,27 @@ impl PodCgroup {
         self.dir_for("freezer")
     }
 
-    /// Grows while pods together are at their cap of memory.
+    /// With cgroup v2, how often pods together have run out of memory at their cap.
     pub(crate) fn memory_cap_hits(&self) -> u64 {
-        let counters =
-            [("memory.events.local", "oom "), ("memory.failcnt", ""), ("memory.memsw.failcnt", "")];
-        let Some(dir) = self.dir_for("memory") else { return 0 };
-        counters.iter().filter_map(|(file, prefix)| number(&dir.join(file), prefix)).sum()
+        self.dir_for("memory").and_then(|dir| number(&dir.join("memory.events.local"), "oom ")).unwrap_or(0)
+    }
+
+    /// With cgroup v1, resets the peak memory of all pods, and returns whether it had reached `cap`.
+    ///
+    /// `failcnt` cannot tell: the limit of memory and swap is hit first, and Linux 6.18 does not count those hits.
+    pub(crate) fn take_peak_at(&self, cap: u64) -> bool {
+        let Some(dir) = self.dir_for("memory") else { return false };
+        let mut was_reached = false;
+        for name in ["memory.max_usage_in_bytes", "memory.memsw.max_usage_in_bytes"] {
+            let file = dir.join(name);
+            if number(&file, "").is_some_and(|peak| peak.saturating_add(PEAK_MARGIN) >= cap) {
+                was_reached = true;
+                if let Err(error) = fs::write(&file, "0") {
+                    tracing::debug!("cannot reset {}: {error}", file.display());
+                }
+            }
+        }
+        was_reached
     }
 
     fn container_dir(&self, controller: &str, container: &str) -> Option<PathBuf> {
@@ -226,4 +243,25 @@ async fn systemctl(arguments: impl IntoIterator<Item = &str>) -> io::Result<()> 
         tokio::process::Command::new("systemctl").arg("--no-ask-password").args(arguments).output().await?;
     let said = String::from_utf8_lossy(&output.stderr);
     output.status.success().then_some(()).ok_or_else(|| io::Error::other(said.trim().to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peak_at_the_cap_is_reported_once_on_cgroup_v1() {
+        const CAP: u64 = 600 << 20;
+        let root = tempfile::tempdir().unwrap();
+        let cgroup = PodCgroup { root: root.path().into(), ..PodCgroup::of("lab") };
+        let dir = root.path().join("memory/gaggle_lab");
+        fs::create_dir_all(&dir).unwrap();
+        for name in ["memory.max_usage_in_bytes", "memory.memsw.max_usage_in_bytes"] {
+            for (peak, is_at_cap) in [(CAP / 100 * 99, false), (CAP - 4096, true), (CAP, true)] {
+                fs::write(dir.join(name), format!("{peak}\n")).unwrap();
+                assert_eq!(cgroup.take_peak_at(CAP), is_at_cap, "{name}: {peak}");
+                assert!(!cgroup.take_peak_at(CAP), "{name}: {peak}");
+            }
+        }
+    }
 }
