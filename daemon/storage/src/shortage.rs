@@ -56,7 +56,8 @@ impl Storage {
                     if is_task() && locked(&self.shortage).note_refusal(Instant::now()) =>
                 {
                     if !std::mem::replace(&mut has_waited, true) {
-                        self.warn(pod, "WaitingForSpace", format!("a write waits up to two minutes: {why}"));
+                        let seconds = WAIT_FOR_ROOM.as_secs();
+                        self.warn(pod, "WaitingForSpace", format!("a write waits up to {seconds} s: {why}"));
                     }
                     tokio::time::sleep(RETRY_AFTER).await;
                 }

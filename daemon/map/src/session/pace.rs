@@ -111,7 +111,7 @@ impl<'a> Pace<'a> {
     /// Returns whether anything was freed.
     async fn evict(&self, volume: MapVolume<'_>, fullness: &Fullness, upcoming: u64) -> bool {
         self.release().await;
-        volume.make_room(fullness, upcoming).await.unwrap_or_else(|error| {
+        volume.evict_excess(fullness, upcoming).await.unwrap_or_else(|error| {
             self.explain(|| self.run.events.warn(format!("{error:#}")));
             false
         })

@@ -8,14 +8,19 @@ use crate::event::{Event, Events};
 use anyhow::Result;
 use gaggle_base::health::{Fullness, Gauge, WAIT_FOR_ROOM};
 use std::cell::Cell;
+use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The disks' size is unknown for a few seconds when a node starts or fails.
 const ASK_TIMES: usize = 5;
-const WAITING: &str =
-    "the disks are full; waiting up to two minutes for cached inputs to be removed from other volumes";
+static WAITING: LazyLock<String> = LazyLock::new(|| {
+    let seconds = WAIT_FOR_ROOM.as_secs();
+    format!(
+        "the disks are full; waiting up to {seconds} s for cached inputs to be removed from other volumes"
+    )
+});
 
 /// Room for the writes to a run's volume.
 #[derive(Clone, Copy)]
@@ -40,7 +45,7 @@ impl Shortage<'_> {
     pub(super) async fn write(&self, write: impl AsyncFn() -> Result<()>) -> Result<()> {
         let has_warned = Cell::new(false);
         let evict = async |fullness: &Fullness| {
-            self.volume().make_room(fullness, 0).await.unwrap_or_else(|error| {
+            self.volume().evict_excess(fullness, 0).await.unwrap_or_else(|error| {
                 if !has_warned.replace(true) {
                     self.0.events.warn(format!("{error:#}"));
                 }
@@ -88,7 +93,7 @@ async fn retry(
             continue;
         }
         let Some(disks) = filled_by_others(&at_refusal) else { return written };
-        events.send(Event::Hint(WAITING));
+        events.send(Event::Hint(&WAITING));
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + WAIT_FOR_ROOM);
         loop {
             if Instant::now() >= deadline {

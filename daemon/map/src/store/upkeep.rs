@@ -216,7 +216,7 @@ impl<'a> MapVolume<'a> {
     }
 
     /// Evicts what the limits call for with `upcoming` more bytes. Returns whether anything was freed.
-    pub(crate) async fn make_room(&self, fullness: &Fullness, upcoming: u64) -> Result<bool> {
+    pub(crate) async fn evict_excess(&self, fullness: &Fullness, upcoming: u64) -> Result<bool> {
         let freed = self.evict(Amount::excess(fullness, upcoming)).await;
         Ok(freed.context("cannot remove older inputs to make room")? != Amount::default())
     }
