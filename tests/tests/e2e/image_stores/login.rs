@@ -20,7 +20,9 @@ answer() { echo "{\"Username\": \"$user\", \"Secret\": \"$1\"}" > answer; }
 PATH=$PWD:$PATH
 answer wrong; exits 1 run ann two:1; says 'with your login: check'
 answer $password; ok run ann two:1; says '1 done'
-exits 1 grep -rlF -D skip -- $password $GAGGLE_DATA_DIR
+# The finished pod's mount may go away under grep, which then exits with 2. A match in any pass fails the test.
+search() { grep -rlF -D skip -- $password $GAGGLE_DATA_DIR >> found || [ $? = 1 ]; }
+soon search; is '' found
 "#;
 
 pub(super) fn a_private_image_needs_the_users_own_login(bench: &Bench) -> Result<()> {
