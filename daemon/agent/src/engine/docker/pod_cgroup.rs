@@ -94,7 +94,7 @@ impl PodCgroup {
         self.dir_for("memory").and_then(|dir| number(&dir.join("memory.events.local"), "oom ")).unwrap_or(0)
     }
 
-    /// With cgroup v1, resets the peak memory of all pods, and returns whether it had reached `cap`.
+    /// With cgroup v1, whether the peak memory of all pods has reached `cap`. If so, it resets the peak.
     ///
     /// `failcnt` cannot tell: the limit of memory and swap is hit first, and Linux 6.18 does not count those hits.
     pub(crate) fn take_peak_at(&self, cap: u64) -> bool {
