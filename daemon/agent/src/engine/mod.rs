@@ -9,7 +9,7 @@ pub mod fake;
 mod options;
 mod pause;
 
-pub(crate) use docker::{ContainerMemory, has_image_source};
+pub(crate) use docker::{CapHits, ContainerMemory, has_image_source};
 pub use docker::{Docker, PodCgroup};
 pub(crate) use options::Options;
 pub use pause::{PAUSE_IMAGE, pause_image};

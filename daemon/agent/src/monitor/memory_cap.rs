@@ -5,7 +5,7 @@
 
 use super::eviction::{Resource, bytes, containers, request};
 use super::{Monitor, SAMPLE_EVERY, Tracked};
-use crate::engine::{ContainerMemory, Engine, Exit, PodCgroup, RunState};
+use crate::engine::{CapHits, ContainerMemory, Engine, Exit, PodCgroup, RunState};
 use crate::planner::PodNote;
 use crate::shell::Question;
 use crate::spec::qos_class;
@@ -52,7 +52,7 @@ struct Seen {
 struct Watcher {
     cgroup: PodCgroup,
     began: Timestamp,
-    hits: u64,
+    hits: CapHits,
     last_hit: Option<Timestamp>,
     running: HashMap<String, Seen>,
     /// The containers that have ended, and were judged.
@@ -63,7 +63,7 @@ impl Monitor {
     pub(super) async fn watch_cap(&self) {
         let cgroup = PodCgroup::of(&self.cluster);
         let mut watcher = Watcher {
-            hits: cgroup.memory_cap_hits(),
+            hits: cgroup.cap_hits(),
             cgroup,
             began: Timestamp::now(),
             last_hit: None,
@@ -107,8 +107,7 @@ fn note(pod: &Tracked, container: &str, cap: u64) -> PodNote {
 impl Watcher {
     fn is_at_cap(&mut self, cap: u64) -> bool {
         let now = Timestamp::now();
-        let hits = self.cgroup.memory_cap_hits();
-        if std::mem::replace(&mut self.hits, hits) < hits || self.cgroup.take_peak_at(cap) {
+        if self.cgroup.has_hit_cap(cap, &mut self.hits) {
             self.last_hit = Some(now);
         }
         self.ended.retain(|_, at| now.duration_since(*at) < 4 * BLAME_FOR);

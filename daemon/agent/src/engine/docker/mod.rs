@@ -22,8 +22,8 @@ mod source;
 mod translate;
 mod trial;
 
-pub(crate) use pod_cgroup::ContainerMemory;
 pub use pod_cgroup::PodCgroup;
+pub(crate) use pod_cgroup::{CapHits, ContainerMemory};
 pub(crate) use source::has_image_source;
 
 use super::{

@@ -5,6 +5,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;
 use std::io;
+use std::mem::replace;
 use std::path::{Path, PathBuf};
 
 const RUNTIME_UNITS: &str = "/run/systemd/system";
@@ -21,6 +22,12 @@ pub(crate) struct ContainerMemory {
     pub anonymous_bytes: u64,
     /// Processes that were killed for lack of memory.
     pub kills: u64,
+}
+
+/// What [`PodCgroup::has_hit_cap`] has reported so far.
+pub(crate) struct CapHits {
+    count: u64,
+    is_peak_stuck: bool,
 }
 
 /// Counts of processes and threads.
@@ -89,27 +96,51 @@ impl PodCgroup {
         self.dir_for("freezer")
     }
 
+    /// The state from which [`Self::has_hit_cap`] starts.
+    pub(crate) fn cap_hits(&self) -> CapHits {
+        CapHits { count: self.oom_count(), is_peak_stuck: false }
+    }
+
+    /// Whether pods together have reached their memory cap since the last call with `hits`.
+    pub(crate) fn has_hit_cap(&self, cap: u64, hits: &mut CapHits) -> bool {
+        if is_unified(&self.root) {
+            let count = self.oom_count();
+            return replace(&mut hits.count, count) < count;
+        }
+        let taken = self.take_peak_at(cap);
+        // A peak that was not reset has been reported before.
+        if replace(&mut hits.is_peak_stuck, taken.is_err()) {
+            return false;
+        }
+        taken.unwrap_or_else(|error| {
+            tracing::warn!(
+                "cannot reset the peak memory of cgroup {}: {error}; \
+                 later kills at --memory get no NodeOutOfMemory Event while its files are read-only",
+                self.name
+            );
+            true
+        })
+    }
+
     /// With cgroup v2, how often pods together have run out of memory at their cap.
-    pub(crate) fn memory_cap_hits(&self) -> u64 {
+    fn oom_count(&self) -> u64 {
         self.dir_for("memory").and_then(|dir| number(&dir.join("memory.events.local"), "oom ")).unwrap_or(0)
     }
 
     /// With cgroup v1, whether the peak memory of all pods has reached `cap`. If so, it resets the peak.
     ///
     /// `failcnt` cannot tell: the limit of memory and swap is hit first, and Linux 6.18 does not count those hits.
-    pub(crate) fn take_peak_at(&self, cap: u64) -> bool {
-        let Some(dir) = self.dir_for("memory") else { return false };
+    fn take_peak_at(&self, cap: u64) -> io::Result<bool> {
+        let Some(dir) = self.dir_for("memory") else { return Ok(false) };
         let mut was_reached = false;
         for name in ["memory.max_usage_in_bytes", "memory.memsw.max_usage_in_bytes"] {
             let file = dir.join(name);
             if number(&file, "").is_some_and(|peak| peak.saturating_add(PEAK_MARGIN) >= cap) {
                 was_reached = true;
-                if let Err(error) = fs::write(&file, "0") {
-                    tracing::debug!("cannot reset {}: {error}", file.display());
-                }
+                fs::write(&file, "0")?;
             }
         }
-        was_reached
+        Ok(was_reached)
     }
 
     fn container_dir(&self, controller: &str, container: &str) -> Option<PathBuf> {
@@ -249,19 +280,57 @@ async fn systemctl(arguments: impl IntoIterator<Item = &str>) -> io::Result<()> 
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_peak_at_the_cap_is_reported_once_on_cgroup_v1() {
-        const CAP: u64 = 600 << 20;
+    const CAP: u64 = 600 << 20;
+
+    /// A cgroup below a temporary root, and its directory.
+    fn cgroup_at(path: &str) -> (tempfile::TempDir, PodCgroup, PathBuf) {
         let root = tempfile::tempdir().unwrap();
         let cgroup = PodCgroup { root: root.path().into(), ..PodCgroup::of("lab") };
-        let dir = root.path().join("memory/gaggle_lab");
+        let dir = root.path().join(path);
         fs::create_dir_all(&dir).unwrap();
+        (root, cgroup, dir)
+    }
+
+    #[test]
+    fn a_peak_at_the_cap_is_reported_once_on_cgroup_v1() {
+        let (_root, cgroup, dir) = cgroup_at("memory/gaggle_lab");
+        let hits = &mut cgroup.cap_hits();
         for name in ["memory.max_usage_in_bytes", "memory.memsw.max_usage_in_bytes"] {
             for (peak, is_at_cap) in [(CAP / 100 * 99, false), (CAP - 4096, true), (CAP, true)] {
                 fs::write(dir.join(name), format!("{peak}\n")).unwrap();
-                assert_eq!(cgroup.take_peak_at(CAP), is_at_cap, "{name}: {peak}");
-                assert!(!cgroup.take_peak_at(CAP), "{name}: {peak}");
+                assert_eq!(cgroup.has_hit_cap(CAP, hits), is_at_cap, "{name}: {peak}");
+                assert!(!cgroup.has_hit_cap(CAP, hits), "{name}: {peak}");
             }
         }
+    }
+
+    #[test]
+    fn a_peak_that_cannot_be_reset_is_reported_once() {
+        let (_root, cgroup, dir) = cgroup_at("memory/gaggle_lab");
+        let hits = &mut cgroup.cap_hits();
+        let file = dir.join("memory.max_usage_in_bytes");
+        // A number that not even root can overwrite.
+        std::os::unix::fs::symlink("/proc/self/oom_score", &file).unwrap();
+        let reports = [(); 3].map(|()| cgroup.has_hit_cap(PEAK_MARGIN, hits));
+        assert_eq!(reports, [true, false, false]);
+
+        fs::remove_file(&file).unwrap();
+        for is_new in [false, true] {
+            fs::write(&file, CAP.to_string()).unwrap();
+            assert_eq!(cgroup.has_hit_cap(CAP, hits), is_new);
+        }
+    }
+
+    #[test]
+    fn only_new_hits_of_the_cap_are_reported_on_cgroup_v2() {
+        let (root, cgroup, dir) = cgroup_at("gaggle_lab.slice");
+        fs::write(root.path().join("cgroup.controllers"), "memory").unwrap();
+        let count =
+            |hits: u64| fs::write(dir.join("memory.events.local"), format!("max 9\noom {hits}\n")).unwrap();
+        count(2);
+        let hits = &mut cgroup.cap_hits();
+        assert!(!cgroup.has_hit_cap(CAP, hits));
+        count(3);
+        assert_eq!([(); 2].map(|()| cgroup.has_hit_cap(CAP, hits)), [true, false]);
     }
 }
