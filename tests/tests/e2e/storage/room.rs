@@ -29,9 +29,11 @@ head -c 10M /dev/zero > $GAGGLE_DATA_DIR/ballast
 ok as $ben map --image busybox -o again early[1-4] -- wc -c {input}; says '4 up to date' 'will not know of this one'
 [ $(grep -c waiting ~/said) = 0 ]; cmp before/early1 again/early1
 as $ben map --image busybox -o after early? -- wc -l {input} > waited 2>&1 & waiting=$!
-# The pin of one task is inline, so here the upload is refused.
+submission_pins() { as $ben volume ls -o json gaggle-map:pins > pins; grep -o 'map-[^"]*pin"' pins | sort; }
+soon grep 'the disks are full; waiting' waited; submission_pins > old-pins
+# The pin of one task is inline, so it is stored, and the upload waits.
 head -c 1M /dev/urandom > late; as $ben map --image busybox -o uploaded late -- wc -c {input} > sent 2>&1 & sending=$!
-for log in waited sent; do soon grep 'the disks are full; waiting' $log; done
+soon grep 'the disks are full; waiting' sent; [ $(submission_pins | comm -13 old-pins - | wc -l) = 1 ]
 as $ann volume rm -r out:; wait $waiting; wait $sending; grep '5 done' waited; grep 1048576 uploaded/late
 rm $GAGGLE_DATA_DIR/ballast
 kubectl --kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig annotate namespace kube-system gaggle.dev/fair-disks=true
