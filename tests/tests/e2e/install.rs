@@ -205,10 +205,15 @@ fn full_the_service_survives_restart_upgrade_and_reboot() -> Result<()> {
         ensure!(up(&format!("--label room=12 {phrase}"))?.ok()?.contains("d2 is ready, in a cluster of 3"));
         let verified = two.exec("systemd-analyze verify /etc/systemd/system/gaggle.service")?;
         ensure!(verified.success() && !verified.stderr.contains("gaggle.service"), "{verified}");
-        ensure!(
-            !two.exec(&format!("grep -rq {phrase} /etc/systemd/system {}", two.data_dir().display()))?
-                .success()
-        );
+        let search = format!("grep -rlF -D skip {phrase} /etc/systemd/system {}", two.data_dir().display());
+        // The daemon may remove a file under grep, which then exits with 2.
+        let mut found = String::new();
+        bench.wait_until(Duration::from_secs(20), "a complete search for the passphrase", || {
+            let searched = two.exec(&search)?;
+            found += &searched.stdout;
+            Ok((searched.code < 2).then_some(()))
+        })?;
+        ensure!(found.is_empty(), "the passphrase is in {found}");
         two.load(&bench.image(&gaggle_tests::bench::Image::busybox())?)?;
 
         let before = start_work(bench)?;

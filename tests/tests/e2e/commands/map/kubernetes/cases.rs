@@ -12,7 +12,7 @@ run() { map --include code --secret key -e "V='{{v}}\$\$" --reduce 'cat {inputs}
 ok run -o out --storage-class $space --storage-size 1Gi --access-mode ReadWriteOnce
 says '4 files: 4 done, 0 up to date, 0 failed' 'all tasks run on that node' 'longest time' 'peak memory'; never_says Warning; [ $(pods) = 5 ]
 kubectl get jobs -o yaml > jobs; grep 'image: .*@sha256:' jobs; grep podAffinity jobs; no lists secrets map-; soon no lists pods helper
-no grep -r proxy $state/disks/$space
+exits 1 grep -r proxy $state/disks/$space
 same() { diff -r --no-dereference out $1; [ -x $1/a/tree.x ]; }
 (cluster=(); ok run -o desktops); same desktops; same out
 rm out/empty.x; echo edited > out/reduced

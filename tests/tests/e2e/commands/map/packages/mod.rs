@@ -95,9 +95,9 @@ is "$(printf '1000\n1.0 1')" own/1; no grep conda-forge $index/requests
 
 # No credential is in an image, a lock or the volume.
 for name in $(environments); do
-    ok gaggle run --rm look-$RANDOM --image $name --command -- sh -c 'env; ! grep -rl s3cret /gaggle-env'; never_says s3cret
+    ok gaggle run --rm look-$RANDOM --image $name --command -- sh -c 'env; grep -rl s3cret /gaggle-env; [ $? = 1 ]'; never_says s3cret
 done
-gaggle volume get gaggle-map:environments stored; no grep -r s3cret stored ./*.lock
+gaggle volume get gaggle-map:environments stored; exits 1 grep -r s3cret stored ./*.lock
 "#;
 
 /// `$direct` has Python with uproot, and `$prefix` has ROOT.
