@@ -115,7 +115,7 @@ impl PodCgroup {
         taken.unwrap_or_else(|error| {
             tracing::warn!(
                 "cannot reset the peak memory of cgroup {}: {error}; \
-                 later kills at --memory get no NodeOutOfMemory Event while its files are read-only",
+                 until a reset succeeds, later kills at --memory get no NodeOutOfMemory Event",
                 self.name
             );
             true
