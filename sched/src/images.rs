@@ -5,7 +5,7 @@
 
 use crate::controller::loaded::{edit_object, set, unset};
 use crate::controller::node::{is_guest, is_guest_named, is_ready};
-use crate::state::{Expect, Key, Object, Resource, Store, Write};
+use crate::state::{Expect, Index, Key, Object, Resource, Store, Write};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,27 @@ pub const PINS: &str = "gaggle.dev/image-builds";
 
 /// [`Build::id`] by architecture, for each image as the pod's containers name it.
 pub type Pins = BTreeMap<String, BTreeMap<String, String>>;
+
+/// The [`PINS`] annotation of each unfinished pod.
+#[derive(Default)]
+pub struct Pinned(BTreeMap<Key, String>);
+
+impl Pinned {
+    /// The distinct pins. The agent's planner reports those that do not parse.
+    pub fn pins(&self) -> impl Iterator<Item = Pins> {
+        BTreeSet::from_iter(self.0.values()).into_iter().filter_map(|text| serde_json::from_str(text).ok())
+    }
+}
+
+impl Index for Pinned {
+    const RESOURCE: Resource = Resource::fixed("pods");
+
+    fn update(&mut self, _: &Store, key: &Key, pod: Option<&Arc<Object>>) {
+        self.0.remove(key);
+        let text = pod.filter(|pod| !pod.is_finished()).and_then(|pod| pod.annotation(PINS));
+        self.0.extend(text.map(|text| (key.clone(), text.to_owned())));
+    }
+}
 
 /// An annotation of a Node: the images of which it has recently found no build for its architecture, separated by spaces.
 pub(crate) const UNUSABLE: &str = "gaggle.dev/unusable-images";
@@ -177,6 +198,33 @@ mod tests {
     use super::*;
     use crate::controller::harness::World;
     use crate::controller::node::GUEST_LABEL;
+    use crate::state::Tracked;
+    use serde_json::json;
+
+    #[test]
+    fn the_pins_of_unfinished_pods_are_read_without_leaving_pods_decoded() {
+        let mut world = World::new(1);
+        let pins = json!({"app:1": {"amd64": "1"}});
+        let pods =
+            [("a", pins.to_string()), ("b", pins.to_string()), ("c", "{".into())].map(|(name, text)| {
+                let spec = json!({"containers": [{"name": "a", "image": "app:1"}]});
+                world.create::<Pod>(
+                    "default",
+                    name,
+                    json!({"metadata": {"annotations": {PINS: text}}, "spec": spec}),
+                )
+            });
+        let mut pinned = Tracked::<Pinned>::default();
+        let mut read = |store: &Store| json!(Vec::from_iter(pinned.current(store).pins()));
+        world.store.drop_caches();
+        assert_eq!(read(&world.store), json!([pins]));
+        assert_eq!(world.store.cached_objects(), 0);
+
+        for (pod, left) in pods.iter().zip([json!([pins]), json!([])]) {
+            world.edit(pod, |pod| pod["status"]["phase"] = "Succeeded".into());
+            assert_eq!(read(&world.store), left);
+        }
+    }
 
     #[test]
     fn one_host_copies_a_guests_build_once_a_pod_names_it() {

@@ -64,7 +64,9 @@ pub async fn tend_forever(view: View, flock: Flock, data_dir: PathBuf, stop_api:
 
 /// A task that waits for room changes no file.
 fn has_tasks(view: &View) -> bool {
-    let is_task = |pod: &Object| !pod.is_finished() && pod.annotation(FAIL_WHEN_FULL).is_some();
+    let is_task = |pod: &Object| {
+        !pod.is_finished() && pod.head()["metadata"]["annotations"].get(FAIL_WHEN_FULL).is_some()
+    };
     view.read(|store| store.list(&Resource::fixed("pods"), None).any(|(_, pod)| is_task(pod)))
 }
 

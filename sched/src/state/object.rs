@@ -97,7 +97,8 @@ impl Object {
         Arc::new(Self { revision, packed: Some(packed), tree, typed })
     }
 
-    /// The same object without its cached tree, for a reader that keeps it for long and needs only its type.
+    /// The same object without its cached tree, for a reader that needs only its type. Decoding the copy fills no cache of
+    /// the original.
     pub fn without_tree(self: &Arc<Self>) -> Arc<Self> {
         let Some(packed) = self.packed.clone() else { return self.clone() };
         let (revision, tree, typed) = (self.revision, OnceLock::new(), self.typed.clone());

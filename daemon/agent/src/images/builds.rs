@@ -10,9 +10,9 @@ use gaggle_base::files::{self, Flush};
 use gaggle_common::ticks;
 use gaggle_sched::confinement::Confinement;
 use gaggle_sched::environments;
-use gaggle_sched::images::{self, Published, architecture};
+use gaggle_sched::images::{self, Pinned, Published, architecture};
 use gaggle_sched::scheduler::familiar;
-use gaggle_sched::state::{Propose, View};
+use gaggle_sched::state::{Propose, Resource, Tracked, View};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +48,7 @@ pub struct Builds {
     fetches: Mutex<Fetches>,
     /// The images that had no build for this node's architecture, and when that was last seen.
     unusable: Mutex<BTreeMap<String, Instant>>,
+    pinned: Mutex<Tracked<Pinned>>,
     stale: Notify,
     /// Locked before `updating`.
     pub(super) holds: tokio::sync::Mutex<Holds>,
@@ -96,6 +97,7 @@ impl Builds {
             transfers: Mutex::default(),
             fetches: Mutex::default(),
             unusable: Mutex::default(),
+            pinned: Mutex::default(),
             stale: Notify::new(),
             holds: holds.into(),
         }
@@ -156,15 +158,22 @@ impl Builds {
 
     /// The environments that pods of the cluster name, among those that `counts` accepts.
     pub(super) fn named_environments(&self, counts: impl Fn(&Pod) -> bool) -> BTreeSet<String> {
-        let pods = self.view.read(|store| store.list_as::<Pod>(None));
-        let specs = pods.iter().filter(|pod| counts(pod)).flat_map(|pod| &pod.spec);
-        let images = specs.flat_map(all_containers).filter_map(|container| container.image.clone());
-        images.filter(|image| environments::is_saved(image)).collect()
+        // Copies, so that the store's pods are not left decoded.
+        let copies: Vec<_> = self.view.read(|store| {
+            store.list(&Resource::fixed("pods"), None).map(|(_, pod)| pod.without_tree()).collect()
+        });
+        let mut named = BTreeSet::new();
+        for pod in copies.into_iter().filter_map(|pod| pod.typed::<Pod>()).filter(|pod| counts(pod)) {
+            let images = pod.spec.iter().flat_map(all_containers).filter_map(|it| it.image.clone());
+            named.extend(images.filter(|image| environments::is_saved(image)));
+        }
+        named
     }
 
     /// See [`holds::pinned`].
     pub(super) fn pinned(&self) -> BTreeSet<String> {
-        self.view.read(holds::pinned)
+        let mut pinned = self.pinned.lock().unwrap_or_else(PoisonError::into_inner);
+        self.view.read(|store| holds::pinned(pinned.current(store)))
     }
 
     /// Changes the catalog.

@@ -6,8 +6,7 @@
 use super::{Builds, digest_alias};
 use crate::engine::{Engine, EngineError};
 use gaggle_sched::environments;
-use gaggle_sched::images::{PINS, Pins, pinned_name};
-use gaggle_sched::state::{Resource, Store};
+use gaggle_sched::images::{Pinned, pinned_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,11 +23,8 @@ pub(super) fn hold_name(tag: &str, build: &str) -> Option<String> {
 }
 
 /// The second tags of the builds that unfinished pods pin.
-pub(super) fn pinned(store: &Store) -> BTreeSet<String> {
-    let pods = store.list(&Resource::fixed("pods"), None).filter(|(_, pod)| !pod.is_finished());
-    let texts: BTreeSet<_> = pods.filter_map(|(_, pod)| pod.annotation(PINS)).collect();
-    // The planner reports an annotation that does not parse.
-    let pins = texts.into_iter().filter_map(|text| serde_json::from_str::<Pins>(text).ok()).flatten();
+pub(super) fn pinned(pods: &Pinned) -> BTreeSet<String> {
+    let pins = pods.pins().flatten();
     pins.flat_map(|(image, builds)| builds.into_values().filter_map(move |id| hold_name(&image, &id)))
         .collect()
 }
