@@ -4,8 +4,9 @@
 //! the kernel repeats the call once. The repeat must succeed, or fail with an error that POSIX names.
 
 use super::protocol::Described;
+use super::read_mode::is_root_file;
 use gaggle_sched::storage::Ino;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 /// The kernel repeats a call at once, but a busy node may be slow to run it.
@@ -15,6 +16,8 @@ const REPEATED_WITHIN: Duration = Duration::from_secs(10);
 pub struct Inodes {
     /// With the number of lookups that the kernel has not forgotten.
     known: HashMap<Ino, (u64, Described)>,
+    /// Those of `known` whose last lookup was by the name of a ROOT file.
+    root_files: HashSet<Ino>,
     /// The inode for which each thread last got ESTALE, and when.
     refused: HashMap<u32, (Ino, Instant)>,
 }
@@ -25,10 +28,21 @@ impl Inodes {
         self.known.insert(described.inode.ino, (lookups + 1, described));
     }
 
+    pub fn note_name(&mut self, ino: Ino, name: &[u8]) {
+        _ = if is_root_file(name) { self.root_files.insert(ino) } else { self.root_files.remove(&ino) };
+    }
+
+    pub fn is_root_file(&self, ino: Ino) -> bool {
+        self.root_files.contains(&ino)
+    }
+
     pub fn forget(&mut self, ino: Ino, count: u64) {
         match self.known.get_mut(&ino) {
             Some((lookups, _)) if *lookups > count => *lookups -= count,
-            _ => drop(self.known.remove(&ino)),
+            _ => {
+                self.known.remove(&ino);
+                self.root_files.remove(&ino);
+            }
         }
     }
 
@@ -61,10 +75,12 @@ mod tests {
         for mode in [0o600, 0o644, 0o666] {
             inodes.looked_up(Described { inode: Inode::new(5, Kind::File, mode, 0), links: 1 });
         }
+        inodes.note_name(5, b"a.root");
         inodes.forget(5, 2);
+        assert!(inodes.is_root_file(5));
         assert_eq!(inodes.last_seen(5).unwrap().inode.mode, 0o666);
         inodes.forget(5, 1);
-        assert!(inodes.last_seen(5).is_none());
+        assert!(inodes.last_seen(5).is_none() && !inodes.is_root_file(5));
     }
 
     #[test]

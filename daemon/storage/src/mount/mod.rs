@@ -24,6 +24,7 @@ mod outbox;
 mod pods;
 mod process;
 mod protocol;
+mod read_mode;
 mod served;
 mod service;
 mod socket;

@@ -43,6 +43,13 @@ fn at_home(node: &Desktop, script: &str) -> Result<Outcome> {
     node.exec(&format!("set -e; cd; export GAGGLE_DATA_DIR='{}'\n{script}", node.data_dir().display()))
 }
 
+/// Whether ROOT files bypass the page cache, which needs Linux 6.6.
+pub fn has_direct_reads(node: &Desktop) -> Result<bool> {
+    let release = node.exec("uname -r")?.ok()?;
+    let version: Vec<u32> = release.split(['.', '-']).take(2).map(str::parse).collect::<Result<_, _>>()?;
+    Ok(version >= vec![6, 6])
+}
+
 fn pieces(node: &Desktop) -> Result<Vec<PathBuf>> {
     fs::read_dir(node.data_dir().join("storage/pieces"))?.map(|entry| Ok(entry?.path())).collect()
 }

@@ -1,6 +1,6 @@
 //! Where copies go, and what stays readable while nodes are switched off.
 
-use super::{at_home, contains, eventually_says};
+use super::{at_home, contains, eventually_says, has_direct_reads};
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
 use gaggle_tests::kube::SOON;
@@ -88,10 +88,40 @@ file = os.open("in/large", os.O_RDONLY)
 print(hashlib.md5(b"".join(os.pread(file, size, index * distance) for index in range(count))).hexdigest())
 "#;
 
+/// Reads baskets as uproot does, and prints their digest. With an argument it uses a shared memory map instead.
+const READ_BASKETS: &str = r#"
+import hashlib, mmap, sys
+def basket(index):
+    with open("large.root", "rb") as file:
+        source = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) if sys.argv[1:] else file
+        source.seek(22_000_001 + index * 5_000_000)
+        return source.read(170_000)
+print(hashlib.md5(b"".join(map(basket, range(9)))).hexdigest())
+"#;
+
+fn baskets_are_fetched_without_read_ahead(bench: &Bench, reader: &Desktop, mount: &str) -> Result<()> {
+    let baskets = |node: &Desktop, dir: &str, how: &str| {
+        let read =
+            format!("cd {dir}; mv in/large large.root; /usr/bin/python3 - {how}; mv large.root in/large");
+        node.exec_with(&format!("set -e; {read}"), READ_BASKETS)?.ok()
+    };
+    let expected = baskets(bench.desktop(4), "~", "")?;
+    let before = reader.traffic()?.received;
+    ensure!(baskets(reader, mount, "")? == expected, "the baskets differ");
+    let fetched = reader.traffic()?.received - before;
+    let bytes = 9 * 170_000;
+    let most = if has_direct_reads(reader)? { bytes * 3 / 2 } else { bytes * 4 };
+    ensure!((bytes..most).contains(&fetched), "{fetched} bytes arrived for {bytes} in baskets");
+    ensure!(baskets(reader, mount, "mapped")? == expected, "the mapped baskets differ");
+    Ok(())
+}
+
 fn only_what_is_read_is_fetched(bench: &Bench) -> Result<()> {
     let holders = holders(bench, "data:in/large")?.remove(0);
     let reader = bench.desktop((1..=3).find(|index| !holders.contains(index)).context("all nodes hold it")?);
     let mount = reader.mount_volume("sparse", "data")?;
+    // First, since the read-ahead of the sequential reader outlasts it.
+    baskets_are_fetched_without_read_ahead(bench, reader, &format!("'{}'", mount.display()))?;
     // The sequential reader goes on in pieces that are partly here, and stops before the file's end.
     for (count, size, distance, most) in [(14, 100_000, 5_000_000, 3), (200, 100_000, 100_000, 2)] {
         let read = |node: &Desktop, dir: &str| {

@@ -1,6 +1,7 @@
 //! Conversions between the types of FUSE and those of volumes.
 
 use crate::mount::file::Stat;
+use crate::mount::read_mode::ReadMode;
 use crate::storage::{new_ino, now_ns};
 use fuser::asynchronous::{
     AttrResponse, DirEntList, DirEntListBuilder, EntryResponse, LockResponse, SetAttr,
@@ -14,7 +15,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// How long the kernel may cache a directory's name and attributes. Those of files are never cached.
 const DIRECTORY_TTL: Duration = Duration::from_secs(1);
-const PREFERRED_IO_BYTES: u32 = 128 << 10;
 
 pub fn errno(error: Error) -> Errno {
     match error {
@@ -52,7 +52,7 @@ pub fn page(listing: &[(Name, Ino, Kind)], offset: u64, mut reply: DirEntListBui
     reply.build()
 }
 
-fn describe(Stat { inode, size, links }: Stat) -> (Duration, FileAttr) {
+fn describe(Stat { inode, size, links }: Stat, mode: ReadMode) -> (Duration, FileAttr) {
     let time = Timestamp::from_nanosecond(inode.mtime_ns.into()).map_or(UNIX_EPOCH, Into::into);
     let attr = FileAttr {
         ino: INodeNo(inode.ino),
@@ -69,18 +69,18 @@ fn describe(Stat { inode, size, links }: Stat) -> (Duration, FileAttr) {
         gid: inode.gid,
         rdev: 0,
         flags: 0,
-        blksize: PREFERRED_IO_BYTES,
+        blksize: mode.block_bytes(),
     };
     (if inode.is_directory() { DIRECTORY_TTL } else { Duration::ZERO }, attr)
 }
 
-pub fn entry(stat: Stat) -> EntryResponse {
-    let (ttl, attr) = describe(stat);
+pub fn entry(stat: Stat, mode: ReadMode) -> EntryResponse {
+    let (ttl, attr) = describe(stat, mode);
     EntryResponse::new(ttl, ttl, attr, Generation(0))
 }
 
-pub fn attr(stat: Stat) -> AttrResponse {
-    let (ttl, attr) = describe(stat);
+pub fn attr(stat: Stat, mode: ReadMode) -> AttrResponse {
+    let (ttl, attr) = describe(stat, mode);
     AttrResponse::new(ttl, attr)
 }
 

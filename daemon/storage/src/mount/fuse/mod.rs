@@ -8,11 +8,12 @@ use super::file::Stat;
 use super::locks::{Attempt, Locks};
 use super::open::SharedFile;
 use super::protocol::Described;
+use super::read_mode::{ReadMode, ReadModes};
 use super::volume::{Access, Handle, Listing, Volume};
 use crate::storage::locked;
-use convert::{entry, errno, lock_mode, name_of};
+use convert::{attr, entry, errno, lock_mode, name_of};
 use fuser::asynchronous::{
-    AsyncAdapter, AsyncFilesystem, EntryResponse, OpenResponse, RequestContext, Result,
+    AsyncAdapter, AsyncFilesystem, AttrResponse, EntryResponse, OpenResponse, RequestContext, Result,
 };
 use fuser::{
     BackgroundSession, Errno, FileHandle, FopenFlags, INodeNo, LockOwner, LockType, MountOption, OpenAccMode,
@@ -36,6 +37,7 @@ struct FileSystem {
     volume: Arc<Volume>,
     locks: Arc<Locks>,
     abandoned: Abandoned,
+    read_modes: ReadModes,
     /// The version that the kernel's cached pages of a file belong to.
     cached: Mutex<HashMap<Ino, Version>>,
     /// The entries of open directories, by handle.
@@ -87,6 +89,7 @@ pub fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Res
         volume,
         locks: locks.clone(),
         abandoned,
+        read_modes: ReadModes::default(),
         cached: Mutex::default(),
         listings: Mutex::default(),
         _served: served,
@@ -145,7 +148,17 @@ impl FileSystem {
     /// The kernel counts every entry as a lookup.
     fn entry(&self, (described, stat): (Described, Stat)) -> EntryResponse {
         locked(&self.volume.inodes).looked_up(described);
-        entry(stat)
+        let mode = self.read_mode(stat.inode.ino, stat.size);
+        entry(stat, mode)
+    }
+
+    fn attr(&self, stat: Stat) -> AttrResponse {
+        let mode = self.read_mode(stat.inode.ino, stat.size);
+        attr(stat, mode)
+    }
+
+    fn read_mode(&self, ino: Ino, size: u64) -> ReadMode {
+        self.read_modes.choose(locked(&self.volume.inodes).is_root_file(ino), size)
     }
 
     async fn make(
@@ -162,7 +175,8 @@ impl FileSystem {
         Ok(self.entry((made.clone(), made.into())))
     }
 
-    fn opened(&self, file: Arc<SharedFile>, inode: &Inode, flags: OpenFlags) -> OpenResponse {
+    fn opened(&self, file: Arc<SharedFile>, inode: &Inode, size: u64, flags: OpenFlags) -> OpenResponse {
+        let mode = self.read_mode(inode.ino, size);
         let mut cached = locked(&self.cached);
         if flags.acc_mode() != OpenAccMode::O_RDONLY {
             cached.remove(&inode.ino);
@@ -176,7 +190,7 @@ impl FileSystem {
         }
         let unchanged = cached.insert(inode.ino, inode.version) == Some(inode.version);
         let flags = if unchanged { FopenFlags::FOPEN_KEEP_CACHE } else { FopenFlags::empty() };
-        OpenResponse::new(FileHandle(self.volume.add_handle(file, Access::Read)), flags)
+        OpenResponse::new(FileHandle(self.volume.add_handle(file, Access::Read)), flags | mode.open_flags())
     }
 
     fn lock_of(

@@ -1,7 +1,7 @@
 //! The answer to each FUSE request.
 
 use super::FileSystem;
-use super::convert::{attr, attributes_of, errno, file_type, lock_response, name_of, new_inode, page};
+use super::convert::{attributes_of, errno, file_type, lock_response, name_of, new_inode, page};
 use crate::mount::caller::{Fate, fate, while_wanted};
 use crate::mount::file::{OpenFile, Position};
 use crate::mount::outbox::Urgency;
@@ -31,8 +31,8 @@ const FATE_WITHIN: Duration = Duration::from_secs(1);
 
 impl AsyncFilesystem for FileSystem {
     async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
-        // For files that are open for appending. Linux has it from 6.6 on.
-        _ = config.add_capabilities(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
+        // Files that are open for appending bypass the page cache too.
+        self.read_modes.negotiate(config);
         let locks = config.add_capabilities(InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS);
         locks.map_err(|missing| io::Error::other(format!("this kernel's FUSE lacks {missing:?}")))
     }
@@ -42,6 +42,7 @@ impl AsyncFilesystem for FileSystem {
         let found =
             self.run(context, parent, |volume| async move { volume.lookup(parent.0, wanted).await }).await?;
         self.note_name(parent, name, Some(found.0.inode.ino));
+        locked(&self.volume.inodes).note_name(found.0.inode.ino, name.as_bytes());
         Ok(self.entry(found))
     }
 
@@ -56,7 +57,8 @@ impl AsyncFilesystem for FileSystem {
         ino: INodeNo,
         _: Option<FileHandle>,
     ) -> Result<AttrResponse> {
-        self.run(context, ino, |volume| async move { volume.stat(ino.0).await }).await.map(attr)
+        let stat = self.run(context, ino, |volume| async move { volume.stat(ino.0).await }).await?;
+        Ok(self.attr(stat))
     }
 
     async fn setattr(
@@ -78,7 +80,7 @@ impl AsyncFilesystem for FileSystem {
             volume.set_attributes(ino.0, writer, changes.size, attributes).await
         })
         .await
-        .map(attr)
+        .map(|stat| self.attr(stat))
     }
 
     /// The target of a link never changes.
@@ -168,7 +170,7 @@ impl AsyncFilesystem for FileSystem {
                     file.state.lock().await.note_truncation();
                 }
                 self.note_name(parent, name, Some(inode.ino));
-                let opened = self.opened(file, &inode, flags);
+                let opened = self.opened(file, &inode, 0, flags);
                 let created = Described { inode, links: 1 };
                 Ok((self.entry((created.clone(), created.into())), opened))
             }
@@ -221,7 +223,7 @@ impl AsyncFilesystem for FileSystem {
         let is_repeat = locked(&self.volume.inodes).take_repeat(context.pid());
         let (file, stat) =
             self.run(context, ino, |volume| async move { volume.open(ino.0, is_repeat).await }).await?;
-        Ok(self.opened(file, &stat.inode, flags))
+        Ok(self.opened(file, &stat.inode, stat.size, flags))
     }
 
     async fn read(

@@ -6,6 +6,7 @@ use super::{Passed, Volume};
 use crate::mount::caller::while_wanted;
 use crate::mount::fuse::Session;
 use crate::mount::fuse::convert::{file_type, page};
+use crate::mount::read_mode::{ReadMode, ReadModes, is_root_file};
 use crate::served;
 use crate::storage::locked;
 use fuser::asynchronous::{
@@ -32,7 +33,6 @@ use std::time::{Duration, UNIX_EPOCH};
 const DIRECTORY_TTL: Duration = Duration::from_secs(1);
 /// The attributes of an inode never change.
 const ATTRIBUTES_TTL: Duration = Duration::from_secs(3600);
-const PREFERRED_IO_BYTES: u32 = 128 << 10;
 /// What the kernel reads around a page fault or beyond a read crosses the network. A sequential reader has the
 /// mount's own read-ahead.
 const KERNEL_READ_AHEAD_BYTES: u32 = 32 << 10;
@@ -56,6 +56,7 @@ enum Mode {
 
 struct FileSystem {
     volume: Arc<Volume>,
+    read_modes: ReadModes,
     /// The inodes that the kernel knows.
     nodes: Mutex<HashMap<Ino, Node>>,
     files: Mutex<HashMap<u64, Arc<OpenFile<Volume>>>>,
@@ -75,6 +76,7 @@ pub fn mount(volume: Arc<Volume>, point: &Path) -> io::Result<Session> {
     };
     Session::start(source, Some(MountOption::RO), point, |served| FileSystem {
         volume,
+        read_modes: ReadModes::default(),
         nodes: HashMap::from([(ROOT, root)]).into(),
         files: Mutex::default(),
         listings: Mutex::default(),
@@ -91,7 +93,7 @@ fn kind(attributes: &Attributes) -> Kind {
     if attributes.is_directory { Kind::Directory } else { Kind::File }
 }
 
-fn describe(ino: Ino, attributes: &Attributes) -> FileAttr {
+fn describe(ino: Ino, attributes: &Attributes, mode: ReadMode) -> FileAttr {
     let time = Timestamp::from_nanosecond(attributes.mtime_ns.into()).map_or(UNIX_EPOCH, Into::into);
     FileAttr {
         ino: INodeNo(ino),
@@ -108,13 +110,17 @@ fn describe(ino: Ino, attributes: &Attributes) -> FileAttr {
         gid: 0,
         rdev: 0,
         flags: 0,
-        blksize: PREFERRED_IO_BYTES,
+        blksize: mode.block_bytes(),
     }
 }
 
 impl FileSystem {
     fn node(&self, ino: INodeNo) -> Result<(ByteBuf, Attributes)> {
         locked(&self.nodes).get(&ino.0).map(|node| (node.path.clone(), node.attributes)).ok_or(Errno::ESTALE)
+    }
+
+    fn read_mode(&self, path: &[u8], attributes: &Attributes) -> ReadMode {
+        self.read_modes.choose(is_root_file(path), attributes.size)
     }
 
     /// Opens an inode in passthrough mode if it is in that mode or can be. Otherwise gives the descriptor back.
@@ -173,6 +179,7 @@ impl AsyncFilesystem for FileSystem {
     async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
         // A kernel whose own limit is lower keeps that.
         _ = config.set_max_readahead(KERNEL_READ_AHEAD_BYTES);
+        self.read_modes.negotiate(config);
         // Linux has it from 6.9 on. Without it, no backing file can be opened.
         if config.add_capabilities(InitFlags::FUSE_PASSTHROUGH).is_ok() {
             config.set_max_stack_depth(1).map_err(|_| io::Error::other("FUSE refuses a stack depth of 1"))?;
@@ -184,12 +191,13 @@ impl AsyncFilesystem for FileSystem {
         let path = child(&self.node(parent)?.0, name.as_bytes());
         let attributes = self.run(context, &path, served::stat(&*self.volume, &path)).await?;
         let ino = ino_of(&path, &attributes);
+        let described = describe(ino, &attributes, self.read_mode(&path, &attributes));
         locked(&self.nodes)
             .entry(ino)
             .or_insert(Node { path, attributes, lookups: 0, is_cached: false })
             .lookups += 1;
         let ttl = if attributes.is_directory { DIRECTORY_TTL } else { Duration::ZERO };
-        Ok(EntryResponse::new(ttl, ttl, describe(ino, &attributes), Generation(0)))
+        Ok(EntryResponse::new(ttl, ttl, described, Generation(0)))
     }
 
     async fn forget(&self, forgets: &[Forget]) {
@@ -204,7 +212,11 @@ impl AsyncFilesystem for FileSystem {
     }
 
     async fn getattr(&self, _: &RequestContext, ino: INodeNo, _: Option<FileHandle>) -> Result<AttrResponse> {
-        Ok(AttrResponse::new(ATTRIBUTES_TTL, describe(ino.0, &self.node(ino)?.1)))
+        let (path, attributes) = self.node(ino)?;
+        Ok(AttrResponse::new(
+            ATTRIBUTES_TTL,
+            describe(ino.0, &attributes, self.read_mode(&path, &attributes)),
+        ))
     }
 
     async fn open(
@@ -228,7 +240,11 @@ impl AsyncFilesystem for FileSystem {
         let (opened, local) = match self.pass_through(context, ino.0, handle, local) {
             Mode::Passthrough(opened) => (opened, None),
             Mode::Cached(local) => {
-                (OpenResponse::new(handle, FopenFlags::FOPEN_KEEP_CACHE | FopenFlags::FOPEN_NOFLUSH), local)
+                // What the kernel reads ahead in a local file does not cross the network.
+                let mode =
+                    if local.is_some() { ReadMode::Cached } else { self.read_mode(&path, &attributes) };
+                let flags = FopenFlags::FOPEN_KEEP_CACHE | FopenFlags::FOPEN_NOFLUSH | mode.open_flags();
+                (OpenResponse::new(handle, flags), local)
             }
         };
         locked(&self.files)

@@ -2,6 +2,7 @@
 
 use super::super::all;
 use super::cases::run;
+use crate::storage::has_direct_reads;
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Up, on_bench, poll};
 use gaggle_tests::kube::SOON;
@@ -39,6 +40,15 @@ soon has_no_claim
 exits 2 run --detach; says 'gaggle volume serve'
 gaggle kubeconfig --user val --role view -n default > val
 exits 1 gaggle --kubeconfig val map --image busybox --in-place -o out data/small -- cat {input}; says 'the role edit'
+"#;
+
+/// Twenty baskets of 170 KB, and `$most` bytes for sending them.
+const BASKETS: &str = r#"
+head -c 21MB /dev/urandom > a.root
+line='for n in $(seq 1 6 120); do dd if=$1 bs=170000 skip=$n count=1 2> /dev/null; done | md5sum'
+before=$(sent)
+ok map "${away[@]}" -o out a.root -- sh -c "$line" sh {input}; used=$(($(sent) - before))
+is "$(sh -c "$line" sh a.root)" out/a.root; echo $used; [ $used -gt 3400000 ]; [ $used -lt $most ]
 "#;
 
 /// The command takes a read error for the end of the file, and succeeds.
@@ -174,8 +184,10 @@ fn tasks_read_files_where_they_are_and_wait_for_their_source() {
             }
             script(bench, "killed", AFTER_RESTART)
         };
+        let most = if has_direct_reads(bench.desktop(2))? { 5_000_000 } else { 13_600_000 };
         all([
             script(bench, "sparse", SPARSE_READS),
+            script(bench, "baskets", &format!("most={most}{BASKETS}")),
             script(bench, "changed", CHANGED),
             restarted(),
             script(bench, "served", SERVED),
