@@ -116,6 +116,23 @@ serve; soon lists jobs 'reader.*Complete'; gaggle logs job/reader > read; is "$(
 ok gaggle volume rm raw; code=0; wait $source || code=$?; [ $code = 1 ]; grep 'the volume raw was deleted' log
 "#;
 
+/// A ROOT file bypasses the page cache, and can still be mapped as uproot does it. The pod only keeps the volume mounted.
+const MAPPED: &str = r#"
+mkdir data; head -c 3MiB /dev/urandom > data/a.root
+gaggle kubeconfig --user dan --role edit -n default --server $guest > dan
+gaggle-client --kubeconfig dan volume serve data far > log 2>&1 & source=$!; soon grep serving log
+gaggle apply -f - <<< "{apiVersion: v1, kind: Pod, metadata: {name: holder}, spec: {nodeName: d1, terminationGracePeriodSeconds: 0,
+  volumes: [{name: v, persistentVolumeClaim: {claimName: far}}],
+  containers: [{name: main, image: busybox, volumeMounts: [{name: v, mountPath: /v}], command: [sleep, '600']}]}}"
+soon lists pods 'holder.*Running'; uid=$(gaggle get pod holder -o yaml | sed -n 's/^  uid: //p' | tr -d '"')
+/usr/bin/python3 - "$GAGGLE_DATA_DIR"/storage/mounts/$uid/*/a.root > mapped <<END
+import mmap, sys
+with open(sys.argv[1], "rb") as file:
+    sys.stdout.buffer.write(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+END
+cmp mapped data/a.root; gaggle delete pod holder; ok gaggle volume rm far; wait $source || true
+"#;
+
 /// On d1 the mount has the files' descriptors.  After a change, a task fails and a server goes on.
 const BESIDE: &str = r#"
 head -c 30MiB /dev/urandom > f; mkdir data; head -c 2MiB /dev/urandom > data/g
@@ -191,6 +208,7 @@ fn tasks_read_files_where_they_are_and_wait_for_their_source() {
             script(bench, "changed", CHANGED),
             restarted(),
             script(bench, "served", SERVED),
+            script(bench, "mapped", MAPPED),
             script(bench, "beside", BESIDE),
         ])
     });
