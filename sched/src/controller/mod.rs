@@ -45,6 +45,7 @@ pub(crate) mod harness;
 
 pub use access::AccessController;
 pub use garbage::scope::OF_CLUSTER;
+pub use job::unlist_disrupted;
 pub use pods::{DISRUPTION_TARGET, is_batch, is_finished, is_of_job, is_ready, qos_class, says_ready};
 pub use replicaset::DELETION_COST;
 

@@ -41,6 +41,11 @@ fn parts(node: &Desktop, gone: &str) -> Result<Vec<Value>> {
         };
         Ok((pods.len() == 3 && pods.iter().all(runs)).then_some(pods))
     })
+    .with_context(|| {
+        let logs = node
+            .exec("for pod in $(kubectl get pods -o name); do kubectl logs --prefix --tail 30 $pod; done");
+        logs.map_or_else(|error| format!("{error:#}"), |logs| logs.stdout)
+    })
 }
 
 #[test]
@@ -64,8 +69,13 @@ fn full_snakemake_finishes_on_a_shared_volume_despite_a_stopped_container_and_a_
 
         let stopped = elsewhere(parts(one, "")?)?;
         let stop = format!("stop -t 1 $(docker ps -qf label=gaggle.dev/pod-name={})", name_of(&stopped));
+        // Snakemake gives up if it lists a pod with an exit code. It looks only every ten seconds, and a watch misses nothing.
+        let watch = one.start("kubectl get pods -l job-name --watch -o json")?;
+        watch.wait_for(name_of(&stopped), PATIENCE)?;
         bench.named(&node_of(&stopped))?.docker(&stop)?.ok()?;
         let lost = elsewhere(parts(one, name_of(&stopped))?)?;
+        let watched = watch.stdout();
+        ensure!(!watched.contains("exitCode"), "the stopped pod was listed with its exit code: {watched}");
         bench.named(&node_of(&lost))?.power_cut()?;
         parts(one, name_of(&lost))?;
 

@@ -14,7 +14,7 @@ use crate::spec::{self, Context, ImageWish, Source};
 use futures::FutureExt;
 use gaggle_common::panics::contain;
 use gaggle_sched::confinement::check_claims;
-use gaggle_sched::controller::{Note, deletion};
+use gaggle_sched::controller::{Note, deletion, unlist_disrupted};
 use gaggle_sched::state::{Key, Txn, Write};
 use k8s_openapi::api::core::v1::{LifecycleHandler, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -403,12 +403,14 @@ impl Shell {
         let Some(shown) = shown.filter(|shown| shown.uid() == uid) else { return };
         let noted = shown.typed::<Pod>().and_then(|pod| pod.status.clone());
         let status = entry.memory.status.clone().map(|status| planner::with_others(status, noted.as_ref()));
-        let status = status.and_then(|status| serde_json::to_value(status).ok());
-        if let Some(status) = status
+        if let Some(typed) = status
+            && let Ok(status) = serde_json::to_value(&typed)
             && shown.value().get("status") != Some(&status)
         {
-            let (uid, seen) = (uid.to_owned(), Some(shown.revision()));
-            writes.push(Write::Status { key: key.clone(), uid, status, seen });
+            writes.extend(self.inputs.view.read(|store| unlist_disrupted(store, &key, &shown, &typed)));
+            // An earlier write checks the revision, and changes it.
+            let seen = writes.is_empty().then(|| shown.revision());
+            writes.push(Write::Status { key: key.clone(), uid: uid.to_owned(), status, seen });
         }
         if entry.forgotten
             && let Some(removal @ Write::Delete { .. }) = deletion::finish(&key, &shown)

@@ -11,7 +11,7 @@ pub(super) const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 pub(super) const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 pub(super) const INDEX_FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
-const JOB_NAME: [&str; 2] = ["job-name", "batch.kubernetes.io/job-name"];
+pub(super) const JOB_NAME: [&str; 2] = ["job-name", "batch.kubernetes.io/job-name"];
 const CONTROLLER_UID: [&str; 2] = ["controller-uid", "batch.kubernetes.io/controller-uid"];
 /// A host name is a DNS label.
 const HOSTNAME_LIMIT: usize = 63;

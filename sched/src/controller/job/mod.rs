@@ -32,6 +32,7 @@ use std::sync::{Mutex, PoisonError};
 pub(super) use failure::finished_at;
 pub(super) use memory::remembered;
 pub(crate) use merge::merge;
+pub use single::unlist_disrupted;
 
 const NAME: &str = "job-controller";
 const PODS: Resource = Resource::fixed("pods");

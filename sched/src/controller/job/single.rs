@@ -6,16 +6,17 @@
 
 use super::super::deletion::{self, Grace};
 use super::super::loaded::{Loaded, set, set_list};
-use super::super::{Note, pods};
+use super::super::{Note, owners, pods};
 use super::NAME;
-use super::birth::TRACKING;
+use super::birth::{JOB_NAME, TRACKING};
 use super::failure::was_ended;
 use super::tally::{Groups, was_stopped};
-use crate::state::{Key, Write};
-use k8s_openapi::api::batch::v1::JobSpec;
-use k8s_openapi::api::core::v1::Pod;
+use crate::state::{Key, Object, Store, Write};
+use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
+use std::sync::Arc;
 
 /// The label of a disrupted pod that has left its Job. Its value is the Job's name.
 const DISRUPTED_JOB: &str = "gaggle.dev/disrupted-job";
@@ -26,6 +27,34 @@ pub(super) fn shows_one_pod(spec: &JobSpec) -> bool {
         && spec.pod_failure_policy.is_none()
         && spec.completions.unwrap_or(1) == 1
         && spec.parallelism.unwrap_or(1) <= 1
+}
+
+/// Whether a disruption has ended the pod, or one of its containers. The phase follows once the pod's files are saved.
+fn shows_disrupted_exit(pod: &Pod) -> bool {
+    let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let mut exits = containers.filter_map(|container| container.state.as_ref()?.terminated.as_ref());
+    match pods::phase(pod) {
+        "Failed" => was_ended(pod),
+        "Succeeded" => was_stopped(pod, false),
+        _ => was_ended(pod) && exits.any(|exit| exit.exit_code != 0 || pods::is_lost(pod)),
+    }
+}
+
+/// Removes the labels with the Job's name from a pod that will leave its Job, if `status` shows its exit.
+///
+/// The pod's agent commits this together with the status. The Job's controller acts later, and a client that listed the Job's
+/// pods in between would take the exit code for the task's own.
+pub fn unlist_disrupted(store: &Store, key: &Key, pod: &Arc<Object>, status: &PodStatus) -> Option<Write> {
+    let pod = Loaded::<Pod>::from_object(key.clone(), pod)?;
+    let job = Loaded::<Job>::get(store, &owners::controller_key::<Job>(key, &pod.object)?)?;
+    // A selector of the user's own may depend on those labels.
+    job.spec.as_ref().filter(|spec| shows_one_pod(spec) && spec.manual_selector != Some(true))?;
+    let reported = Pod { metadata: pod.metadata.clone(), spec: None, status: Some(status.clone()) };
+    let is_uncounted = deletion::finalizers(&pod.object).any(|name| name == TRACKING);
+    let mut labels =
+        pod.metadata.labels.clone().filter(|_| is_uncounted && shows_disrupted_exit(&reported))?;
+    let removed = JOB_NAME.iter().filter_map(|name| labels.remove(*name)).count();
+    (removed > 0).then(|| pod.edit(|value| set(value, &["metadata", "labels"], json!(labels))))
 }
 
 /// Takes the finished pods that did not count out of the Job, in place of their `releases`. The Events keep the reasons.

@@ -131,7 +131,7 @@ impl Tally {
 
 /// Whether a pod ended well because it was asked to end, by its Job that has failed or for the sake of its node: many a program
 /// does, and its work is not done. (Kubernetes takes it for done.)
-pub(super) fn was_stopped(pod: &Loaded<Pod>, ending: bool) -> bool {
+pub(super) fn was_stopped(pod: &Pod, ending: bool) -> bool {
     pods::is_terminating(pod) && (ending || pods::is_lost(pod))
 }
 

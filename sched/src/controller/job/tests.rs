@@ -371,6 +371,64 @@ fn a_job_of_one_attempt_shows_one_pod_through_every_disruption() {
     assert_eq!(listed(&world).len(), 1, "a pod that failed by itself stays");
 }
 
+/// Snakemake stops its whole run if the one pod that it lists has an exit code other than 0.
+#[test]
+fn a_pod_is_unlisted_with_its_exit_code_only_if_it_will_leave_its_job() {
+    let disrupted =
+        json!([{"type": pods::DISRUPTION_TARGET, "status": "True", "reason": "TerminationByKubelet"}]);
+    let own = json!({"job-name": "rule"});
+    let single = json!({"backoffLimit": 0});
+    let manual = json!({"backoffLimit": 0, "manualSelector": true, "selector": {"matchLabels": own}});
+    let none = json!([]);
+    for (spec, is_deleted, phase, exit, conditions, is_unlisted) in [
+        (&single, false, "Failed", None, &disrupted, true),
+        (&single, false, "Running", Some(137), &disrupted, true),
+        (&single, false, "Running", Some(0), &disrupted, true),
+        (&single, true, "Failed", Some(137), &none, true),
+        (&single, true, "Running", Some(137), &none, true),
+        (&single, true, "Succeeded", Some(0), &disrupted, true),
+        (&single, false, "Running", None, &disrupted, false),
+        (&single, false, "Running", Some(1), &none, false),
+        (&single, false, "Failed", Some(1), &none, false),
+        (&single, true, "Running", Some(0), &none, false),
+        (&single, true, "Succeeded", Some(0), &none, false),
+        (&json!({"backoffLimit": 1}), false, "Failed", Some(137), &disrupted, false),
+        (&manual, false, "Failed", Some(137), &disrupted, false),
+    ] {
+        let case = format!("{spec}, {is_deleted}, {phase}, {exit:?}, {conditions}");
+        let mut world = World::with_nodes(35, 1);
+        let job = world.create::<Job>("default", "rule", manifest(single.clone()));
+        run(&mut world, |_| Act::Serve);
+        let (key, _) = world.pods().remove(0);
+        world
+            .edit(&job, |job| job["spec"].as_object_mut().unwrap().extend(spec.as_object().unwrap().clone()));
+        if is_deleted {
+            world.delete(&key);
+        }
+        let state = exit.map_or(json!({"running": {}}), |code| json!({"terminated": {"exitCode": code}}));
+        let container = json!({"name": "main", "state": state});
+        let mut status = json!({"phase": phase, "conditions": conditions, "containerStatuses": [container]});
+        let typed = serde_json::from_value(status.clone()).unwrap();
+        let write = super::unlist_disrupted(&world.store, &key, world.store.get(&key).unwrap(), &typed);
+        assert_eq!(write.is_some(), is_unlisted, "{case}");
+        let Some(write) = write else { continue };
+        world.txn(write.into());
+        if phase == "Running" {
+            status["phase"] = "Failed".into();
+        }
+        world.edit(&key, |pod| pod["status"] = status);
+        assert!(!world.value(&key)["metadata"]["labels"].to_string().contains("job-name"), "{case}");
+        assert!(
+            super::unlist_disrupted(&world.store, &key, world.store.get(&key).unwrap(), &typed).is_none()
+        );
+
+        run(&mut world, |_| Act::Succeed);
+        assert_eq!(ended(&world, &job).map(|(end, _)| end), Some("Complete"), "{case}");
+        let has_event = !world.said("DisruptedPodDeleted").is_empty();
+        assert_eq!(has_event, *conditions == disrupted, "{case}");
+    }
+}
+
 #[test]
 fn a_disrupted_pod_stays_for_its_log_until_its_job_is_deleted() {
     let mut world = World::with_nodes(34, 2);
