@@ -46,13 +46,15 @@ fn shows_disrupted_exit(pod: &Pod) -> bool {
 /// pods in between would take the exit code for the task's own.
 pub fn unlist_disrupted(store: &Store, key: &Key, pod: &Arc<Object>, status: &PodStatus) -> Option<Write> {
     let pod = Loaded::<Pod>::from_object(key.clone(), pod)?;
+    let reported = Pod { metadata: pod.metadata.clone(), spec: None, status: Some(status.clone()) };
+    let is_uncounted = deletion::finalizers(&pod.object).any(|name| name == TRACKING);
+    if !is_uncounted || !shows_disrupted_exit(&reported) {
+        return None;
+    }
     let job = Loaded::<Job>::get(store, &owners::controller_key::<Job>(key, &pod.object)?)?;
     // A selector of the user's own may depend on those labels.
     job.spec.as_ref().filter(|spec| shows_one_pod(spec) && spec.manual_selector != Some(true))?;
-    let reported = Pod { metadata: pod.metadata.clone(), spec: None, status: Some(status.clone()) };
-    let is_uncounted = deletion::finalizers(&pod.object).any(|name| name == TRACKING);
-    let mut labels =
-        pod.metadata.labels.clone().filter(|_| is_uncounted && shows_disrupted_exit(&reported))?;
+    let mut labels = pod.metadata.labels.clone()?;
     let removed = JOB_NAME.iter().filter_map(|name| labels.remove(*name)).count();
     (removed > 0).then(|| pod.edit(|value| set(value, &["metadata", "labels"], json!(labels))))
 }
