@@ -245,6 +245,7 @@ impl Group {
             let blank = AtomicBool::new(state.last_log_id.is_none() && !identity.founder);
             let pulse = Arc::new(Pulse::default());
             pulse.settled(machine.voters());
+            let stop = CancellationToken::new();
             let links = Links {
                 network,
                 group: identity.group.clone(),
@@ -253,6 +254,7 @@ impl Group {
                 flushed: log.flushed(),
                 resigned_until: Arc::default(),
                 progress: Arc::default(),
+                stop: stop.clone(),
             };
             let raft = Raft::new(config.id(), settings, links.clone(), log.clone(), machine)
                 .await
@@ -275,7 +277,7 @@ impl Group {
             );
             let (status_sender, status) = watch::channel(first);
             let (queue, waiting) = mpsc::channel(proposer::QUEUE);
-            let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+            let tasks = TaskTracker::new();
             let changing = Arc::default();
             let keeper = Keeper {
                 raft: raft.clone(),

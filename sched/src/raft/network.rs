@@ -18,6 +18,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// How long replication leaves a peer alone that could not be reached: short, since a desktop that came back
 /// should catch up before anyone notices, and a failed dial is cheap.
@@ -66,6 +67,8 @@ pub(super) struct Links {
     pub resigned_until: Arc<Mutex<Option<Instant>>>,
     /// When each peer last took entries or a part of a snapshot, or was installing one.
     pub progress: Arc<Mutex<HashMap<NodeId, Instant>>>,
+    /// Cancels all calls when the group stops. A replication task holds the log open while it waits for a peer.
+    pub stop: CancellationToken,
 }
 
 impl Links {
@@ -90,7 +93,8 @@ impl Links {
             return Err("this node is stuck".into());
         }
         let frame = wire::encode(&self.group, self.epoch, request).map_err(|error| error.to_string())?;
-        let reply = self.network.call(peer, frame).await?;
+        let reply = self.stop.run_until_cancelled(self.network.call(peer, frame)).await;
+        let reply = reply.ok_or("this node is stopping")??;
         match wire::decode(&self.group, self.epoch, &reply).map_err(|error| error.to_string())? {
             Reply::Refused(why) => Err(why),
             reply => Ok(reply),

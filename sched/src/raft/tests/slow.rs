@@ -95,6 +95,19 @@ async fn a_newcomer_whose_snapshot_takes_longer_than_the_deadline_becomes_a_vote
     bench.end([leader, newcomer]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_waits_for_silent_peers_closes_its_log_when_it_stops() {
+    let mut bench = Bench::new();
+    let mut groups = bench.flock(&["b", "c"]).await;
+    write(&groups["a"], "x").await;
+    bench.hub.delay(10 * PATIENCE);
+    // The first append has timed out by then, and the second waits for longer.
+    tokio::time::sleep(config::APPEND_PATIENCE + Duration::from_secs(1)).await;
+    bench.kill("a").await;
+    groups.insert("a".into(), bench.restart("a").await);
+    bench.end(groups.into_values()).await;
+}
+
 /// Counts how often a snapshot's first part is sent.
 struct Transfers {
     port: Arc<dyn Network>,
