@@ -69,17 +69,19 @@ pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Se
     let mut members = membership.members();
     let (status, mut whole) = (flock.status.clone(), flock.clone());
     let mut lead = flock.lead.clone();
-    let (nodes_tx, nodes) = watch::channel(Arc::default());
+    let (nodes_tx, nodes) = watch::channel(Arc::<Vec<_>>::default());
     let (images_tx, images) = watch::channel(Arc::default());
     tasks::spawn_forever("node reports", async move {
         let mut restarts = flock::Restarts::default();
         loop {
             let group = status.borrow().group.clone();
-            let reports = flock::node_reports(&members.borrow_and_update(), &group, &whole.held());
-            let reports = restarts.bridge(reports, std::time::Instant::now());
+            let gossiped = members.borrow_and_update().clone();
+            let instant = std::time::Instant::now();
+            restarts.detect(&nodes_tx.borrow(), &flock::starting_peers(&gossiped), instant);
+            let reports = restarts.bridge(flock::node_reports(&gossiped, &group, &whole.held()), instant);
             let is_failover = reports.iter().any(|report| !report.alive && report.since < FAILOVER);
             let period = if is_failover { FAILOVER_REPORT_EVERY } else { REPORT_EVERY };
-            let held = Arc::new(flock::images_by_node(&members.borrow()));
+            let held = Arc::new(flock::images_by_node(&gossiped));
             if nodes_tx.send(Arc::new(reports)).is_err() {
                 return;
             }

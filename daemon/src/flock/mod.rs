@@ -35,6 +35,7 @@ pub(crate) use clones::until_cloned;
 pub use evicted::{bring_forever, refuse_forever, until_evicted};
 pub use handle::{Flock, FlockConfig, LeaveProgress};
 pub use propose::ToLeader;
+pub(crate) use reports::starting_peers;
 pub use reports::{images_by_node, node_reports};
 pub(crate) use restarts::{RESTARTING, Restarts};
 pub(crate) use shell::is_guest;

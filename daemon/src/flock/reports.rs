@@ -47,6 +47,14 @@ pub fn node_reports(members: &[Member], group: &str, held: &BTreeSet<String>) ->
     reports.collect()
 }
 
+/// The live peers whose daemon is starting: it takes part in gossip, but has not yet published its node and its group.
+pub(crate) fn starting_peers(members: &[Member]) -> BTreeSet<String> {
+    let has_group = |member: &Member| member.group.as_ref().is_some_and(|facts| !facts.group.is_empty());
+    let starting =
+        members.iter().filter(|member| member.alive && (member.node.is_none() || !has_group(member)));
+    starting.map(|member| peer_text(member.peer)).collect()
+}
+
 /// Which images each node, by name, says it holds.
 pub fn images_by_node(members: &[Member]) -> BTreeMap<String, BTreeSet<String>> {
     let alive = members.iter().filter(|member| member.alive);
@@ -55,4 +63,40 @@ pub fn images_by_node(members: &[Member]) -> BTreeMap<String, BTreeSet<String>> 
             Some((member.node.as_ref()?.name.clone(), member.images.iter().cloned().collect()))
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gaggle_gossip::PeerId;
+    use gaggle_gossip::membership::{GroupFacts, NodeFacts};
+
+    #[test]
+    fn a_live_member_is_starting_until_it_has_published_its_node_and_a_group() {
+        for (alive, has_node, group, is_starting) in [
+            (true, false, None, true),
+            (true, false, Some("ours"), true),
+            (true, true, None, true),
+            (true, true, Some(""), true),
+            (true, true, Some("ours"), false),
+            (true, true, Some("another"), false),
+            (false, false, None, false),
+        ] {
+            let member = Member {
+                peer: PeerId::random(),
+                generation: 1,
+                alive,
+                connected: alive,
+                node: has_node.then(NodeFacts::default),
+                group: group.map(|group| GroupFacts { group: group.into(), ..GroupFacts::default() }),
+                images: Default::default(),
+                since: std::time::Instant::now(),
+            };
+            assert_eq!(
+                starting_peers(&[member]).len(),
+                usize::from(is_starting),
+                "{alive} {has_node} {group:?}"
+            );
+        }
+    }
 }

@@ -1,7 +1,7 @@
-//! Patience with nodes whose daemon announced a restart, so that their pods are not replaced meanwhile.
+//! Patience with nodes whose daemon restarts, so that their pods are not replaced meanwhile.
 
 use gaggle_sched::controller::node::NodeReport;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// The problem that a node gossips just before its daemon exits for a restart.
@@ -9,11 +9,26 @@ pub(crate) const RESTARTING: &str = "the daemon is restarting";
 /// After this long, a node that has not returned is treated as failed.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// By peer: its last report, and when it announced the restart.
+/// By peer: its last report, and when the restart began.
 #[derive(Default)]
 pub(crate) struct Restarts(BTreeMap<String, (NodeReport, Instant)>);
 
 impl Restarts {
+    /// Notes the restarts that were not announced, as after a crash: the `starting` peers that have a report in `previous`,
+    /// the last result of [`Self::bridge`].
+    pub(crate) fn detect(&mut self, previous: &[NodeReport], starting: &BTreeSet<String>, now: Instant) {
+        for last in previous.iter().filter(|last| !last.leaving && starting.contains(&last.peer)) {
+            let restarting = NodeReport {
+                alive: true,
+                since: Duration::ZERO,
+                ready: false,
+                problem: RESTARTING.to_owned(),
+                ..last.clone()
+            };
+            self.0.entry(last.peer.clone()).or_insert((restarting, now));
+        }
+    }
+
     /// Reports a restarting node as alive but not ready, both while it is silent and while its new daemon has not yet
     /// said who it is.
     pub(crate) fn bridge(&mut self, mut reports: Vec<NodeReport>, now: Instant) -> Vec<NodeReport> {
@@ -41,18 +56,38 @@ impl Restarts {
 mod tests {
     use super::*;
 
-    /// Whether the node counts as alive after each step of seconds, liveness and problem; `None`: it has no report.
-    fn alive(steps: &[(u64, Option<(bool, &str)>)]) -> Vec<bool> {
-        let (mut restarts, start) = (Restarts::default(), Instant::now());
-        let report = |(alive, problem): (bool, &str)| NodeReport {
+    /// What gossip says of the node.
+    #[derive(Clone, Copy)]
+    enum Gossip {
+        Alive(&'static str),
+        Dead(&'static str),
+        Left,
+        Starting,
+    }
+    use Gossip::{Alive, Dead, Left, Starting};
+
+    /// Whether the node counts as alive after each step, at the given second.
+    fn alive(steps: &[(u64, Gossip)]) -> Vec<bool> {
+        let mut restarts = Restarts::default();
+        let mut reports = Vec::new();
+        let start = Instant::now();
+        let report = |alive, problem: &str| NodeReport {
             peer: "a".into(),
             alive,
             problem: problem.into(),
             ..NodeReport::default()
         };
-        let step = |(seconds, said): &(u64, Option<(bool, &str)>)| {
-            let reports =
-                restarts.bridge(Vec::from_iter(said.map(report)), start + Duration::from_secs(*seconds));
+        let step = |&(seconds, gossip): &(u64, Gossip)| {
+            let now = start + Duration::from_secs(seconds);
+            let reported = match gossip {
+                Alive(problem) => Some(report(true, problem)),
+                Dead(problem) => Some(report(false, problem)),
+                Left => Some(NodeReport { leaving: true, ..report(false, "") }),
+                Starting => None,
+            };
+            let starting = BTreeSet::from_iter(reported.is_none().then(|| "a".to_owned()));
+            restarts.detect(&reports, &starting, now);
+            reports = restarts.bridge(Vec::from_iter(reported), now);
             reports.iter().any(|report| report.alive)
         };
         steps.iter().map(step).collect()
@@ -60,12 +95,26 @@ mod tests {
 
     #[test]
     fn a_restart_is_bridged_and_a_later_crash_is_not() {
-        let (announced, silent) = (Some((true, RESTARTING)), Some((false, RESTARTING)));
-        let steps = [(0, announced), (2, silent), (4, None), (5, Some((true, ""))), (7, Some((false, "")))];
+        let announced = Alive(RESTARTING);
+        let silent = Dead(RESTARTING);
+        let steps = [(0, announced), (2, silent), (4, Starting), (5, Alive("")), (7, Dead(""))];
         assert_eq!(alive(&steps), [true, true, true, true, false]);
         assert_eq!(
             alive(&[(0, announced), (29, silent), (30, silent), (31, silent)]),
             [true, true, false, false]
         );
+    }
+
+    #[test]
+    fn a_daemon_that_starts_after_a_crash_is_bridged_for_a_limited_time() {
+        let steps = [(0, Alive("")), (1, Starting), (9, Starting), (10, Alive("")), (12, Dead(""))];
+        assert_eq!(alive(&steps), [true, true, true, true, false]);
+        let steps = [(0, Dead("")), (1, Starting), (30, Starting), (31, Starting), (32, Starting)];
+        assert_eq!(alive(&steps), [false, true, true, false, false]);
+    }
+
+    #[test]
+    fn a_first_start_and_a_return_after_leaving_are_no_restarts() {
+        assert_eq!(alive(&[(0, Starting), (1, Left), (2, Starting)]), [false, false, false]);
     }
 }

@@ -269,8 +269,11 @@ fn reconcile(
 fn unreported(store: &Store, node: &Loaded<Node>, is_evicted: bool, now: &Time, config: &NodeConfig) -> Plan {
     let mut plan = Plan::default();
     let updated = object::unreachable(node, now);
-    let dead_for =
-        if updated == *node.object.value() { object::not_ready_for(node, now) } else { Duration::ZERO };
+    let dead_for = match updated == *node.object.value() {
+        // The condition's timestamp is rounded down to a second, which is all of the grace period.
+        true => object::not_ready_for(node, now).saturating_sub(Duration::from_secs(1)),
+        false => Duration::ZERO,
+    };
     if updated != *node.object.value() {
         let message = format!("Node {} status is now: NodeNotReady", node.key.name);
         plan.events.push(Note::normal(&node.key, NAME, "NodeNotReady", message));

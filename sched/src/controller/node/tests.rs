@@ -466,6 +466,23 @@ fn a_desktop_that_membership_never_heard_of_is_dead() {
 }
 
 #[test]
+fn an_unreported_node_gets_its_whole_grace_period() {
+    let mut world = World::with_nodes(11, 1);
+    let toleration = json!({"key": object::UNREACHABLE, "operator": "Exists", "tolerationSeconds": 0});
+    let key = pod(&mut world, "bare", json!({"tolerations": [toleration]}));
+    world.run();
+    world.reports.remove("desk-0");
+    world.reconcile_nodes();
+    // The timestamps of two moments that are a millisecond apart may differ by a second.
+    world.advance(1);
+    world.reconcile_nodes();
+    assert_ne!(world.value(&key)["status"]["phase"], "Failed");
+    world.advance(1);
+    world.reconcile_nodes();
+    assert_eq!(world.value(&key)["status"]["phase"], "Failed");
+}
+
+#[test]
 fn finished_pods_are_not_decoded_for_a_live_or_a_dead_node() {
     let mut world = World::with_nodes(2, 2);
     for index in 0..100 {
