@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 /// By then a leader that has lost its power is known to be unreachable, which an election does not wait for.
 const JUDGED_AFTER: Duration = Duration::from_secs(6);
 
+/// A new leader has no quorum until it has collected its leases. For this long, that is part of its election.
+const TAKEOVER: Duration = Duration::from_secs(1);
+
 /// What ended with the return of quorum in the same epoch. A new epoch is reported by the node that begins it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Report {
@@ -87,11 +90,13 @@ pub(super) struct Outages {
     led: Option<FlockStatus>,
     current: Option<Outage>,
     elections: Vec<Election>,
+    /// When this node last won an election.
+    won_at: Option<Instant>,
 }
 
 impl Outages {
     pub fn new(me: PeerId) -> Self {
-        Self { me, led: None, current: None, elections: Vec::new() }
+        Self { me, led: None, current: None, elections: Vec::new(), won_at: None }
     }
 
     /// Returns what this node is to report, as the one that led afterwards. `is_together`: more than half of the members
@@ -133,7 +138,9 @@ impl Outages {
         let Some(before) = before.filter(|_| status.leader == Some(self.me)) else { return Vec::new() };
         let term = status.term;
         let previous = before.leader.filter(|_| before.term != term);
-        let lost = outage.filter(|outage| outage.fewest.is_some() || previous.is_none()).map(|outage| {
+        self.won_at = previous.map(|_| now).or(self.won_at);
+        let is_takeover = self.won_at.is_some_and(|at| now - at < TAKEOVER);
+        let lost = outage.filter(|outage| outage.fewest.is_some() || !is_takeover).map(|outage| {
             let cause = outage.fewest.map_or(Loss::Late, |(there, of)| Loss::TooFew { there, of });
             Report::QuorumLost { lasted: now - outage.since, cause }
         });
@@ -197,5 +204,24 @@ mod tests {
 
         see(unled(3), true);
         assert_eq!(see(FlockStatus { epoch: 1, ..led(me, 1) }, true), []);
+    }
+
+    #[test]
+    fn a_new_leader_that_collects_its_leases_reports_no_loss_of_quorum() {
+        let [me, other] = [(); 2].map(|()| PeerId::random());
+        let mut outages = Outages::new(me);
+        let start = Instant::now();
+        let mut reasons = |millis, leader: Option<PeerId>, term| {
+            let quorum = leader.is_some();
+            let status = FlockStatus { quorum, current: true, leader, term, ..FlockStatus::default() };
+            let reports = outages.observe(&status, true, |_| false, start + Duration::from_millis(millis));
+            Vec::from_iter(reports.iter().map(Report::reason))
+        };
+        assert!(reasons(0, Some(other), 1).is_empty());
+        assert_eq!(reasons(1000, Some(me), 2), ["LeaderElected"]);
+        assert!(reasons(1001, None, 2).is_empty());
+        assert!(reasons(1004, Some(me), 2).is_empty());
+        assert!(reasons(1100, None, 2).is_empty());
+        assert_eq!(reasons(2500, Some(me), 2), ["QuorumLost"]);
     }
 }
