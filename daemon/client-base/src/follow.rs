@@ -1,6 +1,7 @@
 //! Lists a collection and watches what becomes of it, across watches that end and versions that expire.
 
 use super::connection::{Connection, JSON, RequestError};
+use super::json::{items, text};
 use super::query::Query;
 use axum::body::Bytes;
 use axum::http::Method;
@@ -33,6 +34,14 @@ pub enum Seen<'a> {
     Deleted(&'a Value),
 }
 
+impl<'a> Seen<'a> {
+    /// The list or the object.
+    pub fn value(&self) -> &'a Value {
+        let (Self::Listed(value) | Self::Changed(value) | Self::Deleted(value)) = self;
+        value
+    }
+}
+
 #[derive(Deserialize)]
 struct Event {
     #[serde(rename = "type")]
@@ -48,18 +57,67 @@ pub async fn list(
     accept: &str,
 ) -> Result<Value, RequestError> {
     let mut all: Option<Value> = None;
+    each_page(connection, path, query, accept, |page| {
+        match &mut all {
+            None => all = Some(page),
+            Some(all) => append(all, page),
+        }
+        Ok::<_, RequestError>(())
+    })
+    .await?;
+    Ok(all.unwrap_or_default())
+}
+
+/// Shows `see` each object that `query` selects. Unlike [list], it keeps only one page in memory. Returns the list's
+/// resource version, for [watch].
+pub async fn scan(
+    connection: &Connection,
+    path: &str,
+    query: &Query,
+    accept: &str,
+    mut see: impl FnMut(&Value) -> anyhow::Result<()>,
+) -> anyhow::Result<String> {
+    let mut version = String::new();
+    each_page(connection, path, query, accept, |page| {
+        version = text(&page["metadata"]["resourceVersion"]).to_owned();
+        items(&page["items"]).iter().try_for_each(&mut see)
+    })
+    .await?;
+    Ok(version)
+}
+
+/// The names of the objects that `query` selects.
+pub async fn names(
+    connection: &Connection,
+    path: &str,
+    query: &Query,
+    accept: &str,
+) -> anyhow::Result<Vec<String>> {
+    let mut names = Vec::new();
+    scan(connection, path, query, accept, |object| {
+        names.extend(object["metadata"]["name"].as_str().map(str::to_owned));
+        Ok(())
+    })
+    .await?;
+    Ok(names)
+}
+
+async fn each_page<E: From<RequestError>>(
+    connection: &Connection,
+    path: &str,
+    query: &Query,
+    accept: &str,
+    mut see: impl FnMut(Value) -> Result<(), E>,
+) -> Result<(), E> {
     let mut token = String::new();
     loop {
         let page_query = query.clone().with("limit", PAGE);
         let page_query = page_query.with_some("continue", Some(&token).filter(|token| !token.is_empty()));
         let page = connection.get(&page_query.on(path), accept).await?;
-        let next = page["metadata"]["continue"].as_str().unwrap_or_default().to_owned();
-        match &mut all {
-            None => all = Some(page),
-            Some(all) => append(all, page),
-        }
+        let next = text(&page["metadata"]["continue"]).to_owned();
+        see(page)?;
         if next.is_empty() || next == token {
-            return Ok(all.unwrap_or_default());
+            return Ok(());
         }
         token = next;
     }
@@ -86,16 +144,30 @@ pub async fn follow<T>(
         if let ControlFlow::Break(end) = see(Seen::Listed(&listed))? {
             return Ok(end);
         }
-        let mut version = listed["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned();
-        loop {
-            match watch_once(connection, path, query, accept, &mut version, &mut see).await {
-                Ok(ControlFlow::Break(end)) => return Ok(end),
-                Ok(ControlFlow::Continue(())) => tokio::time::sleep(PAUSE_BETWEEN_WATCHES).await,
-                Err(error) if error.downcast_ref().is_some_and(RequestError::is_expired) => break,
-                Err(error) => return Err(error),
-            }
+        let version = text(&listed["metadata"]["resourceVersion"]).to_owned();
+        drop(listed);
+        match watch(connection, path, query, accept, version, &mut see).await {
+            Err(error) if error.downcast_ref().is_some_and(RequestError::is_expired) => {}
+            ended => return ended,
         }
         tokio::time::sleep(PAUSE_BETWEEN_WATCHES).await;
+    }
+}
+
+/// Shows `see` every change after `version`, until it breaks, a request fails or the version expires.
+pub async fn watch<T>(
+    connection: &Connection,
+    path: &str,
+    query: &Query,
+    accept: &str,
+    mut version: String,
+    mut see: impl FnMut(Seen<'_>) -> anyhow::Result<ControlFlow<T>>,
+) -> anyhow::Result<T> {
+    loop {
+        match watch_once(connection, path, query, accept, &mut version, &mut see).await? {
+            ControlFlow::Break(end) => return Ok(end),
+            ControlFlow::Continue(()) => tokio::time::sleep(PAUSE_BETWEEN_WATCHES).await,
+        }
     }
 }
 

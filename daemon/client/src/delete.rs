@@ -4,14 +4,13 @@ use super::Place;
 use super::connection::{Connection, JSON, RequestError};
 use super::discovery::{Catalogue, ResourceType};
 use super::failure::{Tally, Usage};
-use super::follow::{follow_one, list};
+use super::follow::{self, follow_one};
 use super::manifests::{ManifestArgs, resolve};
-use super::output::take_items;
 use super::target::{NamespaceArgs, Query, parse_targets};
 use crate::duration;
 use axum::http::Method;
 use clap::ValueEnum;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -169,9 +168,7 @@ async fn find(
             }
             let query = Query::default().with_some("labelSelector", args.selector.as_deref());
             let path = target.resource.collection_path(namespace.as_deref());
-            let mut listed = list(connection, &path, &query, JSON).await?;
-            let name = |item: Value| Some(item["metadata"]["name"].as_str()?.to_owned());
-            names = take_items(&mut listed).into_iter().filter_map(name).collect();
+            names = follow::names(connection, &path, &query, JSON).await?;
             if names.is_empty() {
                 eprintln!("No resources found");
             }

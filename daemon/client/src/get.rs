@@ -227,7 +227,7 @@ impl Getter {
         let singular = target.resource.full_singular();
         follow(&self.connection, &path, &query, accept, |seen| {
             let mut out = std::io::stdout().lock();
-            let (Seen::Listed(value) | Seen::Changed(value) | Seen::Deleted(value)) = seen;
+            let value = seen.value();
             match (&format, seen) {
                 (None, _) => printer.print(&mut out, value)?,
                 (Some(format), Seen::Listed(list)) => {

@@ -4,8 +4,7 @@ use super::Place;
 use super::connection::{Connection, JSON, RequestError};
 use super::discovery::{Catalogue, ResourceType};
 use super::failure::{Tally, Usage};
-use super::follow::{follow_one, list};
-use super::output::take_items;
+use super::follow::{self, follow_one};
 use super::table::text;
 use super::target::{NamespaceArgs, Query, parse_targets};
 use crate::duration;
@@ -189,9 +188,7 @@ async fn find(
             }
             let query = Query::default().with_some("labelSelector", args.selector.as_deref());
             let path = target.resource.collection_path(Some(namespace));
-            let mut listed = list(connection, &path, &query, JSON).await?;
-            let name = |item: Value| Some(item["metadata"]["name"].as_str()?.to_owned());
-            names = take_items(&mut listed).into_iter().filter_map(name).collect();
+            names = follow::names(connection, &path, &query, JSON).await?;
         }
         let resource = target.resource;
         awaited.extend(names.into_iter().map(|name| Awaited { resource: resource.clone(), name }));

@@ -96,15 +96,10 @@ async fn find_pods(client: &Client, args: &LogsArgs, found: mpsc::UnboundedSende
     let mut workflow = client.summary(&name).await?;
     loop {
         if workflow != listed {
-            let pods =
-                ride_out(async || Ok(follow::list(&client.connection, &path, &query, JSON).await?)).await?;
-            let mut started: Vec<_> = items(&pods["items"])
-                .iter()
-                .filter_map(|pod| Some((start_of(pod, args.container())?, &pod["metadata"])))
-                .collect();
-            started.sort_by_key(|(at, pod)| (*at, text(&pod["resourceVersion"]).parse::<u64>().ok()));
-            for (_, pod) in started.into_iter().filter(|(_, pod)| seen.insert(pod["uid"].to_string())) {
-                found.unbounded_send(text(&pod["name"]).into())?;
+            let started =
+                ride_out(async || started_pods(client, &path, &query, args.container()).await).await?;
+            for pod in started.into_iter().filter(|pod| seen.insert(pod.uid.clone())) {
+                found.unbounded_send(pod.name)?;
             }
         }
         if !args.follow || watch::is_finished(&workflow) {
@@ -115,6 +110,32 @@ async fn find_pods(client: &Client, args: &LogsArgs, found: mpsc::UnboundedSende
         }
         listed = std::mem::replace(&mut workflow, watch::next_summary(client, &name).await?);
     }
+}
+
+/// A pod whose container has started.
+struct Started {
+    at: String,
+    version: Option<u64>,
+    uid: String,
+    name: String,
+}
+
+/// In the order of their starts.
+async fn started_pods(client: &Client, path: &str, query: &Query, container: &str) -> Result<Vec<Started>> {
+    let mut started = Vec::new();
+    follow::scan(&client.connection, path, query, JSON, |pod| {
+        let metadata = &pod["metadata"];
+        started.extend(start_of(pod, container).map(|at| Started {
+            at: at.into(),
+            version: text(&metadata["resourceVersion"]).parse().ok(),
+            uid: text(&metadata["uid"]).into(),
+            name: text(&metadata["name"]).into(),
+        }));
+        Ok(())
+    })
+    .await?;
+    started.sort_by(|a, b| (&a.at, a.version).cmp(&(&b.at, b.version)));
+    Ok(started)
 }
 
 fn start_of<'a>(pod: &'a Value, container: &str) -> Option<&'a str> {

@@ -8,7 +8,6 @@ use axum::http::Method;
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_client_base::connection::{JSON, RequestError};
 use gaggle_client_base::follow;
-use gaggle_client_base::json::items;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::volume::serve::ServedClaim;
 use gaggle_client_base::workflow::Client;
@@ -53,17 +52,32 @@ impl Api<'_> {
         ServedClaim { connection: &self.client.connection, namespace: &self.client.namespace, name }
     }
 
-    /// An empty selector selects all.
+    /// For a few objects. An empty selector selects all.
     pub(crate) async fn list<T>(&self, labels: &str, fields: &str) -> Result<Vec<T>>
     where
         T: Resource + DeserializeOwned,
     {
+        self.fold(labels, fields, Vec::push).await
+    }
+
+    /// Adds the objects to a summary as they arrive, since a Job may have thousands of pods.
+    pub(crate) async fn fold<T, S>(&self, labels: &str, fields: &str, add: impl Fn(&mut S, T)) -> Result<S>
+    where
+        T: Resource + DeserializeOwned,
+        S: Default,
+    {
         let query = Query::default().with("labelSelector", labels).with("fieldSelector", fields);
         let path = self.collection::<T>();
-        let list = self
-            .ride_out(async || Ok(follow::list(&self.client.connection, &path, &query, JSON).await?))
+        self.ride_out(async || {
+            let mut summary = S::default();
+            follow::scan(&self.client.connection, &path, &query, JSON, |object| {
+                add(&mut summary, T::deserialize(object)?);
+                Ok(())
+            })
             .await?;
-        items(&list["items"]).iter().map(|item| Ok(T::deserialize(item)?)).collect()
+            Ok(summary)
+        })
+        .await
     }
 
     /// `None` if it does not exist.
@@ -95,10 +109,6 @@ impl Api<'_> {
         let path = format!("{}/{name}", self.collection::<T>());
         self.client.connection.write(Method::PATCH, &path, "application/merge-patch+json", &patch).await?;
         Ok(())
-    }
-
-    pub(crate) async fn pods_of(&self, job: &str) -> Result<Vec<Pod>> {
-        self.list(&format!("{JOB_NAME}={job}"), "").await
     }
 
     /// Why the cluster would refuse pods of this template. A Job would only retry them. A full quota is no refusal.

@@ -23,6 +23,5 @@ pub(crate) async fn workflows(client: &Client, volume: &str) -> Result<BTreeMap<
 
 /// Of the objects at this path.
 pub(crate) async fn all(client: &Client, path: &str) -> Result<Vec<String>> {
-    let list = follow::list(&client.connection, path, &Query::default(), METADATA).await?;
-    Ok(items(&list["items"]).iter().map(|item| text(&item["metadata"]["name"]).to_owned()).collect())
+    follow::names(&client.connection, path, &Query::default(), METADATA).await
 }

@@ -13,13 +13,33 @@ use gaggle_client_base::volume::PARALLEL;
 use k8s_openapi::Resource;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, Time};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// The names of the pods of finished Jobs.
+#[derive(Default)]
+struct Finished {
+    succeeded: Vec<String>,
+    /// With the times of their creation.
+    failed: Vec<(Option<Time>, String)>,
+}
+
+impl Finished {
+    fn add(&mut self, pod: Pod) {
+        let pod = status::without_sidecars(pod);
+        let name = pod.metadata.name.clone().unwrap_or_default();
+        if status::phase(&pod) == "Succeeded" {
+            self.succeeded.push(name);
+        } else {
+            self.failed.push((pod.metadata.creation_timestamp, name));
+        }
+    }
+}
 
 /// A role that may not do this only loses the benefit.
 fn unless_forbidden<T: Default>(answer: Result<T>) -> Result<T> {
@@ -61,7 +81,7 @@ impl Api<'_> {
 
     /// How many pods fit into a quota of `max_pods`, after making room for `wanted`.
     pub(crate) async fn room_for_pods(&self, max_pods: usize, wanted: usize) -> Result<usize> {
-        let free = max_pods.saturating_sub(self.list::<Pod>("", "").await?.len());
+        let free = max_pods.saturating_sub(self.fold("", "", |count: &mut usize, _: Pod| *count += 1).await?);
         if free >= wanted {
             return Ok(free);
         }
@@ -72,17 +92,16 @@ impl Api<'_> {
     /// Deletes the succeeded pods of this volume's finished Jobs, and as many failed ones as it takes to reach `least`, the
     /// oldest first. Returns how many that were.
     async fn delete_finished_pods(&self, least: usize) -> Result<usize> {
-        let jobs: HashSet<_> =
-            self.finished_jobs().await?.into_iter().filter_map(|job| job.metadata.name).collect();
-        let mut pods: Vec<Pod> = self.list(&self.own_label(), "").await?;
-        let is_over = |pod: &Pod| {
-            pod.metadata.labels.iter().filter_map(|it| it.get(JOB_NAME)).any(|job| jobs.contains(job))
+        let jobs = self.finished_jobs().await?;
+        let add = |finished: &mut Finished, pod: Pod| {
+            let job = pod.metadata.labels.as_ref().and_then(|labels| labels.get(JOB_NAME));
+            if job.is_some_and(|job| jobs.contains_key(job)) && pod.metadata.deletion_timestamp.is_none() {
+                finished.add(pod);
+            }
         };
-        pods.retain(|pod| is_over(pod) && pod.metadata.deletion_timestamp.is_none());
-        let has_succeeded = |pod: &Pod| status::phase(&status::without_sidecars(pod.clone())) == "Succeeded";
-        let (mut doomed, mut failed): (Vec<_>, Vec<_>) = pods.into_iter().partition(has_succeeded);
-        failed.sort_by_key(|pod| pod.metadata.creation_timestamp.clone());
-        doomed.extend(failed.into_iter().take(least.saturating_sub(doomed.len())));
+        let Finished { succeeded: mut doomed, mut failed } = self.fold(&self.own_label(), "", add).await?;
+        failed.sort();
+        doomed.extend(failed.into_iter().take(least.saturating_sub(doomed.len())).map(|(_, name)| name));
         let count = doomed.len();
         unless_forbidden(self.delete_pods(doomed).await.map(|()| count))
     }
@@ -91,12 +110,12 @@ impl Api<'_> {
     pub(crate) async fn delete_ended_helpers(&self) -> Result<()> {
         let mut helpers: Vec<Pod> = self.list(&format!("{},{HELPER}", self.own_label()), "").await?;
         helpers.retain(status::has_exited);
-        unless_forbidden(self.delete_pods(helpers).await)
+        unless_forbidden(self.delete_pods(helpers.into_iter().filter_map(|pod| pod.metadata.name)).await)
     }
 
-    async fn delete_pods(&self, pods: Vec<Pod>) -> Result<()> {
-        let names = stream::iter(pods.into_iter().filter_map(|pod| pod.metadata.name)).map(Ok);
-        names
+    async fn delete_pods(&self, names: impl IntoIterator<Item = String>) -> Result<()> {
+        stream::iter(names)
+            .map(Ok)
             .try_for_each_concurrent(PARALLEL, async |name| {
                 self.delete::<Pod>(&name, DeleteOptions::default()).await
             })
@@ -105,17 +124,20 @@ impl Api<'_> {
 
     /// Returns whether there was a finished one.
     async fn delete_oldest_job(&self) -> Result<bool> {
-        let oldest =
-            self.finished_jobs().await?.into_iter().min_by_key(|job| job.metadata.creation_timestamp.clone());
-        let Some(name) = oldest.and_then(|job| job.metadata.name) else { return Ok(false) };
+        let oldest = self.finished_jobs().await?.into_iter().min_by_key(|(_, created)| created.clone());
+        let Some((name, _)) = oldest else { return Ok(false) };
         let options = DeleteOptions { propagation_policy: Some("Background".into()), ..Default::default() };
         self.delete::<Job>(&name, options).await.map(|()| true)
     }
 
-    async fn finished_jobs(&self) -> Result<Vec<Job>> {
-        let mut jobs = self.list(&self.own_label(), "").await?;
-        jobs.retain(|job| status::lifecycle(job) == Lifecycle::Finished);
-        Ok(jobs)
+    /// When each was created, by name.
+    async fn finished_jobs(&self) -> Result<BTreeMap<String, Option<Time>>> {
+        let add = |finished: &mut BTreeMap<_, _>, job: Job| {
+            if status::lifecycle(&job) == Lifecycle::Finished {
+                finished.insert(job.metadata.name.unwrap_or_default(), job.metadata.creation_timestamp);
+            }
+        };
+        self.fold(&self.own_label(), "", add).await
     }
 
     fn own_label(&self) -> String {

@@ -5,13 +5,13 @@ use super::waiting::Waiting;
 use crate::cluster::{Api, is_transient};
 use anyhow::{Context, Result};
 use gaggle_client_base::connection::JSON;
-use gaggle_client_base::follow::{self, Seen};
-use gaggle_client_base::json::items;
+use gaggle_client_base::follow;
 use gaggle_client_base::outage::PATIENCE;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::workflow::POLL;
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize;
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
@@ -64,26 +64,31 @@ impl Follower<'_> {
     }
 
     async fn watch_pods(&self) -> Infallible {
+        loop {
+            _ = self.list_and_watch().await;
+            sleep(EXPLAIN_EVERY).await;
+        }
+    }
+
+    async fn list_and_watch(&self) -> Result<Infallible> {
+        let connection = &self.api.client.connection;
+        let tracker = self.followed.tracker;
         let path = self.api.collection::<Pod>();
         let query = Query::default()
             .with("labelSelector", format!("{}={}", self.label, self.followed.submission.name()));
-        loop {
-            let watched = follow::follow(&self.api.client.connection, &path, &query, JSON, |seen| {
-                let mut tracker = self.followed.tracker.borrow_mut();
-                let pods = match seen {
-                    Seen::Listed(list) => {
-                        tracker.forget_unfinished();
-                        items(&list["items"])
-                    }
-                    Seen::Changed(pod) | Seen::Deleted(pod) => std::slice::from_ref(pod),
-                };
-                for pod in pods {
-                    tracker.observe(&Pod::deserialize(pod)?, Instant::now());
-                }
-                Ok(ControlFlow::<()>::Continue(()))
-            });
-            _ = watched.await;
-            sleep(EXPLAIN_EVERY).await;
-        }
+        let mut listed = HashSet::new();
+        let version = follow::scan(connection, &path, &query, JSON, |pod| {
+            let pod = Pod::deserialize(pod)?;
+            tracker.borrow_mut().observe(&pod, Instant::now());
+            listed.extend(pod.metadata.uid);
+            Ok(())
+        })
+        .await?;
+        tracker.borrow_mut().forget_missing(&listed);
+        follow::watch(connection, &path, &query, JSON, version, |seen| {
+            tracker.borrow_mut().observe(&Pod::deserialize(seen.value())?, Instant::now());
+            Ok(ControlFlow::Continue(()))
+        })
+        .await
     }
 }

@@ -130,8 +130,8 @@ impl Runner for Jobs<'_> {
     }
 
     async fn list(&self) -> Result<Vec<Submission>> {
-        let jobs = self.api.list(&format!("{LABEL}={}", self.api.spec.volume), "").await?;
-        Ok(jobs.into_iter().map(|job| self.submission(job)).collect())
+        let add = |all: &mut Vec<_>, job| all.push(self.submission(job));
+        self.api.fold(&format!("{LABEL}={}", self.api.spec.volume), "", add).await
     }
 
     async fn states(&self, _: &str) -> Result<HashMap<String, State>> {
@@ -178,16 +178,12 @@ impl Runner for Jobs<'_> {
             history.stop = Some(format!("{name} was stopped"));
             history.restarts.clear();
         }
-        let pods: Vec<_> = self.api.pods_of(name).await?.into_iter().map(status::without_sidecars).collect();
-        history.default_memory =
-            pods.first().and_then(memory_limit).filter(|_| self.api.spec.resources.memory.is_none());
-        let last_attempts = pods.iter().filter(|pod| attempt_of(pod) >= submission.retries);
-        let mut failures: HashMap<_, _> = last_attempts
-            .filter_map(|pod| Some((index_of(pod)?, ending(pod).filter(State::has_failed)?)))
-            .collect();
+        let add = |endings: &mut Endings, pod| endings.add(pod, submission.retries);
+        let Endings { memory_limit, mut failures, succeeded } =
+            self.api.fold(&format!("{JOB_NAME}={name}"), "", add).await?;
+        history.default_memory = memory_limit.filter(|_| self.api.spec.resources.memory.is_none());
         let mut completed = status::completed_indexes(&job);
-        let with_sidecars = pods.iter().filter(|pod| !status::sidecars(pod).is_empty());
-        completed.extend(with_sidecars.filter(|pod| status::phase(pod) == "Succeeded").filter_map(index_of));
+        completed.extend(succeeded);
         for (index, key) in submission.pod_keys().enumerate() {
             let state = if completed.contains(&index) {
                 State { phase: Phase::Succeeded, ..State::default() }
@@ -210,6 +206,29 @@ impl Runner for Jobs<'_> {
     /// Unlike deletion, this keeps the Job until its pods have ended, and the logs of finished ones.
     async fn stop(&self, name: &str) -> Result<()> {
         self.api.expire::<Job>(name).await
+    }
+}
+
+/// What the pods of a finished Job say and the Job does not.
+#[derive(Default)]
+struct Endings {
+    memory_limit: Option<String>,
+    /// Of last attempts, by index.
+    failures: HashMap<usize, State>,
+    /// The indexes that have succeeded beside sidecars. The Job may count those as failed.
+    succeeded: Vec<usize>,
+}
+
+impl Endings {
+    fn add(&mut self, pod: Pod, retries: u32) {
+        let pod = status::without_sidecars(pod);
+        self.memory_limit = self.memory_limit.take().or_else(|| memory_limit(&pod));
+        if attempt_of(&pod) >= retries {
+            self.failures.extend(index_of(&pod).zip(ending(&pod).filter(State::has_failed)));
+        }
+        if !status::sidecars(&pod).is_empty() && status::phase(&pod) == "Succeeded" {
+            self.succeeded.extend(index_of(&pod));
+        }
     }
 }
 

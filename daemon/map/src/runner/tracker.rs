@@ -16,7 +16,7 @@ use indicatif::ProgressBar;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::mem::discriminant;
 use std::time::Instant;
 
@@ -134,9 +134,11 @@ impl Tracker {
         history
     }
 
-    /// Before all pods are listed again, since some may be gone.
-    pub(crate) fn forget_unfinished(&mut self) {
-        self.attempts.retain(|_, attempt| matches!(attempt.stage, Stage::Succeeded(_) | Stage::Failed));
+    /// Drops the unfinished attempts whose pods are not among the `listed` uids. Those were deleted between two watches.
+    pub(crate) fn forget_missing(&mut self, listed: &HashSet<String>) {
+        self.attempts.retain(|_, attempt| {
+            matches!(attempt.stage, Stage::Succeeded(_) | Stage::Failed) || listed.contains(&attempt.uid)
+        });
     }
 
     pub(crate) fn observe(&mut self, pod: &Pod, now: Instant) {
@@ -287,6 +289,18 @@ mod tests {
         assert_eq!(see(&mut tracker, "a", 0, json!({"phase": "Failed"})), None);
         assert_eq!(see(&mut tracker, "b", 1, json!({"phase": "Failed"})), Some(Stage::Failed));
         assert_eq!(see(&mut tracker, "a", 0, json!({"phase": "Failed"})), Some(Stage::Failed));
+    }
+
+    #[test]
+    fn a_list_drops_only_unfinished_pods_that_it_lacks() {
+        for (phase, listed, is_kept) in
+            [("Pending", "a", true), ("Pending", "b", false), ("Failed", "b", true)]
+        {
+            let mut tracker = Tracker::default();
+            see(&mut tracker, "a", 0, json!({"phase": phase}));
+            tracker.forget_missing(&HashSet::from([listed.into()]));
+            assert_eq!(tracker.attempts.contains_key("k"), is_kept, "{phase} {listed}");
+        }
     }
 
     #[test]

@@ -99,10 +99,10 @@ impl<'a> Launcher<'a> {
     /// Whether tasks or another command's helper use the claim.
     async fn has_company(&self, claim: &str) -> Result<bool> {
         let fields = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
-        let pods: Vec<Pod> = self.api.list(&format!("{SINGLE_NODE}={claim}"), fields).await?;
-        Ok(pods
-            .iter()
-            .any(|pod| pod.metadata.deletion_timestamp.is_none() && pod.metadata.name != *self.pod.borrow()))
+        let add = |is_used: &mut bool, pod: Pod| {
+            *is_used |= pod.metadata.deletion_timestamp.is_none() && pod.metadata.name != *self.pod.borrow();
+        };
+        self.api.fold(&format!("{SINGLE_NODE}={claim}"), fields, add).await
     }
 
     /// `None` if the pod was lost first, or has not got the node that it `is_pinned` to.

@@ -21,13 +21,11 @@ pub(crate) async fn wait(api: Api<'_>, plan: &Plan, reduce: Option<&str>) -> Res
     };
     let mut named = BTreeSet::new();
     loop {
-        let mut pods = list(api).await?;
-        pods.retain(|pod| directories(pod, &api.spec.volume).any(is_ours));
-        if pods.is_empty() {
+        let nodes = nodes_of(api, |pod| directories(pod, &api.spec.volume).any(is_ours)).await?;
+        if nodes.is_empty() {
             return Ok(());
         }
-        let nodes = pods.into_iter().filter_map(|pod| pod.node_name);
-        let new: Vec<_> = nodes.filter(|node| named.insert(node.clone())).collect();
+        let new: Vec<_> = nodes.into_iter().flatten().filter(|node| named.insert(node.clone())).collect();
         if !new.is_empty() {
             api.events.note(format!("waiting for the tasks of a stopped run to end on {}", new.join(", ")));
         }
@@ -36,14 +34,17 @@ pub(crate) async fn wait(api: Api<'_>, plan: &Plan, reduce: Option<&str>) -> Res
     }
 }
 
-/// The unfinished pods of all workflows, except those that `gaggle map` still runs in this volume.
-async fn list(api: Api<'_>) -> Result<Vec<PodSpec>> {
+/// The nodes of the unfinished pods that `is_wanted` accepts, with `None` for unbound ones. It looks at all workflows,
+/// except those that `gaggle map` still runs in this volume.
+async fn nodes_of(api: Api<'_>, is_wanted: impl Fn(&PodSpec) -> bool) -> Result<BTreeSet<Option<String>>> {
     let workflows = names::workflows(api.client, &api.spec.volume).await?;
     let running = workflows.iter().filter(|(_, has_finished)| !**has_finished);
     let exceptions: String = running.map(|(name, _)| format!(",{WORKFLOW}!={name}")).collect();
     let fields = "status.phase!=Succeeded,status.phase!=Failed";
-    let pods: Vec<Pod> = api.list(&format!("{WORKFLOW}{exceptions}"), fields).await?;
-    Ok(pods.into_iter().filter_map(|pod| pod.spec).collect())
+    let add = |nodes: &mut BTreeSet<_>, pod: Pod| {
+        nodes.extend(pod.spec.filter(&is_wanted).map(|spec| spec.node_name));
+    };
+    api.fold(&format!("{WORKFLOW}{exceptions}"), fields, add).await
 }
 
 /// The directories of a claim that a pod mounts.

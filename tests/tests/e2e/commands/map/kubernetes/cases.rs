@@ -216,3 +216,22 @@ start -o out --retries 1 --cpu $((cpus * 600))m --param n=1,2 \
 soon says 'first failure'; soon says '1 failed'; touch $state/disks/$space/inputs/go
 ends 0; says '2 done' '1 task started again (after failing on d3)'
 "#;
+
+/// The command follows a Job that has two pages of pods, and then one that has `$many`. All but one are copies that never run.
+pub const MANY_PODS: &str = r#"
+claim; line='until [ -e /gaggle/inputs/go-{n} ]; do sleep 0.2; done; echo {n}'
+follow() {
+    ok map -o out --detach --param n=$1 -- sh -c "$line"; job=$(grep -om1 'map-[a-z0-9]\{5\}' ~/said | head -n1)
+    soon lists pods "$job-0-.*Running"
+    kubectl get pods -l batch.kubernetes.io/job-name=$job -o json | python3 $here/memory.py copy $1 | kubectl create --validate=false -f - > created
+    [ $(wc -l < created) = $(($1 - 1)) ]
+    # With a quota, the next Job begins with a count of all pods.
+    kubectl create quota pods-$1 --hard count/pods=99999; soon lists "quota pods-$1 -o yaml" used; touch $state/disks/$space/inputs/go-0$1
+    : > ~/said; python3 $here/memory.py peak peak-$1 gaggle map "${cluster[@]}" --image $image --cpu 100m -o out --param n=$1,0$1 -- sh -c "$line" > ~/said 2>&1 & run=$!
+    soon says 'following it'; soon says '1 running'; touch $state/disks/$space/inputs/go-$1
+    ends 0; is $1 out/n-$1; is 0$1 out/n-0$1; kubectl delete quota pods-$1
+}
+follow 1000; follow $many
+echo "peak memory: $(cat peak-1000) MiB with 1000 pods, $(cat peak-$many) MiB with $many" | tee ~/costs
+[ $(cat peak-$many) -le $(($(cat peak-1000) + 40)) ]
+"#;

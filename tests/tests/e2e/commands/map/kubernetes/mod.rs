@@ -99,9 +99,19 @@ fn full_an_institutes_rules_only_delay_a_run() -> Result<()> {
 #[test]
 fn full_many_tasks_pass_through_an_institutes_quotas() -> Result<()> {
     let tasks: usize = std::env::var("GAGGLE_TASKS").map_or(Ok(40), |text| text.parse())?;
-    let many = in_institute(&format!("tasks={tasks}; max_pods={}", tasks / 2), institute::MANY);
+    run_and_print_costs(&in_institute(&format!("tasks={tasks}; max_pods={}", tasks / 2), institute::MANY))
+}
+
+/// `GAGGLE_TASKS` sets the number of pods.
+#[test]
+fn full_many_pods_do_not_fill_the_clients_memory() -> Result<()> {
+    let pods: usize = std::env::var("GAGGLE_TASKS").map_or(Ok(3000), |text| text.parse())?;
+    run_and_print_costs(&format!("many={pods}{}", cases::MANY_PODS))
+}
+
+fn run_and_print_costs(script: &str) -> Result<()> {
     on_clusters(2, |bench, run| {
-        run(&[("many", &many)])?;
+        run(&[("many", script)])?;
         println!("{}", bench.desktop(2).exec("cat ~/costs")?.ok()?);
         Ok(())
     })
