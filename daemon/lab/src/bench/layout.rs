@@ -47,6 +47,7 @@ impl Layout {
             Some(binary) => binary.clone(),
             None => default_binary()?,
         };
+        let binary = locate(binary)?;
         let (desktops, engines) = (config.desktops, config.engines);
         let layout = Self { name, dir, desktops, binary, engines, subnet: Subnet::pick(pid, counter) };
         for index in 1..=layout.desktops {
@@ -110,6 +111,15 @@ impl Layout {
     pub fn desktop(&self, index: usize) -> PathBuf {
         self.dir.join(format!("d{index}"))
     }
+}
+
+/// Makes the path absolute, since the nodes run in other directories. A bare name that is no file is left to `PATH`.
+fn locate(binary: PathBuf) -> Result<PathBuf> {
+    if binary.is_file() {
+        return std::path::absolute(binary).context("finding the working directory");
+    }
+    ensure!(binary.components().count() == 1, "there is no gaggle binary at {}", binary.display());
+    Ok(binary)
 }
 
 /// `GAGGLE_BINARY`, or the one that cargo put beside this test or tool.
