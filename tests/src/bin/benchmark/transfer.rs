@@ -124,6 +124,8 @@ fn large_file(bench: &Bench, megabytes: u32) -> Result<()> {
     let read = |dir: PathBuf| format!("dd if='{}/big' of=/dev/null bs=1M", dir.display());
     let first = read(reader.mount_volume("reader", "data")?);
     report("cold read", time(reader, &first)?, "plain TCP", tcp);
+    // The write through the volume may have pushed the file out of the page cache.
+    time(writer, &read(".".into()))?;
     let local = time(writer, &read(".".into()))?;
     report("cached read, same pod", time(reader, &first)?, "local file in the page cache", local);
     let second = read(reader.mount_volume("second-reader", "data")?);
