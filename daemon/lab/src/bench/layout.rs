@@ -136,3 +136,17 @@ fn default_binary() -> Result<PathBuf> {
     }
     bail!("no gaggle binary beside {}: build it (cargo build -p gaggle) or set GAGGLE_BINARY", own.display())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_binary_is_found_from_any_directory_or_refused() {
+        let file = locate("./Cargo.toml".into()).unwrap();
+        assert!(file.is_absolute() && file.is_file(), "{}", file.display());
+        assert_eq!(locate("gaggle".into()).unwrap(), Path::new("gaggle"));
+        let refusal = locate("missing/gaggle".into()).unwrap_err();
+        assert_eq!(refusal.to_string(), "there is no gaggle binary at missing/gaggle");
+    }
+}
