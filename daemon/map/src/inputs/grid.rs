@@ -39,7 +39,14 @@ pub(crate) async fn gather(finder: Finder<'_>) -> Result<(Command, Vec<Item>, Ve
     let has_inputs = !files.is_empty() || !columns.is_empty();
     ensure!(has_inputs || sources.companions.is_empty(), Usage("--companion needs input files".into()));
     ensure!(has_inputs || sources.base.is_none(), Usage("--relative-to needs input files".into()));
-    finder.mount(files.iter().chain(&references).chain(columns.iter().flat_map(|(_, named)| named))).await?;
+    finder
+        .mount(
+            files
+                .iter()
+                .chain(&references)
+                .chain(columns.iter().flat_map(|(_, named)| named).map(|(_, named)| named)),
+        )
+        .await?;
     let references = finder.resolve(references).await?.into_iter().map(|(_, input)| input.into()).collect();
     let mut axes = vec![rows::items(finder, &table, &command, columns).await?];
     if !files.is_empty() {
@@ -60,7 +67,7 @@ pub(crate) async fn gather(finder: Finder<'_>) -> Result<(Command, Vec<Item>, Ve
     let mut items = product(axes, events)?;
     companions::add(finder, &mut items).await?;
     items.iter().try_for_each(|item| command.check(item)).map_err(Usage)?;
-    hints::report(spec, &command, &items, events);
+    hints::check(spec, &command, &items, events).map_err(Usage)?;
     Ok((command, items, references))
 }
 
@@ -93,19 +100,18 @@ fn command(spec: &Spec, table: &Table, has_files: bool, events: &Events) -> Resu
     let (used, unused): (Vec<_>, Vec<_>) =
         columns.partition(|column| command.uses(column) || input_columns.iter().any(|name| name == column));
     let listed = printable(unused.join(", ").as_ref());
-    // Without parameters, most braces belong to a script, as in awk.
-    let is_suspect = |name: &&str| !names.is_empty() || resembles(name, INPUT) || resembles(name, "output");
-    let unknown = command.unknown_placeholders(&names).find(is_suspect);
-    match unknown {
-        Some(name) if names.is_empty() => {
-            events.warn(format!("{{{name}}} is neither {{input}} nor {{output}}, and is passed on as it is"));
-        }
-        Some(name) if unused.is_empty() => {
-            events.warn(format!("{{{name}}} is no parameter, and is passed on as it is"));
-        }
+    // Without parameters, most braces belong to a script. With them, a name may be that of a forgotten one.
+    let is_suspect = |name: &&str| {
+        !names.is_empty() && *name != "print" || resembles(name, INPUT) || resembles(name, "output")
+    };
+    match command.unknown_placeholders(&names).find(is_suspect) {
         Some(name) => {
-            let advice = format!("if it is no placeholder, write {{ {name} }}");
-            return Err(format!("{{{name}}} is none of the table's columns ({listed}); {advice}"));
+            let what = match (names.is_empty(), unused.is_empty()) {
+                (true, _) => "neither {input} nor {output}".into(),
+                (false, true) => "no parameter".into(),
+                (false, false) => format!("none of the table's columns ({listed})"),
+            };
+            return Err(format!("{{{name}}} is {what}; if it is no placeholder, write {{ {name} }}"));
         }
         None if unused.is_empty() => {}
         None if !has_column && used.is_empty() => {

@@ -1,6 +1,6 @@
-//! Warnings about a command line that is valid, but probably not what the user means. Pure.
+//! Refuses a command line that could give a result which the user does not mean. Pure.
 
-use crate::event::{Event, Events};
+use crate::event::Events;
 use crate::plan::layout::REDUCED;
 use crate::plan::selection::{BYTES_PER_ARGUMENT, MAX_ARGUMENT_BYTES};
 use crate::plan::{Command, Input, Item};
@@ -8,19 +8,11 @@ use crate::spec::{Spec, Values};
 use gaggle_client_base::volume::printable;
 use std::collections::HashMap;
 
-pub(super) fn report(spec: &Spec, command: &Command, items: &[Item], events: &Events) {
-    if command.hides_pipe_failures() {
-        events.send(Event::Hint(
-            "Only the last command of a pipe can fail a task. To notice the others, use bash -o pipefail -c '…'.",
-        ));
-    }
-    let warnings = [
-        dashed_range(spec),
-        equal_names(command, items),
-        reduced_with_parts(items),
-        too_many_arguments(command, items),
-    ];
-    warnings.into_iter().flatten().for_each(|warning| events.warn(warning));
+pub(super) fn check(spec: &Spec, command: &Command, items: &[Item], events: &Events) -> Result<(), String> {
+    too_many_arguments(command, items).into_iter().for_each(|warning| events.warn(warning));
+    let refusal =
+        dashed_range(spec).or_else(|| equal_names(command, items)).or_else(|| reduced_with_parts(items));
+    refusal.map_or(Ok(()), Err)
 }
 
 fn dashed_range(spec: &Spec) -> Option<String> {
@@ -30,18 +22,19 @@ fn dashed_range(spec: &Spec) -> Option<String> {
         let (first, last) = value.split_once('-')?;
         let name = &param.name;
         let is_range = first.parse::<u64>().ok()? < last.parse::<u64>().ok()?;
-        is_range.then(|| format!("{name}={value} is one value; for a range, write {name}={first}..{last}"))
+        is_range.then(|| format!("--param {name}={value} is ambiguous; for a range, write {name}={first}..{last}, and for this one value use --params"))
     })
 }
 
-/// Other names in the container would outdate stored results.
+/// Only the reduce step sees the results of two tasks together.
 fn equal_names(command: &Command, items: &[Item]) -> Option<String> {
+    command.reduce.as_ref()?;
     let mut owners = HashMap::new();
     items.iter().find_map(|item| {
         let name = command.path_inside(&item.result);
         let other = owners.insert(name.clone(), item)?;
         Some(format!(
-            "the command and --reduce see both {other} and {item} as {}; if they use the name, rename one, or pass \
+            "--reduce would see both {other} and {item} as {}; rename one, or pass \
              paths as arguments: sh -c 'program \"$1\"' sh {{input}}",
             printable(&name)
         ))
@@ -55,7 +48,7 @@ fn reduced_with_parts(items: &[Item]) -> Option<String> {
     let directory = reduced.origin.parent()?;
     let part = inputs.find(|input| !is_reduced(input) && input.origin.starts_with(directory))?;
     Some(format!(
-        "{reduced} looks like the --reduce of other inputs, such as {part}; leave it out, or they count twice"
+        "{reduced} looks like the --reduce of other inputs, such as {part}, which would count twice; leave it out, or rename it"
     ))
 }
 

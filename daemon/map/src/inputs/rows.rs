@@ -6,6 +6,7 @@ use super::table::{Row, Table};
 use crate::plan::{Command, Further, Item};
 use crate::spec::Spec;
 use anyhow::{Context, Result, ensure};
+use gaggle_client_base::failure::Usage;
 use gaggle_client_base::file::source_name;
 use std::collections::HashSet;
 use std::path::Path;
@@ -14,8 +15,8 @@ use std::sync::Arc;
 /// The column that holds `{input}`.
 pub(crate) const INPUT: &str = "input";
 
-/// The index of a column that holds inputs, and what each of its cells names.
-pub(crate) type Column = (usize, Vec<Named>);
+/// The index of a column that holds inputs, and what its cells name, each after the index of its row.
+pub(crate) type Column = (usize, Vec<(usize, Named)>);
 
 fn line(spec: &Spec, row: &Row) -> String {
     format!("{}: line {}", source_name(spec.sources.table.as_deref().unwrap_or("".as_ref())), row.line)
@@ -31,11 +32,21 @@ pub(crate) fn locate(spec: &Spec, table: &Table) -> Result<Vec<Column>> {
         let locate = |row: &Row| {
             ensure!(
                 !row.cells[index].is_empty(),
-                "the cell of {name:?} is empty; give such rows a table of their own"
+                "the cell of {name:?} is empty; name its file, or remove the row"
             );
             files::locate(row.cells[index].as_ref())
         };
-        let named = table.rows.iter().map(|row| locate(row).with_context(|| line(spec, row)));
+        // A row may lack a further input, as a single-end sample lacks its second file.
+        let has_other = |row: &Row| {
+            table
+                .columns
+                .iter()
+                .zip(&row.cells)
+                .any(|(name, cell)| holds_inputs(spec, name) && !cell.is_empty())
+        };
+        let rows = table.rows.iter().enumerate();
+        let rows = rows.filter(|(_, row)| name == INPUT || !row.cells[index].is_empty() || !has_other(row));
+        let named = rows.map(|(at, row)| anyhow::Ok((at, locate(row).with_context(|| line(spec, row))?)));
         Ok((index, named.collect::<Result<_>>()?))
     });
     columns.collect()
@@ -59,25 +70,38 @@ fn naming(spec: &Spec, table: &Table, command: &Command) -> Vec<usize> {
     [used, text].into_iter().find(tells_apart).unwrap_or_else(|| columns(&|name| name != INPUT))
 }
 
-/// Whether it is a number only without a decimal comma or separators of thousands.
+/// Whether it reads as a number with a decimal comma, or with separators of thousands. `1,2,3` does not.
 fn is_local_number(cell: &str) -> bool {
     let separators = [',', '\u{a0}', '\u{202f}'];
-    cell.contains(separators) && cell.replace(separators, "").replace(' ', "").parse::<f64>().is_ok()
+    let are_thousands =
+        cell.split(',').skip(1).all(|group| group.split('.').next().is_some_and(|it| it.len() == 3));
+    cell.contains(separators)
+        && (cell.matches(',').count() < 2 || are_thousands)
+        && cell.replace(separators, "").replace(' ', "").parse::<f64>().is_ok()
 }
 
-fn warn_of_cells(Finder { spec, events, .. }: Finder<'_>, table: &Table, command: &Command) {
+/// Refuses cells that a program could take for another number, or for none.
+fn check_cells(Finder { spec, events, .. }: Finder<'_>, table: &Table, command: &Command) -> Result<()> {
     let columns = table.columns.iter().enumerate();
     for (index, name) in columns.filter(|(_, name)| !holds_inputs(spec, name) && command.uses(name)) {
-        // Such as a row of units or totals.
-        if let Some(row) = table.rows.iter().find(|row| row.cells[index].is_empty()) {
-            events.warn(format!("{}: the cell of {name:?} is empty", line(spec, row)));
-        }
-        if let Some(row) = table.rows.iter().find(|row| is_local_number(&row.cells[index])) {
-            let cell = &row.cells[index];
-            events.warn(format!(
-                "{}: {name:?} is passed on as {cell}, and most programs need a number such as 1234.5",
-                line(spec, row)
-            ));
+        let filled = table.rows.iter().map(|row| &row.cells[index]).filter(|cell| !cell.is_empty());
+        // A column with other text holds names or lists.
+        if filled.clone().count() > 0
+            && filled.clone().all(|cell| cell.parse::<f64>().is_ok() || is_local_number(cell))
+        {
+            for row in &table.rows {
+                let (cell, line) = (&row.cells[index], || line(spec, row));
+                let advice = "fill it in, or remove the row";
+                ensure!(
+                    !cell.is_empty(),
+                    Usage(format!("{}: the number in {name:?} is missing; {advice}", line()))
+                );
+                let advice = "write a number as 1234.5, and a list with another separator";
+                ensure!(
+                    !is_local_number(cell),
+                    Usage(format!("{}: {cell} in {name:?} is ambiguous; {advice}", line()))
+                );
+            }
         }
         if table.rows.iter().all(|row| Path::new(&row.cells[index]).is_file()) {
             events.warn(format!(
@@ -85,6 +109,7 @@ fn warn_of_cells(Finder { spec, events, .. }: Finder<'_>, table: &Table, command
             ));
         }
     }
+    Ok(())
 }
 
 /// An item for each row, or for each file that its `input` matches.
@@ -94,7 +119,7 @@ pub(crate) async fn items(
     command: &Command,
     columns: Vec<Column>,
 ) -> Result<Vec<Item>> {
-    warn_of_cells(finder, table, command);
+    check_cells(finder, table, command)?;
     let name_of = |index: usize| Arc::<str>::from(table.columns[index].as_str());
     let naming: Vec<_> =
         naming(finder.spec, table, command).into_iter().map(|index| (index, name_of(index))).collect();
@@ -105,7 +130,9 @@ pub(crate) async fn items(
     let mut items: Vec<_> = table.rows.iter().map(item).collect();
     let mut main = None;
     for (index, named) in columns {
+        let (rows, named): (Vec<_>, _) = named.into_iter().unzip();
         let mut inputs = finder.resolve(named).await?;
+        inputs.iter_mut().for_each(|(at, _)| *at = rows[*at]);
         let name = name_of(index);
         let outside = if &*name == INPUT { Outside::Refused } else { Outside::Bare };
         base::apply(finder.spec.sources.base.as_deref(), &mut inputs, outside)?;

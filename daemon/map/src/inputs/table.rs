@@ -24,7 +24,7 @@ pub(crate) struct Row {
 
 pub(crate) fn parse(bytes: &[u8]) -> Result<Table> {
     let text = document::decode(bytes).map_err(|why| anyhow!("{why}; save a spreadsheet as CSV"))?;
-    let text = text.check().map_err(|why| anyhow!(why))?.replace("\r\n", "\n").replace('\r', "\n");
+    let text = unify_line_ends(text.check().map_err(|why| anyhow!(why))?);
     // Some programs add a byte order mark to a file that has one.
     let text = text.trim_start_matches('\u{feff}');
     // Excel's way to name the delimiter.
@@ -56,6 +56,25 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Table> {
         Some(name) => Err(anyhow!("line {}: two columns are named {name:?}", header.line)),
         None => Ok(table),
     }
+}
+
+/// Ends all rows with a line feed. Inside a quoted cell, a line break stays as it was typed.
+fn unify_line_ends(text: &str) -> String {
+    let mut unified = String::with_capacity(text.len());
+    let (mut is_quoted, mut can_open) = (false, true);
+    let mut chars = text.chars().peekable();
+    while let Some(c) = chars.next() {
+        match c {
+            '\r' if !is_quoted && chars.peek() == Some(&'\n') => continue,
+            '\r' if !is_quoted => unified.push('\n'),
+            _ => unified.push(c),
+        }
+        // A quote opens a cell only at its start, or as the second of a doubled one.
+        let toggles = c == '"' && (is_quoted || can_open);
+        is_quoted ^= toggles;
+        can_open = toggles || matches!(c, ',' | ';' | '\t' | '\r' | '\n' | '\u{feff}');
+    }
+    unified
 }
 
 /// The one that explains most of the header's quotes, and then gives it the most columns.
@@ -137,6 +156,10 @@ mod tests {
         ] {
             assert_eq!(read(&bytes).unwrap(), ["mass|note", "1.0|007", "1e3|a, \"b\" "]);
         }
+        assert_eq!(
+            read("v\r\n\"cr\rx\"\r\n5\" a\r\n\"a\"\"\r\nb\"\r").unwrap(),
+            ["v", "cr\rx", "5\" a", "a\"\r\nb"]
+        );
         assert_eq!(read("mass\n1,5\n").unwrap(), ["mass", "1,5"]);
         assert_eq!(read(",a\n0,\"x\ny\"\n").unwrap(), ["column 1|a", "0|x\ny"]);
     }

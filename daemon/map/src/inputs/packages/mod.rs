@@ -10,6 +10,7 @@ mod script;
 #[cfg(test)]
 mod tests;
 
+use super::includes;
 use crate::event::Events;
 use crate::spec::{Format, Packages, Program, Software};
 use anyhow::{Context, Result, bail, ensure};
@@ -49,14 +50,22 @@ pub(crate) fn attach(program: &mut Program, software: &Software, events: &Events
     }
     program.packages = Some(packages);
     // No image can have the script.
-    if !software.has_image && program.include.is_empty() {
+    if !software.has_image {
         let needed = |mut scripts: Vec<PathBuf>| {
             scripts.retain(|script| script.file_name() == Some(script.as_ref()));
-            modules::with_imports(".".as_ref(), scripts)
+            let mut found = modules::with_imports(".".as_ref(), scripts);
+            // An included file of that name comes first, wherever it is from.
+            found.retain(|path| includes::source_of(program, path).is_none());
+            found
         };
-        program.include = needed(local_scripts(program, program.command.iter()));
-        program.reduce_include = needed(scripts);
-        program.reduce_include.retain(|path| !program.include.contains(path));
+        let of_tasks = needed(local_scripts(program, program.command.iter()));
+        let is_for_tasks = |path: &PathBuf| {
+            of_tasks.contains(path)
+                || program.include.iter().any(|given| includes::name_inside(given).starts_with(path))
+        };
+        let (mut found, of_reduce): (Vec<_>, _) = needed(scripts).into_iter().partition(is_for_tasks);
+        program.include.append(&mut found);
+        program.reduce_include = of_reduce;
     }
     Ok(())
 }
@@ -68,11 +77,10 @@ fn local_scripts<'a>(program: &Program, words: impl Iterator<Item = &'a String>)
     for word in
         words.filter(|word| word.ends_with(".py")).map(|word| Path::new(word.trim_start_matches("./")))
     {
-        let included = program.include.iter().filter_map(|path| {
-            let rest = word.strip_prefix(path.file_name()?).ok()?;
-            Some(if rest == Path::new("") { path.clone() } else { path.join(rest) })
-        });
-        let found = included.chain([word.to_owned()]).find(|path| path.is_file());
+        let found = includes::source_of(program, word)
+            .into_iter()
+            .chain([word.to_owned()])
+            .find(|path| path.is_file());
         scripts.extend(found.filter(|path| !scripts.contains(path)));
     }
     scripts

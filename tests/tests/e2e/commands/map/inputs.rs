@@ -16,11 +16,12 @@ run() { map $how -o paired --params pairs.csv "$@" -- sh -c 'cat {input} {r2}; [
 ok run --input-column r2; never_says Warning; [ "$(xargs < paired/a_R1.fq)" = 'one two' ]
 echo fixed > 'fq/a R2.fq'; ok run --input-column r2; says '1 done'; grep fixed paired/a_R1.fq
 
-echo 1 > 'scan1/sub/x y'; ln -s ../fq/a_R1.fq scan1/link; ln -s nowhere scan1/gone; head -c 2MiB /dev/urandom | tee ref.fa > index/big
+echo 1 > 'scan1/sub/x y'; ln -s ../fq/a_R1.fq scan1/link; ln -s nowhere scan1/gone; mkfifo scan1/pipe; head -c 2MiB /dev/urandom | tee ref.fa > index/big
 echo 'cd "$1"; find . | sort | xargs; cat link; cd /gaggle/work; cat ref.fa index/big | md5sum; du -sk . | cut -f 1; ! echo >> ref.fa' > run.sh
 run() { map $how -o out --include run.sh --reference ref.fa --reference index --reduce 'cat ref.fa | md5sum; : {inputs}' "$@" scan1 scan2/ -- sh run.sh {input}; }
 check() { [ "$(head -n 3 out/scan1)" = "$(echo . ./link ./sub ./sub/empty ./sub/x y; echo one; cat ref.fa index/big | md5sum)" ]; [ $(tail -n 1 out/scan2) -lt 100 ]; is "$(md5sum < ref.fa)" out/reduced; }
-ok run; says '2 done' 'scan1/gone is left out'; check
+exits 2 run; says 'scan1/gone is a link to a missing file'; rm scan1/gone
+ok run; says '2 done' 'scan1/pipe is left out'; check
 echo '# edited' >> run.sh; ok run --batch 2; says '2 done'; never_says MiB\); check
 echo more >> index/big; ok run; says '2 done'; check
 echo new > scan2/new; ok run; says '1 done, 1 up to date'; grep ./new out/scan2
