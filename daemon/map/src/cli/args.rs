@@ -50,7 +50,7 @@ pub struct MapArgs {
     /// The local directory for the results
     #[arg(short, long, value_name = "DIR")]
     output: PathBuf,
-    /// A local script or directory to put into the command's working directory (may be repeated)
+    /// A local file or directory to put into the command's working directory, at the same relative path (may be repeated)
     #[arg(long, value_name = "PATH")]
     include: Vec<PathBuf>,
     /// Memory to reserve for each container, and its limit, such as 2Gi or 2g; auto learns it from the tasks
@@ -156,8 +156,8 @@ pub struct MapArgs {
     /// Run all tasks again, even those that are up to date
     #[arg(help_heading = RUN, long)]
     force: bool,
-    /// Remove earlier results from --output that belong to no task of this run
-    #[arg(help_heading = RUN, long)]
+    /// Also move aside the results of other inputs
+    #[arg(hide = true, long)]
     prune: bool,
     /// Save the log of each task as DIR/NAME.log, also if the task is up to date
     #[arg(help_heading = RUN, long, value_name = "DIR")]

@@ -5,6 +5,7 @@
 
 use crate::plan::journal::Cause;
 use crate::plan::layout::{INPUTS, LIST, MAX_LOG_BYTES, OUTPUT, REDUCED, REFERENCES, TASKS, UNPACK};
+use crate::plan::pipes;
 use crate::plan::selection::Selection;
 use crate::plan::{Input, Placed, Plan, Reduce, Source, Step, Task, escape, quote};
 use crate::spec::Spec;
@@ -106,6 +107,7 @@ pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String 
             ("memory", &Cause::Memory.message()),
             ("unfinished", &Cause::Unfinished.message()),
             ("empty", &Cause::NoOutput.message()),
+            ("misplaced", &Cause::Misplaced.message()),
         ],
     )
 }
@@ -132,7 +134,8 @@ pub(crate) fn reduce_arguments(spec: &Spec, plan: &Plan, reduce: &Reduce) -> Vec
     if reduce.packed().next().is_some() {
         line = inline("unpack", &[("script", &file(UNPACK)), ("reduce", &line)]);
     }
-    arguments(spec, plan, Step::Reduce, &output, vec!["sh".into(), "-c".into(), escape(line.as_bytes())])
+    let words = pipes::guard(&["sh".into(), "-c".into(), line]);
+    arguments(spec, plan, Step::Reduce, &output, words.iter().map(|word| escape(word.as_bytes())).collect())
 }
 
 /// The user's line after what its placeholders need, for a shell whose arguments are all results.

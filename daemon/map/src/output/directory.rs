@@ -1,35 +1,49 @@
 //! Downloads into `--output`.
 
+use super::aside::{Aside, Download};
+use super::receipts::Receipts;
 use crate::event::Events;
-use crate::plan::layout::REDUCED;
-use crate::plan::{Delivery, Input, Item, Stored, entry_of, files};
+use crate::plan::basis::{REDUCE_NAME, name_of};
+use crate::plan::{Delivery, Input, Item, Results, Stored, entry_of, files};
 use crate::run::Run;
 use crate::spec::{Mode, Spec};
 use crate::store::{Location, Store};
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::listing::{Entry, Kind};
 use gaggle_base::platform::DistinctNames;
 use gaggle_client_base::failure::Usage;
 use gaggle_client_base::platform::{self, FileId, file_id};
-use gaggle_client_base::volume::{self, Progress, below, download_into, path_of, printable, walk};
+use gaggle_client_base::volume::{self, Local, Progress, below, download_into, path_of, printable, walk};
 use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::fs::File;
+use std::fs::{File, Metadata};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-#[derive(Default)]
+/// Local files that are read at a time.
+const PARALLEL: usize = 8;
+
 pub(crate) struct Directory {
     root: PathBuf,
     inputs: HashSet<FileId>,
-    /// The results that are in place: the workflow that produced each, by key.
-    delivered: RefCell<HashMap<String, String>>,
-    /// The name of the result that each file belongs to.
-    owners: RefCell<HashMap<PathBuf, PathBuf>>,
+    pub aside: Aside,
+    /// The results that are in place, by name: the key and workflow of each.
+    delivered: RefCell<HashMap<String, (String, String)>>,
+    /// The files of this run's results.
+    files: RefCell<HashMap<PathBuf, Placed>>,
     names: RefCell<DistinctNames>,
+}
+
+struct Placed {
+    /// The name of its result.
+    owner: String,
+    /// The [`stamp`] at which it was known to be right.
+    stamp: Option<u64>,
 }
 
 pub(crate) enum Content<'a> {
@@ -64,9 +78,22 @@ impl Directory {
             [&input.origin].into_iter().chain(input.tree.iter().flatten().map(|file| &file.source))
         });
         let files = paths.filter_map(|path| file_id(path).ok());
-        let directory = Self { root: root.into(), inputs: files.collect(), ..Self::default() };
+        let directory = Self {
+            root: root.into(),
+            inputs: files.collect(),
+            aside: Aside::new(root),
+            delivered: RefCell::default(),
+            files: RefCell::default(),
+            names: RefCell::default(),
+        };
         items.iter().try_for_each(|item| directory.protect_input(&item.result))?;
         Ok(directory)
+    }
+
+    /// Counts the included files as inputs, which are never replaced or moved.
+    pub(crate) fn protect(&mut self, included: &[Local]) {
+        let files = included.iter().filter(|file| file.metadata.is_file());
+        self.inputs.extend(files.filter_map(|file| file_id(&file.source).ok()));
     }
 
     /// Also the directories of `--logs` and `--report`, so that a mistake in those shows before the run.
@@ -120,60 +147,158 @@ impl Directory {
 
     /// Whether this path below the directory is an input, or a result that this run has delivered.
     pub(crate) fn is_in_use(&self, relative: &Path) -> bool {
-        self.owners.borrow().contains_key(relative) || self.is_input(&self.root.join(relative))
+        self.files.borrow().contains_key(relative) || self.is_input(&self.root.join(relative))
     }
 
-    pub(crate) fn has_delivered(&self, stored: &Stored) -> bool {
-        self.delivered.borrow().get(&stored.key) == Some(&stored.workflow)
-    }
-
-    /// Downloads the files that are missing or differ.
+    /// Downloads the files that are missing or differ, and moves away what else the earlier results of these names had.
     pub(crate) async fn download(
         &self,
         run: &Run<'_>,
-        results: &[Delivery<'_>],
+        results: &RefCell<Results<'_>>,
+        receipts: &Receipts,
+        deliveries: &[Delivery<'_>],
         progress: &Progress,
     ) -> Result<()> {
-        let results: Vec<_> = results.iter().filter(|(_, stored)| !self.has_delivered(stored)).collect();
-        let mut copies = Vec::new();
-        let mut directories = Vec::new();
-        for (task, stored) in &results {
-            let name = task.map_or(Path::new(REDUCED), |task| &task.item.result);
-            let output = run.volume.output(&stored.key);
-            // An input may be named like the result of the reduce step.
-            let owner = if task.is_some() { name } else { Path::new("--reduce") };
+        let named =
+            deliveries.iter().map(|(task, stored)| (name_of(task.map(|task| &task.item)), *task, &**stored));
+        let version = |stored: &Stored| (stored.key.clone(), stored.workflow.clone());
+        let new =
+            named.filter(|(name, _, stored)| self.delivered.borrow().get(name) != Some(&version(stored)));
+        let new: Vec<_> = new.collect();
+        let mut wanted = Vec::new();
+        for (name, task, stored) in &new {
+            let mut earlier = receipts.get(name).map(|receipt| receipt.download(name)).unwrap_or_default();
             for (entry, path) in files(*task, stored) {
-                let other = self.owners.borrow_mut().insert(path.clone(), owner.into());
-                if let Some(other) = other.filter(|other| other != owner) {
-                    let both = format!("{} and {} both", printable(&other), printable(owner));
-                    let advice = "write to {output} or {output}.SUFFIX";
-                    bail!("{both} gave a result named {}; {advice}", printable(&path));
+                self.claim(name, &path, entry)?;
+                wanted.push((*stored, entry, earlier.remove(&path), path));
+            }
+            self.retire_files(name, earlier).await?;
+        }
+        let clear = async |(stored, entry, earlier, path): (_, _, Option<Entry>, PathBuf)| {
+            let present = self.aside.clear(&path, entry, earlier.as_ref()).await?;
+            anyhow::Ok((stored, entry, path, present))
+        };
+        let mut cleared = stream::iter(wanted).map(&clear).buffered(PARALLEL);
+        let mut copies = Vec::new();
+        while let Some((stored, entry, path, present)) = cleared.try_next().await? {
+            let stored: &Stored = stored;
+            let content = match (present, &stored.packed) {
+                (Some(file), _) => {
+                    self.set_stamp(&path, &file.metadata);
+                    if entry.kind != Kind::Directory && stored.local.is_none() {
+                        progress.bar.inc_length(entry.size);
+                        progress.skipped(entry.size);
+                    }
+                    continue;
                 }
-                self.names.borrow_mut().add(&path)?;
-                self.protect_input(&path)?;
-                let is_top = entry.kind == Kind::Directory && path.parent() == name.parent();
-                directories.extend(is_top.then(|| path.clone()));
-                let content = match &stored.packed {
-                    _ if stored.local.is_some() => continue,
-                    Some(bytes) => Content::Packed(bytes),
-                    None => Content::File(run.volume.store, output.join(path_of(&entry.path)), entry),
-                };
-                copies.push((content, entry, path));
-            }
+                (None, Some(bytes)) => Content::Packed(bytes),
+                (None, None) if stored.local.is_some() => bail!(
+                    "{} was changed or removed during the run, and the cluster has no copy; repeat the command",
+                    printable(&self.root.join(path))
+                ),
+                (None, None) => Content::File(
+                    run.volume.store,
+                    run.volume.output(&stored.key).join(path_of(&entry.path)),
+                    entry,
+                ),
+            };
+            copies.push((content, entry, path));
         }
+        // The receipts come first, so that a download that is cut off leaves no file without one.
+        receipts
+            .put(new.iter().map(|(_, task, stored)| receipts.issue(run, &results.borrow(), *task, stored)));
         download_into(&self.root, &copies, progress).await?;
-        let delivered = results.iter().map(|(_, stored)| (stored.key.clone(), stored.workflow.clone()));
-        self.delivered.borrow_mut().extend(delivered);
-        for directory in directories {
-            let mut found =
-                walk(&self.root.join(&directory))?.into_iter().map(|file| below(&directory, &file.relative));
-            if let Some(extra) = found.find(|path| !self.owners.borrow().contains_key(path)) {
-                let extra = printable(&self.root.join(extra));
-                run.events.warn(format!("{extra} is not from this run; remove it if it is outdated"));
+        for (_, entry, path) in &copies {
+            // A download gets the entry's time, so a file with another may have been edited already.
+            let file = self.root.join(path).symlink_metadata().ok();
+            if let Some(file) = file.filter(|file| entry.kind != Kind::File || has_size_and_time(file, entry))
+            {
+                self.set_stamp(path, &file);
             }
         }
+        self.delivered.borrow_mut().extend(new.into_iter().map(|(name, _, stored)| (name, version(stored))));
         Ok(())
     }
+
+    /// Forgets the delivered results whose files may have changed since, so that they are checked and downloaded again.
+    /// Returns one such file.
+    pub(crate) fn forget_changed(&self) -> Option<PathBuf> {
+        let files = self.files.borrow();
+        let changed =
+            files.iter().map(|(path, placed)| (self.root.join(path), placed)).filter(|(path, placed)| {
+                placed.stamp.is_none()
+                    || path.symlink_metadata().ok().map(|file| stamp(&file)) != placed.stamp
+            });
+        changed
+            .filter_map(|(path, placed)| self.delivered.borrow_mut().remove(&placed.owner).map(|_| path))
+            .min()
+    }
+
+    /// Moves the results with these names aside.
+    pub(crate) async fn retire(&self, receipts: &Receipts, names: &[String]) -> Result<()> {
+        for name in names {
+            self.delivered.borrow_mut().remove(name);
+            self.retire_files(name, receipts.get(name).map(|it| it.download(name)).unwrap_or_default())
+                .await?;
+        }
+        receipts.remove(names);
+        Ok(())
+    }
+
+    async fn retire_files(&self, name: &str, mut download: Download) -> Result<()> {
+        download.retain(|path, _| {
+            let files = &mut *self.files.borrow_mut();
+            if files.get(path).is_some_and(|placed| placed.owner == name) {
+                files.remove(path);
+            }
+            !files.contains_key(path) && !self.is_input(&self.root.join(path))
+        });
+        self.aside.retire(&download).await
+    }
+
+    /// Reserves a path for the result with this name.
+    fn claim(&self, name: &str, path: &Path, entry: &Entry) -> Result<()> {
+        if matches!(entry.kind, Kind::Fifo | Kind::Socket) {
+            return Ok(());
+        }
+        let shown =
+            |name: &str| if name == REDUCE_NAME { "--reduce".into() } else { printable(&path_of(name)) };
+        // A directory in the place of a file moves aside with all that it holds.
+        let full = self.root.join(path);
+        let is_displaced =
+            entry.kind != Kind::Directory && full.symlink_metadata().is_ok_and(|file| file.is_dir());
+        let inside = if is_displaced { walk(&full)? } else { Vec::new() };
+        for path in inside.iter().map(|file| below(path, &file.relative)).chain([path.into()]) {
+            if let Some(other) = self.files.borrow().get(&path).filter(|other| other.owner != name) {
+                let both = format!("{} and {} both", shown(&other.owner), shown(name));
+                bail!(
+                    "{both} gave a result named {}; write to {{output}} or {{output}}.SUFFIX",
+                    printable(&path)
+                );
+            }
+            self.protect_input(&path)?;
+        }
+        self.names.borrow_mut().add(path)?;
+        self.files.borrow_mut().insert(path.into(), Placed { owner: name.into(), stamp: None });
+        Ok(())
+    }
+
+    fn set_stamp(&self, path: &Path, file: &Metadata) {
+        if let Some(placed) = self.files.borrow_mut().get_mut(path) {
+            placed.stamp = Some(stamp(file));
+        }
+    }
+}
+
+/// Differs after any change to a file. A directory changes with its entries, which have stamps of their own.
+fn stamp(file: &Metadata) -> u64 {
+    let state = (!file.is_dir()).then(|| (file.len(), file.modified().ok(), platform::last_change(file)));
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(state)
+}
+
+fn has_size_and_time(file: &Metadata, entry: &Entry) -> bool {
+    let modified = file.modified().ok().and_then(|time| Timestamp::try_from(time).ok());
+    file.len() == entry.size && modified.is_some_and(|time| time.as_nanosecond() == entry.mtime_ns.into())
 }
 
 fn other_directories(spec: &Spec) -> impl Iterator<Item = &Path> {

@@ -31,10 +31,10 @@ pub(crate) async fn write(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Resu
     write_file(&path, [HEADER, &lines].concat().as_bytes(), run.events).await
 }
 
-/// Comes after the download.
-pub(crate) fn remove_if_complete(output: &Path, results: &Results<'_>) -> Result<()> {
+/// Comes after the download of a complete result, or after the partial one has moved aside.
+pub(crate) fn remove(output: &Path) -> Result<()> {
     let path = output.join(NAME);
-    if results.excused.is_empty() && is_list(&path) && results.reduced().is_some() {
+    if is_list(&path) {
         fs::remove_file(&path).with_context(|| format!("cannot remove the outdated {}", printable(&path)))?;
     }
     Ok(())

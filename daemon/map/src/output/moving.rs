@@ -3,60 +3,29 @@
 //!
 //! They stay local. Only the reduce step needs them, and gets them as inputs.
 
-use super::receipts::{Group, Receipt, Receipts};
+use super::aside::local_copy;
+use super::receipts::Receipts;
 use crate::event::{Activity, Event};
 use crate::local_docker::{self, Inspected};
+use crate::plan::basis::name_of;
 use crate::plan::layout::SMALL_BYTES;
-use crate::plan::{Delivery, Identity, Item, Results, Stored, Task, files};
+use crate::plan::{Identity, Results, Stored, files};
 use crate::run::Run;
 use anyhow::Result;
-use gaggle_base::listing::{Entry, Kind, escape};
-use gaggle_base::platform::to_bytes;
 use gaggle_client_base::platform::is_executable;
-use gaggle_client_base::volume::content::has_content;
-use gaggle_client_base::volume::{Local, path_of, printable};
+use gaggle_client_base::volume::{Local, printable};
 use std::cell::RefCell;
-use std::collections::{HashMap, HashSet, hash_map};
-use std::fs::{self, File};
+use std::collections::{HashMap, hash_map};
+use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The name of a task's receipt, or of the reduce step's.
-fn name(task: Option<&Task>) -> String {
-    task.map(|task| name_of(&task.item)).unwrap_or_default()
-}
-
-/// The name of the receipt of this item's task.
-pub(crate) fn name_of(item: &Item) -> String {
-    escape(&to_bytes(&item.result))
-}
-
-/// `None` for a result that is not this cluster's, or has the layout of release 0.2.0.
-pub(crate) fn receipt(results: &Results<'_>, (task, stored): &Delivery<'_>) -> Option<(String, Receipt)> {
-    if stored.local.is_some() || task.is_some_and(|task| task.key != stored.key) {
-        return None;
-    }
-    let entries = files(*task, stored).map(|(entry, _)| entry.clone()).collect();
-    let receipt = Receipt { key: results.portable_key(*task)?, workflow: stored.workflow.clone(), entries };
-    Some((name(*task), receipt))
-}
-
-/// Adds the intact results of other clusters, and those of this one that are not stored. A `damaged` key is to run again.
-pub(crate) async fn adopt(
-    run: &Run<'_>,
-    results: &RefCell<Results<'_>>,
-    receipts: &Receipts,
-    damaged: &HashSet<String>,
-) -> Result<()> {
+/// Adds the intact results of other clusters, and those of this one that are not stored.
+pub(crate) async fn adopt(run: &Run<'_>, results: &RefCell<Results<'_>>, receipts: &Receipts) -> Result<()> {
     let Run { spec, plan, events, .. } = run;
     let output = &spec.output;
-    let groups = receipts.foreign.take();
-    if groups.is_empty() && receipts.own.is_empty() {
+    if receipts.is_empty() {
         return Ok(());
     }
-    let by_name = groups.iter().flat_map(|Group { producer, receipts }| {
-        receipts.iter().map(|(name, receipt)| (name.as_str(), (&producer.image, receipt)))
-    });
-    let by_name: HashMap<_, _> = by_name.collect();
     let own = &receipts.producer.image;
     let mut verdicts = HashMap::new();
     let mut adopted = 0;
@@ -66,35 +35,33 @@ pub(crate) async fn adopt(
         events.begin(Activity::Counting { verb: "checking", noun: "local results", total: plan.tasks.len() });
     for task in plan.tasks.iter().map(Some).chain([None]) {
         events.send(Event::Counted(1));
-        let name = name(task);
-        let is_stored = || {
-            task.map_or_else(
-                || results.borrow().reduced().is_some(),
-                |task| results.borrow().of(task).is_some(),
-            )
-        };
-        let foreign = by_name.get(name.as_str()).copied();
-        let unstored = || receipts.own.get(&name).filter(|_| !is_stored()).map(|receipt| (own, receipt));
-        let Some((image, receipt)) = foreign.or_else(unstored) else { continue };
+        let Some(receipt) = receipts.get(&name_of(task.map(|task| &task.item))) else { continue };
+        let image = &receipt.producer.image;
+        let is_foreign = receipts.is_foreign(&receipt);
+        if !is_foreign && (results.borrow().of_step(task).is_some() || !own.is_same(image)) {
+            continue;
+        }
         if results.borrow().portable_key(task).as_ref() != Some(&receipt.key) {
             continue;
         }
         let key = task.map(|task| task.key.clone()).or_else(|| results.borrow().reduce_key());
-        let Some(key) = key.filter(|key| foreign.is_some() || !damaged.contains(key)) else { continue };
+        let Some(key) = key.filter(|key| is_foreign || !results.borrow().doubted.contains(key)) else {
+            continue;
+        };
         let stored = Stored::new(&key, &receipt.workflow, receipt.entries.clone());
         let paths: Vec<_> = files(task, &stored).map(|(_, path)| output.join(path)).collect();
-        if let hash_map::Entry::Vacant(verdict) = verdicts.entry(image) {
+        if let hash_map::Entry::Vacant(verdict) = verdicts.entry(image.clone()) {
             verdict.insert(is_same_image(own.clone(), image.clone(), spec.host.docker.as_deref()).await);
         }
         if !verdicts[image] {
             let is_repeated = task.is_some_and(|task| results.borrow().of(task).is_none());
-            refused.extend((is_repeated && paths.iter().any(|path| path.exists())).then_some(image));
+            refused.extend((is_repeated && paths.iter().any(|path| path.exists())).then(|| image.clone()));
             continue;
         }
         let packs = plan.command.reduce.is_some();
         if let Some(stored) = tokio::task::spawn_blocking(move || verify(stored, paths, packs)).await? {
             results.borrow_mut().insert(stored);
-            *if foreign.is_some() { &mut adopted } else { &mut pruned } += usize::from(task.is_some());
+            *if is_foreign { &mut adopted } else { &mut pruned } += usize::from(task.is_some());
         }
     }
     if adopted > 0 {
@@ -148,17 +115,4 @@ fn verify(mut stored: Stored, paths: Vec<PathBuf>, packs: bool) -> Option<Stored
     }
     stored.local = Some(local);
     Some(stored)
-}
-
-/// `None` unless the file is what the entry says.
-pub(super) fn local_copy(entry: &Entry, source: PathBuf) -> Option<Local> {
-    let metadata = fs::symlink_metadata(&source).ok()?;
-    let is_intact = match entry.kind {
-        Kind::Directory => metadata.is_dir(),
-        Kind::File => metadata.is_file() && has_content(entry, File::open(&source).ok()?).ok()?,
-        Kind::Symlink => fs::read_link(&source).ok()? == path_of(entry.target.as_ref()?),
-        // These are never downloaded.
-        Kind::Fifo | Kind::Socket => false,
-    };
-    is_intact.then(|| Local { relative: path_of(&entry.path), source, metadata })
 }

@@ -6,8 +6,10 @@ use crate::plan::layout::ORIGINS;
 use crate::run::Run;
 use crate::store::Location;
 use anyhow::Result;
+use gaggle_client_base::platform;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -17,9 +19,15 @@ const READ_WITHIN: Duration = Duration::from_secs(5);
 /// The suffix of the note with the size that `--memory auto` has learnt.
 pub(crate) const MEMORY: &str = ".memory";
 
+/// What identifies a local directory. It is made again if somebody has removed it during the run.
+pub(super) fn real_path(directory: &Path) -> Result<PathBuf> {
+    platform::create_dir_all(directory)?;
+    Ok(directory.canonicalize()?)
+}
+
 /// The note with this suffix.
 pub(crate) fn of_output(Run { spec, volume, .. }: &Run<'_>, suffix: &str) -> Result<Location> {
-    let place = [spec.host.name.clone(), spec.output.canonicalize()?.into()];
+    let place = [spec.host.name.clone(), real_path(&spec.output)?.into()];
     Ok(volume.root.join(ORIGINS).join(digest(place.iter().map(|part| part.as_encoded_bytes())) + suffix))
 }
 

@@ -1,23 +1,22 @@
-//! Warnings before a run replaces local files that are not earlier results of the same inputs.
+//! The volume's record of which task each result in an output directory is from.
 //!
-//! The record of which input each result is from is kept in the volume, so that `--output` holds only results.
+//! It explains why tasks are outdated, and restores receipts that the user's cache has lost.
 
+use super::aside::local_copy;
 use super::notes;
-use crate::plan::{Results, Stored, Task, files};
+use super::receipts::{Receipt, Receipts};
+use crate::plan::basis::{Basis, Place, REDUCE_NAME, Seen, name_of};
+use crate::plan::{Item, Task};
 use crate::run::Run;
 use anyhow::Result;
-use gaggle_base::listing::{Kind, escape};
-use gaggle_base::platform::to_bytes;
-use gaggle_client_base::volume::content::has_content;
-use gaggle_client_base::volume::printable;
+use gaggle_base::listing::escape;
+use gaggle_client_base::volume::{path_of, printable};
 use serde::{Deserialize, Serialize};
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Replaced results that are named one by one.
-const MAX_NAMED: usize = 3;
+const SUFFIX: &str = ".json";
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
@@ -31,52 +30,68 @@ pub(crate) struct Origin {
 /// By the escaped name of the result.
 pub(crate) type Record = BTreeMap<String, Origin>;
 
-/// Warns, and records the plan's inputs if the volume can be changed. Returns the record as it was.
-pub(crate) async fn check(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Result<Record> {
-    let Run { spec, plan, events, .. } = run;
-    let file = notes::of_output(run, ".json")?;
-    let before: Record = notes::read(run, &file).await.unwrap_or_default();
-    let mut after = before.clone();
-    let mut listings = Listings::default();
-    let mut warnings = Vec::new();
-    for task in &plan.tasks {
-        let input = task.item.input.as_ref().map(|input| printable(&input.origin)).unwrap_or_default();
-        let path = spec.output.join(&task.item.result);
-        let own = Origin {
-            input,
-            key: task.key.clone(),
-            recipe: Some(plan.recipe.clone()),
-            content: Some(task.content.clone()),
-        };
-        let stored = results.borrow().of(task).cloned();
-        let was = match after.insert(escape(&to_bytes(&task.item.result)), own.clone()) {
-            Some(other) if other.input == own.input || other.key == own.key => continue,
-            _ if !listings.has_result(&path) => continue,
-            _ if stored.as_ref().is_some_and(|stored| stored.local.is_some()) => continue,
-            Some(other) => format!("is the result of {}", other.input),
-            None if stored.is_some_and(|stored| is_in_place(task, &stored, &spec.output)) => continue,
-            None => "is not a known result".into(),
-        };
-        warnings.push(format!("{} {was}, and the result of {} will replace it", printable(&path), task.item));
-    }
-    warnings.iter().take(MAX_NAMED).for_each(|warning| events.warn(warning));
-    if warnings.len() > MAX_NAMED {
-        events.warn(format!("{} more files will be replaced in the same way", warnings.len() - MAX_NAMED));
-    }
-    if !warnings.is_empty() {
-        events.note("To keep both, name all inputs in one run, or choose another --output.");
-    }
-    if after != before {
-        notes::write(run, &file, &after).await?;
-    }
-    Ok(before)
+pub(crate) async fn read(run: &Run<'_>) -> Result<Record> {
+    Ok(notes::read(run, &notes::of_output(run, SUFFIX)?).await.unwrap_or_default())
 }
 
-/// Whether no local file differs from the result.
-fn is_in_place(task: &Task, stored: &Stored, output: &Path) -> bool {
-    files(Some(task), stored).filter(|(entry, _)| entry.kind == Kind::File).all(|(entry, path)| {
-        File::open(output.join(path)).ok().is_none_or(|file| has_content(entry, file).unwrap_or(false))
-    })
+/// Adds the plan's tasks to the record, if the volume can be changed.
+pub(crate) async fn write(run: &Run<'_>, before: &Record) -> Result<()> {
+    let mut after = before.clone();
+    for Task { item, key, content, .. } in &run.plan.tasks {
+        let input = item.input.as_ref().map(|input| printable(&input.origin)).unwrap_or_default();
+        let recipe = Some(run.plan.recipe.clone());
+        after.insert(
+            name_of(Some(item)),
+            Origin { input, key: key.clone(), recipe, content: Some(content.clone()) },
+        );
+    }
+    if after == *before { Ok(()) } else { notes::write(run, &notes::of_output(run, SUFFIX)?, &after).await }
+}
+
+/// Gives a receipt to each recorded result that equals the stored one, and a basis to each receipt.
+pub(crate) async fn restore_receipts(run: &Run<'_>, record: &Record, receipts: &Receipts) -> Result<()> {
+    let output = &run.spec.output;
+    let mut listings = Listings::default();
+    let lost = record.iter().filter(|(name, _)| receipts.get(name).is_none());
+    let lost = lost.filter(|(name, _)| listings.has_result(&output.join(path_of(name))));
+    let lost: BTreeMap<_, _> = lost.map(|(name, origin)| (origin.key.as_str(), name)).collect();
+    let keys = Vec::from_iter(lost.keys().copied());
+    let mut found = Vec::new();
+    for stored in if keys.is_empty() { Vec::new() } else { run.volume.list(&keys).await? } {
+        let name = lost[stored.key.as_str()];
+        let depth = path_of(name).iter().count();
+        let entries = stored.entries.into_iter().filter(|entry| path_of(&entry.path).iter().count() >= depth);
+        let producer = receipts.producer.clone();
+        let receipt =
+            Receipt { workflow: stored.workflow, entries: entries.collect(), producer, ..Receipt::default() };
+        let (download, output) = (receipt.download(name), output.clone());
+        let is_intact =
+            move || download.iter().all(|(path, entry)| local_copy(entry, output.join(path)).is_some());
+        found.extend(tokio::task::spawn_blocking(is_intact).await?.then(|| (name.clone(), receipt)));
+    }
+    receipts.put(found);
+    let bare =
+        receipts.all().into_iter().filter(|(name, receipt)| receipt.basis.is_none() && name != REDUCE_NAME);
+    receipts.put(bare.map(|(name, receipt)| {
+        let basis = record.get(&name).map(|origin| basis(run, origin)).unwrap_or_default();
+        (name, Receipt { basis: Some(basis), ..Receipt::clone(&receipt) })
+    }));
+    Ok(())
+}
+
+/// As much as an origin says. It does not tell an address from a file in a volume, so it places only local inputs.
+fn basis(Run { spec, plan, .. }: &Run<'_>, origin: &Origin) -> Basis {
+    let place = Path::new(&origin.input).is_absolute().then(|| Place::Local(escape(origin.input.as_bytes())));
+    let command = match origin.recipe.clone().unwrap_or_default() {
+        recipe if recipe == plan.recipe => Basis::of_command(&spec.program, plan),
+        recipe => Basis { recipe, ..Basis::default() },
+    };
+    Basis {
+        inputs: Vec::from_iter(place.map(|place| Seen { place, version: None, hash: None })),
+        values: Item::default().values_digest(),
+        content: origin.content.clone().unwrap_or_default(),
+        ..command
+    }
 }
 
 /// The names in local directories.

@@ -1,6 +1,7 @@
 //! The user's command with its placeholders, and how text reaches the container unchanged.
 
 use super::item::{Input, Item, Source};
+use super::pipes;
 use super::selection::Selection;
 use crate::spec::Spec;
 use gaggle_base::platform::{to_bytes, to_path};
@@ -10,7 +11,8 @@ use std::path::{Path, PathBuf};
 const INPUT: &str = "{input}";
 const INPUTS: &str = "{inputs}";
 const OUTPUT: &str = "{output}";
-const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ash", "zsh"];
+/// Goes into the key of a line whose result could be wrong without [`pipes::guard`].
+const GUARDED: &str = "pipefail";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -90,17 +92,23 @@ impl Command {
         self.parameters().any(|name| name == parameter)
     }
 
-    /// Whether a task's shell line has a pipe, and no `pipefail`.
-    pub(crate) fn hides_pipe_failures(&self) -> bool {
-        let mut lines = self.words.iter().enumerate().filter(|(index, _)| is_shell_line(&self.words, *index));
-        lines.any(|(_, line)| has_pipe(line)) && !self.words.iter().any(|word| word.contains("pipefail"))
+    /// What stands for the command in keys.
+    pub(crate) fn key_words(&self) -> impl Iterator<Item = &str> {
+        self.words.iter().map(String::as_str).chain(pipes::changes_outcome(&self.words).then_some(GUARDED))
+    }
+
+    /// What stands for the line of the reduce step in its key.
+    pub(crate) fn reduce_key_line(&self) -> Option<String> {
+        let line = self.reduce.clone()?;
+        let is_guarded = pipes::changes_outcome(&["sh".into(), "-c".into(), line.clone()]);
+        Some(if is_guarded { format!("{line}\0{GUARDED}") } else { line })
     }
 
     /// Each `{name}` that looks like a placeholder and is none.
     pub(crate) fn unknown_placeholders(&self, known: &[&str]) -> impl Iterator<Item = &str> {
         let opened =
             self.words.iter().flat_map(|word| word.match_indices('{').map(|(at, _)| word.split_at(at)));
-        let opened = opened.filter(|(before, _)| !before.ends_with('$'));
+        let opened = opened.filter(|(before, _)| !before.ends_with(['$', '{']));
         let names = opened.filter_map(|(_, rest)| Some(rest[1..].split_once('}')?.0));
         names.filter(|name| {
             is_identifier(name) && !matches!(*name, "input" | "output") && !known.contains(name)
@@ -164,17 +172,32 @@ impl Command {
 
     /// Otherwise the step's standard output is its result.
     pub(crate) fn writes_output(&self, step: Step) -> bool {
-        match step {
-            Step::Map => self.words.iter().any(|word| has(word, OUTPUT)),
-            Step::Reduce => self.reduce.iter().any(|line| has(line, OUTPUT)),
+        self.words_of(step).iter().any(|word| has(word, OUTPUT))
+    }
+
+    /// What follows each `{output}` in the name of a file, such as `.json`. Standard output has no suffix.
+    pub(crate) fn output_suffixes(&self, step: Step) -> Vec<&str> {
+        let rests = self.words_of(step).iter().flat_map(|word| word.split(OUTPUT).skip(1));
+        let ends_name = |c: char| !c.is_alphanumeric() && !"._-+".contains(c);
+        if self.writes_output(step) {
+            rests.filter_map(|rest| rest.split(ends_name).next()).collect()
+        } else {
+            vec![""]
         }
+    }
+
+    fn words_of(&self, step: Step) -> &[String] {
+        if step == Step::Map { &self.words } else { self.reduce.as_slice() }
     }
 
     /// The escaped command. `values` are in the order of [`Self::parameters`]. All three are escaped already.
     pub(crate) fn map_words(&self, input: &str, output: &str, values: &[String]) -> Vec<String> {
         let parameters = self.parameters.iter().zip(values).map(|(name, value)| (&**name, &**value));
         let all: Vec<_> = [(INPUT, input), (OUTPUT, output)].into_iter().chain(parameters).collect();
-        self.words.iter().map(|word| fill(word, &all, |text| escape(text.as_bytes()))).collect()
+        pipes::guard(&self.words)
+            .iter()
+            .map(|word| fill(word, &all, |text| escape(text.as_bytes())))
+            .collect()
     }
 
     pub(crate) fn selections(&self) -> Vec<Selection<'_>> {
@@ -198,20 +221,9 @@ impl Command {
 
 /// Whether the word at this index follows `sh -c`.
 fn is_shell_line(words: &[String], index: usize) -> bool {
-    let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
     let before = &words[..index];
-    before.iter().any(is_shell)
+    before.iter().any(|word| pipes::is_shell(word))
         && before.last().is_some_and(|flag| flag.starts_with('-') && flag.ends_with('c'))
-}
-
-fn has_pipe(line: &str) -> bool {
-    let mut quote = None;
-    line.replace("||", "").chars().any(|c| {
-        if quote.take_if(|open| *open == c).is_none() && matches!(c, '"' | '\'') {
-            quote.get_or_insert(c);
-        }
-        c == '|' && quote.is_none()
-    })
 }
 
 pub(crate) fn is_identifier(text: &str) -> bool {
@@ -340,9 +352,11 @@ mod tests {
             let Ok(command) = Command::parse(&spec, &["n"], true) else {
                 return assert!(!seeds.contains(&&*text));
             };
-            _ = (command.hides_pipe_failures(), command.unknown_placeholders(&["n"]).count());
+            _ = command.unknown_placeholders(&["n"]).count();
             let [input, output, value] = [INPUT, OUTPUT, "{n}"].map(|name| escape(name.as_bytes()));
-            for (word, escaped) in command.words.iter().zip(command.map_words(&input, &output, &[value])) {
+            for (word, escaped) in
+                pipes::guard(&command.words).iter().zip(command.map_words(&input, &output, &[value]))
+            {
                 assert!(!escaped.contains(['{', '}']));
                 assert_eq!(gaggle_sched::scheduler::unescape(&escaped), word.as_bytes());
             }

@@ -18,8 +18,10 @@ pub(crate) struct Facts {
 #[repr(u8)]
 pub(crate) enum Mark {
     WroteErrors = b'e',
-    /// They were killed.
+    /// They were killed. Only stored results have it, since a task that leaves processes fails.
     LeftProcesses = b'p',
+    /// Its standard output is the result and is empty, and it was checked for new files.
+    Silent = b's',
     /// An earlier task of its batch had left files.
     FoundFiles = b'f',
     /// The kernel killed one of its processes for lack of memory, and `--allow-oom-kills` was given.

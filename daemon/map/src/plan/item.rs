@@ -1,5 +1,6 @@
 //! What a task is about: an input, values of parameters, or both.
 
+use super::digest::digest;
 use gaggle_client_base::volume::{Local, below, printable};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -124,6 +125,10 @@ impl Item {
 
     pub(crate) fn value(&self, name: &str) -> &str {
         self.values.iter().find(|(own, _)| **own == *name).map_or("", |(_, value)| value)
+    }
+
+    pub(crate) fn values_digest(&self) -> String {
+        digest(self.values.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]))
     }
 
     /// As [`fmt::Display`], without the directories that all inputs share.

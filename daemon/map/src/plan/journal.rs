@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | `packed` | `ok` | The result: the file `{output}SUFFIX` |
 //! | `stored` | `ok` | Empty. The result is in the task's directory |
-//! | An exit code, `late`, `empty`, `memory` or `unfinished` | The attempt, from 0 | The end of the log |
+//! | An exit code, `late`, `empty`, `misplaced`, `memory` or `unfinished` | The attempt, from 0 | The end of the log |
 
 use super::facts::Facts;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -54,6 +54,8 @@ pub(crate) enum Cause {
     Exit(u8),
     Timeout,
     NoOutput,
+    /// Standard output is the result and is empty, but the working directory has new files.
+    Misplaced,
     Memory,
     Unfinished,
 }
@@ -65,9 +67,10 @@ impl Cause {
             Self::Exit(code) => format!("Error (exit code {code})"),
             Self::Timeout => "timed out".into(),
             Self::NoOutput => "the command wrote nothing to its {output}".into(),
+            Self::Misplaced => "the command printed nothing, and its new files would be lost; write them to {output}".into(),
             Self::Memory => "a process ran out of memory and was killed".into(),
             Self::Unfinished => {
-                "a background process had not finished the output; end the command with wait".into()
+                "a background process was still running after 10 s; end the command with wait, or kill the process".into()
             }
         }
     }
@@ -111,6 +114,7 @@ impl Record {
             "late" => Some(Cause::Timeout),
             "empty" => Some(Cause::NoOutput),
             "memory" => Some(Cause::Memory),
+            "misplaced" => Some(Cause::Misplaced),
             "unfinished" => Some(Cause::Unfinished),
             code => code.parse().ok().map(Cause::Exit),
         };

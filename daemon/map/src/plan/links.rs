@@ -4,35 +4,26 @@ use super::stored::{Stored, files};
 use super::tasks::Plan;
 use gaggle_base::listing::{Entry, Kind};
 use gaggle_client_base::volume::{path_of, printable};
-use std::path::Path;
 
 /// A link into one of these may mean the same on the user's computer.
 const SYSTEM: [&str; 7] = ["/bin", "/cvmfs", "/dev/null", "/lib", "/lib64", "/sbin", "/usr"];
 
-/// Such an entry, with a sentence about it.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Hollow {
-    /// It is the `{output}`, or lies beside that.
-    Output(String),
-    /// It lies in a directory of the result, as a link to the input may.
-    Inner(String),
-}
-
-/// The worst one.
-pub(crate) fn hollow(plan: &Plan, stored: &Stored) -> Option<Hollow> {
+/// A sentence about such an entry.
+pub(crate) fn hollow(plan: &Plan, stored: &Stored) -> Option<String> {
     let task = plan.task(&stored.key);
-    let top = task.map_or(Some(Path::new("")), |task| task.item.result.parent());
     let has_file = stored.entries.iter().any(|entry| entry.kind == Kind::File);
     let found = files(task, stored).filter_map(|(entry, path)| {
         let what = match (entry.kind, &entry.target) {
             (Kind::Symlink, Some(target)) if leads_out(plan, entry, target) => {
-                format!("a link to {} in the container; copy that file instead", printable(&path_of(target)))
+                format!(
+                    "a link to {} in the container; copy that file, or remove the link",
+                    printable(&path_of(target))
+                )
             }
             (Kind::Fifo | Kind::Socket, _) if !has_file => "a pipe or a socket; write a file instead".into(),
             _ => return None,
         };
-        let sentence = format!("{} is {what}", printable(&path));
-        Some(if path.parent() == top { Hollow::Output(sentence) } else { Hollow::Inner(sentence) })
+        Some(format!("{} is {what}", printable(&path)))
     });
     found.min()
 }

@@ -1,5 +1,6 @@
 //! The tasks of a run and every decision about them. Pure: no I/O, clock or randomness.
 
+pub(crate) mod basis;
 mod command;
 pub(crate) mod decide;
 mod digest;
@@ -15,10 +16,12 @@ pub(crate) mod links;
 mod nodes;
 pub(crate) mod packages;
 pub(crate) mod parts;
+pub(crate) mod pipes;
 mod places;
 mod results;
 pub(crate) mod retention;
 pub(crate) mod selection;
+mod shell_syntax;
 pub(crate) mod sizing;
 mod state;
 mod stored;

@@ -1,6 +1,7 @@
 //! What all keys of a run have in common, part by part, so that a run can say which one has changed.
 
 use super::digest::digest;
+use super::pipes;
 use super::tasks::Plan;
 use crate::spec::Program;
 use gaggle_client_base::platform::is_executable;
@@ -21,6 +22,9 @@ impl Parts {
             ("the command".into(), digest(&plan.command.words)),
             ("the entrypoint".into(), digest(&plan.entrypoint)),
         ]);
+        parts.extend(
+            pipes::changes_outcome(&plan.command.words).then(|| ("the check of pipes".into(), String::new())),
+        );
         parts.extend(environment.map(|it| ("the packages".into(), it.lock.clone())));
         parts
             .extend(program.variables.iter().map(|(name, value)| (format!("--env {name}"), digest([value]))));

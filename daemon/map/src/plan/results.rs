@@ -1,12 +1,14 @@
 //! The results that a run has accepted, and so what is up to date.
 
+use super::command::Step;
 use super::digest::digest;
-use super::facts::Facts;
+use super::facts::{Facts, Mark};
 use super::journal::{End, Found, Outcome};
-use super::links::{Hollow, hollow};
+use super::links::hollow;
 use super::state::State;
 use super::stored::{Reduce, Stored};
 use super::tasks::{Plan, Task};
+use gaggle_base::listing::Kind;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
@@ -29,6 +31,11 @@ pub(crate) struct Results<'a> {
     pub excused: HashSet<String>,
     /// Why the output of a command that succeeded is no result, by key.
     pub refused: HashMap<String, String>,
+    /// Keys whose stored result is damaged, hollow, or [may be incomplete](Self::may_be_incomplete). Their downloads do
+    /// not count either.
+    pub doubted: HashSet<String>,
+    /// Whether a result counts although the kernel has killed one of its task's processes.
+    pub allows_oom_kills: bool,
 }
 
 impl<'a> Results<'a> {
@@ -43,6 +50,8 @@ impl<'a> Results<'a> {
             outdated: HashSet::new(),
             excused: HashSet::new(),
             refused: HashMap::new(),
+            doubted: HashSet::new(),
+            allows_oom_kills: false,
         }
     }
 
@@ -52,6 +61,11 @@ impl<'a> Results<'a> {
 
     pub(crate) fn of(&self, task: &Task) -> Option<&Rc<Stored>> {
         task.keys().find_map(|key| self.get(key))
+    }
+
+    /// Of a task, or with `None` of the reduce step.
+    pub(crate) fn of_step(&self, task: Option<&Task>) -> Option<&Rc<Stored>> {
+        task.map_or_else(|| self.reduced(), |task| self.of(task))
     }
 
     /// Of the task or reduce step with this key, also if it is stored under the task's old one.
@@ -78,12 +92,28 @@ impl<'a> Results<'a> {
     }
 
     pub(crate) fn insert(&mut self, stored: Stored) {
-        if let Some(Hollow::Output(why)) = hollow(self.plan, &stored) {
+        if let Some(why) = hollow(self.plan, &stored) {
+            self.doubted.insert(stored.key.clone());
             self.refused.insert(stored.key, why);
+            return;
+        }
+        if stored.local.is_none() && self.may_be_incomplete(&stored, self.facts(&stored)) {
+            self.doubted.insert(stored.key);
             return;
         }
         let results = if stored.local.is_some() { &mut self.adopted } else { &mut self.stored };
         results.insert(stored.key.clone(), stored.into());
+    }
+
+    /// Whether the task of a stored result would fail today, or was not checked for that. It runs again.
+    fn may_be_incomplete(&self, stored: &Stored, facts: Option<&Facts>) -> bool {
+        let has = |mark| facts.is_some_and(|facts| facts.has(mark));
+        let step = if self.plan.task(&stored.key).is_some() { Step::Map } else { Step::Reduce };
+        let is_silent = !self.plan.command.writes_output(step)
+            && stored.entries.iter().any(|entry| entry.kind == Kind::File && entry.size == 0);
+        has(Mark::LeftProcesses)
+            || has(Mark::LostProcess) && !self.allows_oom_kills
+            || is_silent && !has(Mark::Silent)
     }
 
     /// Returns whether the result had a directory in the volume.
@@ -97,7 +127,11 @@ impl<'a> Results<'a> {
         let failure = match record.end {
             End::Packed { suffix, content } => {
                 let stored = Stored::packed(task, &workflow, mtime_ns, &suffix, content);
-                self.stored.entry(record.key.clone()).or_insert(stored.into());
+                if self.may_be_incomplete(&stored, record.facts.as_ref()) {
+                    self.doubted.insert(stored.key);
+                } else {
+                    self.stored.entry(record.key.clone()).or_insert(stored.into());
+                }
                 None
             }
             End::Stored => None,
@@ -123,8 +157,7 @@ impl<'a> Results<'a> {
         let list = digest([recipe.as_str()].iter().chain(&keys));
         let is_old = tasks.iter().zip(&keys).all(|(task, key)| task.key != *key);
         let key = if is_old { list.clone() } else { digest([&list, &digest(workflows)]) };
-        let parts =
-            tasks.iter().zip(keys).map(|(task, key)| (key.into(), task.directory(key).iter().count()));
+        let parts = tasks.iter().zip(keys).map(|(task, key)| (key.into(), task.directory().iter().count()));
         let used = tasks.iter().filter_map(|task| self.of(task));
         let elsewhere = used.filter(|stored| stored.packed.is_some() || stored.local.is_some());
         Some(Reduce {

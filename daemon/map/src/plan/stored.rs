@@ -116,7 +116,7 @@ pub(crate) fn files<'a>(
     task: Option<&'a Task>,
     stored: &'a Stored,
 ) -> impl Iterator<Item = (&'a Entry, PathBuf)> {
-    let directory = task.map_or(Path::new(""), |task| task.directory(&stored.key));
+    let directory = task.map_or(Path::new(""), Task::directory);
     let inside = task.and_then(|task| task.name.file_name()).unwrap_or(REDUCED.as_ref());
     let name = task.map_or(Path::new(REDUCED), |task| &task.item.result);
     stored.entries.iter().filter_map(move |entry| {

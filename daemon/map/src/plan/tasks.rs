@@ -24,14 +24,14 @@ pub(crate) struct Plan {
     /// A hash of what all keys have in common.
     pub recipe: String,
     /// The same without the image.
-    portable_recipe: String,
+    pub portable_recipe: String,
     by_key: HashMap<String, usize>,
 }
 
 pub(crate) struct Task {
     pub item: Item,
     pub key: String,
-    /// The key in release 0.2.0, which left out directories. A result under it counts if no other task has it too.
+    /// The key in release 0.2.0, which hid directories from the command. So only a task without one has it, unless it is shared.
     pub old_key: Option<String>,
     /// A hash of all its inputs.
     pub content: String,
@@ -54,10 +54,10 @@ impl Plan {
             if is_plain { String::new() } else { digest([&digest(&entrypoint), &variables, &mounts]) };
         let included = files.includes.as_ref().map_or("", |(hash, _)| hash);
         let software = digest([image.id.as_str(), included]);
-        let words = digest(&command.words);
+        let words = digest(command.key_words());
         let recipe = digest([&software, &words, &options]);
         // --keep-entrypoint equals a command that begins with the entrypoint, unless that could hold a placeholder.
-        let line = digest(entrypoint.iter().chain(&command.words));
+        let line = digest(entrypoint.iter().map(String::as_str).chain(command.key_words()));
         let literal = digest(entrypoint.iter().filter(|word| word.contains('{')));
         let portable_recipe = digest([included, &line, &literal, &digest([variables, mounts])]);
         let mut tasks = Vec::new();
@@ -67,8 +67,8 @@ impl Plan {
             let hash = |rest: &[&[u8]]| {
                 digest([software.as_bytes(), words.as_bytes(), content.as_bytes()].iter().chain(rest))
             };
-            let key = hash(&[&to_bytes(&item.result), values(&item).as_bytes(), options.as_bytes()]);
-            let old_key = (options.is_empty() && item.values.is_empty())
+            let key = hash(&[&to_bytes(&item.result), item.values_digest().as_bytes(), options.as_bytes()]);
+            let old_key = (options.is_empty() && item.values.is_empty() && name.iter().count() == 1)
                 .then(|| hash(&[&to_bytes(name.file_name().unwrap_or_default())]));
             tasks.push(Task { item, key, old_key, content, name });
         }
@@ -86,12 +86,12 @@ impl Plan {
     /// A key without the image, and so the same on every cluster.
     pub(crate) fn portable_key(&self, task: &Task) -> String {
         let names = digest([to_bytes(&task.item.result), to_bytes(&task.name)]);
-        digest([&self.portable_recipe, &task.content, &names, &values(&task.item)])
+        digest([&self.portable_recipe, &task.content, &names, &task.item.values_digest()])
     }
 
     /// What the reduce step's key has besides the tasks' results: its line, with the files that only it gets.
     pub(crate) fn reduce_recipe(&self) -> Option<String> {
-        let line = self.command.reduce.clone()?;
+        let line = self.command.reduce_key_line()?;
         Some(match &self.files.reduce_includes {
             Some((hash, _)) => digest([&line, hash]),
             None => line,
@@ -145,17 +145,13 @@ fn content(files: &Files, item: &Item) -> String {
     })
 }
 
-fn values(item: &Item) -> String {
-    digest(item.values.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]))
-}
-
 impl Task {
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         [self.key.as_str()].into_iter().chain(self.old_key.as_deref())
     }
 
-    /// Where its files are in the output directory of the result with that key.
-    pub(crate) fn directory(&self, key: &str) -> &Path {
-        self.name.parent().filter(|_| key == self.key).unwrap_or(Path::new(""))
+    /// Where its files are in the output directory of its result.
+    pub(crate) fn directory(&self) -> &Path {
+        self.name.parent().unwrap_or(Path::new(""))
     }
 }

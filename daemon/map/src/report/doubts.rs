@@ -2,7 +2,6 @@
 
 use super::names::some;
 use crate::event::Events;
-use crate::plan::links::{Hollow, hollow};
 use crate::plan::{Mark, Results, Step, Stored, files};
 use gaggle_base::listing;
 
@@ -22,21 +21,11 @@ pub(super) fn report(results: &Results<'_>, events: &Events) {
             "{names} succeeded, but lost a process for lack of memory; if the result needs it, pass --force and more --memory"
         ));
     }
-    if let Some(names) = marked(Mark::LeftProcesses) {
-        events.warn(format!(
-            "{names} left processes running, which were killed; if the result needs them, end the command with wait"
-        ));
-    }
     if let Some(names) = marked(Mark::FoundFiles) {
         events.warn(format!(
             "{names} ran in a batch whose earlier tasks had left files, as in the working directory or /tmp; if the \
              command reads those, run it with --force and without --batch. --clean-workdir clears the working directory"
         ));
-    }
-    let mut links = all.clone().filter_map(|stored| hollow(plan, stored));
-    if let Some(Hollow::Inner(first)) = links.next() {
-        let more = Some(links.count()).filter(|more| *more > 0);
-        events.warn(first + &more.map(|more| format!(" (and in {more} more results)")).unwrap_or_default());
     }
     report_contents(results, events);
 }
@@ -48,17 +37,11 @@ fn report_contents(results: &Results<'_>, events: &Events) {
     };
     let advice = ". Standard output is the result; a program that writes a file must write it to {output}";
     let advice = |step| if results.plan.command.writes_output(step) { "" } else { advice };
-    let empty = done.clone().filter(|(task, stored)| is_empty(Some(task), stored));
+    let empty = done.filter(|(task, stored)| is_empty(Some(task), stored));
     if let Some(names) = some(empty.map(|(task, _)| &task.item)) {
         events.warn(format!("an empty result for {names}{}", advice(Step::Map)));
     }
     if results.reduced().is_some_and(|stored| is_empty(None, stored)) {
         events.warn(format!("an empty result for --reduce{}", advice(Step::Reduce)));
-    }
-    let old = done.filter(|(task, stored)| task.directory(&stored.key) != task.directory(&task.key));
-    if let Some(names) = some(old.map(|(task, _)| &task.item)) {
-        events.warn(format!(
-            "release 0.2.0 did not show the command the directory of {names}; if that matters, pass --force"
-        ));
     }
 }

@@ -2,6 +2,7 @@
 
 mod doubts;
 pub(crate) mod failures;
+pub(crate) mod moves;
 pub(crate) mod names;
 pub(crate) mod outdated;
 pub(crate) mod printer;

@@ -1,9 +1,10 @@
 //! Why tasks run that had a result in the output directory.
 
 use super::names::some;
+use crate::output::notes;
 use crate::output::origins::Record;
-use crate::output::{moving, notes};
 use crate::plan::Results;
+use crate::plan::basis::name_of;
 use crate::plan::layout::{BATCHES, PARTS};
 use crate::plan::parts::Parts;
 use crate::run::Run;
@@ -28,8 +29,7 @@ pub(crate) async fn explain(run: &Run<'_>, results: &RefCell<Results<'_>>, befor
     for task in plan.tasks.iter().filter(|task| !spec.policy.force && results.borrow().of(task).is_none()) {
         let item = &task.item;
         let is_known = || item.input.as_ref().is_some_and(|input| inputs.contains(&printable(&input.origin)));
-        let reason = match before.get(&moving::name_of(item)).map(|origin| (&origin.recipe, &origin.content))
-        {
+        let reason = match before.get(&name_of(Some(item))).map(|origin| (&origin.recipe, &origin.content)) {
             Some((Some(recipe), _)) if *recipe != plan.recipe => Reason::Recipe(recipe),
             Some((_, Some(content))) if *content != task.content => Reason::Input,
             None if item.values.is_empty() && is_known() => Reason::Name,

@@ -92,7 +92,7 @@ impl Summary<'_> {
         }
         let is_complete = missing == 0 && results.excused.is_empty() && reduce.is_none();
         if !is_complete {
-            events.note("Repeat the command to run only what is missing. Any earlier results of these tasks stay in place.");
+            events.note("Repeat the command to run only what is missing.");
         }
         events.output(format!("{total}: {new} done, {old} up to date, {rest}; results are in {output}"));
         ensure!(has_enough && reduce.is_none(), AlreadyReported);

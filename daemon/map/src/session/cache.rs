@@ -31,13 +31,13 @@ pub(crate) struct Cache<'a> {
     runner: &'a dyn Runner,
     namespace: &'a dyn Namespace,
     pub results: RefCell<Results<'a>>,
-    /// Keys whose broken seal was reported.
-    pub damaged: RefCell<HashSet<String>>,
 }
 
 impl<'a> Cache<'a> {
     pub(crate) fn new(run: &'a Run<'a>, runner: &'a dyn Runner, namespace: &'a dyn Namespace) -> Self {
-        Self { run, runner, namespace, results: Results::new(run.plan).into(), damaged: RefCell::default() }
+        let mut results = Results::new(run.plan);
+        results.allows_oom_kills = run.spec.policy.allows_oom_kills;
+        Self { run, runner, namespace, results: results.into() }
     }
 
     /// Takes in what the volume has gained.
@@ -47,8 +47,9 @@ impl<'a> Cache<'a> {
         let missing: BTreeSet<_> =
             plan.tasks.iter().flat_map(Task::keys).filter(|key| is_missing(key)).collect();
         let missing = Vec::from_iter(missing);
-        self.admit(async || volume.list(&missing).await).await?;
+        // The journals come first, since they have the facts of a batch's results.
         self.read_journals(&mut Vec::new()).await?;
+        self.admit(async || volume.list(&missing).await).await?;
         let reduce = self.results.borrow().reduce_key();
         let Some(key) = reduce.filter(|key| is_missing(key)) else { return Ok(()) };
         self.admit(async || Ok(Vec::from_iter(volume.get(&key).await?))).await
@@ -154,7 +155,7 @@ impl<'a> Cache<'a> {
                 self.results.borrow_mut().insert(stored);
             }
             Verdict::Discard => volume.discard(&stored.key).await?,
-            Verdict::Damaged if self.damaged.borrow_mut().insert(stored.key.clone()) => {
+            Verdict::Damaged if self.results.borrow_mut().doubted.insert(stored.key.clone()) => {
                 let result = format!("the stored result of {}", plan.describe(&stored.key));
                 events.warn(result + " was changed in the volume, and is not used");
             }

@@ -3,19 +3,20 @@
 use super::cache::Cache;
 use crate::event::Activity;
 use crate::output::directory::Directory;
+use crate::output::missing;
 use crate::output::receipts::Receipts;
-use crate::output::strays::Strays;
-use crate::output::{missing, moving};
 use crate::plan::Delivery;
-use crate::report::names::some;
 use crate::run::Run;
 use crate::runner::tracker::Followed;
-use anyhow::Result;
-use gaggle_client_base::volume::Progress;
+use anyhow::{Result, bail};
+use gaggle_client_base::volume::{Progress, printable};
 use gaggle_client_base::workflow::POLL;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+
+/// How often results that change under the command's hands are downloaded again.
+const MAX_REPAIRS: usize = 3;
 
 pub(crate) struct Deliverer<'a> {
     pub run: &'a Run<'a>,
@@ -23,8 +24,6 @@ pub(crate) struct Deliverer<'a> {
     pub directory: &'a Directory,
     pub receipts: &'a Receipts,
     pub progress: &'a Progress,
-    /// See [`Setting::names`](super::setting::Setting::names).
-    pub names: &'a HashSet<String>,
 }
 
 impl Deliverer<'_> {
@@ -43,27 +42,22 @@ impl Deliverer<'_> {
         let _shown = self.run.events.begin(Activity::Transfer(self.progress.bar.clone()));
         missing::write(self.run, &self.cache.results).await?;
         self.download(&results).await?;
-        missing::remove_if_complete(&self.run.spec.output, &self.cache.results.borrow())
+        let results = self.cache.results.borrow();
+        let is_complete = results.excused.is_empty() && results.reduced().is_some();
+        if is_complete { missing::remove(&self.run.spec.output) } else { Ok(()) }
     }
 
-    /// Names the earlier results that belong to no task, and with `--prune` removes them. That waits for a run that has
-    /// its results, since one of them may be all that a renamed task has.
-    pub(crate) async fn tend_strays(&self) -> Result<()> {
-        let Run { spec, plan, events, .. } = self.run;
-        let mut strays = Strays::find(&spec.output, self.names, self.receipts, self.directory);
-        let has_all = plan.tasks.len() == self.names.len() && self.cache.results.borrow().are_enough();
-        let advice = match (spec.policy.prune, has_all) {
-            (false, _) => "--prune removes them",
-            (true, false) => "--prune removes them once all tasks have succeeded",
-            (true, true) => {
-                if let Some(names) = some(strays.remove(events).await?.iter()) {
-                    events.note(format!("pruned {names}"));
-                }
-                "they have been changed, so --prune leaves them to you"
+    /// Returns once all delivered results are still in place. It downloads those again that were removed or edited.
+    pub(crate) async fn repair(&self) -> Result<()> {
+        for repairs in 0.. {
+            match self.directory.forget_changed() {
+                None => break,
+                Some(_) if repairs < MAX_REPAIRS => self.catch_up().await?,
+                Some(file) => bail!(
+                    "{} keeps changing; end the program that writes to it, and repeat the command",
+                    printable(&file)
+                ),
             }
-        };
-        if let Some(names) = some(strays.files()) {
-            events.warn(format!("earlier results belong to no task of this run: {names}; {advice}"));
         }
         Ok(())
     }
@@ -92,13 +86,11 @@ impl Deliverer<'_> {
         Ok(())
     }
 
-    /// The receipts come first, so that a download that is cut off leaves no file without one.
-    async fn download(&self, results: &[Delivery<'_>]) -> Result<()> {
-        let new = results.iter().filter(|(_, stored)| !self.directory.has_delivered(stored));
-        self.receipts.add(new.filter_map(|result| moving::receipt(&self.cache.results.borrow(), result)));
+    async fn download(&self, deliveries: &[Delivery<'_>]) -> Result<()> {
+        let Self { run, cache, directory, receipts, progress } = self;
         loop {
-            match self.directory.download(self.run, results, self.progress).await {
-                Err(error) if self.run.volume.store.has_recovered_from(&error).await => {}
+            match directory.download(run, &cache.results, receipts, deliveries, progress).await {
+                Err(error) if run.volume.store.has_recovered_from(&error).await => {}
                 outcome => return outcome,
             }
         }

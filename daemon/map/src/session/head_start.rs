@@ -8,6 +8,7 @@ use super::setting::Setting;
 use super::steps::INTERRUPTED;
 use crate::event::{Activity, Counts, Event, Events};
 use crate::inputs::hashing::Hashing;
+use crate::output::clashes;
 use crate::plan::{Command, Files, History, Image, Item, Plan};
 use crate::spec::{Mode, Policy};
 use anyhow::Result;
@@ -51,16 +52,21 @@ pub(crate) struct HeadStart<'a> {
 
 impl HeadStart<'_> {
     /// `None` if the run needs all its keys first: its limits would hold for each wave, `--force` discards all results
-    /// before any task, and those of other clusters are adopted in one step.
+    /// before any task, those of other clusters are adopted in one step, and a file in the way is judged before any upload.
     fn min_bytes(&self) -> Option<u64> {
         let Setting { spec, backend, receipts, .. } = self.setting;
         let is_plain = matches!(
             spec.policy,
             Policy { mode: Mode::Follow, force: false, parallel: None, max_fails: None, .. }
         ) && !spec.resources.sizes_memory;
+        let mut steps = self.items.iter().map(Some).chain(self.command.reduce.is_some().then_some(None));
+        let is_clear = |item| {
+            clashes::obstacles(&spec.output, receipts, item, &clashes::expected(self.command, item))
+                .is_empty()
+        };
         backend
             .head_start_bytes
-            .filter(|_| is_plain && !spec.sources.in_place && receipts.foreign.borrow().is_empty())
+            .filter(|_| is_plain && !spec.sources.in_place && !receipts.has_foreign() && steps.all(is_clear))
     }
 
     /// Returns once all waves have ended. Files may be left to hash. `interrupt` returns at each Ctrl-C.

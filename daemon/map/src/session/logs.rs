@@ -2,18 +2,22 @@
 
 use super::cache::Cache;
 use crate::event::Activity;
+use crate::output::aside::Aside;
 use crate::output::directory::{Content, Directory};
+use crate::output::receipts::{self, Producer, Receipt, Receipts};
 use crate::plan::layout::{LOGS, MAX_LOG_BYTES, REDUCED};
-use crate::plan::{History, Mark, Results, entry_of, journal};
+use crate::plan::{History, Mark, Results, entry_of, journal, of_entry};
+use crate::report::moves;
 use crate::report::names::some;
 use crate::run::Run;
 use crate::runner::interface::Namespace;
 use anyhow::{Result, ensure};
-use gaggle_base::listing::Entry;
+use gaggle_base::listing::{Entry, escape};
+use gaggle_base::platform::to_bytes;
 use gaggle_client_base::volume::{Progress, download_into, path_of, printable};
 use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 /// Of a failed task, whose log is only in its pod.
@@ -60,15 +64,21 @@ pub(super) struct Logs<'a> {
     directory: &'a Directory,
     /// The logs lie beside the results.
     is_output: bool,
+    /// Tell the logs of earlier runs from the files of the user.
+    receipts: Receipts,
+    aside: Aside,
     progress: Progress,
     /// The tasks of whose logs only the end was kept.
     cut: RefCell<Vec<String>>,
 }
 
 impl<'a> Logs<'a> {
-    pub(super) fn new(run: &'a Run<'a>, root: &'a Path, directory: &'a Directory) -> Self {
+    pub(super) fn new(run: &'a Run<'a>, root: &'a Path, directory: &'a Directory) -> Result<Self> {
         let is_output = root.canonicalize().ok() == run.spec.output.canonicalize().ok();
-        Self { run, root, directory, is_output, progress: run.events.transfer(), cut: RefCell::default() }
+        let file = receipts::file_for(run.spec, root)?.map(|file| file.with_extension("logs"));
+        let receipts = Receipts::open(file, Producer::default(), &HashSet::new())?;
+        let (aside, progress) = (Aside::new(root), run.events.transfer());
+        Ok(Self { run, root, directory, is_output, receipts, aside, progress, cut: RefCell::default() })
     }
 
     pub(super) async fn save(
@@ -94,6 +104,7 @@ impl<'a> Logs<'a> {
                 Err(_) => none.push(key),
             }
         }
+        moves::report(&self.aside, events);
         events.note(format!("logs in {}: {}", printable(self.root), self.progress.summary()));
         if let Some(names) = some(self.cut.borrow().iter()) {
             events.warn(format!("only the last {} MiB of the log was kept for {names}", MAX_LOG_BYTES >> 20));
@@ -139,8 +150,18 @@ impl<'a> Logs<'a> {
             self.cut
                 .borrow_mut()
                 .extend((entry.size == MAX_LOG_BYTES as u64).then(|| self.run.plan.describe(key)));
-            copies.push((content, entry, self.name(key)?));
+            let path = self.name(key)?;
+            let earlier = self.receipts.get(&escape(&to_bytes(&path)));
+            self.aside
+                .clear(&path, entry, earlier.as_ref().and_then(|receipt| receipt.entries.first()))
+                .await?;
+            copies.push((content, entry, path));
         }
+        self.receipts.put(copies.iter().map(|(_, entry, path)| {
+            let receipt =
+                Receipt { key: of_entry(entry), entries: vec![(*entry).clone()], ..Receipt::default() };
+            (escape(&to_bytes(path)), receipt)
+        }));
         download_into(self.root, &copies, &self.progress).await
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod cache;
 pub(crate) mod delivery;
 pub(crate) mod head_start;
 pub(crate) mod in_place;
+mod leftovers;
 mod logs;
 pub(crate) mod other_files;
 mod pace;

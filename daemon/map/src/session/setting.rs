@@ -2,6 +2,7 @@
 
 use super::cache::Cache;
 use super::delivery::Deliverer;
+use super::leftovers::Leftovers;
 use super::other_files::OtherFiles;
 use super::pins::Pins;
 use super::steps::Session;
@@ -9,6 +10,7 @@ use crate::event::Events;
 use crate::output::directory::Directory;
 use crate::output::receipts::Receipts;
 use crate::plan::Plan;
+use crate::plan::basis::Scope;
 use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
 use crate::spec::Spec;
@@ -16,7 +18,7 @@ use crate::store::{Batches, Location, Store, Volume};
 use gaggle_client_base::volume::Progress;
 use k8s_openapi::ByteString;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 /// A cluster.
 #[derive(Clone, Copy)]
@@ -33,8 +35,7 @@ pub(crate) struct Setting<'a> {
     pub backend: Backend<'a>,
     pub directory: Directory,
     pub receipts: Receipts,
-    /// Of the receipts of all tasks that the command line names.
-    pub names: HashSet<String>,
+    pub scope: Scope,
     pub secrets: BTreeMap<String, ByteString>,
     /// Of the downloads.
     pub progress: Progress,
@@ -48,7 +49,7 @@ impl Setting<'_> {
         events: &Events,
         act: impl AsyncFnOnce(&Session<'_>) -> T,
     ) -> T {
-        let Self { spec, directory, receipts, secrets, progress, names, .. } = self;
+        let Self { spec, directory, receipts, secrets, progress, scope, .. } = self;
         let Backend { store, runner, namespace, .. } = self.backend;
         let volume = Volume { store, root: Location::root(&spec.volume) };
         let run = &Run { spec, plan, events, batches: Batches::new(&volume, &plan.recipe), volume };
@@ -60,7 +61,8 @@ impl Setting<'_> {
             namespace,
             cache,
             pins,
-            deliverer: Deliverer { run, cache, directory, receipts, progress, names },
+            deliverer: Deliverer { run, cache, directory, receipts, progress },
+            leftovers: Leftovers { run, results: &cache.results, directory, receipts, scope },
             other_files: OtherFiles::new(run, cache),
             secrets,
             own: RefCell::default(),

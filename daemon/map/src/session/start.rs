@@ -9,16 +9,18 @@ use crate::inputs::files::{Finder, Volumes};
 use crate::inputs::hashing::{self, Hasher, Hashing, Sizes};
 use crate::inputs::{grid, includes, references, secrets, subset};
 use crate::output::directory::Directory;
-use crate::output::moving;
-use crate::output::receipts::{Producer, Receipts};
-use crate::plan::{Command, Image, Input, Item, Plan, cache_name};
+use crate::output::lock::Lock;
+use crate::output::receipts::{self, Producer, Receipts};
+use crate::plan::basis::{Scope, name_of};
+use crate::plan::{Command, Image, Input, Item, Plan};
+use crate::report::moves;
 use crate::spec::{Mode, Spec};
 use anyhow::Result;
 use futures::FutureExt;
 use gaggle_client_base::failure::{Killed, Signal};
 use gaggle_client_base::volume::Local;
 use k8s_openapi::ByteString;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
@@ -29,8 +31,7 @@ pub(crate) struct Gathered<'a> {
     pub hasher: Hasher,
     command: Command,
     items: Vec<Item>,
-    /// See [`Setting::names`].
-    names: HashSet<String>,
+    scope: Scope,
     included: Vec<Local>,
     references: Vec<Arc<Input>>,
     directory: Directory,
@@ -42,12 +43,13 @@ pub(crate) struct Gathered<'a> {
 impl<'a> Gathered<'a> {
     pub(crate) async fn read(spec: &'a Spec, volumes: Volumes<'_>, events: &'a Events) -> Result<Self> {
         let (mut command, mut items, references) = grid::gather(Finder { spec, volumes, events }).await?;
-        let directory = Directory::new(&spec.output, &items, &references)?;
-        let names = items.iter().map(moving::name_of).collect();
+        let mut directory = Directory::new(&spec.output, &items, &references)?;
+        let scope = Scope::new(&items);
         subset::narrow(&spec.sources, &mut command, &mut items, events)?;
         let secrets = secrets::read(spec, &directory)?;
         let mut included = includes::list(spec, events)?;
         references::make_room(&references, &mut included, events)?;
+        directory.protect(&included);
         let sizes = hashing::sizes(spec, &items, &references);
         Ok(Self {
             spec,
@@ -55,7 +57,7 @@ impl<'a> Gathered<'a> {
             hasher: hashing::on_all_cores,
             command,
             items,
-            names,
+            scope,
             included,
             references,
             directory,
@@ -90,28 +92,43 @@ impl<'a> Gathered<'a> {
     async fn open_and_run(mut self, backend: Backend<'_>, interrupt: &mut impl AsyncFnMut()) -> Result<()> {
         let Self { spec, events, sizes, .. } = self;
         self.directory.create(spec)?;
+        let file = receipts::file_for(spec, &spec.output)?;
+        let _lock = match spec.policy.mode {
+            Mode::Detach => None,
+            _ => Some(allow(interrupt, Lock::take(&spec.output, file.as_deref(), events).map(Ok)).await?),
+        };
         allow(interrupt, room::check(spec, backend.store, sizes, events)).await?;
         let (image, cluster) = allow(interrupt, backend.runner.open()).await?;
         let mut hashing = allow(interrupt, self.start_hashing()).await?;
-        let Self { command, items, names, directory, secrets, .. } = self;
+        let Self { command, items, scope, directory, secrets, .. } = self;
         let producer = Producer { cluster, image: image.identity.clone() };
-        let forced = items.iter().filter(|_| spec.policy.force).map(moving::name_of);
-        let name = cache_name(&spec.output.canonicalize()?);
-        let file = spec.host.cache.as_ref().map(|cache| cache.join("receipts").join(name));
+        let forced = items.iter().filter(|_| spec.policy.force).map(|item| name_of(Some(item)));
         let receipts = Receipts::open(file, producer, &forced.collect())?;
         let setting =
-            &Setting { spec, backend, directory, receipts, names, secrets, progress: events.transfer() };
-        let head_start =
-            HeadStart { setting, events, command: &command, image: &image, items: &items, bytes: sizes.all };
-        let earlier = head_start.run(&mut hashing, interrupt).await?;
-        let files = allow(interrupt, hashing.finish(events)).await?;
-        let plan = &Plan::new(&spec.program, command, image, (items, files));
-        let finished = setting.with_session(plan, events, async |session| {
-            session.history.replace(earlier.history);
-            session.cache.results.borrow_mut().outdated = earlier.outdated;
-            finish(session, interrupt).await
-        });
-        finished.await
+            &Setting { spec, backend, directory, receipts, scope, secrets, progress: events.transfer() };
+        let ended = async {
+            let head_start = HeadStart {
+                setting,
+                events,
+                command: &command,
+                image: &image,
+                items: &items,
+                bytes: sizes.all,
+            };
+            let earlier = head_start.run(&mut hashing, interrupt).await?;
+            let files = allow(interrupt, hashing.finish(events)).await?;
+            let plan = &Plan::new(&spec.program, command, image, (items, files));
+            let finished = setting.with_session(plan, events, async |session| {
+                session.history.replace(earlier.history);
+                session.cache.results.borrow_mut().outdated = earlier.outdated;
+                finish(session, interrupt).await
+            });
+            finished.await
+        };
+        let ended = ended.await;
+        // A run that reaches its summary has reported them.
+        moves::report(&setting.directory.aside, events);
+        ended
     }
 }
 

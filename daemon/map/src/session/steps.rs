@@ -3,6 +3,7 @@
 use super::cache::Cache;
 use super::delivery::Deliverer;
 use super::in_place::Supplier;
+use super::leftovers::Leftovers;
 use super::logs::Logs;
 use super::other_files::OtherFiles;
 use super::pace::Pace;
@@ -16,9 +17,9 @@ use crate::output::{moving, notes, origins};
 use crate::plan::layout::TASK_LIST;
 use crate::plan::sizing::Sizer;
 use crate::plan::{History, Kind, Lifecycle, Pods, Submission, Task, Work, decide};
-use crate::report::outdated;
 use crate::report::record::Record;
 use crate::report::summary::{self, Summary};
+use crate::report::{moves, outdated};
 use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
 use crate::runner::tracker::{Followed, Tracker};
@@ -45,6 +46,7 @@ pub(crate) struct Session<'a> {
     pub cache: &'a Cache<'a>,
     pub pins: &'a Pins<'a>,
     pub deliverer: Deliverer<'a>,
+    pub leftovers: Leftovers<'a>,
     pub other_files: OtherFiles<'a>,
     pub secrets: &'a BTreeMap<String, ByteString>,
     /// The unfinished submission that this process has made, or is about to.
@@ -71,6 +73,7 @@ impl<'a> Session<'a> {
         self.cache.note_outdated().await?;
         self.other_files.warn().await;
         let downloaded = future::ready(downloaded).and_then(|()| self.after_download()).await;
+        moves::report(&self.deliverer.directory.aside, events);
         let summary =
             Summary { spec, events, results: &self.cache.results.borrow(), history: &self.history.borrow() };
         downloaded.and(summary.report())
@@ -78,26 +81,40 @@ impl<'a> Session<'a> {
 
     async fn after_download(&self) -> Result<()> {
         let Run { spec, events, .. } = self.run;
-        self.deliverer.tend_strays().await?;
         let directory = self.deliverer.directory;
+        let others = self.leftovers.sweep().await?;
+        moves::report_others(others, &spec.output, events);
+        let logs = match &spec.logs {
+            Some(root) => {
+                async {
+                    Logs::new(self.run, root, directory)?
+                        .save(self.cache, &self.history, self.namespace)
+                        .await
+                }
+                .await
+            }
+            None => Ok(()),
+        };
+        self.deliverer.repair().await?;
         if let Some(path) = &spec.report {
             directory.check_report(path)?;
             let record = Record::new(spec, &self.cache.results.borrow(), &self.history.borrow());
             record.write(path, events).await?;
         }
-        let Some(root) = &spec.logs else { return Ok(()) };
-        Logs::new(self.run, root, directory).save(self.cache, &self.history, self.namespace).await
+        logs
     }
 
     /// Finds what is up to date.
     pub(crate) async fn begin(&self) -> Result<()> {
         self.pins.hold_results(None).await?;
         self.cache.refresh().await?;
-        let damaged = self.cache.damaged.borrow().clone();
-        moving::adopt(self.run, &self.cache.results, self.deliverer.receipts, &damaged).await?;
+        moving::adopt(self.run, &self.cache.results, self.deliverer.receipts).await?;
         self.hold_reduced().await?;
         self.other_files.note_finished();
-        let before = origins::check(self.run, &self.cache.results).await?;
+        let before = origins::read(self.run).await?;
+        origins::restore_receipts(self.run, &before, self.deliverer.receipts).await?;
+        self.leftovers.check().await?;
+        origins::write(self.run, &before).await?;
         outdated::explain(self.run, &self.cache.results, &before).await
     }
 
@@ -203,6 +220,9 @@ impl<'a> Session<'a> {
                 events.output(format!("{name} is still at work on these files; nothing was submitted"));
                 return Ok(ControlFlow::Break(()));
             }
+            if let Some(key) = &submission.reduce {
+                self.pins.hold_results(Some(key)).await?;
+            }
             let stop = &submission.stop_command;
             events.note(format!("{name} is at work on these files; following it. To end it: {stop}"));
             self.follow(&submission, rest).await?;
@@ -281,6 +301,10 @@ impl<'a> Session<'a> {
     async fn upload(&self, kind: Kind, work: &mut Work<'a>) -> Result<Option<Upload<'a>>> {
         let Run { spec, plan, volume, batches, .. } = self.run;
         self.pins.hold_work(work).await?;
+        // The pin of the work ends with the submission, which may be long before this command collects the result.
+        if let Some(reduce) = &work.reduce {
+            self.pins.hold_results(Some(&reduce.key)).await?;
+        }
         if kind == Kind::Job || work.pods == Pods::Batches {
             batches.write_members(&work.name, &work.members()).await?;
         }
@@ -385,9 +409,6 @@ impl<'a> Session<'a> {
         events.send(Event::Tasks(followed.progress(Timestamp::now())));
         supervisor.add_logs(&mut history).await;
         self.clean_up(submission).await?;
-        if let Some(key) = &submission.reduce {
-            self.pins.hold_results(Some(key)).await?;
-        }
         self.pins.remove(name).await;
         self.cache.refresh().await?;
         history.open_batches(&self.cache.results.borrow(), submission);

@@ -34,7 +34,7 @@ const LINES: [&str; 29] = [
     "seq 200000; seq 30000 >&2; cat {input} > {output}",
     "exec 3> {output} 4< {input}; cat <&4 >&3",
     "exec > {output} 2>&1; cat {input}; echo error >&2",
-    "cat absent {input} | wc -c",
+    "{ cat absent {input} || true; } | wc -c",
     "sort {input} > {output}.a & wc -c < {input} > {output}.b & wait",
     "(sleep 0.3; cat {input}) &",
     "echo early > {output}; (sleep 0.3; cat {input} > {output}.late) &",
@@ -116,8 +116,10 @@ fn compare(shell: &'static str) {
 fn check_failures(shell: &'static str) {
     for (line, cause) in [
         ("echo oom_kill 1 > /sys/fs/cgroup/memory.events; cat {input}", "ran out of memory"),
-        ("while cat {input}; do sleep 0.5; done > {output} &", "had not finished the output"),
+        ("while cat {input}; do sleep 0.5; done > {output} &", "still running after 10 s"),
         ("cat {input}; kill -9 $$", "exit code 137"),
+        ("cat absent {input} | wc -c", "exit code 1"),
+        ("cp {input} histos.root", "printed nothing"),
     ] {
         for ended in in_pods(shell, &["f"], &[], &["sh", "-c", line]) {
             assert!(ended.outcome.as_ref().is_err_and(|why| why.contains(cause)), "{line}: {ended:?}");
@@ -143,8 +145,8 @@ fn check_marks(shell: &'static str) {
             "sleep 1; kill $(grep -lsx tail /proc/[0-9]*/comm | cut -d/ -f3) 2> /dev/null; seq 99999 && cat {input} > {output}",
             None,
         ),
-        ("cat absent {input} | wc -c", Some(Mark::WroteErrors)),
-        ("sleep 60 > {output}.log & cat {input} > {output}; sleep 0.3", Some(Mark::LeftProcesses)),
+        ("echo careful >&2; wc -c < {input}", Some(Mark::WroteErrors)),
+        (": {input}", Some(Mark::Silent)),
         ("cat {input} >> /tmp/hits; wc -l < /tmp/hits", Some(Mark::FoundFiles)),
         ("cat {input} >> hits; wc -l < hits", Some(Mark::FoundFiles)),
         ("cat {input} >> .hits; wc -l < .hits", Some(Mark::FoundFiles)),
@@ -155,7 +157,7 @@ fn check_marks(shell: &'static str) {
         for Ended { place, outcome, facts } in in_pods(shell, &["f", "earlier"], &[], &["sh", "-c", line]) {
             assert!(outcome.is_ok(), "{line} in {place:?}: {outcome:?}");
             let expected = expected.filter(|mark| *mark != Mark::FoundFiles || place.1 == Pods::Batches);
-            for mark in [Mark::WroteErrors, Mark::LeftProcesses, Mark::FoundFiles, Mark::NoLog] {
+            for mark in [Mark::WroteErrors, Mark::Silent, Mark::FoundFiles, Mark::NoLog] {
                 assert_eq!(
                     facts.as_ref().unwrap().has(mark),
                     expected == Some(mark),

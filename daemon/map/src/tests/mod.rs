@@ -7,6 +7,7 @@ mod imports;
 mod memory;
 mod model;
 mod pinned;
+mod pipes;
 mod planning;
 mod sandbox;
 mod shells;

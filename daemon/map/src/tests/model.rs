@@ -1,5 +1,6 @@
 //! Random edits, failures, interruptions and moves between clusters in memory. Whenever a run succeeds, its output must be
-//! what the command gives on the present files, and no work may have been done twice without a reason.
+//! what the command gives on the present files and nothing else. No file of the user's may be lost, and no work may have
+//! been done twice without a reason.
 
 use super::memory::{Client, Cluster, Node};
 use super::spec;
@@ -10,13 +11,14 @@ use crate::session::setting::Backend;
 use crate::session::start::Gathered;
 use futures::{StreamExt, stream};
 use gaggle_client_base::failure::{AlreadyReported, Killed};
+use gaggle_client_base::volume::walk;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -32,6 +34,8 @@ enum End {
     Killed(u32),
     /// Not the end, but an edit of the first input that keeps its size and modification time.
     Forged(u32),
+    /// Not the end, but an edit or the removal of the results that have arrived.
+    Meddled(u32),
 }
 
 /// Takes so many milliseconds of the test's clock for each file.
@@ -65,6 +69,8 @@ struct World {
     reduce: &'static str,
     /// For each cluster, how many tasks had succeeded when one last had a reason to run again.
     excused: Vec<usize>,
+    /// What the user has written into `out`, and not deleted.
+    written: RefCell<Vec<String>>,
     log: Arc<Mutex<Vec<String>>>,
 }
 
@@ -88,6 +94,7 @@ impl World {
             program: ["one", "two"][seed as usize % 2],
             reduce: "cat",
             excused: vec![0; kinds.len()],
+            written: RefCell::default(),
             log: Arc::default(),
         };
         ["a/x", "b/x"].into_iter().for_each(|path| world.set_input(path, "same"));
@@ -153,13 +160,14 @@ impl World {
         let number = self.random.random_range(0..1000);
         let inputs = Vec::from_iter(self.inputs.clone());
         let (path, content) = inputs.choose(&mut self.random).unwrap();
-        let edit = self.random.random_range(0..if self.in_place.is_some() { 23 } else { 18 });
+        let edit = self.random.random_range(0..if self.in_place.is_some() { 29 } else { 24 });
         self.note(format!("edit {edit} with {number} and {path}"));
         match edit {
             // A large input is uploaded even for a batch.
             0 => self.set_input(path, &(number % 2).to_string().repeat(if number < 500 { 1 } else { 5000 })),
             1 => {
                 self.inputs.remove(path);
+                fs::remove_file(self.path("in").join(path)).unwrap();
                 self.set_input(&format!("{}/name{number}", &path[..1]), content);
             }
             2 => {
@@ -175,8 +183,8 @@ impl World {
             6 => self.variable ^= 1,
             7 => self.values = if self.values.len() == 1 { &["2", "1"] } else { &["1"] },
             8 => self.reduce = if self.reduce == "cat" { "sort" } else { "cat" },
-            9 => self.write(&format!("out/{}", self.expected()[0].0), "edited"),
-            10 => drop(fs::remove_dir_all(self.path("out"))),
+            9 => self.edit_results(),
+            10 => self.remove_output(),
             11 => self.damage(number),
             12 if self.in_volume.is_some() => self.set_in_volume(),
             12 | 13 if self.in_place != Some(true) => {
@@ -193,8 +201,22 @@ impl World {
                 self.run(if number < 500 { "--max-fails 1" } else { "" }, End::Undisturbed).await;
                 self.clusters[self.at].borrow_mut().faults = 0.0;
             }
-            18 => self.in_place = self.in_place.map(|in_place| !in_place),
-            19..=22 if self.in_place == Some(true) => {
+            18 => self.program = if self.program == "one" { "two" } else { "one" },
+            19 => {
+                self.variable += 2;
+                self.run("--first 1", End::Undisturbed).await;
+            }
+            20 | 21 => {
+                self.variable += 2;
+                self.run("", End::Meddled(number as u32 / 8)).await;
+            }
+            22 => self.write_own(&self.path("out/notes")),
+            23 if inputs.iter().filter(|(other, _)| other[..1] == path[..1]).count() > 1 => {
+                self.inputs.remove(path);
+                fs::remove_file(self.path("in").join(path)).unwrap();
+            }
+            24 => self.in_place = self.in_place.map(|in_place| !in_place),
+            25..=28 if self.in_place == Some(true) => {
                 self.variable += 2;
                 self.run("", End::Forged(number as u32 / 8)).await;
             }
@@ -203,6 +225,37 @@ impl World {
                 self.disturb("").await;
             }
         }
+    }
+
+    /// The files in `out`, with or without those in its hidden directories.
+    fn listed(&self, with_hidden: bool) -> BTreeSet<String> {
+        let files = walk(&self.path("out")).into_iter().flatten().filter(|file| file.metadata.is_file());
+        let paths = files.map(|file| file.relative.to_str().unwrap().to_owned());
+        paths.filter(|path| with_hidden || !path.starts_with('.') && !path.contains("/.")).collect()
+    }
+
+    fn write_own(&self, path: &Path) {
+        let written = &mut *self.written.borrow_mut();
+        let old = fs::read_to_string(path).unwrap_or_default();
+        let new = format!("the user's {}", self.log.lock().unwrap().len() * 100 + written.len());
+        written.retain(|text| *text != old);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, &new).unwrap();
+        written.push(new);
+    }
+
+    /// Overwrites the first and the last.
+    fn edit_results(&self) {
+        let mut files = self.listed(false);
+        [files.pop_first(), files.pop_last()]
+            .iter()
+            .flatten()
+            .for_each(|path| self.write_own(&self.path("out").join(path)));
+    }
+
+    fn remove_output(&self) {
+        _ = fs::remove_dir_all(self.path("out"));
+        self.written.take();
     }
 
     /// Changes or removes a file of a sealed result.
@@ -277,10 +330,9 @@ impl World {
             spec: &spec,
             image: &self.image.to_string(),
             capacity: *[2, 100].choose(&mut self.random).unwrap(),
-            countdown: Cell::new(if let End::Interrupted(at) | End::Killed(at) | End::Forged(at) = end {
-                Some(at)
-            } else {
-                None
+            countdown: Cell::new(match end {
+                End::Interrupted(at) | End::Killed(at) | End::Forged(at) | End::Meddled(at) => Some(at),
+                End::Undisturbed => None,
             }),
             alarm: Notify::new(),
         };
@@ -306,15 +358,32 @@ impl World {
             is_forged.set(true);
             std::future::pending().await
         };
+        let meddling = async {
+            client.alarm.notified().await;
+            if matches!(end, End::Meddled(at) if at % 2 == 0) {
+                self.edit_results()
+            } else {
+                self.remove_output()
+            }
+            std::future::pending().await
+        };
         let ended = tokio::select! {
             biased;
+            never = meddling, if matches!(end, End::Meddled(_)) => never,
             never = forging, if matches!(end, End::Forged(_)) => never,
             () = client.alarm.notified(), if matches!(end, End::Killed(_)) => return false,
             ended = running => ended,
         };
         assert!(!cluster.borrow().is_locked, "the lock is still held");
+        let kept: HashSet<_> = self.listed(true).iter().map(|path| self.read(path)).collect();
+        assert!(self.written.borrow().iter().all(|text| kept.contains(text)), "a file of the user's is lost");
         if let Err(error) = &ended {
             assert!(error.is::<Killed>() || error.is::<AlreadyReported>(), "{error:#}");
+            if error.is::<AlreadyReported>() && !is_forged.get() {
+                self.check_present();
+            }
+        } else if options == "--first 1" {
+            assert!(!self.check_present().is_empty());
         } else if options != "--detach" && !is_forged.get() {
             assert!(cluster.borrow().secrets.is_subset(&secrets), "a Secret is left");
             let has_source = |files: &std::rc::Weak<_>| files.strong_count() > 0;
@@ -353,7 +422,25 @@ impl World {
         fs::read_to_string(self.path("out").join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
     }
 
+    /// Every visible file but the user's notes must be a result of the present command. Returns them.
+    fn check_present(&self) -> BTreeSet<String> {
+        let expected = BTreeMap::from_iter(self.expected());
+        let mut present = self.listed(false);
+        // Results for another value stay while they are right.
+        present.retain(|path| path != "notes" && (self.values.len() == 2 || !path.contains("_p-2")));
+        for path in present.iter().filter(|path| *path != "reduced") {
+            let found = self.read(path);
+            assert!(
+                expected.get(path).is_some_and(|expected| found.starts_with(expected)),
+                "{path} is outdated: {found:.60}"
+            );
+        }
+        assert!(!present.contains("reduced") || present.len() == expected.len() + 1, "reduced is outdated");
+        present
+    }
+
     fn check_output(&self) {
+        self.check_present();
         let mut all = format!("{}inputs", self.reduce);
         for (path, expected) in self.expected() {
             let found = self.read(&path);

@@ -5,7 +5,7 @@ use crate::manifest::batch;
 use crate::manifest::job::{self, Profile, SINGLE_NODE};
 use crate::manifest::script::result_patterns;
 use crate::manifest::workflow::{self, Workflow};
-use crate::plan::links::{Hollow, hollow};
+use crate::plan::links::hollow;
 use crate::plan::{Pods, Results, Stored, Work, repeated};
 use crate::runner::workflow::status;
 use crate::spec::BatchSize;
@@ -249,9 +249,9 @@ fn a_link_that_leads_out_of_a_result_is_found() {
         hollow(&plan, &stored)
     };
     for target in ["/tmp/r", "/gaggle/inputs/1/x", "../../work/r", "a/../../r", "/nfs2"] {
-        assert!(matches!(judge("x.txt", target), Some(Hollow::Output(_))), "{target}");
+        assert!(judge("x.txt", target).is_some(), "{target}");
     }
-    assert!(matches!(judge("x/in", "/gaggle/inputs/1/x"), Some(Hollow::Inner(_))));
+    assert!(judge("x/in", "/gaggle/inputs/1/x").is_some());
     for target in ["../x.txt", "other", "/nfs/a", "/usr/bin/python3"] {
         assert_eq!(judge("x/link", target), None);
     }

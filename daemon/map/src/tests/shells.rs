@@ -14,7 +14,7 @@ type Case = (
     &'static [&'static str],
     Result<&'static str, &'static str>,
 );
-const CASES: [Case; 19] = [
+const CASES: [Case; 21] = [
     (
         "f",
         "",
@@ -80,6 +80,8 @@ const CASES: [Case; 19] = [
         &["sh", "-c", ": {input}; [ -L f ] && ! echo more >> f && cat f"],
         Ok("f=text"),
     ),
+    ("f", "", &[], &["sh", "-c", ": {input}; mkdir -p __pycache__"], Ok("f=")),
+    ("f", "", &[], &["sh", "-c", "yes {input} | head -c 1 && echo $0", "zero"], Ok("f=/zero\n")),
     ("f", "", &[], &["true", "{input}", "{output}"], Err("wrote nothing")),
     ("f", "", &["--timeout", "1"], &["sh", "-c", ": {input}; echo part; sleep 60"], Err("timed out")),
 ];
@@ -138,6 +140,7 @@ fn the_reduce_step_chooses_results_by_suffix() {
             Ok("b.t;b.t.idx;a.idx;4\n"),
         ),
         ("a", ": {inputs:.t} {inputs-file}; echo $all $list $path $index", Ok("1 2 3 4\n")),
+        ("a", "cat absent {inputs} | wc -c", Err("cat failed in a pipe")),
         ("a", "cat {inputs:.root}", Err("no result matches {inputs:.root}")),
         ("a", "cat {inputs-file:.root}", Err("no result matches")),
         ("a\n", "cat {inputs-file}", Err("line break")),

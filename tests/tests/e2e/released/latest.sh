@@ -16,7 +16,7 @@ map() {
     local name=$1 task='case $1 in *tree) mkdir "$2"; cp "$1" "$2/copy" ;; *) tac "$1" > "$2" ;; esac'
     shift
     gaggle map --image "$(cat image)" --on kubernetes.io/hostname=d1 --env "RUN=$name" --output "$name" \
-        --reduce 'find {inputs} -type f | wc -l' "$@" in/* -- sh -c "$task" sh '{input}' '{output}'
+        "$@" in/* -- sh -c "$task" sh '{input}' '{output}'
 }
 
 same() { diff --recursive --no-dereference "$@"; }
@@ -29,8 +29,8 @@ store() {
     container=$(docker create busybox true)
     docker commit "$container" > image
     docker rm "$container"
-    map single
-    map batched --batch 2
+    map single --reduce 'find {inputs} -type f | wc -l'
+    map batched --reduce 'find {inputs} -type f | wc -l' --batch 2
 
     seq 5000 > files/sub/numbers; : > files/empty; ln -s sub/numbers files/link
     echo true > files/run; chmod 755 files/run
@@ -57,12 +57,14 @@ check() {
     kubectl delete workflows -l gaggle.dev/map
     # With the receipts marked as another cluster's, the results count without the volume that holds them.
     sed -i 's/"cluster":"gaggle"/"cluster":"another"/' cache/gaggle/receipts/*
+    # The line of --reduce had a pipe, so it would run again. Its receipt identifies the earlier result as outdated.
+    mkdir expected/.outdated; mv expected/reduced expected/.outdated
     for name in single batched; do
         map "$name" --volume fresh 2>&1 | grep 'has the results of 3 .* from another cluster'
         same expected "$name"
     done
     # Without receipts and local results, they come from the volume and its journals.
-    rm -r cache single batched
+    rm -r cache single batched expected/.outdated
     map single | grep '0 done, 3 up to date, 0 failed'
     map batched --batch 2 | grep '0 done, 3 up to date, 0 failed'
     same expected single

@@ -37,8 +37,11 @@ map
 const CHECK: &str = r#"
 mkdir back; gaggle volume get data:tree back; diff -r --no-dereference tree back/tree; test -x back/tree/run
 image=$(kubectl get configmap image -o 'jsonpath={.data.id}')
-map | grep '0 done, 2 up to date, 0 failed'
-test "$(cat out/a out/sub/b out/reduced | xargs)" = '1 500 1 500'
+# That release hid directories from the command, so its results count only under bare names. Its --reduce had a pipe.
+for input in tree/a tree/sub/b; do
+    gaggle map --image "$image" -o out $input -- sh -c 'wc -l < {input}' | grep '0 done, 1 up to date, 0 failed'
+done
+test "$(cat out/a out/b | xargs)" = '1 500'
 "#;
 
 /// Runs a script on d1, with this build of `gaggle`.

@@ -47,18 +47,8 @@ gaggle_orphans() {
   [ "$gaggle_left" ]
 }
 
-# Whether one of these files is open and unfinished: changed since the command ended, or the only {output} and empty.
-# A server that merely keeps its log open has finished it.
-gaggle_unfinished() {
-  local f d
-  for f do
-    if [ -d "$f" ]; then [ ! -L "$f" ] && gaggle_unfinished "$f"/* '' && return
-    elif [ "$f" -nt $gaggle_tmp/end ] || { [ "$#$gaggle_stdout" = 1- ] && [ ! -s "$f" ]; }; then
-      for d in /proc/[0-9]*/fd/*; do [ $d -ef "$f" ] && return; done
-    fi
-  done
-  return 1
-}
+# Notes what the working directory has before the first task.
+gaggle_list() { set -- ./*; : "${gaggle_had= $* }"; }
 
 gaggle_count $gaggle_events 1 oom_kill; gaggle_kills=$gaggle_sum
 
@@ -74,17 +64,18 @@ gaggle_command() {
   "$@"
 }
 
-# gaggle_after EXIT-CODE: sets gaggle_code to that, or to memory, unfinished or empty. Processes that are left get 2 s, and
-# 10 s while an output is unfinished.
+# gaggle_after EXIT-CODE: sets gaggle_code to that, or to memory, unfinished, empty or misplaced. Processes that are left
+# get 10 s. Misplaced files are named on descriptor 7.
 gaggle_after() {
-  gaggle_code=$1; gaggle_clock; local t=$gaggle_now
-  [ $1 = 0 ] && gaggle_orphans && : > $gaggle_tmp/end && while gaggle_pause; gaggle_clock; gaggle_orphans; do
-    [ $((gaggle_now - t)) -ge 200 ] || continue
-    gaggle_unfinished "$gaggle_dir"/* || { gaggle_marks=${gaggle_marks}p; break; }
+  gaggle_code=$1; gaggle_clock; local f t=$gaggle_now
+  [ $1 = 0 ] && gaggle_orphans && while gaggle_pause; gaggle_clock; gaggle_orphans; do
     [ $((gaggle_now - t)) -lt 1000 ] || { gaggle_code=unfinished; break; }
   done
   set -- "$gaggle_dir"/*
   [ $gaggle_code != 0 ] || [ -e "$1" ] || gaggle_code=empty
+  [ $gaggle_code != 0 ] || [ "$gaggle_stdout" = - ] || [ -s "$1" ] || { gaggle_marks=${gaggle_marks}s; for f in ./*; do
+    case "$f$gaggle_had" in *" $f "* | './* '* | './_'_pycache_'_ '*) ;; *) echo "new file: $f" >&7; gaggle_code=misplaced ;; esac
+  done; }
   gaggle_count $gaggle_events 1 oom_kill
   if [ $gaggle_sum != $gaggle_kills ]; then gaggle_kills=$gaggle_sum; __killed__; fi
 }

@@ -77,6 +77,7 @@ gaggle_begin() {
     esac
     gaggle_remove $gaggle_output $gaggle_late $gaggle_head /gaggle/inputs/* $gaggle_tmp/peak
     mkdir -p "$@" && gaggle_prepare || exit
+    gaggle_list
     gaggle_survey
 }
 
@@ -91,7 +92,7 @@ gaggle_run() {
     gaggle_own="$gaggle_watcher $!" gaggle_log=$gaggle_tmp/log
     (gaggle_command "$@") > $gaggle_log 2> $gaggle_tmp/errors &
     wait $! 2> /dev/null
-    gaggle_after $? 2> /dev/null
+    gaggle_after $? 7>> $gaggle_tmp/errors 2> /dev/null
     [ "$gaggle_code$gaggle_left$gaggle_timeout" = 0 ] && [ -e /proc/1/task/1/children ] || gaggle_kill
     # The sample of a shorter task may be from before it had started.
     [ $((gaggle_now - gaggle_began)) -ge 100 ] || [ ! -e $gaggle_tmp/peak ] || : > $gaggle_tmp/peak

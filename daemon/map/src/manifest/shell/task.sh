@@ -15,14 +15,14 @@ gaggle_own="$gaggle_own $!"
 trap : USR2
 gaggle_run() {
   (gaggle_command "$@") 3>&- 4>&- 5>&- 6>&-
-  gaggle_after $?; echo $gaggle_code $gaggle_marks > $gaggle_tmp/code; gaggle_word=0
+  gaggle_after $? 7>&2; echo $gaggle_code $gaggle_marks > $gaggle_tmp/code; gaggle_word=0
   while gaggle_orphans; do
     kill -9 $gaggle_left; gaggle_pause; [ $((gaggle_word += 1)) != 50 ] || kill -USR2 $$
   done 2> /dev/null
 }
 # A command's `pkill tail` must not break its own pipes.
 gaggle_pipe() { trap '' TERM; exec "$@"; }
-gaggle_clock; gaggle_began=$gaggle_now gaggle_log=$gaggle_tmp/log
+gaggle_list; gaggle_clock; gaggle_began=$gaggle_now gaggle_log=$gaggle_tmp/log
 [ "$gaggle_stdout" = - ] || gaggle_log=$gaggle_tmp/errors
 {
   read -r gaggle_word < /proc/self/stat; gaggle_own="$gaggle_own ${gaggle_word%% *}"
@@ -43,6 +43,7 @@ case $gaggle_code in
   0) ;;
   memory) echo '__memory__' > /dev/termination-log; exit 137 ;;
   unfinished) echo '__unfinished__' > /dev/termination-log; exit 1 ;;
+  misplaced) echo '__misplaced__' > /dev/termination-log; exit 1 ;;
   empty) echo '__empty__' >&2; exit 1 ;;
   *) exit $gaggle_code ;;
 esac

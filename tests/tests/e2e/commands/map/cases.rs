@@ -23,11 +23,6 @@ grep '/run1/card$' out/run1/card; grep '/run2/card$' out/run2/card
 [ "$(tail -n1 out/run1/card)" != "$(tail -n1 out/run2/card)" ]
 [ "$(grep -o 'run./card$' out/reduced | sort | xargs)" = 'run1/card run2/card' ]
 echo other > run2/card
-ok map -o one run1/card -- cp {input} {output}; never_says Warning
-ok map -o one run2/card -- cp {input} {output}; says "one/card is the result of $PWD/run1/card"; is other one/card
-ok map -o one run2/card -- cp {input} {output}; never_says Warning; [ "$(ls -A one)" = card ]
-mkdir mine; echo notes > mine/card
-ok map -o mine run2/card -- cp {input} {output}; says 'mine/card is not a known result'
 run() { map -o sealed --volume sealed run2/card -- cat {input}; }
 ok run; gaggle volume put run1/card "sealed:tasks/$(gaggle volume ls -R sealed:tasks | grep -o '[0-9a-f]*/output/card')"
 ok run; says 'was changed in the volume' '1 done'; is other sealed/card
@@ -39,7 +34,8 @@ echo 1 > f; ln -s ../../shared/calib code/calib; ln -s nowhere code/gone
 run() { map -o res --include . f -- sh -ec 'cp {input} code/tmp; echo more >> code/tmp; cat code/tmp code/calib; ls'; }
 ok run; says 'code/gone -> nowhere is dangling'; [ "$(xargs < res/f)" = '1 more 1.05 code f' ]
 ok run; says '1 up to date'
-ok map -o empty f -- cp {input} histos.root; says 'an empty result for f' '{output}'
+exits 1 map -o empty f -- cp {input} histos.root; says 'FAILED f' 'printed nothing' '{output}' ./histos.root
+ok map -o empty f -- sed d {input}; says 'an empty result for f' '{output}'
 "#;
 
 /// The image is like CMSSW's: its user is not root, and its entrypoint sets things up.
@@ -93,7 +89,7 @@ run() { map -o stored 'data:*/*.txt' -- head -n1 {input}; }
 ok run; never_says upload:; is 11 stored/real/a.txt
 echo 5 > data/mc/a.txt; gaggle volume put data/ data:
 ok run; says '1 done, 1 up to date'; is 5 stored/mc/a.txt
-exits 1 map -o stored data:mc -- cat {input}; says 'FAILED data:mc' 'Is a directory'
+exits 1 map -o other data:mc -- cat {input}; says 'FAILED data:mc' 'Is a directory'
 start -o stored data:mc/a.txt -- sh -c 'sleep 3; cat {input}'; soon says 'workflow map-'
 gaggle volume put values data:mc/a.txt; ends 1; says 'its input changed during the run'
 for n in $(seq 11); do printf "%0100000d\n" $n; done > long
@@ -191,6 +187,9 @@ pub fn run(node: &Desktop, named: &[(&str, &str)]) -> Result<()> {
 pub fn results_are_what_their_keys_say(bench: &Bench) -> Result<()> {
     let named = [
         ("directories", DIRECTORIES),
+        ("clashes", super::output::CLASHES),
+        ("outdated", super::output::OUTDATED),
+        ("pipes", super::output::PIPES),
         ("working", WORKING_DIRECTORY),
         ("parameters", PARAMETERS),
         ("rebuilt", REBUILT),

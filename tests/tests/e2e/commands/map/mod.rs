@@ -8,6 +8,7 @@ mod inputs;
 mod kubernetes;
 pub mod local;
 pub mod model;
+mod output;
 pub mod overnight;
 pub mod packages;
 mod pipeline;

@@ -24,7 +24,7 @@ line='case {n} in 1) tail /dev/zero | gzip > {output};; 2) echo 2 > /dev/shm/r; 
     3) dd if=/dev/zero of=/dev/shm/x bs=1M count=70 && echo $GAGGLE_CPUS > {output};; esac'
 run() { map -o out $batch -m 128m "$@" --param n=1..3 -- sh -c "$line"; }
 exits 1 run --allow-fails 2 --reduce 'tail /dev/zero | cat - {inputs}'
-says '1 done, 0 up to date, 2 failed' 'FAILED n=2: n-2 is a link to /dev/shm/r' 'more than 128Mi' pipefail 'n=3 succeeded, but wrote to'
+says '1 done, 0 up to date, 2 failed' 'FAILED n=2: n-2 is a link to /dev/shm/r' 'more than 128Mi' 'n=3 succeeded, but wrote to'
 for name in n=1 --reduce; do grep "FAILED $name: .*\(out of memory\|OOMKilled\).*\[node d" ~/said; done
 [ "$(ls out)" = n-3 ]; is 1 out/n-3
 "#;
@@ -43,13 +43,13 @@ run() { map -o out $batch --include count.sh --reduce 'xargs cat < {inputs-file:
 ok run --first 1; says 'trying 1 of 2 tasks'; [ ! -e out/reduced ]; echo notes > out/mine; echo edited > 'out/a b.i'
 echo x > data/day2/d
 exits 3 run --relative-to data --allow-fails 1 --logs logs --report report.json
-says '1 file outdated: the results have other names' 'no task of this run: out/a b.i, out/a b.n' 'lacks 1 file'
+says '1 file outdated: the results have other names' 'moved to out/.outdated: a b.n' 'moved to out/.replaced/' 'lacks 1 file'
 tail -n 1 ~/said | grep '2 done, 0 up to date, 1 failed'; grep -x data/day2/d out/reduced.missing; [ "$(xargs < out/reduced)" = '1 2' ]
 grep corrupt logs/day2/d.log; report "t[2]['status'] == 'failed' and 'exit code 4' in t[2]['error'] and t[2]['node']"
 echo 3 > data/day2/d; rm -r logs
 ok run --relative-to data --prune --logs logs --report report.json
-says 'the input changed (data/day2/d)' '1 done, 2 up to date' 'pruned out/a b.n' 'they have been changed'
-[ "$(ls out | xargs)" = 'a b.i day1 day2 mine reduced' ]; [ "$(xargs < out/reduced)" = '1 2 3' ]; is reading 'logs/day1/a b.log'
+says 'the input changed (data/day2/d)' '1 done, 2 up to date'; is edited out/.replaced/*/'a b.i'
+[ "$(ls out | xargs)" = 'day1 day2 mine reduced' ]; [ "$(xargs < out/reduced)" = '1 2 3' ]; is reading 'logs/day1/a b.log'
 report "t[1]['status'] == 'upToDate' and t[1]['attempts'] == 1 and t[1]['node'] and t[1]['seconds'] >= 0 and r['image']['digests']"
 report "'$(sha256sum out/day1/c.n)' in [f['sha256'] + '  ' + f['path'] for f in t[1]['results']]"
 exits 2 run --report count.sh; says 'not an earlier report'
