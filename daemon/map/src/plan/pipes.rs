@@ -1,11 +1,10 @@
 //! Makes a failure anywhere in a pipe fail the shell line.
 //!
-//! `pipefail` alone would not do. It names no program, and it fails `cat big | head -1`, whose writer ends with SIGPIPE
-//! (141). Accepting 141 from the whole line would hide the commands that `&&` or `set -e` has then skipped. So each
-//! writer is wrapped, and reports its own status.
+//! `pipefail` alone would not do. It names no program, it misses `echo $(a | b)`, and it fails `cat big | head -1`, whose
+//! writer ends with SIGPIPE (141). Accepting 141 from the whole line would hide the commands that `&&` or `set -e` has then
+//! skipped. So each writer is wrapped, and reports its own status.
 
-use super::shell_syntax::writers;
-use std::ops::Range;
+use super::shell_syntax::{Writer, writers};
 
 /// The shells that may lack `pipefail`.
 const PLAIN_SHELLS: [&str; 3] = ["sh", "dash", "ash"];
@@ -16,12 +15,15 @@ const OTHER_SHELLS: [&str; 2] = ["bash", "zsh"];
 const LAUNCHER: &str = "\"$1\" -c 'set -o pipefail' 2> /dev/null || ! command -v bash > /dev/null \
                         || { shift; set -- bash +B -O xpg_echo \"$@\"; }; exec \"$@\"";
 
-/// Shares the user's first line, so that line numbers stay right. With neither `pipefail` nor bash, a writer that fails
-/// ends the shell.
-const PRELUDE: &str = "(set -o pipefail) 2> /dev/null && set -o pipefail; \
-    gaggle_piped() { case $1 in 0|141) exit 0;; esac; \
+/// Shares the user's first line, so that line numbers stay right. `gaggle_piped STATUS PROGRAM [tested]` ends the shell
+/// after a failure, unless the line tests the pipe's status and `pipefail` passes it on. The other two functions
+/// keep `set -e` from the wrapper, and give it and `$?` back to the writer.
+const PRELUDE: &str = "trap 'exit 1' USR2; gaggle_tested=; (set -o pipefail) 2> /dev/null && set -o pipefail && gaggle_tested=tested; \
+    gaggle_enter() { gaggle_status=$? gaggle_flags=$-; set +e; }; \
+    gaggle_resume() { case $gaggle_flags in *e*) set -e;; esac; return $gaggle_status; }; \
+    gaggle_piped() { case $1 in 0|141) exit 0;; esac; [ \"${3-no}\" != \"$gaggle_tested\" ] || exit $1; \
     echo \"$2 failed in a pipe (exit code $1). If that is harmless, as for grep without a match, begin the line with: set +o pipefail;\" >&2; \
-    (set -o pipefail) 2> /dev/null || kill $$; exit $1; }; ";
+    kill -USR2 $$; exit $1; }; ";
 
 /// The indexes of a shell and of the line that its `-c` runs.
 fn find_line(words: &[String]) -> Option<(usize, usize)> {
@@ -61,30 +63,41 @@ pub(crate) fn guard(words: &[String]) -> Vec<String> {
     let mut words = words.to_vec();
     let Some((shell, index)) = find_line(&words) else { return words };
     let line = &words[index];
-    // A line that is not understood still gets `pipefail`.
     let found = writers(line);
     if found.as_ref().is_some_and(Vec::is_empty) {
         return words;
+    } else if words.join(" ").contains("+o pipefail") {
+        return with_pipefail(words, shell);
     }
-    if !words.join(" ").contains("+o pipefail") {
-        words[index] = PRELUDE.to_owned() + &wrap(line, &found.unwrap_or_default());
+    // A line that is not understood, or that reads the writers' own statuses, gets only `pipefail`.
+    let Some(mut found) = found.filter(|_| !line.contains("PIPESTATUS")) else {
+        words[index].insert_str(0, PRELUDE);
+        return with_pipefail(words, shell);
+    };
+    if line.contains("$?") {
+        found.iter_mut().for_each(|writer| writer.is_tested = true);
     }
+    words[index] = PRELUDE.to_owned() + &wrap(line, &found);
+    if found.iter().any(|writer| writer.is_tested) { with_pipefail(words, shell) } else { words }
+}
+
+fn with_pipefail(mut words: Vec<String>, shell: usize) -> Vec<String> {
     if PLAIN_SHELLS.contains(&program(&words[shell])) {
         words.splice(shell..shell, [&words[shell], "-c", LAUNCHER, "sh"].map(str::to_owned));
     }
     words
 }
 
-fn wrap(line: &str, writers: &[Range<usize>]) -> String {
+fn wrap(line: &str, writers: &[Writer]) -> String {
     let mut insertions = Vec::new();
-    // Of two that begin together, the outer one was found later.
-    for writer in writers.iter().rev() {
+    for Writer { text, is_tested } in writers {
         let is_plain = |word: &&str| word.chars().all(|c| c.is_ascii_alphanumeric() || "._-+/".contains(c));
-        let mut words = line[writer.clone()].split_whitespace().filter(|word| !word.contains('='));
+        let mut words = line[text.clone()].split_whitespace().filter(|word| !word.contains('='));
         let name = words.next().filter(is_plain).unwrap_or("command");
+        let tested = if *is_tested { " tested" } else { "" };
         // The inner subshell takes the SIGPIPE of a builtin.
-        insertions.push((writer.start, format!("{{ trap 'gaggle_piped $? {name}' EXIT; ( ")));
-        insertions.push((writer.end, " ); } ".into()));
+        insertions.push((text.start, "{ gaggle_enter; ( gaggle_resume && :; ".to_owned()));
+        insertions.push((text.end, format!(" ); gaggle_piped $? {name}{tested}; }} ")));
     }
     insertions.sort_by_key(|(at, _)| *at);
     let mut wrapped = line.to_owned();

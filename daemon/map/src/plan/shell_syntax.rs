@@ -5,8 +5,15 @@ use std::ops::Range;
 /// Of parentheses and substitutions.
 const MAX_DEPTH: usize = 50;
 
-/// Where each such command is, up to its `|`. `None` if the line has a `|` and is not understood.
-pub(super) fn writers(line: &str) -> Option<Vec<Range<usize>>> {
+pub(super) struct Writer {
+    /// Up to its `|`.
+    pub text: Range<usize>,
+    /// Whether the line looks at the pipe's status: with `||` or `!`, or as a condition.
+    pub is_tested: bool,
+}
+
+/// `None` if the line has a `|` and is not understood.
+pub(super) fn writers(line: &str) -> Option<Vec<Writer>> {
     let mut scanner = Scanner { text: line.as_bytes(), ..Scanner::default() };
     if line.replace("||", "").contains('|') {
         scanner.list(None)?;
@@ -21,13 +28,44 @@ struct Scanner<'a> {
     depth: usize,
     /// The last lines of the here-documents that begin after the next line break.
     delimiters: Vec<Vec<u8>>,
-    writers: Vec<Range<usize>>,
+    writers: Vec<Writer>,
+}
+
+/// The commands of the line, or of a pair of parentheses.
+#[derive(Default)]
+struct List {
+    /// Where the present command begins.
+    start: Option<usize>,
+    /// The index of the first writer in the present chain of `&&` and `||`.
+    first: usize,
+    is_negated: bool,
+    next: Next,
+    open: Vec<Compound>,
+}
+
+/// A command such as `if` whose end is still to come, with the `start` and `first` that go on after it.
+struct Compound {
+    start: usize,
+    first: usize,
+    /// The index of the first writer of its condition, while that lasts.
+    condition: Option<usize>,
+}
+
+impl List {
+    fn extend(&mut self, at: usize) {
+        self.start.get_or_insert(at);
+    }
+
+    fn end_command(&mut self) {
+        (self.start, self.next) = (None, Next::Command);
+    }
 }
 
 /// What the next word of a list is.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Next {
     /// It may be a keyword.
+    #[default]
     Command,
     Argument,
     /// Of a `case`.
@@ -74,75 +112,117 @@ impl<'a> Scanner<'a> {
 
     /// Commands, up to and with `close`, or else the end.
     fn list(&mut self, close: Option<u8>) -> Option<()> {
-        // Where the present command begins, and the compound commands around it.
-        let (mut start, mut open) = (None, Vec::new());
-        let mut next = Next::Command;
+        let mut list = List { first: self.writers.len(), ..List::default() };
         loop {
             self.skip_blanks();
             let at = self.at;
-            if self.peek() == close && next != Next::Pattern {
+            if self.peek() == close && list.next != Next::Pattern {
                 self.step();
-                return open.is_empty().then_some(());
+                self.end_chain(&mut list);
+                return list.open.is_empty().then_some(());
             }
             match self.peek()? {
                 b'#' => _ = self.rest_of_line(),
                 b'\n' => {
                     self.skip_documents();
-                    (start, next) = (None, if next == Next::Pattern { next } else { Next::Command });
+                    // After an operator, the command goes on.
+                    if list.start.is_some() || list.next == Next::Argument {
+                        self.end_chain(&mut list);
+                    }
                 }
-                b'(' | b'|' if next == Next::Pattern => self.at += 1,
-                b')' if next == Next::Pattern => (self.at, next) = (at + 1, Next::Command),
-                _ if self.take_any(&[";;&", ";;", ";&"]) => (start, next) = (None, Next::Pattern),
-                _ if self.take_any(&["<<<", "&>>", "&>", ">>", ">|", ">&", "<&", "<>"]) => {
-                    start = start.or(Some(at))
+                b'(' | b'|' if list.next == Next::Pattern => self.at += 1,
+                b')' if list.next == Next::Pattern => (self.at, list.next) = (at + 1, Next::Command),
+                _ if self.take_any(&[";;&", ";;", ";&"]) => {
+                    self.end_chain(&mut list);
+                    list.next = Next::Pattern;
                 }
-                _ if self.take_any(&["&&", "||", ";", "&"]) => (start, next) = (None, Next::Command),
+                _ if self.take_any(&["<<<", "&>>", "&>", ">>", ">|", ">&", "<&", "<>"]) => list.extend(at),
+                _ if self.take("||") => {
+                    self.mark_tested(list.first);
+                    list.end_command();
+                }
+                // A function's name is followed by its body.
+                _ if self.take_any(&["&&", "()", "( )"]) => list.end_command(),
+                _ if self.take_any(&[";", "&"]) => self.end_chain(&mut list),
                 _ if self.take_any(&["|&", "|"]) => {
-                    self.writers.push(start.take()?..at);
-                    next = Next::Command;
+                    self.writers.push(Writer { text: list.start?..at, is_tested: false });
+                    list.end_command();
                 }
                 _ if self.take_any(&["<<-", "<<"]) => {
                     let delimiter = self.word()?.iter().filter(|byte| !b"'\"\\".contains(byte));
                     self.delimiters.push(delimiter.copied().collect());
-                    start = start.or(Some(at));
+                    list.extend(at);
                 }
-                _ if self.take_any(&["<", ">"]) => start = start.or(Some(at)),
-                // A function's name is followed by its body.
-                _ if self.take_any(&["()", "( )"]) => (start, next) = (None, Next::Command),
+                _ if self.take_any(&["<", ">"]) => list.extend(at),
                 b'(' => {
                     self.parentheses()?;
-                    start = start.or(Some(at));
+                    list.extend(at);
                 }
-                _ => match (next, self.word()?) {
-                    (Next::Pattern, b"esac") | (Next::Command, b"esac" | b"fi" | b"done" | b"}") => {
-                        (start, next) = (Some(open.pop()?), Next::Command);
-                    }
-                    (Next::Command, b"then" | b"else" | b"elif" | b"do" | b"!") => start = None,
-                    (Next::Command, b"if" | b"while" | b"until" | b"{") => open.push(at),
-                    (Next::Command, b"function") => _ = self.word()?,
-                    (Next::Command, b"for" | b"select") => {
-                        open.push(at);
-                        self.skip_blanks();
-                        if self.peek()? == b'(' { self.parentheses()? } else { _ = self.word()? }
-                    }
-                    (Next::Command, b"case") => {
-                        open.push(at);
-                        self.word()?;
-                        next = (self.word()? == b"in").then_some(Next::Pattern)?;
-                    }
-                    (Next::Command, b"[[") => {
-                        while self
-                            .word()
-                            .map_or_else(|| self.step().map(|_| true), |word| Some(word != b"]]"))?
-                        {
-                        }
-                        start = Some(at);
-                    }
-                    (Next::Pattern, _) => {}
-                    _ => (start, next) = (start.or(Some(at)), Next::Argument),
-                },
+                _ => self.word_of(&mut list)?,
             }
         }
+    }
+
+    /// A word of the list, which may be a keyword.
+    fn word_of(&mut self, list: &mut List) -> Option<()> {
+        let (at, count) = (self.at, self.writers.len());
+        let word = self.word()?;
+        match (list.next, word) {
+            (Next::Pattern, b"esac") | (Next::Command, b"esac" | b"fi" | b"done" | b"}") => {
+                let compound = list.open.pop()?;
+                (list.start, list.first, list.next) = (Some(compound.start), compound.first, Next::Command);
+            }
+            (Next::Command, b"if" | b"while" | b"until" | b"{" | b"for" | b"select" | b"case") => {
+                let condition = matches!(word, b"if" | b"while" | b"until").then_some(count);
+                list.open.push(Compound { start: at, first: list.first, condition });
+                list.first = count;
+                self.skip_blanks();
+                match word {
+                    b"for" if self.peek()? == b'(' => self.parentheses()?,
+                    b"for" | b"select" => _ = self.word()?,
+                    b"case" => {
+                        list.next = self
+                            .word()
+                            .and(self.word())
+                            .filter(|word| word == b"in")
+                            .map(|_| Next::Pattern)?
+                    }
+                    _ => {}
+                }
+            }
+            (Next::Command, b"then" | b"do" | b"else" | b"elif") => {
+                let condition = &mut list.open.last_mut()?.condition;
+                self.mark_tested(
+                    std::mem::replace(condition, (word == b"elif").then_some(count)).unwrap_or(count),
+                );
+                self.end_chain(list);
+            }
+            (Next::Command, b"!") => list.is_negated = true,
+            (Next::Command, b"function") => _ = self.word()?,
+            (Next::Command, b"[[") => {
+                while self.word().map_or_else(|| self.step().map(|_| true), |word| Some(word != b"]]"))? {}
+                list.extend(at);
+            }
+            (Next::Pattern, _) => {}
+            _ => {
+                list.extend(at);
+                list.next = Next::Argument;
+            }
+        }
+        Some(())
+    }
+
+    /// Ends the commands that `&&` and `||` have joined.
+    fn end_chain(&mut self, list: &mut List) {
+        if std::mem::take(&mut list.is_negated) {
+            self.mark_tested(list.first);
+        }
+        list.first = self.writers.len();
+        list.end_command();
+    }
+
+    fn mark_tested(&mut self, first: usize) {
+        self.writers[first..].iter_mut().for_each(|writer| writer.is_tested = true);
     }
 
     /// A line break, and the here-documents after it.

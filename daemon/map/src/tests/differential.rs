@@ -142,7 +142,7 @@ fn check_marks(shell: &'static str) {
     for (line, expected) in [
         ("echo progress; cat {input} > {output}", None),
         (
-            "sleep 1; kill $(grep -lsx tail /proc/[0-9]*/comm | cut -d/ -f3) 2> /dev/null; seq 99999 && cat {input} > {output}",
+            "sleep 1; kill $(grep -lsx tail /proc/[0-9]*/comm | cut -d/ -f3) 2> /dev/null || true; seq 99999 && cat {input} > {output}",
             None,
         ),
         ("echo careful >&2; wc -c < {input}", Some(Mark::WroteErrors)),

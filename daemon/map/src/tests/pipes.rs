@@ -5,7 +5,7 @@ use crate::plan::pipes::{changes_outcome, guard};
 use std::process::Command;
 
 /// `bad` prints a line and fails. A line, and its output or what its failure says.
-const PORTABLE: [(&str, Result<&str, &str>); 27] = [
+const PORTABLE: [(&str, Result<&str, &str>); 36] = [
     ("bad | wc -l", Err("bad failed in a pipe (exit code 3)")),
     ("echo a | A=1 bad | cat | cat", Err("bad failed")),
     ("echo a | grep b | wc -l", Err("set +o pipefail")),
@@ -13,6 +13,15 @@ const PORTABLE: [(&str, Result<&str, &str>); 27] = [
     ("n=`bad | wc -l` && echo $n", Err("bad failed")),
     ("for i in 1 2; do bad; done | cat", Err("failed in a pipe")),
     ("echo a | bad", Err("")),
+    ("bad | cat; echo more", Err("bad failed")),
+    ("/bin/echo \"$(bad | wc -l)\"", Err("bad failed")),
+    ("(set -e; false; echo on) | cat", Err("failed in a pipe")),
+    ("set -e; { false; echo on; } | cat", Err("failed in a pipe")),
+    ("false; echo $? | cat", Ok("1\n")),
+    ("bad | cat & wait", Err("bad failed")),
+    ("false || for i in $(bad | cat); do :; done; true || true", Err("bad failed")),
+    ("if true; then bad | cat; fi", Err("bad failed")),
+    ("bad | cat\ntrue || true", Err("bad failed")),
     ("yes | head -1", Ok("y\n")),
     ("yes | head -1 && echo more", Ok("y\nmore\n")),
     ("set -e; yes | cat | head -1; echo more", Ok("y\nmore\n")),
@@ -35,15 +44,20 @@ const PORTABLE: [(&str, Result<&str, &str>); 27] = [
     ("trap 'echo end' EXIT; echo a | cat", Ok("a\nend\n")),
 ];
 /// These need `pipefail`, from the shell itself or from bash.
-const WITH_PIPEFAIL: [(&str, Result<&str, &str>); 3] = [
+const WITH_PIPEFAIL: [(&str, Result<&str, &str>); 7] = [
     ("set +o pipefail; echo a | grep b | wc -l", Ok("0\n")),
     ("echo a | grep b | wc -l || echo none", Ok("0\nnone\n")),
-    ("bad | cat || exit 4", Err("bad failed")),
+    ("bad | cat || exit 4", Err("")),
+    ("{ bad | cat; } &&\n echo a || echo b; x=$(bad | cat) || echo c", Ok("part\nb\nc\n")),
+    ("if bad | cat; then echo a; elif bad | cat; then echo b; else echo c; fi", Ok("part\npart\nc\n")),
+    ("while bad | cat; do :; done; ! bad | cat", Ok("part\npart\n")),
+    ("bad | cat; echo $?", Ok("part\n3\n")),
 ];
-const BASH: [(&str, Result<&str, &str>); 4] = [
+const BASH: [(&str, Result<&str, &str>); 5] = [
     ("[[ b =~ ^(a|b)$ && a < b ]] && yes | head -1", Ok("y\n")),
     ("a=(1 2); cat <(yes ${a[1]} | head -1) |& cat; echo $'\\'|' | cat", Ok("2\n'|\n")),
     ("for ((i = 0; i < 2; i++)) do echo $i; done | cat <<< a", Ok("a\n")),
+    ("bad | cat; echo ${PIPESTATUS[0]} | cat", Ok("part\n3\n")),
     ("function f { bad | cat; }; f", Err("bad failed")),
 ];
 
@@ -77,7 +91,7 @@ fn run<'a>(
 
 #[test]
 fn a_failure_in_a_pipe_fails_the_line_and_a_reader_that_stops_does_not() {
-    run("dash", false, PORTABLE);
+    run("dash", false, PORTABLE.into_iter().chain([("bad | cat || exit 4", Err(""))]));
     run("dash", true, PORTABLE.into_iter().chain(WITH_PIPEFAIL));
     run("busybox", false, PORTABLE.into_iter().chain(WITH_PIPEFAIL));
     run("bash", false, PORTABLE.into_iter().chain(WITH_PIPEFAIL).chain(BASH));
@@ -85,7 +99,7 @@ fn a_failure_in_a_pipe_fails_the_line_and_a_reader_that_stops_does_not() {
 
 #[test]
 fn bash_in_the_place_of_dash_prints_the_same() {
-    run("dash", true, [("echo -n 'a\\tb' {1,2} | cat", Ok("a\tb {1,2}"))]);
+    run("dash", true, [("echo -n 'a\\tb' {1,2} | cat || true", Ok("a\tb {1,2}"))]);
 }
 
 #[test]
