@@ -1,13 +1,15 @@
 //! Carrying files over from a replica whose Raft group yielded or whose last commits were lost.
 //!
-//! Trees merge by path, as a union: a removal is never carried over. Version vectors tell a file that the current
-//! state has never seen from one that it has since changed or removed. Each name of a file with hard links
-//! is carried over as a file of its own.
+//! Trees merge by path. Version vectors tell a file that one side has never seen from one that it has since changed
+//! or removed. A change wins over a removal. Each name of a file with hard links is carried over as a file of its own.
 
 use super::record::{clock_key, digest};
 use super::snapshots::snapshot_key;
-use super::{Clock, Draft, Error, Ino, Inode, Kind, Name, ROOT, Records, VolumeSnapshot, Walk, pieces_of};
+use super::{
+    Clock, Draft, Error, Ino, Inode, Kind, Name, ROOT, Records, VolumeSnapshot, Walk, fingerprint, pieces_of,
+};
 use crate::state::{Store, Txn};
+use std::collections::HashSet;
 
 /// Where both sides changed a path, the merged version goes below a top-level directory with this prefix.
 pub const CONFLICTS_PREFIX: &str = ".merged-";
@@ -32,6 +34,7 @@ pub fn merge(old: &Store, current: &Store) -> Vec<Txn> {
             }
         }
     }
+    merge.carry_removals();
     if !merge.draft.is_full() {
         for version in old_clock.versions().filter(|version| !clock.contains(*version)) {
             merge.draft.put(clock_key(version.writer), &version);
@@ -47,6 +50,11 @@ fn destination(source: Records, target: Records, handle: &str) -> String {
         claim.filter(|claim| source.volume_of_claim(claim).is_some_and(|bound| bound.handle == handle));
     let volume = target.volume(handle).or_else(|| target.volume_of_claim(&claim?));
     volume.map_or_else(|| handle.to_owned(), |volume| volume.handle)
+}
+
+/// What stays the same when a merge gives a file another path or inode number.
+fn identity(inode: &Inode) -> (u64, u64, u64) {
+    (inode.version.writer, inode.version.number, fingerprint(&inode.extents))
 }
 
 struct Merge<'a> {
@@ -71,6 +79,59 @@ impl Merge<'_> {
                 self.carry(from, volume, &path, &inode);
             }
         }
+    }
+
+    /// Removes what the old replica has removed, until the draft is full. That is after all its files have come, so
+    /// that a renamed file always has a name.
+    fn carry_removals(&mut self) {
+        if self.draft.is_full() {
+            return;
+        }
+        let volumes: Vec<_> = self.source.volumes().map(|volume| volume.handle).collect();
+        let missed: Vec<_> = volumes
+            .iter()
+            .flat_map(|volume| self.missed(volume).into_iter().map(move |it| (volume, it)))
+            .collect();
+        if missed.is_empty() {
+            return;
+        }
+        // An earlier merge may have put a file elsewhere on each side.
+        let walk = |volume: &String| Walk::new(self.source.0.clone(), volume, ROOT, usize::MAX);
+        let held: HashSet<_> = volumes.iter().flat_map(walk).map(|(_, inode)| identity(&inode)).collect();
+        for (volume, (path, inode)) in missed.into_iter().rev() {
+            if self.draft.is_full() {
+                return;
+            }
+            let tree = self.draft.records().tree(volume);
+            let stays = match inode.is_directory() {
+                true => tree.entries(inode.ino, b"").next().is_some(),
+                false => held.contains(&identity(&inode)),
+            };
+            if !stays
+                && let Some((name, parents)) = path.split_last()
+                && let Ok(parent) = tree.resolve(parents)
+            {
+                self.draft.unlink(volume, parent.ino, name, &inode);
+            }
+        }
+    }
+
+    /// What the old replica has seen at its present path, and no longer has there. Parents come first.
+    fn missed(&self, volume: &str) -> Vec<(Vec<Name>, Inode)> {
+        // The depth of the outermost entry, at or above the current one, that the old replica has not seen.
+        let mut new_from = None;
+        let is_missed = |(path, inode): &(Vec<Name>, Inode)| {
+            new_from = new_from.filter(|depth| *depth < path.len());
+            if !self.old_clock.contains(inode.version) {
+                new_from.get_or_insert(path.len());
+            }
+            new_from.is_none()
+                && matches!(
+                    self.source.tree(volume).resolve(path),
+                    Err(Error::NotFound | Error::NotDirectory)
+                )
+        };
+        Walk::new(self.draft.records().0.clone(), volume, ROOT, usize::MAX).filter(is_missed).collect()
     }
 
     fn carry_snapshot(&mut self, from: &str, volume: &str, mut snapshot: VolumeSnapshot) {

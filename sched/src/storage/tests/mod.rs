@@ -231,6 +231,66 @@ fn lost_commits_merge_without_undoing_newer_changes() {
     assert_eq!(merge_all(&old, &mut current), 0, "a second node offers the same replica later");
 }
 
+/// Removes a file, or a directory with all in it.
+fn remove_tree(store: &mut Store, path: &str) {
+    let tree = Records(store.objects()).tree(VOLUME);
+    let inode = tree.resolve(&names(path)).unwrap();
+    for operation in tree.removal(inode.parent, names(path).pop().unwrap(), inode.kind) {
+        perform(store, None, operation).unwrap();
+    }
+}
+
+fn rename(store: &mut Store, from: &str, to: &str) {
+    let op = FileOp::Rename { from: (ROOT, Name::from(from)), to: (ROOT, Name::from(to)), replace: true };
+    commit(store, None, op).unwrap();
+}
+
+#[test]
+fn removals_merge_from_both_sides_and_lose_to_changes() {
+    let mut old = cluster("a", VOLUME);
+    for name in ["here", "there", "edited", "renamed", "tree/sub/a", "used/a", "moved/a"] {
+        write(&mut old, name, "0");
+    }
+    let mut current = next_epoch(&old);
+    for path in ["there", "edited", "tree", "used"] {
+        remove_tree(&mut old, path);
+    }
+    rename(&mut old, "renamed", "to");
+    remove(&mut current, "here");
+    rename(&mut current, "moved", "away");
+    for name in ["edited", "used/new"] {
+        write(&mut current, name, "new");
+    }
+    merge_all(&old, &mut current);
+    assert_eq!(files(&current), ["away/a=0", "edited=new", "to=0", "used/new=new"]);
+    assert_eq!(Records(current.objects()).tree(VOLUME).resolve(&names("tree")), Err(Error::NotFound));
+    write(&mut current, "there", "0");
+    assert_eq!(merge_all(&old, &mut current), 0);
+}
+
+#[test]
+fn many_removals_merge_in_bounded_transactions() {
+    let mut old = cluster("a", VOLUME);
+    (0..2000).for_each(|number| write(&mut old, &format!("many/{number:0250}"), "x"));
+    let mut current = next_epoch(&old);
+    remove_tree(&mut old, "many");
+    assert!(merge_all(&old, &mut current) > 1);
+    assert_eq!(Records(current.objects()).tree(VOLUME).usage().files, 0);
+}
+
+#[test]
+fn a_file_that_earlier_merges_placed_differently_is_not_taken_for_removed() {
+    let (mut old, mut third, mut current) =
+        (cluster("a", VOLUME), cluster("b", VOLUME), cluster("c", VOLUME));
+    write(&mut third, "clash", "third");
+    write(&mut old, "clash", "old");
+    merge_all(&third, &mut old);
+    merge_all(&third, &mut current);
+    remove(&mut old, "clash");
+    merge_all(&old, &mut current);
+    assert_eq!(files(&current), ["clash=third"]);
+}
+
 #[test]
 fn volumes_of_one_claim_in_two_groups_merge_in_bounded_transactions() {
     let (mut old, mut current) = (cluster("b", "pvc-2"), cluster("a", VOLUME));

@@ -144,6 +144,9 @@ fn full_files_survive_a_split_cluster_and_a_night() {
         let [first, second, apart] = [1, 2, 3].map(|index| bench.desktop(index));
         first.gaggle("volume create data")?.ok()?;
         let mut files = vec![("before".to_owned(), put(first, "before")?)];
+        for node in [first, apart] {
+            put(node, &format!("removed-on-{}", node.name()))?;
+        }
         let mount = apart.mount_volume("idle", "data")?;
 
         bench.cut(&[&[1, 2], &[3]])?;
@@ -155,6 +158,7 @@ fn full_files_survive_a_split_cluster_and_a_night() {
         for node in [first, apart] {
             files.push((node.name(), put(node, &node.name())?));
             versions.push(put(node, "both")?);
+            node.gaggle(&format!("volume rm data:removed-on-{}", node.name()))?.ok()?;
         }
         bench.heal()?;
         bench.assembled(&[1, 2, 3])?;
@@ -165,6 +169,7 @@ fn full_files_survive_a_split_cluster_and_a_night() {
         )?
         .ok()?;
         ensure!(versions.iter().all(|sum| merged.contains(sum)), "a version is lost: {versions:?}, {merged}");
+        ensure!(!second.gaggle("volume ls data")?.ok()?.contains("removed"), "a removed file has returned");
 
         first.stop_daemon()?;
         second.stop_daemon()?;
