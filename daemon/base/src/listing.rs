@@ -74,6 +74,23 @@ pub struct Kept {
     pub files: u64,
 }
 
+/// A line in the list of deleted volumes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Deleted {
+    #[serde(flatten)]
+    pub kept: Kept,
+    /// `None` for a shared volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local: Option<LocalVolume>,
+}
+
+/// What a claim must ask for to get a deleted local volume back.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LocalVolume {
+    pub class: String,
+    pub access_modes: Vec<String>,
+}
+
 /// Percent-encodes a path, since file names need not be UTF-8.
 pub fn escape(path: &[u8]) -> String {
     percent_encode(path, ESCAPED).to_string()

@@ -27,7 +27,7 @@ pub(crate) fn request(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")
 }
 
-fn capacity_bytes(volume: &PersistentVolume) -> i64 {
+pub(super) fn capacity_bytes(volume: &PersistentVolume) -> i64 {
     let capacity = volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()?.get("storage"));
     capacity.map_or(0, |capacity| quantity::amount("storage", capacity))
 }

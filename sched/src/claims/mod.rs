@@ -3,6 +3,7 @@
 
 pub(crate) mod binding;
 pub(crate) mod provision;
+pub mod released;
 
 pub use binding::keep_binding;
 
@@ -107,7 +108,7 @@ pub fn apply_default_class(store: &Store, claim: &mut PersistentVolumeClaim) {
     claim.spec.get_or_insert_default().storage_class_name = best.and_then(|class| class.name.clone());
 }
 
-/// The node that must remove the directory of a released `local` volume and then call [`delete_volume`].
+/// The node that keeps and then removes the directory of a [`released`] `local` volume.
 pub fn reclaiming_node(volume: &PersistentVolume) -> Option<&str> {
     let policy = volume.spec.as_ref()?.persistent_volume_reclaim_policy.as_deref();
     provision::local_node(volume).filter(|_| phase(volume) == "Released" && policy == Some("Delete"))

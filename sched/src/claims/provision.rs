@@ -2,6 +2,7 @@
 //! when a pod first writes.
 
 use super::binding::{Claim, link, request};
+use super::released::EPHEMERAL;
 use super::{LOCAL_DRIVER, PROVISIONED_BY, SERVED_DRIVER, SHARED_DRIVER, VOLUMES, class_of, handle};
 use crate::controller::names::Origin;
 use crate::state::{Expect, Key, Store, Write};
@@ -86,6 +87,9 @@ fn create(
     if let Some(node) = node.filter(|_| class.provisioner == LOCAL_DRIVER) {
         let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
         volume["spec"]["nodeAffinity"] = json!({"required": {"nodeSelectorTerms": [term]}});
+        if claim.metadata.owner_references.iter().flatten().any(|owner| owner.kind == "Pod") {
+            volume["metadata"]["annotations"][EPHEMERAL] = json!("true");
+        }
     }
     if class.provisioner == SERVED_DRIVER {
         volume["spec"]["csi"]["readOnly"] = json!(true);

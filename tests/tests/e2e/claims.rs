@@ -61,6 +61,19 @@ fn a_stateful_set_keeps_its_local_volume(bench: &Bench) -> Result<()> {
     until_output(one, "describe pvc data-db-0", "deletion waits for pod db-0")?;
     ensure!(!files()?.is_empty(), "the files of a claim in use are gone");
     one.kubectl("delete statefulset db")?.ok()?;
+
+    poll(SOON, "the deleted volume", || {
+        Ok(one.gaggle("volume ls --deleted")?.ok()?.contains("data-db-0").then_some(()))
+    })?;
+    one.gaggle("volume restore data-db-0")?.ok()?;
+    one.apply(&set.to_string())?;
+    until_output(one, "logs db-0", "starts=3")?;
+    ensure!(!one.gaggle("volume ls --deleted")?.ok()?.contains("data-db-0"));
+
+    one.kubectl("delete statefulset/db pvc/data-db-0")?.ok()?;
+    until_output(one, "get pv -o yaml", "gaggle.dev/kept")?;
+    ensure!(!files()?.is_empty(), "the files of a deleted claim are not kept");
+    one.kubectl("delete pv --all")?.ok()?;
     one.gone("pv", "")?;
     ensure!(files()?.is_empty(), "the files of a deleted volume remain");
     Ok(())

@@ -4,6 +4,7 @@ use super::Tracked;
 use super::eviction::{DiskUsage, Resource, Supply};
 use crate::engine::Engine;
 use crate::spec::VOLUMES;
+use gaggle_sched::claims::released::Contents;
 use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,10 @@ pub(super) fn short_supply(name: &'static str, path: &Path) -> Option<Supply> {
     supply.is_short(Resource::Disk).then_some(supply)
 }
 
+pub(crate) fn is_short(path: &Path) -> bool {
+    short_supply("", path).is_some()
+}
+
 pub(super) async fn usage(engine: &dyn Engine, pod: &Tracked) -> DiskUsage {
     let mut usage = DiskUsage::default();
     for container in &pod.containers {
@@ -29,16 +34,16 @@ pub(super) async fn usage(engine: &dyn Engine, pod: &Tracked) -> DiskUsage {
     let volumes = pod.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     for volume in volumes.filter(|volume| volume.empty_dir.is_some()).collect::<Vec<_>>() {
         let dir = pod.dir.join(VOLUMES).join(&volume.name);
-        let bytes = tokio::task::spawn_blocking(|| tree_bytes(dir)).await.unwrap_or(0);
+        let bytes = tokio::task::spawn_blocking(|| contents(dir).bytes).await.unwrap_or(0);
         usage.volumes.insert(volume.name.clone(), bytes);
     }
     usage
 }
 
 /// As `du -x`: it follows no link and enters no other file system.
-fn tree_bytes(root: PathBuf) -> u64 {
-    let Ok(device) = root.symlink_metadata().map(|found| found.dev()) else { return 0 };
-    let (mut bytes, mut dirs, mut linked) = (0, vec![root], HashSet::new());
+pub(crate) fn contents(root: PathBuf) -> Contents {
+    let Ok(device) = root.symlink_metadata().map(|found| found.dev()) else { return Contents::default() };
+    let (mut contents, mut dirs, mut linked) = (Contents::default(), vec![root], HashSet::new());
     while let Some(dir) = dirs.pop() {
         for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
             let Some(found) = entry.metadata().ok().filter(|found| found.dev() == device) else { continue };
@@ -47,8 +52,9 @@ fn tree_bytes(root: PathBuf) -> u64 {
             } else if found.nlink() > 1 && !linked.insert(found.ino()) {
                 continue;
             }
-            bytes += found.blocks() * 512;
+            contents.bytes += found.blocks() * 512;
+            contents.files += 1;
         }
     }
-    bytes
+    contents
 }

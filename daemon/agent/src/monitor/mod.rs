@@ -1,6 +1,6 @@
 //! Watches what pods use: it keeps the usage ledger, reports pressure, and decides on evictions.
 
-mod disk;
+pub(crate) mod disk;
 mod eviction;
 mod ledger;
 mod memory_cap;

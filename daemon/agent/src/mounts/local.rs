@@ -1,16 +1,16 @@
 //! Directories of volumes of the class `local`.
 //!
-//! A directory is removed only when its PersistentVolume is Released with the policy Delete. The absence of
+//! A directory is removed only when its PersistentVolume is [`released`] and being deleted. The absence of
 //! the object is never a reason: it may be missing only until two groups have merged.
 
 use super::{Mounter, blocking};
 use crate::engine::Engine;
+use crate::monitor::disk;
 use crate::removal;
 use gaggle_common::ticks;
-use gaggle_sched::claims::{self, LOCAL_DRIVER, VOLUMES};
+use gaggle_sched::claims::released::{self, Released, Step};
 use gaggle_sched::controller::Note;
-use gaggle_sched::state::{Key, Propose, Store, View, Write};
-use k8s_openapi::api::core::v1::PersistentVolume;
+use gaggle_sched::state::{Propose, View, Write};
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -46,7 +46,7 @@ pub async fn create(agent_dir: &Path, handle: &str) -> Result<PathBuf, String> {
     created.await.map_err(|error| format!("cannot create {}: {error}", path.display()))
 }
 
-/// Removes the directories of this node's released volumes, then their objects.
+/// Keeps the directories of this node's released volumes for a while, and then removes them and their objects.
 pub async fn reclaim_forever(
     mounter: Arc<Mounter>,
     engine: watch::Receiver<Option<Arc<dyn Engine>>>,
@@ -62,14 +62,18 @@ pub async fn reclaim_forever(
         if !*current.borrow() {
             continue;
         }
-        for (key, handle, deletion) in view.read(|store| released(store, &mounter.node)) {
+        let now = gaggle_base::now();
+        let steps =
+            view.read(|store| released::due(store, &mounter.node, || disk::is_short(&mounter.dir), &now));
+        for (volume, step) in steps {
             let engine = engine.borrow().clone();
-            match remove(&mounter.dir, &handle, engine.as_deref()).await {
-                // A deletion that fails is found again in the next round.
-                Ok(()) => drop(propose.propose(deletion.into()).await),
+            match take_step(&mounter.dir, &volume, step, engine.as_deref()).await {
+                // A write that fails is found again in the next round.
+                Ok(Some(write)) => drop(propose.propose(write.into()).await),
+                Ok(None) => {}
                 Err(error) => {
-                    let _ =
-                        notes.try_send(Note::warning(&key, "agent", "VolumeFailedDelete", error.to_string()));
+                    let note = Note::warning(volume.key(), "agent", "VolumeFailedDelete", error.to_string());
+                    let _ = notes.try_send(note);
                     due = tokio::time::Instant::now() + RETRY_AFTER;
                 }
             }
@@ -77,19 +81,35 @@ pub async fn reclaim_forever(
     }
 }
 
-fn released(store: &Store, node: &str) -> Vec<(Key, String, Write)> {
-    let due = store.list(&VOLUMES, None).filter_map(|(key, object)| {
-        let volume = object.typed::<PersistentVolume>()?;
-        claims::reclaiming_node(&volume).filter(|holder| *holder == node)?;
-        let deletion = claims::delete_volume(&key, object, &gaggle_base::now())?;
-        Some((key, claims::handle(&volume, LOCAL_DRIVER)?.to_owned(), deletion))
-    });
-    due.collect()
+async fn take_step(
+    agent_dir: &Path,
+    volume: &Released,
+    step: Step,
+    engine: Option<&dyn Engine>,
+) -> io::Result<Option<Write>> {
+    let path = path(agent_dir, &volume.handle).map_err(io::Error::other)?;
+    let now = gaggle_base::now();
+    Ok(match step {
+        Step::Inspect => {
+            match blocking(move || Ok((!is_empty(&path)).then(|| disk::contents(path)))).await? {
+                Some(contents) => Some(volume.keep(contents, &now)),
+                None => volume.give_up(&now),
+            }
+        }
+        Step::GiveUp => volume.give_up(&now),
+        Step::Erase => {
+            removal::remove(&path, engine).await.map_err(io::Error::other)?;
+            volume.finish(&now)
+        }
+    })
 }
 
-async fn remove(agent_dir: &Path, handle: &str, engine: Option<&dyn Engine>) -> io::Result<()> {
-    let path = path(agent_dir, handle).map_err(io::Error::other)?;
-    removal::remove(&path, engine).await.map_err(io::Error::other)
+/// A directory that a pod has made unreadable may hold files.
+fn is_empty(dir: &Path) -> bool {
+    match fs::read_dir(dir) {
+        Ok(mut entries) => entries.next().is_none(),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use crate::failure::Usage;
 use crate::follow::follow_one;
 use anyhow::Context;
 use axum::http::Method;
-use gaggle_base::listing::Kept;
+use gaggle_base::listing::Deleted;
 use gaggle_base::served::IS_SERVED;
 use gaggle_sched::scheduler::quantity;
 use gaggle_sched::storage::{COPIES_ANNOTATION, DURABILITY_ANNOTATION, Durability, parse_copies};
@@ -31,7 +31,7 @@ pub struct Options {
     durability: Option<Durability>,
     /// The deleted volume to bring back.
     #[arg(skip)]
-    pub deleted: Option<String>,
+    pub deleted: Option<Deleted>,
 }
 
 /// Creates the claim and waits until it is bound. Returns a line that says so.
@@ -62,8 +62,12 @@ pub async fn create(
     for (annotation, value) in copies.into_iter().chain(durability) {
         claim["metadata"]["annotations"][annotation] = value.into();
     }
-    if let Some(volume) = &options.deleted {
-        claim["spec"]["volumeName"] = json!(volume);
+    if let Some(Deleted { kept, local }) = &options.deleted {
+        claim["spec"]["volumeName"] = json!(kept.volume);
+        if let Some(local) = local {
+            claim["spec"]["storageClassName"] = json!(local.class);
+            claim["spec"]["accessModes"] = json!(local.access_modes);
+        }
     }
     connection.write(Method::POST, &collection(namespace), JSON, &claim).await?;
     await_binding(connection, namespace, name).await?;
@@ -90,7 +94,7 @@ pub async fn delete(connection: &Connection, namespace: &str, name: &str) -> any
 }
 
 /// The deleted volumes of this name that can be brought back, oldest first. `*` stands for any name.
-pub async fn deleted(connection: &Connection, namespace: &str, name: &str) -> anyhow::Result<Vec<Kept>> {
+pub async fn deleted(connection: &Connection, namespace: &str, name: &str) -> anyhow::Result<Vec<Deleted>> {
     let url = format!("{}/{name}/files?deleted=true", collection(namespace));
     Ok(serde_json::from_value(connection.get(&url, JSON).await?)?)
 }

@@ -124,7 +124,9 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
             Ok(writeln!(std::io::stdout(), "{created}")?)
         }
         Verb::Ls(args) if args.deleted => {
-            ls::kept(&claims::deleted(&connection, &namespace, "*").await?, "DELETED", &args.output)
+            let deleted = claims::deleted(&connection, &namespace, "*").await?;
+            let kept: Vec<_> = deleted.into_iter().map(|deleted| deleted.kept).collect();
+            ls::kept(&kept, "DELETED", &args.output)
         }
         Verb::Ls(args) => match &args.path {
             Some(path) => ls::files(&remote(path)?, &args).await,

@@ -98,16 +98,18 @@ async fn undelete(connection: &Connection, namespace: &str, deleted: &str, name:
                 "no deleted volume is named {deleted}; to restore a snapshot, write {deleted}@SNAPSHOT"
             ),
             false => format!(
-                "no deleted volume is named {deleted}; `gaggle volume ls --deleted` lists those that are kept"
+                "no deleted volume is named {deleted}; `gaggle volume ls --deleted` lists those that are kept, \
+                 and a local one only once its node has been on"
             ),
         })?;
     ensure!(
         !exists,
         "a volume named {name} exists; bring the deleted one back under another name with --as NAME"
     );
-    let size = quantity::written(i128::from(volume.capacity) * 1_000_000_000, quantity::Format::of("1Ki"));
+    let size =
+        quantity::written(i128::from(volume.kept.capacity) * 1_000_000_000, quantity::Format::of("1Ki"));
     let mut options = claims::Options::default();
-    options.deleted = Some(volume.volume);
+    options.deleted = Some(volume);
     say(&claims::create(connection, namespace, name, &size, &options).await?);
     Ok(())
 }

@@ -2,13 +2,14 @@
 
 use super::{Parameters, Place};
 use crate::health::shortage;
-use crate::listing::{Details, Entry, Kept, Listed, unescape};
+use crate::listing::{Deleted, Details, Entry, Kept, Listed, LocalVolume, unescape};
 use crate::{Peer, Storage};
 use axum::Json;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_sched::claims::released::Released;
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{Error, Ino, Inode, Kind, Name, Records, Snapshot, Usage, Walk, pieces_of};
 
@@ -45,18 +46,38 @@ fn walk_named(
     })
 }
 
+/// Oldest first.
 pub(super) fn deleted_volumes(storage: &Storage, claim: &Key) -> Response {
-    storage.read(|records| {
-        let deleted = records.deleted_volumes().into_iter().filter(|deleted| {
-            deleted.claim.namespace == claim.namespace
-                && (claim.name == "*" || deleted.claim.name == claim.name)
-        });
-        let deleted = deleted.map(|deleted| {
+    let mut all: Vec<_> = storage.read(|records| {
+        let own = records.deleted_volumes().into_iter().filter(|it| it.claim.namespace == claim.namespace);
+        let shared = own.map(|deleted| {
             let usage = records.tree(&deleted.handle).usage();
-            kept(deleted.claim.name, deleted.handle, deleted.deleted_ns, deleted.capacity, usage)
+            let kept = kept(deleted.claim.name, deleted.handle, deleted.deleted_ns, deleted.capacity, usage);
+            Deleted { kept, local: None }
         });
-        Json(deleted.collect::<Vec<_>>()).into_response()
-    })
+        shared.collect()
+    });
+    storage.config.view.read(|store| {
+        all.extend(Released::restorable(store, &claim.namespace).filter_map(deleted_local));
+    });
+    all.retain(|deleted| claim.name == "*" || deleted.kept.name == claim.name);
+    all.sort_by_key(|deleted| deleted.kept.time_ns);
+    Json(all).into_response()
+}
+
+fn deleted_local(released: Released) -> Option<Deleted> {
+    let spec = released.volume().spec.clone()?;
+    let state = released.kept.as_ref()?;
+    let kept = Kept {
+        name: released.claim()?.name,
+        volume: released.key().name.clone(),
+        time_ns: state.since.0.as_nanosecond() as i64,
+        capacity: released.capacity(),
+        bytes: state.contents.bytes,
+        files: state.contents.files,
+    };
+    let local = LocalVolume { class: spec.storage_class_name?, access_modes: spec.access_modes? };
+    Some(Deleted { kept, local: Some(local) })
 }
 
 impl Place<'_> {

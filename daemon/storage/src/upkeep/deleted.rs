@@ -3,11 +3,11 @@
 use crate::storage::now_ns;
 use crate::{DEFAULT_GRACE, Storage};
 use gaggle_base::health::Gauge;
+use gaggle_sched::claims::released::KEPT_FOR;
 use gaggle_sched::storage::{DeletedVolume, Error, Hash, Records, Snapshot, Survey};
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-const KEPT_FOR: Duration = Duration::from_hours(24);
 /// Another node's purge takes several commits.
 const AWAIT_PURGE: Duration = Duration::from_secs(2);
 

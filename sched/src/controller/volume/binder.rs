@@ -4,7 +4,7 @@
 
 use super::NAME;
 use crate::claims::binding::{self, BIND_COMPLETED, Claim, Volume};
-use crate::claims::{self, CLAIM_PROTECTION, CLAIMS, CLASSES, PROVISIONED_BY, VOLUMES, provision};
+use crate::claims::{self, CLAIM_PROTECTION, CLAIMS, CLASSES, PROVISIONED_BY, VOLUMES, provision, released};
 use crate::controller::loaded::set;
 use crate::controller::{Controller, Note, Plan, deletion, pods};
 use crate::scheduler::volume_allows_node;
@@ -95,9 +95,11 @@ impl Work<'_> {
 
     fn bind_named(&mut self, name: &str) {
         let volume = Volume::get(self.store, &Key::new(VOLUMES, "", name));
-        if volume.is_none()
-            && let Some(writes) = provision::undelete(self.store, self.claim, name, self.now)
-        {
+        let undeletion = match volume {
+            None => provision::undelete(self.store, self.claim, name, self.now),
+            Some(_) => released::undelete(self.store, self.claim, name),
+        };
+        if let Some(writes) = undeletion {
             self.plan.transaction(writes);
             return self.normal("VolumeRestored", format!("brought back the deleted volume {name}"));
         }

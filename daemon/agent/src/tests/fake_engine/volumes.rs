@@ -159,7 +159,7 @@ async fn a_container_waits_for_its_claim_and_its_mount() {
 }
 
 #[tokio::test]
-async fn a_local_directory_lasts_until_its_volume_is_released() {
+async fn a_local_directory_lasts_until_its_released_volume_is_deleted() {
     let bench = bench();
     bench.volume(LOCAL_DRIVER, NODE, "Bound");
     bench.writer();
@@ -169,6 +169,15 @@ async fn a_local_directory_lasts_until_its_volume_is_released() {
     let dir = bench.dir.path().join("volumes/pvc-1");
     assert!(dir.join("a/b").is_dir());
     bench.volume(LOCAL_DRIVER, NODE, "Released");
+    let volume =
+        || bench.group.view.read(|store| store.list(&VOLUMES, None).next().unwrap().1.value().clone());
+    bench
+        .until_engine("the note", |_| volume()["metadata"]["annotations"]["gaggle.dev/kept"].is_string())
+        .await;
+    assert!(dir.join("a/b").is_dir());
+    let mut deleted = volume();
+    deleted["metadata"]["deletionTimestamp"] = json!(gaggle_base::now());
+    bench.group.put("persistentvolumes", "", "pvc-1", deleted);
     bench.until_engine("the deletion", |_| bench.group.view.read(|store| store.count(&VOLUMES)) == 0).await;
     assert!(!dir.exists());
 }

@@ -2,6 +2,7 @@
 
 mod binding;
 mod merges;
+mod released;
 mod scheduling;
 mod templates;
 
