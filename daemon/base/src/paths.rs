@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 pub const ROOT_DATA_DIR: &str = "/var/lib/gaggle";
 /// The port of the Kubernetes API.
 pub const DEFAULT_API_PORT: u16 = 6443;
+/// The route that tells any user which cluster this is, as `{"uid": "…"}`.
+pub const CLUSTER_UID: &str = "/gaggle/v1/cluster-uid";
 
 /// The kubeconfig that the daemon writes for the commands on its own node (0600).
 pub fn admin_kubeconfig(data_dir: &Path) -> PathBuf {

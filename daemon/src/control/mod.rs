@@ -27,7 +27,8 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures::{StreamExt, TryStreamExt};
 use gaggle_gossip::membership::Member;
-use gaggle_sched::state::{Propose, View};
+use gaggle_sched::state::{Key, Propose, View};
+use k8s_openapi::api::core::v1::Namespace;
 use serde_json::json;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
@@ -65,6 +66,7 @@ pub struct ControlState {
 pub fn routes(state: ControlState) -> Router {
     Router::new()
         .route("/gaggle/v1/status", get(status))
+        .route(gaggle_base::paths::CLUSTER_UID, get(cluster_uid))
         .route(LEAVE, post(leave))
         .route("/gaggle/v1/evict", post(evict::evict))
         .route("/gaggle/v1/recover", post(recover))
@@ -117,6 +119,18 @@ async fn status(
         problems: sources.flat_map(|source| source.borrow().clone()).collect(),
         tcp_ports: network.map(|network| network.0.tcp_ports).unwrap_or_default(),
     })
+}
+
+/// Unlike the ID in the status, it outlasts a rekey, and differs for a new cluster with the same passphrase. It is
+/// `null` until the cluster has created its namespaces.
+async fn cluster_uid(State(state): State<ControlState>) -> Json<serde_json::Value> {
+    let uid = state.view.read(|store| {
+        let namespace = store.get(&Key::of::<Namespace>("", "kube-system"))?;
+        // The namespace's UID is derived from a revision, which another cluster may have too.
+        let origin = format!("{} {}", namespace.uid(), namespace.value()["metadata"]["creationTimestamp"]);
+        Some(blake3::hash(origin.as_bytes()).to_hex()[..12].to_owned())
+    });
+    Json(json!({"uid": uid}))
 }
 
 async fn leave(State(state): State<ControlState>) -> Response {

@@ -1,13 +1,13 @@
 //! Taking files out of a backup, without a cluster.
 
-use super::fault::{Outage, is_damage, remedy};
+use super::fault::{Outage, ensure_unmixed, is_damage, remedy};
 use super::index::Index;
 use super::manifest::{File, Manifest};
 use super::repository::Repository;
 use super::warnings;
 use crate::failure::Tally;
-use crate::platform;
 use crate::volume::{Progress, Source, below, path_of, printable, restore_into};
+use crate::{platform, say};
 use anyhow::{Context, ensure};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use gaggle_base::files::{self, Flush};
@@ -106,8 +106,7 @@ pub async fn run(
             });
             restore_into(dir, &copies.collect::<Vec<_>>(), &progress, &mut judge).await?;
             let root = dir.join(&top);
-            let strangers = strangers(&root, &path, &files);
-            progress.bar.suspend(|| warnings::if_mixed(&printable(&root), &strangers));
+            judge(ensure_unmixed(&strangers(&root, &path, &files)).with_context(|| printable(&root)))?;
             anyhow::Ok(true)
         };
         let copied = copy.await.with_context(|| format!("cannot restore the volume {top}"));
@@ -116,11 +115,10 @@ pub async fn run(
     }
     ensure!(is_found, "the backup has no {}", only.unwrap_or_default().display());
     if only.is_none() {
-        index.manifest.claims_without_files().for_each(warnings::claim_has_no_files);
         write_objects(&index.manifest, dir)
             .with_context(|| format!("cannot write objects.json in {}", dir.display()))?;
     }
-    progress.finish()?;
+    say(&progress.summary());
     ensure!(!is_damaged, "the files named above are not restored; {}", remedy(repository));
     tally.finish()
 }

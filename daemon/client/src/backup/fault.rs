@@ -1,6 +1,8 @@
-//! Why a file of a repository cannot be used.
+//! Why a file of a repository cannot be used, or a restore is not exact.
 
 use super::repository::Repository;
+use crate::volume::printable;
+use std::path::PathBuf;
 use std::{fmt, io};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +57,17 @@ impl fmt::Display for Outage {
 }
 
 impl std::error::Error for Outage {}
+
+/// `strangers` are the files in a restore's target that the backup lacks.
+pub fn ensure_unmixed(strangers: &[PathBuf]) -> anyhow::Result<()> {
+    let Some(first) = strangers.iter().min() else { return Ok(()) };
+    anyhow::bail!(
+        "it was filled from another backup, or written to, and is now a mixture: it keeps files that this backup \
+         lacks ({}, such as {}); for this backup alone, empty it and repeat the command",
+        strangers.len(),
+        printable(first)
+    )
+}
 
 /// Whether an error is one that [`remedy`] answers.
 pub fn is_damage(error: &anyhow::Error) -> bool {

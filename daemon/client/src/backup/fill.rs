@@ -1,14 +1,13 @@
 //! Filling a cluster from a backup. It replaces nothing that a client has written there.
 
 use super::extract::content;
-use super::fault::{Outage, is_damage, remedy};
+use super::fault::{Outage, ensure_unmixed, is_damage, remedy};
 use super::fetch::is_unreadable;
 use super::index::Index;
 use super::manifest::{File, Manifest, Volume};
 use super::mounts::held_back;
 use super::objects::{Saved, Stage, is_managed};
 use super::repository::Repository;
-use super::warnings;
 use crate::connection::{Connection, JSON};
 use crate::failure::{self, Tally};
 use crate::say;
@@ -76,7 +75,6 @@ pub async fn run(
     for saved in early {
         tally.note(create(connection, saved, manifest, &mut counts).await);
     }
-    manifest.claims_without_files().for_each(warnings::claim_has_no_files);
     let mut failures = Failures::default();
     let mut incomplete = Vec::new();
     for volume in &manifest.volumes {
@@ -86,7 +84,9 @@ pub async fn run(
         failures.note(filled.with_context(|| format!("cannot fill the volume {}", volume.full_name())))?;
         incomplete.extend((failures.count > before).then_some(volume));
     }
-    let held = if all_workloads { Vec::new() } else { held_back(&manifest.objects, &incomplete) };
+    let unfilled = manifest.claims_without_files().map(|claim| (claim.namespace(), claim.name()));
+    let unfilled: Vec<_> = unfilled.chain(incomplete.iter().map(|it| (&*it.namespace, &*it.name))).collect();
+    let held = if all_workloads { Vec::new() } else { held_back(&manifest.objects, &unfilled) };
     for saved in late.iter().filter(|saved| !held.iter().any(|other| std::ptr::eq(*other, **saved))) {
         tally.note(create(connection, saved, manifest, &mut counts).await);
     }
@@ -94,17 +94,27 @@ pub async fn run(
     say(&format!("objects: {created} created, {present} already there, {finished} finished and left out"));
     if !held.is_empty() {
         let names: Vec<_> = held.iter().map(|saved| saved.describe()).collect();
-        failure::print(&anyhow!(
+        tally.note::<()>(Err(anyhow!(
             "held back, because they need an incomplete volume: {}; --all-workloads creates them",
             names.join(", ")
-        ));
+        )));
     }
     if !incomplete.is_empty() {
         let names: Vec<_> = incomplete.iter().map(|volume| volume.full_name()).collect();
-        let advice = if failures.has_damage { remedy(repository) } else { "repeat the command".into() };
-        bail!("incomplete volumes: {}; {advice}", names.join(", "));
+        let advice = match failures.has_damage {
+            true => remedy(repository),
+            false => "correct the errors above, and repeat the command".into(),
+        };
+        bail!("volumes that are not as in the backup: {}; {advice}", names.join(", "));
     }
     tally.finish()
+}
+
+enum Outcome {
+    Created,
+    Present,
+    /// A client has written another version, which stays.
+    Different,
 }
 
 async fn create(
@@ -123,15 +133,20 @@ async fn create(
     let written = async {
         loop {
             let written = match connection.get(&path, JSON).await {
-                Ok(present) if is_managed(&present) || saved.stage() == Stage::Claims => return Ok(false),
+                Ok(_) if saved.stage() == Stage::Claims => return Ok(Outcome::Present),
+                Ok(present) if is_managed(&present) => {
+                    let is_same = saved.is_contained_in(&present, &manifest.objects);
+                    return Ok(if is_same { Outcome::Present } else { Outcome::Different });
+                }
                 // The cluster's own object, which a user may have edited.
                 Ok(_) => connection
                     .write(Method::PATCH, &path, "application/merge-patch+json", &object)
                     .await
-                    .map(|_| false),
-                Err(_) => {
-                    connection.write(Method::POST, &saved.collection, JSON, &object).await.map(|_| true)
-                }
+                    .map(|_| Outcome::Present),
+                Err(_) => connection
+                    .write(Method::POST, &saved.collection, JSON, &object)
+                    .await
+                    .map(|_| Outcome::Created),
             };
             match written {
                 Err(error)
@@ -145,10 +160,24 @@ async fn create(
         }
     };
     match written.await.with_context(|| format!("cannot create the {} {}", saved.kind(), saved.name()))? {
-        true => counts.created += 1,
-        false => counts.present += 1,
+        Outcome::Created => counts.created += 1,
+        Outcome::Present => counts.present += 1,
+        Outcome::Different => bail!(
+            "kept the {}, which differs from the backup; for the backup's version, delete it and repeat the command",
+            saved.describe()
+        ),
     }
     Ok(())
+}
+
+/// Hashes decide, unless the files are divided differently.
+fn has_same_content(one: &Entry, other: &Entry) -> bool {
+    let sizes = |entry: &Entry| entry.parts.iter().map(|(size, _)| *size).collect::<Vec<_>>();
+    let is_same = match sizes(one) == sizes(other) {
+        true => one.parts == other.parts,
+        false => (one.size, one.mtime_ns) == (other.size, other.mtime_ns),
+    };
+    is_same && (one.kind, &one.target) == (other.kind, &other.target)
 }
 
 fn with_attributes(query: Query, entry: &Entry, details: &Details) -> Query {
@@ -176,7 +205,8 @@ async fn fill_volume(
     let listed: HashSet<&String> = files.iter().map(|(entry, _)| &entry.path).collect();
     let strangers: Vec<_> =
         present.keys().filter(|path| !listed.contains(path)).map(|path| path_of(path)).collect();
-    warnings::if_mixed(&format!("the volume {}", volume.full_name()), &strangers);
+    failures
+        .note(ensure_unmixed(&strangers).with_context(|| format!("the volume {}", volume.full_name())))?;
     let progress = Progress::new(volume.bytes);
     let mut first_names = HashMap::new();
     let mut directories = Vec::new();
@@ -194,9 +224,12 @@ async fn fill_volume(
             (Kind::Fifo | Kind::Socket, _) => progress.unsupported(&volume.describe(&entry.path)),
             (_, Some((there, _))) => {
                 progress.skipped(entry.size);
-                if (there.size, there.mtime_ns) != (entry.size, entry.mtime_ns) {
-                    let name = volume.describe(&entry.path);
-                    progress.bar.suspend(|| eprintln!("Warning: kept {name}, which differs from the backup"));
+                if !has_same_content(there, entry) {
+                    let error = anyhow!(
+                        "kept {}, which differs from the backup; remove it, or take the backup's version out with --to",
+                        volume.describe(&entry.path)
+                    );
+                    progress.bar.suspend(|| failures.note(Err(error)))?;
                 }
             }
             _ if *first != entry.path => links.push((entry, first)),

@@ -70,7 +70,7 @@ impl Index {
             if fields.len() > 3 {
                 return Err(damaged());
             }
-            manifest.namespace = only_namespace(&manifest.objects).map(Into::into);
+            manifest.series.namespace = only_namespace(&manifest.objects).map(Into::into);
         }
         Ok(Self { manifest, has_checksum })
     }

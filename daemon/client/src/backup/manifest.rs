@@ -1,6 +1,7 @@
 //! What one backup consists of. Pure.
 
-use super::objects::Saved;
+use super::gaps::Gap;
+use super::objects::{Saved, is_administrators};
 use crate::failure::Tally;
 use crate::volume::{path_of, printable};
 use anyhow::anyhow;
@@ -8,19 +9,52 @@ use gaggle_base::listing::{Details, Entry, Kind, Listed};
 use indicatif::HumanBytes;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
+use std::fmt;
 
 pub const FORMAT: u32 = 1;
 
 /// A line of a volume's listing.
 pub type File = (Entry, Details);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Manifest {
     pub format: u32,
-    /// `None` for the whole cluster.
-    pub namespace: Option<String>,
+    #[serde(flatten)]
+    pub series: Series,
     pub objects: Vec<Saved>,
     pub volumes: Vec<Volume>,
+    /// The PersistentVolumes that had files, but no claim through which to read them.
+    #[serde(default)]
+    pub unclaimed: Vec<String>,
+}
+
+/// What a backup is of. Only a backup of the same series replaces it in full.
+#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Series {
+    /// `None` if the program or the node was too old to tell.
+    pub cluster: Option<ClusterUid>,
+    /// `None` for the whole cluster.
+    pub namespace: Option<String>,
+    /// The kinds that its user was not allowed to list.
+    #[serde(default)]
+    pub unlisted: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ClusterUid(pub String);
+
+impl fmt::Display for ClusterUid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Series {
+    /// Whether a backup of this series has all such objects that existed.
+    pub fn covers(&self, namespace: &str, kind: &str) -> bool {
+        self.namespace.as_ref().is_none_or(|own| own == namespace)
+            && self.unlisted.iter().all(|it| it != kind)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -37,24 +71,32 @@ pub struct Volume {
 impl Manifest {
     pub fn summary(&self) -> String {
         let bytes = HumanBytes(self.volumes.iter().map(|volume| volume.bytes).sum());
+        let mut summary =
+            format!("objects: {}, volumes: {} ({bytes})", self.objects.len(), self.volumes.len());
         let missing: usize = self.volumes.iter().map(|volume| volume.missing.len()).sum();
-        let incomplete =
-            if missing > 0 { format!(", INCOMPLETE: files missing: {missing}") } else { String::new() };
-        let scope = self.namespace.as_ref().map(|name| format!(", only the namespace {name}"));
-        format!(
-            "objects: {}, volumes: {} ({bytes}){incomplete}{}",
-            self.objects.len(),
-            self.volumes.len(),
-            scope.unwrap_or_default()
-        )
+        let lacks = [("files missing", missing), ("volumes or kinds left out", self.gaps().count())];
+        let lacks = lacks.into_iter().filter(|(_, count)| *count > 0);
+        summary.extend(lacks.map(|(what, count)| format!(", INCOMPLETE: {what}: {count}")));
+        summary.extend(self.series.namespace.as_ref().map(|name| format!(", only the namespace {name}")));
+        summary.extend(self.series.cluster.as_ref().map(|uid| format!(", cluster {uid}")));
+        summary
     }
 
-    /// The claims that had files, but not in a shared volume.
+    /// The claims whose files belong into the backup, but were not in a shared volume.
     pub fn claims_without_files(&self) -> impl Iterator<Item = &Saved> {
-        let claims = self.objects.iter().filter(|saved| saved.is_bound_claim());
+        let claims = self.objects.iter().filter(|saved| saved.is_claim_with_files() && !saved.is_excluded());
         claims.filter(|claim| {
             !self.volumes.iter().any(|it| it.namespace == claim.namespace() && it.name == claim.name())
         })
+    }
+
+    pub fn gaps(&self) -> impl Iterator<Item = Gap<'_>> {
+        let claims = self.claims_without_files();
+        let claims = claims.map(|claim| Gap::Claim { namespace: claim.namespace(), name: claim.name() });
+        let kinds = self.series.unlisted.iter().filter(|kind| !is_administrators(kind));
+        claims
+            .chain(self.unclaimed.iter().map(|name| Gap::Volume(name)))
+            .chain(kinds.map(|kind| Gap::Kind(kind)))
     }
 }
 

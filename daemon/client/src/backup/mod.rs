@@ -1,10 +1,12 @@
 //! `gaggle backup` and `gaggle restore`: users' objects and shared volumes, outside the cluster.
 
 mod checksum;
+mod choice;
 mod extract;
 mod fault;
 mod fetch;
 mod fill;
+mod gaps;
 mod index;
 mod lock;
 mod manifest;
@@ -20,10 +22,12 @@ mod tests;
 mod verify;
 mod warnings;
 
-use crate::connection::Connection;
+use crate::connection::{Connection, JSON, RequestError};
+use crate::failure::Tally;
 use crate::{Place, say};
-use anyhow::{anyhow, ensure};
+use anyhow::{Context, anyhow, ensure};
 use index::{Index, Stored, Unreadable};
+use manifest::{ClusterUid, Manifest};
 use prune::Selection;
 use repository::Repository;
 use std::ffi::OsString;
@@ -33,6 +37,7 @@ use std::path::PathBuf;
 /// Copy users' objects and shared volumes into a directory or bucket
 ///
 /// Each run adds a backup, and copies only the content that earlier ones lack. A backup includes Secrets, unencrypted.
+/// The exit code is 1 if it lacks data, such as the files of a claim that is not a shared volume.
 /// For a bucket, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL unless it is Amazon's.
 #[derive(clap::Args, Debug)]
 #[command(after_help = BACKUP_EXAMPLES)]
@@ -48,7 +53,7 @@ pub struct BackupArgs {
     /// Add no backup: remove old ones, and the content that only they need. No cluster is needed
     #[arg(long, requires = "selection")]
     prune: bool,
-    /// With --prune: keep the newest N complete backups of the whole cluster, and N of each single namespace
+    /// With --prune: keep this cluster's newest N complete backups, and N of each single namespace. Those of other clusters stay
     #[arg(long, value_name = "N", requires = "prune", group = "selection")]
     keep: Option<NonZeroUsize>,
     /// With --prune: remove this backup, even if it is damaged; can be repeated
@@ -69,15 +74,16 @@ Examples:
 /// Fill a cluster from a backup, or take files out of one
 ///
 /// Objects and files that the cluster has already stay as they are, so repeat an interrupted restore. Finished pods, Jobs
-/// and Workflows are not created again. With --to, --list or --verify, no cluster is needed.
+/// and Workflows are not created again. The exit code is 1 if the result differs from the backup, or the backup lacks
+/// data. With --to, --list or --verify, no cluster is needed.
 #[derive(clap::Args, Debug)]
 #[command(after_help = RESTORE_EXAMPLES)]
 pub struct RestoreArgs {
     #[arg(value_name = "DIR|s3://BUCKET/PATH", value_hint = clap::ValueHint::AnyPath)]
     location: OsString,
-    /// The backup to use [default: the newest]
+    /// The backup to use; can be repeated [default: the newest of each namespace]
     #[arg(long, value_name = "NAME")]
-    backup: Option<String>,
+    backup: Vec<String>,
     /// Write the files into DIR/NAMESPACE/VOLUME and the objects into DIR/objects.json
     #[arg(long, value_name = "DIR", group = "offline")]
     to: Option<PathBuf>,
@@ -105,7 +111,10 @@ pub async fn backup(place: &Place, args: BackupArgs) -> anyhow::Result<()> {
     let namespace = args.namespace.as_deref();
     if args.prune {
         let selection = match args.keep {
-            Some(keep) => Selection::AllBut { keep: keep.get(), namespace },
+            Some(keep) => {
+                let cluster = async { cluster_uid(&Connection::open(place).await?).await }.await;
+                Selection::AllBut { keep: keep.get(), namespace, cluster: cluster.ok().flatten() }
+            }
             None => Selection::Named(&args.backup),
         };
         return prune::run(&repository, &selection, args.dry_run).await;
@@ -123,24 +132,106 @@ pub async fn restore(place: &Place, args: RestoreArgs) -> anyhow::Result<()> {
     if args.list {
         return list(&repository, &names).await;
     }
-    let name = args.backup.as_ref().unwrap_or(&names[names.len() - 1]);
-    ensure!(names.contains(name), "{repository} has no backup {name}; --list shows them");
-    let stored = Index::read(&repository, name).await?.map_err(|why| {
-        anyhow!("cannot use the backup {name} in {repository}: {why}; --list shows the others, for --backup")
-    })?;
-    let index = &stored.content;
-    say(&format!("backup {name}: {}", index.manifest.summary()));
-    if let (Some(namespace), None) = (&index.manifest.namespace, &args.backup) {
-        warn_of_other_scope(&repository, &names, namespace).await?;
+    let parts = read_chosen(&repository, &names, args.backup).await?;
+    let mut gaps = Vec::new();
+    for (name, stored) in &parts {
+        let manifest = &stored.content.manifest;
+        say(&format!("backup {name}: {}", manifest.summary()));
+        let wanted = manifest.gaps().filter(|_| args.only.is_none());
+        gaps.extend(wanted.map(|gap| anyhow!("the backup {name} lacks {gap}; {}", gap.remedy_for_restore())));
+        for claim in manifest.objects.iter().filter(|it| it.is_claim_with_files() && it.is_excluded()) {
+            say(&format!("the files of the {} were excluded from the backup", claim.describe()));
+        }
     }
+    let parts = parts.into_iter().map(|(_, stored)| stored);
+    let mut tally = Tally::default();
     if args.verify {
-        return verify::run(&repository, &stored).await;
+        for stored in parts {
+            tally.note(verify::run(&repository, &stored).await);
+        }
+    } else {
+        let index = join(&repository, parts);
+        tally.note(match &args.to {
+            Some(dir) => extract::run(&repository, &index, dir, args.only.as_deref()).await,
+            None => fill::run(&Connection::open(place).await?, &repository, &index, args.all_workloads).await,
+        });
     }
-    stored.warn_of_fault(&repository);
-    match &args.to {
-        Some(dir) => extract::run(&repository, index, dir, args.only.as_deref()).await,
-        None => fill::run(&Connection::open(place).await?, &repository, index, args.all_workloads).await,
+    for gap in gaps {
+        tally.note::<()>(Err(gap));
     }
+    tally.finish()
+}
+
+/// `None` if the node's release does not tell.
+async fn cluster_uid(connection: &Connection) -> anyhow::Result<Option<ClusterUid>> {
+    match connection.get(gaggle_base::paths::CLUSTER_UID, JSON).await {
+        Err(RequestError::Refused(status)) if matches!(status.code, 403 | 404) => Ok(None),
+        answer => Ok(answer?["uid"].as_str().map(|uid| ClusterUid(uid.into()))),
+    }
+}
+
+fn unusable(repository: &Repository, name: &str, why: &Unreadable) -> anyhow::Error {
+    anyhow!("cannot use the backup {name} in {repository}: {why}; --list shows the others, for --backup")
+}
+
+/// The backups to restore, newest first, each without what a newer one supersedes.
+async fn read_chosen(
+    repository: &Repository,
+    names: &[String],
+    mut chosen: Vec<String>,
+) -> anyhow::Result<Vec<(String, Stored<Index>)>> {
+    if chosen.is_empty() {
+        chosen = newest(repository, names).await?;
+    }
+    chosen.sort();
+    let mut parts: Vec<(String, Stored<Index>)> = Vec::new();
+    let mut newer = Vec::new();
+    for name in chosen.into_iter().rev() {
+        ensure!(names.contains(&name), "{repository} has no backup {name}; --list shows them");
+        let mut stored =
+            Index::read(repository, &name).await?.map_err(|why| unusable(repository, &name, &why))?;
+        let manifest = &mut stored.content.manifest;
+        let series = manifest.series.clone();
+        newer.iter().for_each(|newer| choice::remove_superseded(manifest, newer));
+        newer.push(series);
+        if parts.is_empty() || !manifest.objects.is_empty() {
+            parts.push((name, stored));
+        }
+    }
+    Ok(parts)
+}
+
+/// The default for `--backup`.
+async fn newest(repository: &Repository, names: &[String]) -> anyhow::Result<Vec<String>> {
+    let mut backups = Vec::new();
+    let mut has_whole = false;
+    for name in names.iter().rev() {
+        match Index::read(repository, name).await? {
+            Ok(stored) => {
+                let series = stored.content.manifest.series;
+                has_whole |= series.namespace.is_none();
+                backups.push((name.clone(), series));
+            }
+            Err(_) if has_whole => {}
+            // It may be the newest of any namespace.
+            Err(why) => return Err(unusable(repository, name, &why)),
+        }
+    }
+    let chosen =
+        choice::newest(&backups).with_context(|| format!("cannot choose a backup in {repository}"))?;
+    Ok(chosen.into_iter().map(Into::into).collect())
+}
+
+/// The objects and volumes of several backups as one.
+fn join(repository: &Repository, parts: impl Iterator<Item = Stored<Index>>) -> Index {
+    let mut all = Index { manifest: Manifest::default(), has_checksum: true };
+    for stored in parts {
+        stored.warn_of_fault(repository);
+        all.has_checksum &= stored.content.has_checksum;
+        all.manifest.objects.extend(stored.content.manifest.objects);
+        all.manifest.volumes.extend(stored.content.manifest.volumes);
+    }
+    all
 }
 
 /// Their names, oldest first. There is at least one.
@@ -167,26 +258,5 @@ async fn list(repository: &Repository, names: &[String]) -> anyhow::Result<()> {
         say(&format!("{name}  {line}"));
     }
     ensure!(unreadable == 0, "backups that cannot be read: {unreadable}; the others can be restored");
-    Ok(())
-}
-
-/// The newest backup has only this namespace, and the user may be after one that has others.
-async fn warn_of_other_scope(
-    repository: &Repository,
-    names: &[String],
-    namespace: &str,
-) -> anyhow::Result<()> {
-    for name in names.iter().rev().skip(1) {
-        let Ok(stored) = Index::read(repository, name).await? else { continue };
-        let scope = match stored.content.manifest.namespace {
-            Some(other) if other == namespace => continue,
-            Some(other) => format!("the namespace {other}"),
-            None => "the whole cluster".into(),
-        };
-        eprintln!(
-            "Warning: the newest backup has only the namespace {namespace}; `--backup {name}` has {scope}"
-        );
-        break;
-    }
     Ok(())
 }

@@ -1,15 +1,17 @@
 //! Which objects must wait for a volume's files. Pure.
 
-use super::manifest::Volume;
 use super::objects::{Saved, Stage};
 use serde_json::Value;
 
-/// The workloads that may mount one of these volumes, and the webhooks that they may serve, which would refuse other
+/// A claim's namespace and name.
+pub type ClaimName<'a> = (&'a str, &'a str);
+
+/// The workloads that may mount one of these claims, and the webhooks that they may serve, which would refuse other
 /// objects without their servers.
-pub fn held_back<'a>(all: &'a [Saved], volumes: &[&Volume]) -> Vec<&'a Saved> {
+pub fn held_back<'a>(all: &'a [Saved], claims: &[ClaimName]) -> Vec<&'a Saved> {
     let workloads = all.iter().filter(|saved| saved.stage() == Stage::Workloads && !saved.is_finished());
     let workloads: Vec<_> =
-        workloads.filter(|saved| volumes.iter().any(|volume| may_mount(saved, volume, all))).collect();
+        workloads.filter(|saved| claims.iter().any(|claim| may_mount(saved, *claim, all))).collect();
     let webhooks = all.iter().filter(|saved| saved.stage() == Stage::Admission).filter(|saved| {
         let services = fields(&saved.object["webhooks"], "service");
         services.iter().any(|service| workloads.iter().any(|held| service["namespace"] == held.namespace()))
@@ -17,20 +19,20 @@ pub fn held_back<'a>(all: &'a [Saved], volumes: &[&Volume]) -> Vec<&'a Saved> {
     workloads.iter().copied().chain(webhooks).collect()
 }
 
-fn may_mount(workload: &Saved, volume: &Volume, all: &[Saved]) -> bool {
-    if workload.namespace() != volume.namespace {
+fn may_mount(workload: &Saved, (namespace, claim): ClaimName, all: &[Saved]) -> bool {
+    if workload.namespace() != namespace {
         return false;
     }
     let mut specs = vec![&workload.object["spec"]];
     let mut templates: Vec<_> = all
         .iter()
         .filter(|saved| match saved.kind() {
-            "WorkflowTemplate" => saved.namespace() == volume.namespace,
+            "WorkflowTemplate" => saved.namespace() == namespace,
             kind => kind == "ClusterWorkflowTemplate",
         })
         .collect();
     while let Some(spec) = specs.pop() {
-        if fields(spec, "claimName").iter().any(|name| may_be(name, &volume.name)) {
+        if fields(spec, "claimName").iter().any(|name| may_be(name, claim)) {
             return true;
         }
         let references = [fields(spec, "workflowTemplateRef"), fields(spec, "templateRef")].concat();
@@ -39,7 +41,7 @@ fn may_mount(workload: &Saved, volume: &Volume, all: &[Saved]) -> bool {
         });
         specs.extend(used.map(|template| &template.object["spec"]));
     }
-    workload.kind() == "StatefulSet" && is_claim_of(workload, &volume.name)
+    workload.kind() == "StatefulSet" && is_claim_of(workload, claim)
 }
 
 /// A workflow's parameter can stand for any name.
@@ -101,14 +103,7 @@ mod tests {
             webhook("webhook", "a"),
             webhook("other-server", "b"),
         ];
-        let volume = Volume {
-            namespace: "a".into(),
-            name: "data-db-0".into(),
-            listing: String::new(),
-            bytes: 0,
-            missing: Vec::new(),
-        };
-        let held: Vec<_> = held_back(&all, &[&volume]).into_iter().map(Saved::name).collect();
+        let held: Vec<_> = held_back(&all, &[("a", "data-db-0")]).into_iter().map(Saved::name).collect();
         assert_eq!(held, ["pod", "nested", "db", "parameter", "indirect", "webhook"]);
         assert!(held_back(&all, &[]).is_empty());
     }

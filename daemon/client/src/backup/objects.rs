@@ -1,11 +1,16 @@
 //! Which objects a backup holds, and how they are created in another cluster. Pure.
 
-use gaggle_sched::claims::PROVISIONED_BY;
+use gaggle_sched::claims::{PROVISIONED_BY, SERVED_DRIVER};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// They describe the running cluster, whoever wrote them.
-const TRANSIENT: [&str; 5] = ["Event", "Node", "Lease", "CertificateSigningRequest", "ComponentStatus"];
+/// With `false` on a claim or a PersistentVolume, backups leave its files out.
+pub const BACKUP_FILES: &str = "gaggle.dev/backup-files";
+/// They describe the running cluster, whoever wrote them, or are not stored.
+const TRANSIENT: [&str; 6] =
+    ["Event", "Node", "Lease", "CertificateSigningRequest", "ComponentStatus", "LocalSubjectAccessReview"];
+/// The role `edit` cannot write these, so they are not the data of a user who may not list them.
+const ADMINISTRATORS: [&str; 5] = ["Namespace", "Role", "RoleBinding", "PodTemplate", "CSIStorageCapacity"];
 const WORKLOADS: [&str; 10] = [
     "Pod",
     "ReplicationController",
@@ -20,7 +25,7 @@ const WORKLOADS: [&str; 10] = [
 ];
 /// The cluster creates some objects of these kinds itself, and does not record that a user has edited them.
 const EDITED: [&str; 3] = ["Namespace", "ServiceAccount", "StorageClass"];
-const CLAIM: &str = "PersistentVolumeClaim";
+pub const CLAIM: &str = "PersistentVolumeClaim";
 const VOLUME: &str = "PersistentVolume";
 
 /// An object as the API showed it.
@@ -47,6 +52,10 @@ pub fn is_lasting(kind: &str) -> bool {
     !TRANSIENT.contains(&kind)
 }
 
+pub fn is_administrators(kind: &str) -> bool {
+    ADMINISTRATORS.contains(&kind)
+}
+
 /// Whether a client has created the object.
 pub fn is_managed(object: &Value) -> bool {
     object["metadata"]["managedFields"].as_array().is_some_and(|managers| !managers.is_empty())
@@ -54,15 +63,24 @@ pub fn is_managed(object: &Value) -> bool {
 
 /// The namespace that all objects are in, or are. A whole cluster has several.
 pub fn only_namespace(objects: &[Saved]) -> Option<&str> {
-    let mut names = objects
-        .iter()
-        .map(|saved| if saved.kind() == "Namespace" { saved.name() } else { saved.namespace() });
+    let mut names = objects.iter().map(Saved::home);
     names.next().filter(|first| !first.is_empty() && names.all(|name| name == *first))
 }
 
 fn remove(object: &mut Value, pointer: &str, is_removed: impl Fn(&str) -> bool) {
     if let Some(fields) = object.pointer_mut(pointer).and_then(Value::as_object_mut) {
         fields.retain(|name, _| !is_removed(name));
+    }
+}
+
+/// The cluster may have added fields, and items at the end of a list.
+fn contains(present: &Value, wanted: &Value) -> bool {
+    match wanted {
+        Value::Object(fields) => fields.iter().all(|(name, wanted)| contains(&present[name], wanted)),
+        Value::Array(items) => {
+            items.iter().enumerate().all(|(index, wanted)| contains(&present[index], wanted))
+        }
+        wanted => present == wanted,
     }
 }
 
@@ -77,6 +95,11 @@ impl Saved {
 
     pub fn namespace(&self) -> &str {
         self.object["metadata"]["namespace"].as_str().unwrap_or_default()
+    }
+
+    /// The namespace that the object is in, or is.
+    pub fn home(&self) -> &str {
+        if self.kind() == "Namespace" { self.name() } else { self.namespace() }
     }
 
     /// `KIND [NAMESPACE/]NAME`, for messages.
@@ -98,12 +121,34 @@ impl Saved {
         }
     }
 
-    pub fn is_bound_claim(&self) -> bool {
-        self.kind() == CLAIM && self.object["status"]["phase"] == "Bound"
+    /// The files of a served volume are not the cluster's: they stay with their source.
+    pub fn is_claim_with_files(&self) -> bool {
+        self.kind() == CLAIM
+            && self.object["status"]["phase"] == "Bound"
+            && self.object["spec"]["storageClassName"] != SERVED_DRIVER
     }
 
+    /// Whether it is a volume whose files have outlived their claim, and are not about to be deleted.
     pub fn is_unclaimed_volume(&self) -> bool {
-        self.kind() == VOLUME && self.object["status"]["phase"] == "Released"
+        let metadata = &self.object["metadata"];
+        let has_files = match self.object["status"]["phase"].as_str() {
+            Some("Released") => self.object["spec"]["persistentVolumeReclaimPolicy"] != "Delete",
+            Some("Failed") => true,
+            Some("Available") => metadata["annotations"][PROVISIONED_BY].is_string(),
+            _ => false,
+        };
+        self.kind() == VOLUME && has_files && metadata["deletionTimestamp"].is_null()
+    }
+
+    pub fn is_excluded(&self) -> bool {
+        self.object["metadata"]["annotations"][BACKUP_FILES] == "false"
+    }
+
+    /// Whether an object in the cluster has all that a restore would give it, apart from metadata.
+    pub fn is_contained_in(&self, present: &Value, all: &[Self]) -> bool {
+        let mut wanted = self.for_new_cluster(all);
+        remove(&mut wanted, "", |name| name == "metadata");
+        contains(present, &wanted)
     }
 
     /// Creating it again would repeat its work, and overwrite its results.
@@ -203,6 +248,30 @@ mod tests {
         ] {
             assert!(!saved(kind, rest).is_users(), "{kind}");
         }
+    }
+
+    #[test]
+    fn a_volume_without_a_claim_has_files_unless_it_is_new_or_about_to_be_deleted() {
+        for (phase, policy, provisioner, has_files) in [
+            ("Released", "Retain", None, true),
+            ("Failed", "Recycle", None, true),
+            ("Available", "Retain", Some("shared.gaggle.dev"), true),
+            ("Available", "Retain", None, false),
+            ("Released", "Delete", Some("local.gaggle.dev"), false),
+            ("Bound", "Retain", None, false),
+        ] {
+            let volume = json!({"metadata": {"annotations": {PROVISIONED_BY: provisioner}},
+                "spec": {"persistentVolumeReclaimPolicy": policy}, "status": {"phase": phase}});
+            assert_eq!(saved(VOLUME, volume).is_unclaimed_volume(), has_files, "{phase} {policy}");
+        }
+    }
+
+    #[test]
+    fn an_object_differs_only_in_what_a_restore_would_write() {
+        let service =
+            |ip, port| saved("Service", json!({"spec": {"clusterIP": ip, "ports": [{"port": port}]}}));
+        assert!(service("10.96.0.7", 80).is_contained_in(&service("10.96.0.8", 80).object, &[]));
+        assert!(!service("10.96.0.7", 80).is_contained_in(&service("10.96.0.7", 81).object, &[]));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 use super::finished_backups;
 use super::index::{Index, Unreadable};
 use super::lock::{Lock, PRUNE, advice_if_killed};
-use super::manifest::all_pieces;
+use super::manifest::{ClusterUid, Series, all_pieces};
 use super::pieces::{Pieces, REREAD_BYTES, Reading};
 use super::repository::{COPIES, Repository, index_keys, is_hash, piece_key};
 use crate::say;
@@ -18,10 +18,12 @@ use std::fmt::Display;
 
 /// The backups to remove.
 pub enum Selection<'a> {
-    /// Those older than the newest `keep` complete ones that cover the same. With a namespace, only backups of it.
+    /// Those of one cluster that are older than the newest `keep` complete ones of their series. With a namespace, only
+    /// backups of it. Without a cluster, the location must have only one.
     AllBut {
         keep: usize,
         namespace: Option<&'a str>,
+        cluster: Option<ClusterUid>,
     },
     Named(&'a [String]),
 }
@@ -67,6 +69,20 @@ fn unknown_needs(name: &str, why: impl Display) -> anyhow::Error {
     )
 }
 
+/// Whether `--keep` applies to a series. If no cluster has answered, `only` remembers the one that the location has.
+fn is_own(series: &Series, own: Option<&ClusterUid>, only: &mut Option<ClusterUid>) -> anyhow::Result<bool> {
+    let Some(cluster) = &series.cluster else { return Ok(false) };
+    if let Some(own) = own {
+        return Ok(cluster == own);
+    }
+    ensure!(
+        only.get_or_insert_with(|| cluster.clone()) == cluster,
+        "nothing was removed, since the backups are of several clusters, and no cluster answered which is yours; \
+         prune while yours can be reached, or remove a backup with `--prune --backup NAME`"
+    );
+    Ok(true)
+}
+
 impl Plan {
     async fn make(repository: &Repository, selection: &Selection<'_>) -> anyhow::Result<Self> {
         let names = finished_backups(repository).await?;
@@ -81,7 +97,9 @@ impl Plan {
         let mut pieces = Pieces::open(repository, Reading::ChangedAnd(REREAD_BYTES)).await?;
         let mut plan = Self::default();
         let mut needed = HashSet::new();
-        let mut complete: HashMap<Option<String>, usize> = HashMap::new();
+        let mut complete: HashMap<Series, usize> = HashMap::new();
+        let mut only_cluster = None;
+        let mut foreign = 0;
         let bar = counter("reading", names.len(), "backups")?;
         for name in bar.wrap_iter(names.into_iter().rev()) {
             if matches!(selection, Selection::Named(named) if named.contains(&name)) {
@@ -95,13 +113,15 @@ impl Plan {
                 }
                 Err(why) => return Err(unknown_needs(&name, why)),
             };
-            let scope = &index.manifest.namespace;
-            let newer = complete.entry(scope.clone()).or_default();
+            let series = &index.manifest.series;
+            let newer = complete.entry(series.clone()).or_default();
             let keep = match selection {
-                Selection::AllBut { keep, namespace }
-                    if namespace.is_none() || *namespace == scope.as_deref() =>
+                Selection::AllBut { keep, namespace, cluster }
+                    if namespace.is_none() || *namespace == series.namespace.as_deref() =>
                 {
-                    Some(*keep)
+                    let is_own = is_own(series, cluster.as_ref(), &mut only_cluster)?;
+                    foreign += usize::from(!is_own);
+                    is_own.then_some(*keep)
                 }
                 _ => None,
             };
@@ -109,7 +129,7 @@ impl Plan {
                 plan.backups.push(name);
                 continue;
             }
-            let mut is_complete = true;
+            let mut is_complete = keep.is_none() || index.manifest.gaps().next().is_none();
             for volume in &index.manifest.volumes {
                 let listing = index.listing(repository, volume).await?;
                 let files = listing.map_err(|why| unknown_needs(&name, why))?.content;
@@ -128,6 +148,13 @@ impl Plan {
             }
             *newer += usize::from(is_complete);
             plan.kept += 1;
+        }
+        bar.finish_and_clear();
+        if foreign > 0 {
+            say(&format!(
+                "backups that stay because they are of another cluster, or record none: {foreign}; \
+                 `restore --list` shows them, and `--prune --backup NAME` removes one"
+            ));
         }
         plan.backups.reverse();
         let stored =

@@ -3,11 +3,11 @@
 use super::fetch::copy_pieces;
 use super::index::Index;
 use super::lock::{Lock, has_purpose};
-use super::manifest::{FORMAT, File, Manifest, Volume, all_pieces, encode_listing, pieces_of};
+use super::manifest::{FORMAT, File, Manifest, Series, Volume, all_pieces, encode_listing, pieces_of};
 use super::objects::{self, Saved};
 use super::pieces::{Pieces, REREAD_BYTES, Reading};
 use super::repository::{Repository, index_keys};
-use super::warnings;
+use super::{cluster_uid, warnings};
 use crate::connection::{Connection, JSON, RequestError};
 use crate::discovery::Catalogue;
 use crate::failure::Tally;
@@ -24,20 +24,22 @@ pub async fn run(
     repository: &Repository,
     namespace: Option<&str>,
 ) -> anyhow::Result<()> {
-    let objects = read_objects(connection, namespace).await?;
+    let mut manifest = read_objects(connection, namespace).await?;
     repository.prepare()?;
     Lock::hold(repository, "backup", async |lock| {
         lock.await_pruning().await?;
         lock.remove_temporary_files().await?;
         let pieces = Pieces::open(repository, Reading::ChangedAnd(REREAD_BYTES)).await?;
         let mut backup = Backup { pieces, tally: Tally::default() };
-        let volumes = backup.save_volumes(connection, &objects).await?;
+        manifest.volumes = backup.save_volumes(connection, &manifest.objects).await?;
         // The lock may have expired while this computer slept.
         lock.await_pruning().await?;
         backup.pieces.finish().await?;
-        let manifest = Manifest { format: FORMAT, namespace: namespace.map(Into::into), objects, volumes };
         let name = write_index(repository, &manifest).await?;
         report(&name, &manifest, &backup.pieces);
+        for gap in manifest.gaps() {
+            backup.tally.note::<()>(Err(anyhow!("the backup lacks {gap}; {}", gap.remedy_for_backup())));
+        }
         backup.tally.finish()
     })
     .await
@@ -46,19 +48,13 @@ pub async fn run(
 /// Returns the backup's name, which no other has, even one that ends in the same second.
 pub async fn write_index(repository: &Repository, manifest: &Manifest) -> anyhow::Result<String> {
     loop {
-        let name = time_name();
+        let name = next_name(repository.backups().await?.last());
         let write = async |lock: &Lock| {
             if lock.others().await?.iter().any(|other| has_purpose(other, &name)) {
                 return Ok(false);
             }
-            let earlier = repository.backups().await?;
-            if earlier.contains(&name) {
+            if repository.backups().await?.contains(&name) {
                 return Ok(false);
-            }
-            if let Some(last) = earlier.last().filter(|last| **last > time_name()) {
-                eprintln!(
-                    "Warning: the backup {last} counts as newer than this one; check this computer's clock"
-                );
             }
             Index::write(repository, &name, manifest).await.map(|()| true)
         };
@@ -67,6 +63,16 @@ pub async fn write_index(repository: &Repository, manifest: &Manifest) -> anyhow
         }
         tokio::time::sleep(Duration::from_millis(rand::random_range(100..600))).await;
     }
+}
+
+/// Names decide which backup is the newest, so a new one sorts last even if a clock is wrong.
+fn next_name(last: Option<&String>) -> String {
+    let now = time_name();
+    let Some(last) = last.filter(|last| **last > now) else { return now };
+    eprintln!("Warning: this backup is named after {last}, which is ahead of this computer's clock");
+    let counted = last.rsplit_once('_').and_then(|(base, count)| Some((base, count.parse::<u32>().ok()?)));
+    let next = counted.map(|(base, count)| format!("{base}_{:06}", u64::from(count) + 1));
+    next.filter(|next| next > last).unwrap_or_else(|| format!("{last}_000001"))
 }
 
 fn report(name: &str, manifest: &Manifest, pieces: &Pieces) {
@@ -88,12 +94,15 @@ fn report(name: &str, manifest: &Manifest, pieces: &Pieces) {
     say(&format!("backup {name} in {repository}: {}; {copied} copied{unread}", manifest.summary()));
 }
 
-async fn read_objects(connection: &Connection, namespace: Option<&str>) -> anyhow::Result<Vec<Saved>> {
+/// The backup without its volumes.
+async fn read_objects(connection: &Connection, namespace: Option<&str>) -> anyhow::Result<Manifest> {
+    let cluster = cluster_uid(connection).await?;
     let mut objects = Vec::new();
+    let mut unlisted = Vec::new();
     if let Some(name) = namespace {
         let object = connection.get(&format!("/api/v1/namespaces/{name}"), JSON).await;
         match object {
-            Err(RequestError::Refused(status)) if status.code == 403 => {}
+            Err(RequestError::Refused(status)) if status.code == 403 => unlisted.push("Namespace".into()),
             object => objects.push(Saved { collection: "/api/v1/namespaces".into(), object: object? }),
         }
     }
@@ -104,7 +113,7 @@ async fn read_objects(connection: &Connection, namespace: Option<&str>) -> anyho
             // Reviews and the like can only be created.
             Err(RequestError::Refused(status)) if matches!(status.code, 404 | 405) => continue,
             Err(RequestError::Refused(status)) if status.code == 403 && namespace.is_some() => {
-                eprintln!("Warning: {} are not in the backup: you may not list them", resource.full_plural());
+                unlisted.push(resource.kind.clone());
                 continue;
             }
             list => list.with_context(|| format!("cannot list {}", resource.full_plural()))?,
@@ -116,14 +125,12 @@ async fn read_objects(connection: &Connection, namespace: Option<&str>) -> anyho
             objects.push(Saved { collection, object });
         }
     }
-    for volume in objects.iter().filter(|saved| saved.is_unclaimed_volume()) {
-        eprintln!(
-            "Warning: the files of the volume {} are not in the backup: it has no claim",
-            volume.name()
-        );
-    }
+    let unclaimed = objects.iter().filter(|saved| saved.is_unclaimed_volume() && !saved.is_excluded());
+    let unclaimed = unclaimed.map(|volume| volume.name().into()).collect();
     objects.retain(Saved::is_users);
-    Ok(objects)
+    unlisted.sort();
+    let series = Series { cluster, namespace: namespace.map(Into::into), unlisted };
+    Ok(Manifest { format: FORMAT, series, objects, volumes: Vec::new(), unclaimed })
 }
 
 struct Backup<'a> {
@@ -138,14 +145,11 @@ impl Backup<'_> {
         objects: &[Saved],
     ) -> anyhow::Result<Vec<Volume>> {
         let mut volumes = Vec::new();
-        for claim in objects.iter().filter(|saved| saved.is_bound_claim()) {
+        for claim in objects.iter().filter(|saved| saved.is_claim_with_files() && !saved.is_excluded()) {
             let root = Remote::parse(connection, claim.namespace(), claim.name().as_ref())?;
             match self.save_volume(&root, claim.namespace()).await {
-                Err(error) if claims::is_not_shared(&error) => eprintln!(
-                    "Warning: the files of {}/{} are not in the backup: it is not a shared volume",
-                    claim.namespace(),
-                    claim.name()
-                ),
+                // The manifest shows this as a gap.
+                Err(error) if claims::is_not_shared(&error) => {}
                 volume => volumes.push(volume?),
             }
         }

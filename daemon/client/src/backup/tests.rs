@@ -2,7 +2,7 @@
 
 use super::fault::Fault;
 use super::lock::{EXPIRY, Lock, PRUNE};
-use super::manifest::{FORMAT, Manifest, Volume, encode_listing};
+use super::manifest::{FORMAT, Series, Volume, encode_listing};
 use super::objects::Saved;
 use super::pieces::{Pieces, RECORD, Reading};
 use super::repository::{index_keys, listing_keys, piece_key};
@@ -21,11 +21,17 @@ fn hash(content: &str) -> String {
     blake3::hash(content.as_bytes()).to_string()
 }
 
+fn cluster(uid: &str) -> Option<ClusterUid> {
+    Some(ClusterUid(uid.into()))
+}
+
 fn manifest(namespace: Option<&str>, volumes: Vec<Volume>) -> Manifest {
     let names = namespace.map_or(vec!["default", "kube-system"], |name| vec![name]);
     let object = |name| json!({"kind": "Namespace", "metadata": {"name": name}});
     let objects = names.into_iter().map(|name| Saved { collection: String::new(), object: object(name) });
-    Manifest { format: FORMAT, namespace: namespace.map(Into::into), objects: objects.collect(), volumes }
+    let series =
+        Series { cluster: cluster("own"), namespace: namespace.map(Into::into), unlisted: Vec::new() };
+    Manifest { format: FORMAT, series, objects: objects.collect(), volumes, unclaimed: Vec::new() }
 }
 
 impl Location {
@@ -90,7 +96,8 @@ impl Location {
     }
 
     async fn keep(&self, keep: usize) -> anyhow::Result<Vec<String>> {
-        prune::run(&self.repository, &Selection::AllBut { keep, namespace: None }, false).await?;
+        prune::run(&self.repository, &Selection::AllBut { keep, namespace: None, cluster: None }, false)
+            .await?;
         self.repository.backups().await
     }
 }
@@ -124,7 +131,7 @@ async fn an_index_of_0_3_0_is_intact_without_copies_and_shows_its_namespace() {
         let index = json!({"format": 1, "objects": objects, "volumes": volumes});
         fs::write(location.path("backups/1.json"), index.to_string()).unwrap();
         let index = location.index("1").await.unwrap().content;
-        assert_eq!((index.has_checksum, index.manifest.namespace.as_deref()), (false, namespace));
+        assert_eq!((index.has_checksum, index.manifest.series.namespace.as_deref()), (false, namespace));
         assert!(location.is_intact("1").await);
     }
 }
@@ -235,9 +242,13 @@ async fn pruning_keeps_the_newest_of_each_namespace_and_what_they_need() {
     location.add("5", Some("other"), &["other"]).await;
     fs::write(location.path("pieces/a/notes"), "").unwrap();
     let prune = async |namespace, is_dry_run| {
-        prune::run(&location.repository, &Selection::AllBut { keep: 1, namespace }, is_dry_run)
-            .await
-            .unwrap();
+        prune::run(
+            &location.repository,
+            &Selection::AllBut { keep: 1, namespace, cluster: None },
+            is_dry_run,
+        )
+        .await
+        .unwrap();
         (location.repository.backups().await.unwrap().concat(), location.has("old"), location.has("old lab"))
     };
     assert_eq!(prune(None, true).await, ("12345".into(), true, true));
@@ -248,6 +259,69 @@ async fn pruning_keeps_the_newest_of_each_namespace_and_what_they_need() {
     for name in ["3", "4", "5"] {
         assert!(location.is_intact(name).await, "{name}");
     }
+}
+
+#[tokio::test]
+async fn pruning_removes_only_backups_that_are_known_to_be_of_this_cluster() {
+    let location = Location::new();
+    let clusters = [None, None, cluster("other"), cluster("own"), cluster("other"), cluster("own")];
+    for (name, cluster) in ["1", "2", "3", "4", "5", "6"].into_iter().zip(clusters) {
+        let mut manifest = manifest(None, vec![location.volume("data", &[name]).await]);
+        manifest.series.cluster = cluster;
+        Index::write(&location.repository, name, &manifest).await.unwrap();
+    }
+    assert!(location.keep(1).await.unwrap_err().to_string().contains("several clusters"));
+    for (uid, left) in [("third", "123456"), ("own", "12356")] {
+        let selection = Selection::AllBut { keep: 1, namespace: None, cluster: cluster(uid) };
+        prune::run(&location.repository, &selection, false).await.unwrap();
+        assert_eq!(location.repository.backups().await.unwrap().concat(), left);
+    }
+    prune::run(&location.repository, &Selection::Named(&["6".into()]), false).await.unwrap();
+    assert_eq!(location.keep(1).await.unwrap(), ["1", "2", "5"]);
+    for name in ["1", "2", "5"] {
+        assert!(location.is_intact(name).await, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn an_index_that_records_no_cluster_opens() {
+    let location = Location::new();
+    let index = json!({"format": 1, "namespace": "lab", "objects": [], "volumes": []});
+    fs::write(location.path("backups/1.json"), checksum::encode(&index).unwrap()).unwrap();
+    let series = location.index("1").await.unwrap().content.manifest.series;
+    assert!(series.cluster.is_none() && series.covers("lab", "Secret") && !series.covers("other", "Secret"));
+}
+
+#[tokio::test]
+async fn a_new_backup_is_the_newest_whatever_the_clock_says() {
+    let location = Location::new();
+    location.add("2999-01-01-000000", None, &["a"]).await;
+    for _ in 0..11 {
+        let name = save::write_index(&location.repository, &manifest(None, Vec::new())).await.unwrap();
+        assert_eq!(location.repository.backups().await.unwrap().pop(), Some(name));
+    }
+}
+
+#[tokio::test]
+async fn a_restore_does_not_pass_over_a_backup_that_it_cannot_read() {
+    let location = Location::new();
+    for (name, namespace) in [("1", None), ("2", None), ("3", Some("lab")), ("4", Some("other"))] {
+        location.add(name, namespace, &["a"]).await;
+    }
+    let names = location.repository.backups().await.unwrap();
+    index_keys("1").iter().for_each(|key| location.damage(key));
+    assert_eq!(newest(&location.repository, &names).await.unwrap(), ["4", "3", "2"]);
+    index_keys("3").iter().for_each(|key| location.damage(key));
+    assert!(newest(&location.repository, &names).await.unwrap_err().to_string().contains("backup 3"));
+}
+
+#[tokio::test]
+async fn a_backup_with_a_gap_does_not_displace_a_complete_one() {
+    let location = Location::new();
+    location.add("1", None, &["a"]).await;
+    let lacking = Manifest { unclaimed: vec!["pvc-1".into()], ..manifest(None, Vec::new()) };
+    Index::write(&location.repository, "2", &lacking).await.unwrap();
+    assert_eq!(location.keep(1).await.unwrap(), ["1", "2"]);
 }
 
 #[tokio::test]

@@ -1,8 +1,6 @@
 //! Warnings that several commands give.
 
-use super::objects::Saved;
-use crate::volume::printable;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// For a file with Secrets, which was created for its owner alone.
 pub fn if_public(file: &Path) {
@@ -24,27 +22,6 @@ fn public_mode(file: &Path, mode: u32) -> Option<String> {
             mode & 0o777
         )
     })
-}
-
-/// `strangers` are the files in a restore's target that the backup lacks.
-pub fn if_mixed(target: &str, strangers: &[PathBuf]) {
-    if let Some(first) = strangers.iter().min() {
-        eprintln!(
-            "Warning: {target} was filled from another backup, or written to, and is now a mixture: it keeps files that \
-             this backup lacks ({}, such as {}); for this backup alone, empty it and repeat the command",
-            strangers.len(),
-            printable(first)
-        );
-    }
-}
-
-pub fn claim_has_no_files(claim: &Saved) {
-    eprintln!(
-        "Warning: the backup has no files of the claim {}/{}, which was not a shared volume; \
-         unless its storage outlived the cluster, it starts empty: load its data from a dump",
-        claim.namespace(),
-        claim.name()
-    );
 }
 
 #[cfg(test)]

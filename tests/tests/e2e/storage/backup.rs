@@ -82,6 +82,11 @@ pub fn a_volume_outlives_all_disks(bench: &Bench, volume: &str) -> Result<()> {
     node.start_on_volume("check", volume, DESCRIBE)?;
     let restored = node.log_of_succeeded("check")?;
     ensure!(restored == described, "{restored}is not\n{described}");
+
+    // The new cluster has the old one's passphrase, and still leaves its backups alone.
+    run("gaggle backup usb; gaggle backup usb")?.ok()?;
+    contains(run("gaggle backup usb --prune --keep 1")?.ok()?, "backups kept: 4")?;
+    contains(run("gaggle restore usb")?.refused()?, "several clusters")?;
     Ok(())
 }
 

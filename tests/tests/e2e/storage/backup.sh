@@ -35,7 +35,34 @@ gaggle apply -n lab -f - <<END
  spec: {storageClassName: "", volumeName: disk, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
 END
 gaggle wait -n lab pvc/disk '--for=jsonpath={.status.phase}=Bound'
-ok gaggle backup usb; says 'lab/disk are not in the backup'; lacks deprecated; lacks mode
+
+# Files that a backup cannot copy fail it and its restore, until they are excluded.
+deployment database disk
+exits 1 gaggle backup lacking; says 'lacks the files of the claim lab/disk' backup-files=false
+ok gaggle restore lacking --list; says INCOMPLETE
+exits 1 gaggle restore lacking --verify; says 'claim lab/disk'
+exits 1 gaggle restore lacking --to partial; says 'claim lab/disk'
+cmp files/first partial/lab/data/first
+ok gaggle restore lacking --to partial --only data
+gaggle delete -n lab deployment database
+exits 1 gaggle restore lacking; says 'claim lab/disk' 'Deployment lab/database' --all-workloads; lacks differs
+exits 1 gaggle get -n lab deployment database
+kubectl annotate -n lab pvc disk gaggle.dev/backup-files=false
+gaggle volume create retained
+retained=$(kubectl get pvc retained -o 'jsonpath={.spec.volumeName}')
+kubectl patch pv "$retained" -p '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}'
+kubectl delete pvc retained
+gaggle wait "pv/$retained" '--for=jsonpath={.status.phase}=Released'
+exits 1 gaggle backup lacking; says "volume $retained, which has no claim"; lacks lab/disk
+kubectl annotate pv "$retained" gaggle.dev/backup-files=false
+
+# A user's backup is complete with all that the role `edit` can read.
+for role in edit view; do gaggle kubeconfig --user "$role" --role "$role" > "$role.kubeconfig"; done
+soon gaggle --kubeconfig edit.kubeconfig backup -n lab users
+ok gaggle restore users --list; says ', cluster '
+exits 1 gaggle --kubeconfig view.kubeconfig backup -n default users; says 'kind Secret'
+
+ok gaggle backup usb; lacks deprecated; lacks mode
 first=$(newest)
 
 # A backup relies on nothing that is damaged.
@@ -52,7 +79,7 @@ ok gaggle restore usb --verify; lacks Warning
 # An index has a checksum and a copy.
 sed -i s/Z29vc2U=/Z29vc2V=/ "usb/backups/$second.json"
 exits 1 gaggle restore usb --verify; says "backups/$second.json is damaged" --repair
-ok gaggle restore usb --to out; says 'other copy is intact' 'no files of the claim lab/disk'
+ok gaggle restore usb --to out; says 'other copy is intact' 'lab/disk were excluded'
 grep -q Z29vc2U= out/objects.json
 [ "$(stat -c %a out/lab/data/private)" = 700 ]
 ok gaggle restore usb --to one --only data:private/note
@@ -73,18 +100,36 @@ ok gaggle backup usb --repair
 [ "$(newest)" = "$second" ]
 for name in "$first" "$second"; do ok gaggle restore usb --verify --backup "$name"; done
 
-# A backup of one namespace says so.
+# A restore takes the newest backup of each namespace.
 echo log > wal
 gaggle volume put -n lab wal data:
+kubectl create configmap deleted
 gaggle backup usb
 third=$(newest)
+kubectl delete configmap deleted
+kubectl create configmap added --from-literal=a=b
 gaggle backup usb -n default
 ok gaggle restore usb --list; once 'only the namespace default'
-ok gaggle restore usb --to none; says 'only the namespace default' "--backup $third"
+ok gaggle restore usb --to all; says 'only the namespace default' "backup $third"
+cmp wal all/lab/data/wal
+grep -q '"name": "added"' all/objects.json
+exits 1 grep '"name": "deleted"' all/objects.json
+gaggle backup apart -n lab
+gaggle backup apart -n default
+gaggle volume rm -n lab data:wal
+kubectl delete configmap added
+ok gaggle restore apart
+gaggle volume get -n lab data:wal - | cmp - wal
+kubectl get configmap added
 
-# A mixture of two backups is named.
-ok gaggle restore usb --backup "$first"; says 'lab/data was filled from another backup' 'such as wal'
-ok gaggle restore usb --backup "$third" --to out; says mixture 'such as second'
+# What a restore does not replace fails it, and so does a mixture of two backups.
+kubectl patch configmap added -p '{"data": {"a": "c"}}'
+mkdir edited; echo LOG > edited/wal; touch -r wal edited/wal
+gaggle volume put -n lab edited/wal data:
+exits 1 gaggle restore apart; says 'kept lab/data:wal' 'kept the ConfigMap default/added'
+gaggle volume get -n lab data:wal - | cmp - edited/wal
+exits 1 gaggle restore usb --backup "$first"; says 'lab/data: it was filled from another backup' 'such as wal'
+exits 1 gaggle restore usb --backup "$third" --to out; says mixture 'such as second'
 
 # A lost piece holds back only the workloads of its volume.
 gaggle delete -n lab deployment reader bystander
@@ -93,7 +138,7 @@ gaggle volume rm -n lab -r data:
 flip "$(piece 'first 77')"
 exits 1 gaggle backup usb --repair; once 'lab/data:first'; says 'no longer has'
 exits 1 gaggle restore usb --backup "$third"
-once 'is damaged'; says lab/data:first lab/data:hard 'Deployment lab/reader' --all-workloads 'claim lab/disk'
+once 'is damaged'; says lab/data:first lab/data:hard 'Deployment lab/reader' --all-workloads
 lacks delete; lacks SendRequest
 gaggle volume get -n lab data:third - | cmp - files/third
 gaggle get -n lab deployment bystander
