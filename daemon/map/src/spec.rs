@@ -66,8 +66,26 @@ pub(crate) struct Program {
     pub references: Vec<PathBuf>,
     pub keep_entrypoint: bool,
     pub variables: BTreeMap<String, Vec<u8>>,
+    /// The zone that `TZ` among the variables names. `None` for UTC, and if the variable has the rules itself.
+    pub zone: Option<Zone>,
     pub mounts: Vec<Mount>,
     pub secrets: Vec<Secret>,
+}
+
+/// A time zone.
+pub(crate) struct Zone {
+    /// Such as `Europe/Zurich`.
+    pub name: String,
+    /// A file in the format TZif.
+    pub rules: Vec<u8>,
+    /// Stands for the rules in keys.
+    pub id: String,
+}
+
+impl Zone {
+    pub(crate) const VARIABLE: &str = "TZ";
+    /// Where the C library looks for a name.
+    pub(crate) const DIRECTORY: &str = "/usr/share/zoneinfo";
 }
 
 /// The options that say what is installed.

@@ -299,6 +299,7 @@ impl MapArgs {
                 references: self.reference,
                 keep_entrypoint,
                 variables,
+                zone: None,
                 mounts,
                 secrets,
             },

@@ -3,7 +3,7 @@
 use super::args::MapArgs;
 use crate::cluster::{Api, Helper};
 use crate::event::Events;
-use crate::inputs::packages;
+use crate::inputs::{packages, zone};
 use crate::manifest::environment;
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::{Image, Kind, Placement, Pods, Results, Work};
@@ -42,6 +42,7 @@ pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
     let print = move |event| shared.lock().unwrap_or_else(PoisonError::into_inner).print(event);
     let events = &Events(Arc::new(print));
     packages::attach(&mut spec.program, &spec.software, events)?;
+    zone::attach(&mut spec.program)?;
     Box::pin(dispatch(place, &spec, events)).await?;
     let failure = printer.lock().unwrap_or_else(PoisonError::into_inner).failure.take();
     Ok(failure.map_or(Ok(()), Err)?)

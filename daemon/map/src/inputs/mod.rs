@@ -15,3 +15,4 @@ pub(crate) mod rows;
 pub(crate) mod secrets;
 pub(crate) mod subset;
 pub(crate) mod table;
+pub(crate) mod zone;

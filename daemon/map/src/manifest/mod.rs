@@ -9,3 +9,4 @@ pub(crate) mod limits;
 pub(crate) mod pod;
 pub(crate) mod script;
 pub(crate) mod workflow;
+pub(crate) mod zone;

@@ -1,10 +1,10 @@
 //! What the pods of Workflows and Jobs have in common: mounts, resources and annotations.
 
-use super::affinity;
 use super::script::{
     self, BATCH_DIRECTORY, IN_PLACE_DIRECTORY, SCRATCH_DIRECTORY, STORED_DIRECTORY, TASK_DIRECTORY,
     VOLUMES_DIRECTORY,
 };
+use super::{affinity, zone};
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
 use crate::plan::{Placement, Plan, Step, quote, sizing};
 use crate::spec::Spec;
@@ -133,6 +133,7 @@ impl Parts {
         self.add_empty("scratch", SCRATCH_DIRECTORY);
         self.set_from_field("GAGGLE_NODE", "spec.nodeName");
         self.set("GAGGLE_CPUS", &spec.resources.cpu.value.unsigned_abs().div_ceil(1000).max(1).to_string());
+        zone::mount(self, &spec.program);
         self.annotations.insert(LARGE_SHM.into(), "true".into());
         // The reduce step has the references, but no inputs.
         let tasks = plan.tasks.iter().filter(|_| step == Step::Map).map(Some);

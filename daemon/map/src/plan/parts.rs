@@ -3,7 +3,7 @@
 use super::digest::digest;
 use super::pipes;
 use super::tasks::Plan;
-use crate::spec::Program;
+use crate::spec::{Program, Zone};
 use gaggle_client_base::platform::is_executable;
 use gaggle_client_base::volume::printable;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,10 @@ impl Parts {
         parts.extend(environment.map(|it| ("the packages".into(), it.lock.clone())));
         parts
             .extend(program.variables.iter().map(|(name, value)| (format!("--env {name}"), digest([value]))));
+        if let Some(zone) = &program.zone {
+            parts.remove(&format!("--env {}", Zone::VARIABLE));
+            parts.insert("the time zone".into(), digest([&zone.name, &zone.id]));
+        }
         for mount in &program.mounts {
             parts.insert(
                 format!("--mount {}", mount.path),

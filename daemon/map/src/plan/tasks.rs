@@ -48,7 +48,8 @@ impl Plan {
         let mounts =
             program.mounts.iter().map(|it| digest([&it.host_path, &it.path, &it.is_writable.to_string()]));
         let mounts = digest(mounts.collect::<BTreeSet<_>>());
-        let variables = digest(program.variables.iter().flat_map(|(name, value)| [name.as_bytes(), value]));
+        let variables = program.variables.iter().flat_map(|(name, value)| [name.as_bytes(), value]);
+        let variables = digest(variables.chain(program.zone.iter().map(|zone| zone.id.as_bytes())));
         let is_plain = entrypoint.is_empty() && program.variables.is_empty() && program.mounts.is_empty();
         let options =
             if is_plain { String::new() } else { digest([&digest(&entrypoint), &variables, &mounts]) };

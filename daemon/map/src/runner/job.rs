@@ -3,7 +3,7 @@
 use super::follow::Follower;
 use super::interface::Runner;
 use super::tracker::{Followed, Tracker, attempt_of, ending, index_of};
-use super::{admission, entrypoint};
+use super::{admission, entrypoint, zone};
 use crate::cluster::{Admission, Api, Helper, JOB_NAME, is_transient, reason, status};
 use crate::manifest::job::{self, Profile, WORK};
 use crate::manifest::pod::{LABEL, RECIPE, SECRETS};
@@ -115,6 +115,7 @@ impl Runner for Jobs<'_> {
             if !spec.program.keep_entrypoint {
                 events.note("if the image has an entrypoint, it is skipped; --keep-entrypoint runs the command through it");
             }
+            zone::provide(self.api).await?;
             return self.helper.make_room().await;
         };
         let advice = match &spec.resources.memory {

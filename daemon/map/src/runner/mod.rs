@@ -9,3 +9,4 @@ pub(crate) mod namespace;
 pub(crate) mod tracker;
 pub(crate) mod waiting;
 pub(crate) mod workflow;
+mod zone;

@@ -60,7 +60,7 @@ pub(crate) fn spec(line: &str) -> Spec {
     spec_of(line.split_whitespace())
 }
 
-fn plan_of(spec: &Spec) -> Result<Plan> {
+pub(crate) fn plan_of(spec: &Spec) -> Result<Plan> {
     let image = Image { id: "id".into(), entrypoint: Some(vec!["/entry".into()]), ..Image::default() };
     block_on(async { Gathered::read(spec, Err("no daemon"), &silent()).await?.plan(image).await })
 }

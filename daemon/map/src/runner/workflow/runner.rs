@@ -13,6 +13,7 @@ use crate::plan::{History, Image, Kind, Plan, Pods, State, Submission, Task, Wor
 use crate::runner::follow::Follower;
 use crate::runner::interface::Runner;
 use crate::runner::tracker::Followed;
+use crate::runner::zone;
 use crate::spec::Spec;
 use crate::store::{Location, MapVolume, SharedVolumes};
 use anyhow::{Context, Result};
@@ -114,6 +115,7 @@ impl Runner for Workflows<'_> {
 
     async fn check(&self, plan: &Plan, reduce: Option<&str>) -> Result<()> {
         self.preflight.check().await?;
+        zone::provide(self.api).await?;
         stopping::wait(self.api, plan, reduce).await
     }
 
