@@ -15,6 +15,7 @@ pub(crate) const JOB: &str = "gaggle.dev/map-install";
 pub(crate) const PROGRESS: &str = "gaggle: ";
 pub(crate) const CONDA_LOCK: &str = "conda.lock";
 pub(crate) const PIP_LOCK: &str = "pip.lock";
+pub(crate) const PIP_HASHES: &str = "pylock.toml";
 
 const SCRIPT: &str = include_str!("shell/install.sh");
 const JOB_DIRECTORY: &str = "/gaggle/job";

@@ -4,6 +4,7 @@ use super::digest::digest;
 use super::layout::ENVIRONMENTS;
 use crate::spec::Packages;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 const VERSION: u32 = 1;
 const HEADING: &str =
@@ -28,6 +29,35 @@ pub(crate) enum LockError {
     Malformed(toml::de::Error),
     #[error("it is a lock of version {0}, which needs a newer gaggle")]
     Newer(u32),
+    #[error("uv gives no hash of {0}, so another build could pass for it; name its file, as NAME @ URL")]
+    NoHash(String),
+}
+
+/// A `pylock.toml`, as PEP 751 defines it.
+#[derive(Deserialize)]
+struct PyLock {
+    #[serde(default)]
+    packages: Vec<PyPackage>,
+}
+
+#[derive(Deserialize)]
+struct PyPackage {
+    name: String,
+    sdist: Option<PyFile>,
+    #[serde(default)]
+    wheels: Vec<PyFile>,
+}
+
+#[derive(Deserialize)]
+struct PyFile {
+    /// By algorithm.
+    #[serde(default)]
+    hashes: BTreeMap<String, String>,
+}
+
+/// The package's name, if a line of [`Lock::pip`] has a version that no hash follows.
+fn unhashed(line: &str) -> Option<&str> {
+    line.split_once("==").map(|(name, _)| name).filter(|name| !name.contains(' ') && !line.contains('\\'))
 }
 
 /// Changes with what the list asks for, but not with its comments or its encoding.
@@ -48,6 +78,30 @@ impl Lock {
             conda: conda.lines().filter(|line| line.contains("://")).map(Into::into).collect(),
             pip: pip.into(),
         }
+    }
+
+    /// Otherwise a package that is rebuilt under its version would leave the lock, and so the keys, as they are.
+    pub(crate) fn has_hashes(&self) -> bool {
+        self.pip.lines().all(|line| unhashed(line).is_none())
+    }
+
+    /// Takes the missing hashes from a `pylock.toml`, and writes them as uv does.
+    pub(crate) fn with_hashes(self, pylock: &str) -> Result<Self, LockError> {
+        let PyLock { packages } = toml::from_str(pylock).map_err(LockError::Malformed)?;
+        let complete = |line: &str| {
+            let Some(name) = unhashed(line) else { return Ok(line.to_owned()) };
+            let files =
+                packages.iter().filter(|it| it.name == name).flat_map(|it| it.wheels.iter().chain(&it.sdist));
+            let hashes = files.flat_map(|file| &file.hashes);
+            let hashes: BTreeSet<_> =
+                hashes.map(|(kind, hash)| format!(" \\\n    --hash={kind}:{hash}")).collect();
+            if hashes.is_empty() {
+                return Err(LockError::NoHash(name.into()));
+            }
+            Ok(format!("{}{}\n", line.trim_end(), String::from_iter(hashes)))
+        };
+        let pip = self.pip.split_inclusive('\n').map(complete).collect::<Result<_, _>>()?;
+        Ok(Self { pip, ..self })
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self, LockError> {
@@ -111,6 +165,21 @@ mod tests {
         assert_eq!(Lock::parse(&lock.to_text().replace('\n', "\r\n")).unwrap(), lock);
         assert!(matches!(Lock::parse("version = 2"), Err(LockError::Newer(2))));
         assert!(matches!(Lock::parse("version = 1\n[[package]]"), Err(LockError::Malformed(_))));
+    }
+
+    #[test]
+    fn a_lock_gets_the_hashes_that_its_index_lacks() {
+        let git = "tool @ git+https://a.invalid/tool@0a\n";
+        let pylock = "[[packages]]\nname = 'own'\nsdist = {hashes = {sha256 = 'cc'}}\nwheels = [{hashes = {sha256 = 'bb'}}]";
+        let bare = Lock::parse(&lock("", &format!("{PIP}own==1.0\n{git}")).to_text()).unwrap();
+        let hashed = bare.clone().with_hashes(pylock).unwrap();
+        assert_eq!(
+            hashed.pip,
+            format!("{PIP}own==1.0 \\\n    --hash=sha256:bb \\\n    --hash=sha256:cc\n{git}")
+        );
+        assert!(!bare.has_hashes() && hashed.has_hashes());
+        assert_eq!(hashed.clone().with_hashes("").unwrap(), hashed);
+        assert!(matches!(bare.with_hashes(""), Err(LockError::NoHash(name)) if name == "own"));
     }
 
     #[test]

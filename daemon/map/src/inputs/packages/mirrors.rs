@@ -4,8 +4,8 @@ use super::list::{Variables, read_text};
 use super::logins;
 use crate::event::Events;
 use crate::plan::quote;
-use crate::spec::{Logins, Packages};
-use anyhow::{Context, Result};
+use crate::spec::{Format, Logins, Packages};
+use anyhow::{Context, Result, ensure};
 use gaggle_client_base::platform;
 use gaggle_client_base::volume::printable;
 use gaggle_model::format::document;
@@ -56,6 +56,8 @@ const CONDA_KEYS: [&str; 9] = [
 ];
 /// Among the pod's variables until its file is read.
 const CERTIFICATE: &str = "SSL_CERT_FILE";
+/// Replaces pip's rule where the indexes are uv's, whose users rely on an earlier index hiding a later one.
+const FIRST_INDEX_WINS: (&str, &str) = ("UV_INDEX_STRATEGY", "unsafe-first-match");
 
 /// An `[[index]]` of uv's.
 #[derive(Deserialize)]
@@ -109,7 +111,13 @@ impl Home<'_> {
             Some(Value::String(file)) if file != "truststore" => _ = certificates.insert(file),
             _ => {}
         }
-        // uv does not take this one from a requirements file.
+        if packages.format == Format::Script {
+            variables.insert(FIRST_INDEX_WINS.0, FIRST_INDEX_WINS.1.into());
+        }
+        // uv does not take these two from a requirements file.
+        if packages.options.iter().any(|option| option == "--pre") {
+            variables.insert("UV_PRERELEASE", "allow".into());
+        }
         for host in packages.options.iter().filter_map(|option| option.strip_prefix("--trusted-host ")) {
             variables.entry("UV_INSECURE_HOST").or_default().extend([" ", host]);
         }
@@ -119,9 +127,11 @@ impl Home<'_> {
             let mut words = Vec::from_iter(value.split_whitespace());
             if name.contains("INDEX") || name.contains("LINKS") {
                 for path in words.extract_if(.., |word| !word.contains("://") || word.contains("file://")) {
-                    events.warn(format!(
-                        "the nodes cannot install from {path}, which pip's or uv's settings name"
-                    ));
+                    ensure!(
+                        packages.pip.is_empty(),
+                        "the nodes cannot install from {path}, which pip's or uv's settings name, and might take other \
+                         packages of the same names. Serve it over HTTP, or take it out of those settings"
+                    );
                 }
             }
             if name != "NO_PROXY" && words.iter().any(|word| is_loopback(word)) {
@@ -190,6 +200,8 @@ impl Home<'_> {
         }
         let mut variables = BTreeMap::new();
         variables.extend(PIP_SETTINGS.iter().filter_map(|(key, name)| Some((*name, pip.get(*key)?.clone()))));
+        let mut has_uv_index =
+            ["UV_INDEX", "UV_EXTRA_INDEX_URL"].into_iter().any(|name| self.named(name).is_some());
         for file in
             existing(directories.iter().map(|dir| dir.join("uv/uv.toml")).chain(self.named("UV_CONFIG_FILE")))
         {
@@ -201,9 +213,11 @@ impl Home<'_> {
             let default =
                 index.extract_if(.., |index| index.default).next().map(|index| index.url).or(index_url);
             extra_index_url.splice(..0, index.into_iter().map(|index| index.url));
+            has_uv_index |= !extra_index_url.is_empty();
             variables.extend(default.map(|url| ("UV_DEFAULT_INDEX", url)));
             variables.extend((!extra_index_url.is_empty()).then(|| ("UV_INDEX", extra_index_url.join(" "))));
         }
+        variables.extend(has_uv_index.then(|| (FIRST_INDEX_WINS.0, FIRST_INDEX_WINS.1.into())));
         let of_pip =
             PIP_SETTINGS.map(|(key, name)| (format!("PIP_{}", key.to_uppercase().replace('-', "_")), name));
         let given = of_pip.into_iter().chain(VARIABLES.map(|(given, name)| (given.to_owned(), name)));

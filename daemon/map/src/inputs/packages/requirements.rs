@@ -89,7 +89,12 @@ fn add_line(
             list.packages.options.push(format!("{option} {value}").trim_end().into());
             return Ok(());
         }
-        "--require-hashes" | "--prefer-binary" => {
+        "--prefer-binary" => {
+            bail!(
+                "uv lacks {option}, and could choose other versions than pip; remove it, or write --only-binary :all:"
+            )
+        }
+        "--require-hashes" => {
             list.warnings.push(format!("{option} has no effect"));
             return Ok(());
         }

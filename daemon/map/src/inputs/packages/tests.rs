@@ -68,6 +68,7 @@ fn a_line_that_cannot_work_is_named() {
         ("numpy      1.26", "is no requirement"),
         ("-i https://${UNSET}@a.invalid", "UNSET is not set"),
         ("--global-option x", "not supported"),
+        ("--prefer-binary", "--only-binary"),
         ("-r absent.txt", "absent.txt"),
         ("-r r.txt", "include each other"),
     ] {
@@ -188,10 +189,22 @@ fn mirrors_come_from_files_and_variables_and_only_their_credentials_travel() {
     assert_eq!(mirrors.secret["condarc"], r#"{"channel_alias":"https://c.invalid"}"#);
     assert!(mirrors.channels == ["lab"]);
     let warnings = said(|events| drop(home.mirrors(&Packages::default(), events)));
-    assert!(
-        warnings.contains("HTTPS_PROXY is on this computer's loopback") && warnings.contains("/opt/wheels")
-    );
+    assert!(warnings.contains("HTTPS_PROXY is on this computer's loopback"));
+    let refusal = home.mirrors(&read_one("r.txt", "six").unwrap().0, &silent()).err().unwrap();
+    assert!(refusal.to_string().contains("cannot install from /opt/wheels"));
     assert!(warnings.contains("the token for c.invalid is not used") && !warnings.contains("tk-1"));
+}
+
+#[test]
+fn pips_rule_for_indexes_does_not_apply_to_uvs() {
+    let exported = |name, text, variable: &str| {
+        let variables = &|name: &str| (name == variable).then(|| "https://a.invalid".to_owned());
+        let home = Home { dir: "/absent".into(), system: "/absent".into(), variables };
+        home.mirrors(&read_one(name, text).unwrap().0, &silent()).unwrap().secret.remove("variables").unwrap()
+    };
+    assert!(!exported("r.txt", "six", "PIP_EXTRA_INDEX_URL").contains("STRATEGY"));
+    assert!(exported("r.txt", "six", "UV_INDEX").contains("first-match"));
+    assert!(exported("s.py", "# /// script\n# ///", "").contains("first-match"));
 }
 
 #[test]

@@ -8,6 +8,7 @@
 #   requirements.txt        What uv resolves, with options.txt and constraints.txt
 #   variables               Those of environment.yml
 #   locked                  If it exists, conda.lock and pip.lock are installed. Otherwise they are written
+#   pylock.toml             Gets the hashes that pip.lock lacks
 # $3 has the user's mirrors and credentials, which must reach neither the environment nor the log.
 # The client shows the lines that begin with "gaggle: ".
 set -eu
@@ -27,8 +28,8 @@ configure() {
     export HOME="$work" TMPDIR="$work" MAMBA_ROOT_PREFIX="$work/mamba" CONDA_PKGS_DIRS="$work/mamba/pkgs"
     export UV_CACHE_DIR="$work/uv" UV_PYTHON_DOWNLOADS=never UV_NO_PROGRESS=1 UV_COMPILE_BYTECODE=1 NO_COLOR=1
     export SSL_CERT_FILE="$work/certificates" GIT_SSL_CAINFO="$work/certificates" MAMBA_SSL_VERIFY="$work/certificates"
-    # As pip does, it goes on to the next index if the first has no suitable version.
-    export UV_INDEX_STRATEGY=unsafe-first-match
+    # As pip does, it takes the best version of all indexes.
+    export UV_INDEX_STRATEGY=unsafe-best-match
     # shellcheck source=/dev/null
     . "$private/variables"
 }
@@ -90,6 +91,13 @@ resolve() {
     uv_pip compile --quiet --no-deps --generate-hashes --no-header --no-annotate "$job/options.txt" "$work/added" > "$job/pip.lock"
 }
 
+# An index need not list hashes. Only for this format does uv then compute them.
+hash_the_rest() {
+    : > "$job/pylock.toml"
+    grep -E '^[^ ]+==[^\]*$' "$job/pip.lock" > "$work/unhashed" || return 0
+    uv_pip compile --quiet --no-deps --no-header --format pylock.toml "$job/options.txt" "$work/unhashed" > "$job/pylock.toml"
+}
+
 uv_pip() { PATH=$prefix/bin:$PATH uv pip "$@" --python "$prefix/bin/python3"; }
 
 restore() {
@@ -129,6 +137,7 @@ micromamba --version > /dev/null || fail "the installers do not run in this imag
 (
     configure
     if [ -e "$job/locked" ]; then restore; else resolve; fi
+    hash_the_rest
 )
 echo "gaggle: saving the image"
 PATH=$prefix/bin:$PATH

@@ -60,6 +60,9 @@ impl<'a> Environments<'a> {
             }
             self.api.events.note(match (attempt, &lock) {
                 (1.., _) => "that installation did not finish; beginning again".to_owned(),
+                (_, Some(lock)) if !lock.has_hashes() => {
+                    format!("the lock of {file} lacks hashes; installing its versions again to add them")
+                }
                 (_, Some(_)) => {
                     format!("no node that is on has the packages of {file}; installing their locked versions")
                 }
@@ -90,7 +93,7 @@ impl<'a> Environments<'a> {
         let Some((installed, name)) = installer.run(&order).await? else { return Ok(None) };
         let store = SharedVolumes(self.api);
         store.write(&self.at(&image_path(&self.user, &self.id(&installed))), name.into()).await?;
-        if lock.is_none() {
+        if lock.is_none() || lock != Some(&installed) && lock == self.stored().await?.as_ref() {
             store.write(&self.stored_lock(), installed.to_text().into()).await?;
         }
         self.save_lock(&installed)?;
@@ -157,8 +160,13 @@ impl<'a> Environments<'a> {
         {
             return Ok(Some(lock));
         }
+        self.stored().await
+    }
+
+    /// The user's lock in the volume, unless it is to be replaced.
+    async fn stored(&self) -> Result<Option<Lock>> {
         let at = self.stored_lock();
-        let stored = if software.updates_lock { None } else { self.read(&at).await? };
+        let stored = if self.api.spec.software.updates_lock { None } else { self.read(&at).await? };
         let lock = stored.map(|text| Lock::parse(&text)).transpose();
         lock.with_context(|| format!("cannot read {at}; --update-lock replaces it"))
     }
@@ -180,8 +188,11 @@ impl<'a> Environments<'a> {
         format!("packages:{}", digest([&self.base.id, &lock.digest(self.packages)]))
     }
 
-    /// `None` unless a node that answers has it.
+    /// `None` unless a node that answers has it, and the lock says exactly what is in it.
     async fn find(&self, lock: &Lock) -> Result<Option<Image>> {
+        if !lock.has_hashes() {
+            return Ok(None);
+        }
         let id = self.id(lock);
         let Some(name) = self.read(&self.at(&image_path(&self.user, &id))).await? else { return Ok(None) };
         let found = image::look_up(self.api, &name).await?;

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Api, reason, unique_name};
 use crate::inputs::packages::mirrors::Mirrors;
-use crate::manifest::environment::{self, CONDA_LOCK, Install, JOB, PIP_LOCK, PROGRESS};
+use crate::manifest::environment::{self, CONDA_LOCK, Install, JOB, PIP_HASHES, PIP_LOCK, PROGRESS};
 use crate::manifest::job::CONTAINER;
 use crate::plan::packages::{Lock, job_path};
 use crate::runner::interface::Namespace;
@@ -104,7 +104,7 @@ impl<'a> Installer<'a> {
         if let Some(failure) = self.failure(order, &status).await {
             return Err(failure);
         }
-        let lock = if let Some(lock) = lock { lock.clone() } else { self.read_lock(order, &job).await? };
+        let lock = self.read_lock(order, &job).await?;
         Ok(Some((lock, image_name(&self.api.client.namespace, &uid))))
     }
 
@@ -113,8 +113,13 @@ impl<'a> Installer<'a> {
             let bytes = SharedVolumes(self.api).read(&self.directory(job).join(name), None).await;
             anyhow::Ok(String::from_utf8(bytes.context("cannot read the versions that were installed")?)?)
         };
-        let (conda, pip) = future::try_join(read(CONDA_LOCK), read(PIP_LOCK)).await?;
-        Ok(Lock::new(order.packages, order.architecture, &conda, &pip))
+        let lock = if let Some(lock) = order.lock {
+            lock.clone()
+        } else {
+            let (conda, pip) = future::try_join(read(CONDA_LOCK), read(PIP_LOCK)).await?;
+            Lock::new(order.packages, order.architecture, &conda, &pip)
+        };
+        Ok(if lock.has_hashes() { lock } else { lock.with_hashes(&read(PIP_HASHES).await?)? })
     }
 
     /// Whether the command that has created a pod removes it soon.
@@ -239,7 +244,9 @@ impl<'a> Installer<'a> {
                 named.first().map_or("a package", String::as_str)
             ),
             _ if order.lock.is_some() => {
-                anyhow!("see the installer's message above. If a locked version is gone, pass --update-lock")
+                anyhow!(
+                    "see the installer's message above. If a locked version is gone or was rebuilt, pass --update-lock"
+                )
             }
             _ if !named.is_empty() => anyhow!("the installer's message above names {}", named.join(", ")),
             _ if spec.software.has_image => {

@@ -3,6 +3,7 @@
 Usage: index.py DIRECTORY ADDRESS PORT
 
 The wheels are in DIRECTORY/simple and the conda packages in DIRECTORY/conda-forge. Python's is this machine's own.
+DIRECTORY/extra is a second index. Neither lists hashes. GET /rebuild changes the wheel of `own` under its version.
 GET /release publishes greeting 2.0. DIRECTORY/requests lists the files that were asked for. Answers wait while
 DIRECTORY/hold exists.
 """
@@ -27,16 +28,16 @@ UNUSED = {"test", "tests", "idlelib", "lib2to3", "ensurepip", "pydoc_data", "tki
 RECORDS = {}
 
 
-def wheel(name, version, requires=()):
+def wheel(name, version, requires=(), index="simple", build=1):
     info = f"{name}-{version}.dist-info"
     files = {
-        f"{name}.py": f"VERSION = '{version}'\n",
+        f"{name}.py": f"VERSION = '{version}'\nBUILD = {build}\n",
         f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
         + "".join(f"Requires-Dist: {other}\n" for other in requires),
         f"{info}/WHEEL": "Wheel-Version: 1.0\nGenerator: test\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
     }
     files[f"{info}/RECORD"] = "".join(f"{path},,\n" for path in [*files, f"{info}/RECORD"])
-    directory = ROOT / "simple" / name
+    directory = ROOT / index / name
     directory.mkdir(parents=True, exist_ok=True)
     with zipfile.ZipFile(directory / f"{name}-{version}-py3-none-any.whl", "w") as archive:
         for path, text in files.items():
@@ -72,6 +73,9 @@ class Handler(http.server.SimpleHTTPRequestHandler):
         if self.path == "/release":
             wheel("greeting", "2.0", ["helper"])
             self.path = "/simple/greeting/"
+        elif self.path == "/rebuild":
+            wheel("own", "2.0", build=2)
+            self.path = "/simple/own/"
         elif self.headers.get("Authorization") != PASSWORD:
             self.send_response(401)
             self.send_header("WWW-Authenticate", 'Basic realm="packages"')
@@ -95,6 +99,9 @@ for subdir in (SUBDIR, "noarch"):
     (ROOT / "conda-forge" / subdir).mkdir(parents=True)
 wheel("greeting", "1.0", ["helper"])
 wheel("helper", "1.0")
+wheel("own", "1.0", index="extra")
+wheel("own", "2.0")
+wheel("own", "3.0rc1")
 conda_package("python", platform.python_version(), python_files())
 conda_package("pip", "1.0", {"share/pip": b""})
 conda_package(

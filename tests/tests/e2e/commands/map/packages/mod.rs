@@ -100,6 +100,27 @@ done
 gaggle volume get gaggle-map:environments stored; exits 1 grep -r s3cret stored ./*.lock
 "#;
 
+/// The versions are those that pip would choose, and a lock says which build of each.
+const VERSIONS: &str = r#"
+settings="PIP_INDEX_URL=http://ann:pass-s3cret@$server/simple CONDA_CHANNEL_ALIAS=http://ann:pass-s3cret@$server"
+echo "--extra-index-url http://$server/extra" > own.txt; echo own >> own.txt; printf '%s\n' --pre own > pre.txt
+run() { map --packages ${list:-own.txt} -o $who --param n=1 "$@" -- python -c 'import own; print(own.VERSION, own.BUILD) # {n}'; }
+ok run --lock own.lock; is '2.0 1' ann/n-1; grep -A1 own==2.0 own.lock | grep hash=sha256
+list=pre.txt ok run; is '3.0rc1 1' ann/n-1
+
+# An earlier release wrote no hashes for this index.
+sed -e '/--hash/d' -e 's/ \\$//' own.lock > old.lock; no cmp old.lock own.lock
+ok run --lock old.lock; says 'lacks hashes'; cmp old.lock own.lock; is '2.0 1' ann/n-1
+
+curl -s $server/rebuild
+who=ben; exits 1 run --lock own.lock; says 'Hash mismatch' --update-lock
+ok run; says '1 done'; is '2.0 2' ben/n-1
+
+# The default base has neither zones nor locales of its own.
+line='import datetime, os; print(datetime.datetime(1975, {n}, 1, 12).timestamp(), os.popen("echo é | wc -m").read())'
+settings="$settings TZ=Europe/Zurich" ok map --packages own.txt -o zone --param n=7 -- python -c "$line"; is '173444400.0 2' zone/n-7
+"#;
+
 /// `$direct` has Python with uproot, and `$prefix` has ROOT.
 const REAL: &str = r#"
 cp -r "$data" data; chmod -R a+rX data
@@ -145,8 +166,17 @@ pub fn set_up(option: &str) -> Result<String> {
 
 #[test]
 fn packages_are_installed_once_locked_and_kept_apart() -> Result<()> {
+    with_index(2, GENERATED)
+}
+
+#[test]
+fn packages_have_pips_versions_and_one_build_each() -> Result<()> {
+    with_index(1, VERSIONS)
+}
+
+fn with_index(desktops: usize, script: &str) -> Result<()> {
     let installers = set_up("--installers")?;
-    on_bench(2, |bench| {
+    on_bench(desktops, |bench| {
         let index = bench.layout().dir.join("index");
         let gateway = bench.layout().gateway();
         let program = root().join("tests/tests/e2e/commands/map/packages/index.py");
@@ -158,7 +188,7 @@ fn packages_are_installed_once_locked_and_kept_apart() -> Result<()> {
         server.wait_for("ready", SOON)?;
         let variables =
             format!("server={gateway}:8080 index='{}' installers='{installers}'", index.display());
-        run(bench.desktop(1), &[("packages", &format!("{variables}{USERS}{GENERATED}"))])
+        run(bench.desktop(1), &[("packages", &format!("{variables}{USERS}{script}"))])
     });
     Ok(())
 }
