@@ -9,7 +9,7 @@ use std::env::var_os;
 use std::ffi::OsString;
 use std::fs::{File, Metadata};
 use std::io::{self, stdin};
-use std::os::unix::fs::{MetadataExt, lchown};
+use std::os::unix::fs::{FileExt, MetadataExt, lchown};
 use std::path::Path;
 use std::process::Stdio;
 use tokio::process::Command;
@@ -173,8 +173,49 @@ pub fn is_executable(file: &Metadata) -> bool {
 
 /// The second of a file's last change since 1970, and a text that differs after any change.
 pub fn last_change(file: &Metadata) -> Option<(i64, String)> {
+    Some(describe(file, file.ino()))
+}
+
+/// As [`last_change`], with a text that also outlasts a remount.
+pub(crate) fn lasting_change(file: &File, metadata: &Metadata) -> io::Result<Option<(i64, String)>> {
+    Ok(if renumbers_inodes(file)? {
+        Some(describe(metadata, ends(file, metadata)?))
+    } else {
+        last_change(metadata)
+    })
+}
+
+fn describe(file: &Metadata, identity: impl std::fmt::Display) -> (i64, String) {
     let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
-    Some((file.ctime().max(file.mtime()), format!("{} {} {times:?} ", file.ino(), file.len())))
+    (file.ctime().max(file.mtime()), format!("{identity} {} {times:?} ", file.len()))
+}
+
+/// A hash of a file's start and end. In place of the inode, it tells apart files with equal sizes and times.
+fn ends(file: &File, metadata: &Metadata) -> io::Result<blake3::Hash> {
+    const BYTES: u64 = 4096;
+    let mut hasher = blake3::Hasher::new();
+    let mut bytes = vec![0; metadata.len().min(BYTES) as usize];
+    for offset in [0, metadata.len().saturating_sub(BYTES)] {
+        file.read_exact_at(&mut bytes, offset)?;
+        hasher.update(&bytes);
+    }
+    Ok(hasher.finalize())
+}
+
+/// FAT, exFAT and many FUSE file systems number a file anew whenever it enters the kernel's cache.
+#[cfg(target_os = "linux")]
+fn renumbers_inodes(file: &File) -> io::Result<bool> {
+    const FAT: u32 = 0x4d44;
+    const EXFAT: u32 = 0x2011_bab0;
+    const FUSE: u32 = 0x6573_5546;
+    Ok(matches!(u32::try_from(rustix::fs::fstatfs(file)?.f_type), Ok(FAT | EXFAT | FUSE)))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn renumbers_inodes(file: &File) -> io::Result<bool> {
+    let system = nix::sys::statfs::fstatfs(file)?;
+    let name = system.filesystem_type_name();
+    Ok(matches!(name, "msdos" | "exfat") || name.contains("fuse"))
 }
 
 /// Creates a file that its owner can read and write, whatever `mode` says, and that has no set-id bits.
@@ -201,4 +242,23 @@ pub fn symlink_in(dir: &Dir, target: &Path, link: &Path) -> io::Result<()> {
 /// Makes the directory's entries durable.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_inodes_a_file_is_known_by_its_ends() {
+        let ends_of = |parts: &[&[u8]]| {
+            let file = tempfile::tempfile().unwrap();
+            file.write_all_at(&parts.concat(), 0).unwrap();
+            ends(&file, &file.metadata().unwrap()).unwrap()
+        };
+        let middle = &[0; 10_000];
+        assert_eq!(ends_of(&[b"a", middle]), ends_of(&[b"a", middle]));
+        assert_ne!(ends_of(&[b"a", middle]), ends_of(&[b"b", middle]));
+        assert_ne!(ends_of(&[middle, b"a"]), ends_of(&[middle, b"b"]));
+        assert_ne!(ends_of(&[]), ends_of(&[b"a"]));
+    }
 }

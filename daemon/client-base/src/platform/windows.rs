@@ -139,6 +139,10 @@ pub fn last_change(_: &Metadata) -> Option<(i64, String)> {
     None
 }
 
+pub(crate) fn lasting_change(_: &std::fs::File, metadata: &Metadata) -> io::Result<Option<(i64, String)>> {
+    Ok(last_change(metadata))
+}
+
 pub fn create_file(dir: &Dir, path: &Path, _mode: u32) -> io::Result<cap_std::fs::File> {
     dir.open_with(path, OpenOptions::new().write(true).create_new(true))
 }

@@ -47,7 +47,7 @@ pub(super) fn stamp(host: &OsStr, absolute: &Path, file: &File) -> io::Result<St
     if !metadata.is_file() {
         return Err(io::Error::new(ErrorKind::NotFound, "it is not a regular file"));
     }
-    let (changed, state) = platform::last_change(&metadata).ok_or_else(|| {
+    let (changed, state) = platform::lasting_change(file, &metadata)?.ok_or_else(|| {
         let why = "this system keeps no change times, so it cannot serve files in place; upload them instead";
         io::Error::new(ErrorKind::Unsupported, why)
     })?;
