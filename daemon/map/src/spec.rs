@@ -64,6 +64,7 @@ pub(crate) struct Program {
     /// Further files of the current directory, which only the reduce step gets. So an edit of them outdates no task.
     pub reduce_include: Vec<PathBuf>,
     pub references: Vec<PathBuf>,
+    /// The command goes through the entrypoint, whatever that does with it.
     pub keep_entrypoint: bool,
     pub variables: BTreeMap<String, Vec<u8>>,
     /// The zone that `TZ` among the variables names. `None` for UTC, and if the variable has the rules itself.

@@ -26,6 +26,8 @@ const INSTALLERS: [&str; 2] = ["uv", "micromamba"];
 /// Where Debian, Fedora and openSUSE keep the certificate authorities.
 const CERTIFICATES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"];
+/// The files of the locale `C.UTF-8`. glibc looks in both places.
+const LOCALES: [&str; 2] = ["/usr/lib/locale/C.utf8", "/usr/lib/locale/C.UTF-8"];
 const TEXTS: [(&str, &str); 3] = [
     ("etc/passwd", "root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/tmp:/bin/sh\n"),
     ("etc/group", "root:x:0:\nnogroup:x:65534:\n"),
@@ -163,6 +165,13 @@ fn below_usr(path: &Path) -> PathBuf {
     Path::new("usr").join(path.strip_prefix("/usr").or_else(|_| path.strip_prefix("/")).unwrap_or(path))
 }
 
+/// Empty if the node lacks the locale.
+fn locale_files() -> Vec<PathBuf> {
+    let directories = LOCALES.into_iter().flat_map(|dir| [dir.into(), Path::new(dir).join("LC_MESSAGES")]);
+    let entries = directories.filter_map(|dir: PathBuf| fs::read_dir(dir).ok()).flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| path.is_file()).collect()
+}
+
 /// The files of the base layer, and those of the layer with the installers.
 fn layers(mut installers: Files) -> io::Result<[Files; 2]> {
     let program = |name| Some((Path::new("usr/bin").join(name), find(&["/usr/bin", "/bin"], name)?));
@@ -183,6 +192,7 @@ fn layers(mut installers: Files) -> io::Result<[Files; 2]> {
     }
     let certificates = CERTIFICATES.into_iter().map(PathBuf::from).find(|path| path.is_file());
     base.extend(certificates.map(|path| (CERTIFICATES[0][1..].into(), path)));
+    base.extend(locale_files().into_iter().map(|path| (below_usr(&path), path)));
     installers.retain(|path, _| !base.contains_key(path));
     Ok([base, installers])
 }
@@ -264,8 +274,9 @@ fn pack(name: &str, installers: Files) -> io::Result<(File, Vec<(PathBuf, Stamp)
         paths.push(path);
         digests.push(format!("sha256:{:x}", hasher.finalize()));
     }
-    let variables =
-        ["PATH=/usr/local/bin:/usr/bin:/bin".to_owned(), format!("SSL_CERT_FILE={}", CERTIFICATES[0])];
+    let mut variables =
+        vec!["PATH=/usr/local/bin:/usr/bin:/bin".to_owned(), format!("SSL_CERT_FILE={}", CERTIFICATES[0])];
+    variables.extend((!locale_files().is_empty()).then(|| "LANG=C.UTF-8".into()));
     let config = serde_json::json!({
         "architecture": architecture(std::env::consts::ARCH),
         "os": "linux",

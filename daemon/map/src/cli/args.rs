@@ -99,8 +99,8 @@ pub struct MapArgs {
     /// Choose the newest versions that the list of packages allows. Results are outdated if any changes
     #[arg(help_heading = ENVIRONMENT, long, conflicts_with = "dry_run")]
     update_lock: bool,
-    /// Run the command through the image's entrypoint, as `docker run` does
-    #[arg(help_heading = ENVIRONMENT, long)]
+    /// Run the command through the image's entrypoint, even if that is a program
+    #[arg(long, hide = true)]
     keep_entrypoint: bool,
     /// Set a variable; without a value, pass on this shell's (may be repeated)
     #[arg(help_heading = ENVIRONMENT, short, long, value_name = "NAME[=VALUE]", value_parser = values::variable)]

@@ -6,11 +6,13 @@ use crate::event::Events;
 use crate::inputs::{packages, zone};
 use crate::manifest::environment;
 use crate::manifest::workflow::{self, Workflow};
+use crate::plan::trial::Finding;
 use crate::plan::{Image, Kind, Placement, Pods, Results, Work};
 use crate::report::printer::Printer;
 use crate::runner::interface::Runner;
 use crate::runner::job::Jobs;
 use crate::runner::namespace::ApiNamespace;
+use crate::runner::trial::Memo;
 use crate::runner::workflow::environment::Environments;
 use crate::runner::workflow::image;
 use crate::runner::workflow::runner::Workflows;
@@ -173,6 +175,14 @@ async fn dry_run(api: Result<Api<'_>>, mut gathered: Gathered<'_>) -> Result<()>
     }
     let is_known = image.entrypoint.is_some() || !spec.program.keep_entrypoint;
     ensure!(is_known, "the entrypoint is unknown until a node has the image {name}");
+    image.findings = Memo::of_trial(spec, &image).recall().unwrap_or_else(|| {
+        if image.unnamed_entrypoint(&spec.program).is_some() {
+            events.note(
+                "no run has tried the image's entrypoint yet; this Workflow runs the command through it",
+            );
+        }
+        Finding::RunsCommand.into()
+    });
     let plan = &gathered.plan(image).await?;
     let groups: Vec<_> = plan.tasks.iter().map(|task| vec![task]).collect();
     let fitting = workflow::capacity(plan, Pods::Tasks, &groups);

@@ -8,5 +8,6 @@ pub(crate) mod job;
 pub(crate) mod limits;
 pub(crate) mod pod;
 pub(crate) mod script;
+pub(crate) mod trial;
 pub(crate) mod workflow;
 pub(crate) mod zone;

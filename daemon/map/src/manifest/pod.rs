@@ -6,7 +6,7 @@ use super::script::{
 };
 use super::{affinity, zone};
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
-use crate::plan::{Placement, Plan, Step, quote, sizing};
+use crate::plan::{Image, Placement, Plan, Step, quote, sizing};
 use crate::spec::Spec;
 use gaggle_base::pods::LARGE_SHM;
 use gaggle_sched::images::{PINS, Pins};
@@ -125,14 +125,26 @@ impl Parts {
         }
     }
 
+    /// Names the image, and pins its builds.
+    pub(crate) fn use_image(&mut self, spec: &Spec, image: &Image) {
+        let name = image.name(&spec.program);
+        self.container.image = Some(name.clone());
+        if !image.builds.is_empty() {
+            let pins = Pins::from([(name.clone(), image.builds.clone())]);
+            self.annotations.insert(PINS.into(), serde_json::json!(pins).to_string());
+        }
+    }
+
     /// Adds what all pods of a run have.
     pub(crate) fn complete(&mut self, spec: &Spec, plan: &Plan, step: Step, owner: &str) {
-        let image = plan.image.name(&spec.program);
-        self.container.image = Some(image.clone());
+        self.use_image(spec, &plan.image);
         self.add_empty("work", "/gaggle/work");
         self.add_empty("scratch", SCRATCH_DIRECTORY);
         self.set_from_field("GAGGLE_NODE", "spec.nodeName");
         self.set("GAGGLE_CPUS", &spec.resources.cpu.value.unsigned_abs().div_ceil(1000).max(1).to_string());
+        if let Some((name, value)) = plan.image.findings.locale(&spec.program) {
+            self.set(name, value);
+        }
         zone::mount(self, &spec.program);
         self.annotations.insert(LARGE_SHM.into(), "true".into());
         // The reduce step has the references, but no inputs.
@@ -169,10 +181,6 @@ impl Parts {
         }
         if spec.resources.gpus > 0 && step == Step::Map {
             set_limit(&mut self.container, GPU, &spec.resources.gpus.to_string());
-        }
-        if !plan.image.builds.is_empty() {
-            let pins = Pins::from([(image.clone(), plan.image.builds.clone())]);
-            self.annotations.insert(PINS.into(), serde_json::json!(pins).to_string());
         }
         // With this annotation, reads of included files and of results also wait for nodes that are off.
         self.annotations.insert(READS.into(), String::new());

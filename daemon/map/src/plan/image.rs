@@ -1,6 +1,7 @@
 //! The build of the image that a run uses, and whether two clusters run the same one. gaggle knows an image by its id, and
 //! Kubernetes by its registry digest.
 
+use super::trial::{Finding, Findings};
 use crate::spec::Program;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,8 @@ pub(crate) struct Image {
     pub identity: Identity,
     #[serde(skip)]
     pub environment: Option<Environment>,
+    #[serde(skip)]
+    pub findings: Findings,
 }
 
 /// An image that holds the packages of `--packages`.
@@ -36,6 +39,19 @@ impl Image {
     /// What pods call it.
     pub(crate) fn name<'a>(&'a self, program: &'a Program) -> &'a String {
         self.environment.as_ref().map_or(&program.image, |environment| &environment.name)
+    }
+
+    /// Its entrypoint, if it has one that the user has not asked for.
+    pub(crate) fn unnamed_entrypoint(&self, program: &Program) -> Option<&[String]> {
+        self.entrypoint
+            .as_deref()
+            .filter(|words| !program.keep_entrypoint && !program.command.starts_with(words))
+    }
+
+    /// The words before the command.
+    pub(crate) fn words_before(&self, program: &Program) -> Vec<String> {
+        let sets_up = self.unnamed_entrypoint(program).is_some() && self.findings.has(Finding::RunsCommand);
+        self.entrypoint.clone().filter(|_| sets_up || program.keep_entrypoint).unwrap_or_default()
     }
 }
 

@@ -28,6 +28,7 @@ mod stored;
 mod submission;
 mod survey;
 mod tasks;
+pub(crate) mod trial;
 pub(crate) mod window;
 
 pub(crate) use command::{Command, Step, escape, is_identifier, quote, repeated};

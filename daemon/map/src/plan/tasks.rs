@@ -44,7 +44,7 @@ impl Plan {
         let (items, mut files) = hashed;
         items.iter().flat_map(Item::inputs).for_each(|input| files.add_directory(input));
         add_references(&mut files);
-        let entrypoint = image.entrypoint.clone().filter(|_| program.keep_entrypoint).unwrap_or_default();
+        let entrypoint = image.words_before(program);
         let mounts =
             program.mounts.iter().map(|it| digest([&it.host_path, &it.path, &it.is_writable.to_string()]));
         let mounts = digest(mounts.collect::<BTreeSet<_>>());
@@ -57,7 +57,7 @@ impl Plan {
         let software = digest([image.id.as_str(), included]);
         let words = digest(command.key_words());
         let recipe = digest([&software, &words, &options]);
-        // --keep-entrypoint equals a command that begins with the entrypoint, unless that could hold a placeholder.
+        // An entrypoint equals a command that begins with it, unless it could hold a placeholder.
         let line = digest(entrypoint.iter().map(String::as_str).chain(command.key_words()));
         let literal = digest(entrypoint.iter().filter(|word| word.contains('{')));
         let portable_recipe = digest([included, &line, &literal, &digest([variables, mounts])]);

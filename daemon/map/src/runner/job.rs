@@ -3,6 +3,7 @@
 use super::follow::Follower;
 use super::interface::Runner;
 use super::tracker::{Followed, Tracker, attempt_of, ending, index_of};
+use super::trial::{Trials, check_entrypoint};
 use super::{admission, entrypoint, zone};
 use crate::cluster::{Admission, Api, Helper, JOB_NAME, is_transient, reason, status};
 use crate::manifest::job::{self, Profile, WORK};
@@ -32,13 +33,14 @@ const MAX_LOSSES: u32 = 3;
 pub(crate) struct Jobs<'a> {
     api: Api<'a>,
     helper: &'a Helper<'a>,
+    trials: Trials<'a>,
     /// How often each task's pod was lost, by key.
     losses: RefCell<HashMap<String, u32>>,
 }
 
 impl<'a> Jobs<'a> {
     pub(crate) fn new(helper: &'a Helper<'a>) -> Self {
-        Self { api: helper.api, helper, losses: RefCell::default() }
+        Self { api: helper.api, helper, trials: Trials::new(helper.api), losses: RefCell::default() }
     }
 
     /// Ends the pods whose tasks have ended. Unlike deletion, this keeps their logs.
@@ -103,18 +105,16 @@ impl<'a> Jobs<'a> {
 impl Runner for Jobs<'_> {
     async fn open(&self) -> Result<(Image, String)> {
         let mut image = self.helper.start(BTreeSet::new()).await?;
-        if self.api.spec.program.keep_entrypoint {
-            image.entrypoint = Some(entrypoint::read(self.api.spec, &image.id).await?);
-        }
-        Ok((image, self.helper.profile().claim.uid))
+        let profile = self.helper.profile();
+        image.entrypoint = entrypoint::find(self.api.spec, &image, &self.trials, &profile).await?;
+        self.trials.examine(&mut image, Some(&profile), async { Ok(()) }).await?;
+        Ok((image, profile.claim.uid))
     }
 
     async fn check(&self, plan: &Plan, _: Option<&str>) -> Result<()> {
-        let Api { spec, events, .. } = self.api;
+        let spec = self.api.spec;
+        check_entrypoint(spec, plan)?;
         let Admission::Refused(why) = admission::fit(self.helper, plan).await? else {
-            if !spec.program.keep_entrypoint {
-                events.note("if the image has an entrypoint, it is skipped; --keep-entrypoint runs the command through it");
-            }
             zone::provide(self.api).await?;
             return self.helper.make_room().await;
         };
@@ -207,6 +207,10 @@ impl Runner for Jobs<'_> {
     /// Unlike deletion, this keeps the Job until its pods have ended, and the logs of finished ones.
     async fn stop(&self, name: &str) -> Result<()> {
         self.api.expire::<Job>(name).await
+    }
+
+    async fn close(&self) -> Result<()> {
+        self.trials.clean_up().await
     }
 }
 

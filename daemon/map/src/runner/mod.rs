@@ -7,6 +7,7 @@ pub(crate) mod interface;
 pub(crate) mod job;
 pub(crate) mod namespace;
 pub(crate) mod tracker;
+pub(crate) mod trial;
 pub(crate) mod waiting;
 pub(crate) mod workflow;
 mod zone;

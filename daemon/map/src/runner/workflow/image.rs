@@ -3,7 +3,8 @@
 use super::preflight::Preflight;
 use crate::cluster::Api;
 use crate::plan::{Identity, Image};
-use anyhow::{Result, ensure};
+use crate::runner::trial::Memo;
+use anyhow::{Context, Result, ensure};
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::query::Query;
 
@@ -30,17 +31,19 @@ pub(crate) async fn look_up(Api { client, .. }: Api<'_>, name: &str) -> Result<I
 /// Has a node pull the image if none has it. A misspelt name fails here, before anything is uploaded.
 pub(crate) async fn resolve(api: Api<'_>, preflight: &Preflight<'_>) -> Result<Image> {
     let name = &api.spec.program.image;
-    let is_complete = |image: &Image| {
-        !image.id.is_empty() && (image.entrypoint.is_some() || !api.spec.program.keep_entrypoint)
-    };
+    let is_complete = |image: &Image| !image.id.is_empty() && image.entrypoint.is_some();
     let mut image = look_up(api, name).await?;
+    // The nodes that have it may be off.
+    image.entrypoint = image.entrypoint.take().or_else(|| Memo::of_entrypoint(api.spec, &image).recall());
     if !is_complete(&image) {
         preflight.pull().await?;
         image = look_up(api, name).await?;
     }
     ensure!(!image.id.is_empty(), "no node reports the image {name}; see `gaggle image ls`");
-    ensure!(is_complete(&image), "no node tells the entrypoint of {name}; upgrade gaggle on the nodes");
-    tell_skipped_entrypoint(api, &image);
+    let entrypoint = image.entrypoint.as_ref();
+    let entrypoint = entrypoint
+        .with_context(|| format!("no node tells the entrypoint of {name}; upgrade gaggle on the nodes"))?;
+    Memo::of_entrypoint(api.spec, &image).remember(entrypoint);
     warn_of_missing_build(api, &image).await?;
     Ok(image)
 }
@@ -63,25 +66,10 @@ async fn warn_of_missing_build(api: Api<'_>, image: &Image) -> Result<()> {
     Ok(())
 }
 
-/// Says nothing if the command names the entrypoint itself.
-fn tell_skipped_entrypoint(api: Api<'_>, image: &Image) {
-    let program = &api.spec.program;
-    if let Some(words) = &image.entrypoint
-        && !(program.keep_entrypoint || program.command.starts_with(words))
-    {
-        let skipped = format!("the image's entrypoint ({}) is skipped", words.join(" "));
-        api.events.note(skipped + "; --keep-entrypoint runs the command through it");
-    }
-}
-
 /// Compares the image that tasks have run with the present one.
 pub(crate) async fn warn_of_rebuild(api: Api<'_>, before: &Image) {
     let name = &api.spec.program.image;
     let Ok(now) = look_up(api, name).await else { return };
-    if before.entrypoint.is_none() {
-        // No node that answered had the image then.
-        tell_skipped_entrypoint(api, &now);
-    }
     if before.builds.iter().all(|(architecture, id)| now.builds.get(architecture).is_none_or(|new| new == id))
     {
         return;

@@ -13,6 +13,7 @@ use crate::plan::{History, Image, Kind, Plan, Pods, State, Submission, Task, Wor
 use crate::runner::follow::Follower;
 use crate::runner::interface::Runner;
 use crate::runner::tracker::Followed;
+use crate::runner::trial::{Trials, check_entrypoint};
 use crate::runner::zone;
 use crate::spec::Spec;
 use crate::store::{Location, MapVolume, SharedVolumes};
@@ -39,6 +40,7 @@ pub(crate) struct Workflows<'a> {
     api: Api<'a>,
     preflight: Preflight<'a>,
     installer: Installer<'a>,
+    trials: Trials<'a>,
     /// The run's image, once tasks were followed.
     used: RefCell<Option<Image>>,
     /// The Workflows that had finished before the first list, and left nothing to clean up. They are never read.
@@ -51,6 +53,7 @@ impl<'a> Workflows<'a> {
             api,
             preflight: Preflight::new(api),
             installer: Installer::new(api),
+            trials: Trials::new(api),
             used: RefCell::default(),
             settled: RefCell::default(),
         }
@@ -104,16 +107,21 @@ impl Runner for Workflows<'_> {
         let given =
             if software.has_image { Some(image::resolve(self.api, &self.preflight).await?) } else { None };
         SharedVolumes(self.api).create().await?;
-        let image = match &program.packages {
+        let mut image = match &program.packages {
             Some(packages) => {
                 Environments::open(self.api, packages, given).await?.provide(&self.installer).await?
             }
             None => given.context("the run has neither an image nor packages")?,
         };
+        // The default base has a locale, and no entrypoint.
+        if software.has_image {
+            self.trials.examine(&mut image, None, self.preflight.check()).await?;
+        }
         Ok((image, "gaggle".into()))
     }
 
     async fn check(&self, plan: &Plan, reduce: Option<&str>) -> Result<()> {
+        check_entrypoint(self.api.spec, plan)?;
         self.preflight.check().await?;
         zone::provide(self.api).await?;
         stopping::wait(self.api, plan, reduce).await
@@ -227,6 +235,6 @@ impl Runner for Workflows<'_> {
         if let Some(used) = self.used.take().filter(|image| image.environment.is_none()) {
             image::warn_of_rebuild(self.api, &used).await;
         }
-        self.installer.clean_up().await.and(self.preflight.clean_up().await)
+        self.installer.clean_up().await.and(self.preflight.clean_up().await).and(self.trials.clean_up().await)
     }
 }

@@ -1,0 +1,203 @@
+//! Tries an image in a container before its first run. The user's cache keeps the findings.
+
+use crate::cluster::{Api, reason, status, unique_name};
+use crate::manifest::job::{CONTAINER, Profile};
+use crate::manifest::pod::{Parts, command_line};
+use crate::manifest::trial;
+use crate::plan::trial::{Finding, Findings};
+use crate::plan::{Image, Plan, architecture_advice, digest};
+use crate::spec::Spec;
+use anyhow::{Context, Result, anyhow, bail};
+use gaggle_client_base::failure::Usage;
+use gaggle_client_base::platform;
+use gaggle_client_base::pod::started;
+use gaggle_client_base::text::printable;
+use gaggle_client_base::workflow::POLL;
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::cell::RefCell;
+use std::marker::PhantomData;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// Of a trial whose pod is lost.
+const MAX_ATTEMPTS: usize = 3;
+const ENDS_WITHIN: Duration = Duration::from_secs(trial::SECONDS + 30);
+
+/// A file of the user's cache with a fact about an image's build.
+pub(crate) struct Memo<T>(Option<PathBuf>, PhantomData<T>);
+
+impl<T: Serialize + DeserializeOwned> Memo<T> {
+    fn at(spec: &Spec, name: String) -> Self {
+        Self(spec.host.cache.as_ref().map(|cache| cache.join("images").join(name)), PhantomData)
+    }
+
+    pub(crate) fn recall(&self) -> Option<T> {
+        serde_json::from_slice(&std::fs::read(self.0.as_ref()?).ok()?).ok()
+    }
+
+    /// If this fails, the next run finds the fact out again.
+    pub(crate) fn remember(&self, fact: &T) {
+        let Some(file) = &self.0 else { return };
+        _ = file.parent().map(platform::create_dir_all);
+        _ = serde_json::to_vec(fact).map(|bytes| std::fs::write(file, bytes));
+    }
+}
+
+impl Memo<Vec<String>> {
+    pub(crate) fn of_entrypoint(spec: &Spec, image: &Image) -> Self {
+        Self::at(spec, digest(["entrypoint", &image.id]))
+    }
+}
+
+impl Memo<Findings> {
+    /// It is named after all that the trial depends on.
+    pub(crate) fn of_trial(spec: &Spec, image: &Image) -> Self {
+        let Parts { container, volumes, .. } = trial::of_image(spec, image);
+        let trial = serde_json::json!([container.command, container.args, container.volume_mounts, volumes]);
+        Self::at(spec, digest([&image.id, &trial.to_string()]))
+    }
+}
+
+pub(super) struct Trials<'a> {
+    api: Api<'a>,
+    /// The pod's name, from just before it is created until it is deleted.
+    pod: RefCell<Option<String>>,
+}
+
+impl<'a> Trials<'a> {
+    pub(super) fn new(api: Api<'a>) -> Self {
+        Self { api, pod: RefCell::default() }
+    }
+
+    /// Sets the image's findings. `profile` is set on Kubernetes. `prepare` comes before a pod, if one is needed.
+    pub(super) async fn examine(
+        &self,
+        image: &mut Image,
+        profile: Option<&Profile>,
+        prepare: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let Api { spec, events, .. } = self.api;
+        let memo = Memo::of_trial(spec, image);
+        // A failure of the entrypoint may have had a passing cause.
+        let may_differ =
+            spec.policy.force && image.entrypoint.as_ref().is_some_and(|words| !words.is_empty());
+        image.findings = match memo.recall().filter(|_| !may_differ) {
+            Some(findings) => findings,
+            None => {
+                prepare.await?;
+                self.run_script(image, profile).await.inspect(|findings| memo.remember(findings))?
+            }
+        };
+        if let Some(words) = image.unnamed_entrypoint(&spec.program)
+            && !image.findings.has(Finding::RunsCommand)
+        {
+            events.note(format!(
+                "the image's entrypoint ({}) does not run its arguments as a command, so it is skipped",
+                printable(&command_line(words))
+            ));
+        }
+        Ok(())
+    }
+
+    async fn run_script(&self, image: &Image, profile: Option<&Profile>) -> Result<Findings> {
+        let spec = self.api.spec;
+        let name = &spec.program.image;
+        let failed = |why: String| {
+            let advice = architecture_advice(&why).map(|advice| format!("\n{advice}")).unwrap_or_default();
+            anyhow!("cannot run `sh` in the image {name}: {}{advice}", printable(&why))
+        };
+        for _ in 0..MAX_ATTEMPTS {
+            let mut parts = trial::of_image(spec, image);
+            parts.container.termination_message_policy = Some("FallbackToLogsOnError".into());
+            let Some(end) = self.run(parts, profile).await.map_err(|error| failed(format!("{error:#}")))?
+            else {
+                continue;
+            };
+            match end.exit_code {
+                0 => return Ok(Findings::parse(&end.message.unwrap_or_default())),
+                // It was stopped.
+                137 | 143 => {}
+                code => return Err(failed(end.message.unwrap_or_else(|| format!("exit code {code}")))),
+            }
+        }
+        bail!(
+            "the pod that tries the image {name} was lost or killed {MAX_ATTEMPTS} times; see the namespace's events"
+        )
+    }
+
+    /// Whether an entrypoint whose words are unknown changes a command's variables.
+    pub(super) async fn is_set_up_by_entrypoint(&self, image: &Image, profile: &Profile) -> Result<bool> {
+        let memo = Memo::at(self.api.spec, digest(["sets up", &image.id]));
+        if let Some(known) = memo.recall() {
+            return Ok(known);
+        }
+        let end = self.run(trial::of_unknown_entrypoint(self.api.spec), Some(profile)).await?;
+        let Some(end) = end else { return Ok(false) };
+        let is_set_up = Findings::parse(&end.message.unwrap_or_default()).has(Finding::RunsCommand);
+        memo.remember(&is_set_up);
+        Ok(is_set_up)
+    }
+
+    /// `None` if the pod was lost, or has not ended in time.
+    async fn run(&self, parts: Parts, profile: Option<&Profile>) -> Result<Option<ContainerStateTerminated>> {
+        let Api { client, spec, events, .. } = self.api;
+        let name = unique_name("map-trial");
+        self.pod.replace(Some(name.clone()));
+        let pod = trial::pod(spec, profile, &name, parts);
+        // A quota may need requests.
+        let weightless = if profile.is_none() {
+            Some(self.api.create(&trial::weightless(pod.clone())).await)
+        } else {
+            None
+        };
+        match weightless.filter(|created| reason(created) != Some("Forbidden")) {
+            Some(created) => created?,
+            None => self.api.create_within_quota(&pod).await?,
+        };
+        let pods = self.api.collection::<Pod>();
+        started(&client.connection, &pods, &name, CONTAINER, |why| events.note(why)).await?;
+        let end = timeout(ENDS_WITHIN, self.await_end(&name)).await.unwrap_or(Ok(None))?;
+        self.clean_up().await.map(|()| end)
+    }
+
+    async fn await_end(&self, name: &str) -> Result<Option<ContainerStateTerminated>> {
+        loop {
+            let Some(pod) = self.api.ride_out(async || self.api.get::<Pod>(name).await).await? else {
+                return Ok(None);
+            };
+            if status::has_exited(&pod) {
+                let mut containers = pod.status.into_iter().flat_map(|it| it.container_statuses).flatten();
+                return Ok(containers.find(|it| it.name == CONTAINER).and_then(|it| it.state?.terminated));
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// Deletes the pod, if there is one.
+    pub(super) async fn clean_up(&self) -> Result<()> {
+        let Some(name) = self.pod.borrow().clone() else { return Ok(()) };
+        let at_once = DeleteOptions { grace_period_seconds: Some(0), ..Default::default() };
+        let deleted = self.api.delete::<Pod>(&name, at_once).await;
+        // One that the user may not delete ends by itself.
+        if reason(&deleted) != Some("Forbidden") {
+            deleted.context("cannot remove the pod that has tried the image")?;
+        }
+        self.pod.take();
+        Ok(())
+    }
+}
+
+/// Refuses an entrypoint that would spoil the results, unless the user has asked for it.
+pub(super) fn check_entrypoint(spec: &Spec, plan: &Plan) -> Result<()> {
+    let Some(words) = plan.image.unnamed_entrypoint(&spec.program) else { return Ok(()) };
+    let Some((harm, remedy)) = plan.image.findings.harm(&spec.program, &plan.command) else { return Ok(()) };
+    let words = printable(&command_line(words));
+    bail!(Usage(format!(
+        "the command runs through the image's entrypoint ({words}), which {harm}. {remedy}. To accept that, begin the \
+         command with the entrypoint"
+    )))
+}
