@@ -71,6 +71,7 @@ pub(super) struct Named {
 }
 
 /// The id of a tag's newest build for each architecture. Also its entrypoint and registry digests, if a node that has them answers.
+/// `pulled` has the architectures whose builds came from the registry and have a digest.
 pub(super) async fn current(
     State(state): State<ControlState>,
     peers: Option<Extension<ClusterImages>>,
@@ -98,7 +99,12 @@ pub(super) async fn current(
     let mut digests = BTreeMap::<_, BTreeSet<_>>::new();
     reported.into_iter().for_each(|(id, known)| digests.entry(id).or_default().extend(known));
     builds.sort_by_key(|build| build.version);
-    let newest: BTreeMap<_, _> = builds.into_iter().map(|build| (build.architecture, build.id)).collect();
+    let newest: BTreeMap<_, _> = builds.iter().map(|build| (&build.architecture, build)).collect();
+    let is_pulled =
+        |build: &&&Build| !build.required && digests.get(&build.id).is_some_and(|known| !known.is_empty());
+    let pulled: Vec<_> = newest.values().filter(is_pulled).map(|build| &build.architecture).collect();
+    let newest: BTreeMap<_, _> =
+        newest.iter().map(|(architecture, build)| (architecture, &build.id)).collect();
     let pinned = newest.values().map(|id| images::pinned_name(&name, id));
     let mut entrypoint = None;
     for name in pinned.chain(newest.is_empty().then(|| name.clone())) {
@@ -110,7 +116,7 @@ pub(super) async fn current(
             break;
         }
     }
-    Json(json!({"builds": newest, "entrypoint": entrypoint, "digests": digests}))
+    Json(json!({"builds": newest, "entrypoint": entrypoint, "digests": digests, "pulled": pulled}))
 }
 
 #[derive(serde::Deserialize)]
@@ -118,16 +124,21 @@ pub(super) struct Pull {
     name: String,
     username: String,
     password: String,
+    /// As a pod's `imagePullPolicy`.
+    policy: Option<String>,
 }
 
 /// Pulls an image to this node with the caller's login. Answers `{"error": ...}` at the end, with `null` for success. The pull
 /// ends with the connection.
 pub(super) async fn pull(
     State(state): State<ControlState>,
-    Json(Pull { name, username, password }): Json<Pull>,
+    Json(Pull { name, username, password, policy }): Json<Pull>,
 ) -> Body {
+    let policy = policy.unwrap_or_else(|| "IfNotPresent".into());
     let pull =
-        Box::pin(async move { state.agent.pull_image(&name, Credentials { username, password }).await });
+        Box::pin(
+            async move { state.agent.pull_image(&name, Credentials { username, password }, &policy).await },
+        );
     Body::from_stream(futures::stream::unfold(Some(pull), |pull| async {
         let mut pull = pull?;
         let (text, rest) = match tokio::time::timeout(HEARTBEAT, &mut pull).await {

@@ -1,6 +1,7 @@
-//! An image's configuration, read from its registry without its layers.
+//! An image's configuration and a tag's digest, read from the registry without the layers.
 //!
 //! Each document is asked for by its digest and verified, so a registry without TLS is safe to read. It gets no login.
+//! A tag's digest only tells whether a node should pull.
 
 use super::docker_login::{self, registry_of};
 use anyhow::{Context, Result, bail, ensure};
@@ -79,22 +80,24 @@ impl Registry {
         self.document("blobs", &manifest.config.context("it has no image for Linux")?.digest).await
     }
 
+    /// What the tag stands for now.
+    pub(crate) async fn digest_of(mut self, tag: &str) -> Result<String> {
+        // Docker Hub counts only GET against its limit.
+        let head = self.ask("HEAD", "manifests", tag).await?;
+        let stated = head.headers().get("docker-content-digest").and_then(|value| value.to_str().ok());
+        if let Some(digest) = stated.filter(|digest| head.status().is_success() && hash_of(digest).is_some())
+        {
+            return Ok(digest.into());
+        }
+        let bytes = body(self.ask("GET", "manifests", tag).await?).await?;
+        // A captive portal answers every request.
+        serde_json::from_slice::<Manifest>(&bytes).context("its answer is no manifest")?;
+        Ok(format!("sha256:{:x}", Sha256::digest(&bytes)))
+    }
+
     async fn document<T: DeserializeOwned>(&mut self, kind: &str, digest: &str) -> Result<T> {
         let hash = hash_of(digest).context("it names a digest that is not SHA-256")?;
-        let mut response = match self.get(kind, digest).await {
-            Err(error) if self.authorization.is_none() && self.host != DOCKER_HUB => {
-                self.scheme = "http";
-                self.get(kind, digest).await.map_err(|_| error)?
-            }
-            response => response?,
-        };
-        if response.status() == StatusCode::UNAUTHORIZED {
-            let challenge =
-                response.headers().get(header::WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
-            self.authorization = Some(self.answer(challenge.unwrap_or_default()).await?);
-            response = self.get(kind, digest).await?;
-        }
-        let bytes = body(response).await?;
+        let bytes = body(self.ask("GET", kind, digest).await?).await?;
         ensure!(
             format!("{:x}", Sha256::digest(&bytes)) == hash,
             "its answer does not have the digest {digest}"
@@ -102,9 +105,27 @@ impl Registry {
         Ok(serde_json::from_slice(&bytes)?)
     }
 
-    async fn get(&self, kind: &str, digest: &str) -> Result<Response<ByteStream>> {
+    /// Finds the scheme and the authorization that the registry needs.
+    async fn ask(&mut self, method: &str, kind: &str, name: &str) -> Result<Response<ByteStream>> {
+        let response = match self.send(method, kind, name).await {
+            Err(error) if self.authorization.is_none() && self.host != DOCKER_HUB => {
+                self.scheme = "http";
+                self.send(method, kind, name).await.map_err(|_| error)?
+            }
+            response => response?,
+        };
+        if response.status() != StatusCode::UNAUTHORIZED {
+            return Ok(response);
+        }
+        let challenge =
+            response.headers().get(header::WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
+        self.authorization = Some(self.answer(challenge.unwrap_or_default()).await?);
+        self.send(method, kind, name).await
+    }
+
+    async fn send(&self, method: &str, kind: &str, name: &str) -> Result<Response<ByteStream>> {
         let Self { scheme, host, path, authorization, .. } = self;
-        get(&format!("{scheme}://{host}/v2/{path}/{kind}/{digest}"), authorization.clone()).await
+        send(method, &format!("{scheme}://{host}/v2/{path}/{kind}/{name}"), authorization.clone()).await
     }
 
     /// The `Authorization` header that a challenge asks for.
@@ -116,7 +137,7 @@ impl Registry {
             login.map(|it| format!("Basic {}", STANDARD.encode(format!("{}:{}", it.username, it.password))));
         let Some(realm) = realm else { return basic.context("it needs TLS and a `docker login`") };
         let address = token_address(realm, parameter(challenge, "service"), &self.path);
-        let answer = body(get(&address, basic).await?).await.context("it gives no token")?;
+        let answer = body(send("GET", &address, basic).await?).await.context("it gives no token")?;
         Ok(format!("Bearer {}", token(&answer).context("it gives no token")?))
     }
 }
@@ -156,10 +177,10 @@ fn parameter<'a>(challenge: &'a str, name: &str) -> Option<&'a str> {
     challenge.split_once(&format!("{name}=\""))?.1.split('"').next()
 }
 
-async fn get(url: &str, authorization: Option<String>) -> Result<Response<ByteStream>> {
+async fn send(method: &str, url: &str, authorization: Option<String>) -> Result<Response<ByteStream>> {
     let mut headers = vec![("Accept".to_owned(), ACCEPTED.to_owned())];
     headers.extend(authorization.map(|value| ("Authorization".to_owned(), value)));
-    Ok(web::send("GET", url, &headers, String::new()).await?)
+    Ok(web::send(method, url, &headers, String::new()).await?)
 }
 
 async fn body(response: Response<ByteStream>) -> Result<Vec<u8>> {
@@ -207,6 +228,7 @@ mod tests {
         let index = add(json!({"manifests": images}));
         let forged = format!("sha256:{}", "0".repeat(64));
         documents.insert(forged.clone(), documents[&index].clone());
+        documents.insert("latest".into(), documents[&index].clone());
 
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -228,6 +250,7 @@ mod tests {
         };
         assert_eq!(config(&index, "amd64").await.unwrap(), "amd64");
         assert_eq!(config(&index, "riscv64").await.unwrap(), "arm64");
+        assert_eq!(Registry::of(&format!("{address}/a")).digest_of("latest").await.unwrap(), index);
         assert!(config(&forged, "amd64").await.unwrap_err().to_string().contains("does not have the digest"));
     }
 

@@ -14,6 +14,9 @@ pub(crate) struct Image {
     pub id: String,
     /// Ids by architecture. Empty for a name with a digest.
     pub builds: BTreeMap<String, String>,
+    /// The architectures whose builds came from the registry, with a digest that is known.
+    #[serde(default)]
+    pub pulled: BTreeSet<String>,
     /// `None` if no node that has the image answers.
     pub entrypoint: Option<Vec<String>>,
     /// For comparing it with the image on another cluster.
@@ -39,6 +42,12 @@ impl Image {
     /// What pods call it.
     pub(crate) fn name<'a>(&'a self, program: &'a Program) -> &'a String {
         self.environment.as_ref().map_or(&program.image, |environment| &environment.name)
+    }
+
+    /// Whether a registry has given this digest to the build for an architecture.
+    pub(crate) fn has_digest(&self, architecture: &str, digest: &str) -> bool {
+        let digests = self.builds.get(architecture).and_then(|id| self.identity.0.get(id));
+        digests.is_some_and(|digests| digests.contains(digest))
     }
 
     /// Its entrypoint, if it has one that the user has not asked for.

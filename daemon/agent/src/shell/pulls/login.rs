@@ -7,24 +7,24 @@ use crate::spec::ImageWish;
 use tokio::sync::{mpsc, oneshot};
 
 impl Agent {
-    /// Gets an image as for a pod with these credentials and the policy `IfNotPresent`.
+    /// Gets an image as for a pod with these credentials and this `imagePullPolicy`.
     ///
     /// # Errors
     /// What the registry and the other nodes answered, or that Docker does not answer.
-    pub async fn pull_image(&self, name: &str, credentials: Credentials) -> Result<(), String> {
-        self.get_image(name, vec![credentials]).await
+    pub async fn pull_image(&self, name: &str, credentials: Credentials, policy: &str) -> Result<(), String> {
+        self.get_image(name, vec![credentials], policy).await
     }
 
     /// In a lab, gets the machine's present build of a tag. Elsewhere, and if the machine has none, it does nothing.
     pub async fn refresh_image(&self, tag: &str) {
         if self.builds.follows_source(tag)
-            && let Err(error) = self.get_image(tag, Vec::new()).await
+            && let Err(error) = self.get_image(tag, Vec::new(), "IfNotPresent").await
         {
             tracing::debug!(%error, tag, "cannot refresh an image");
         }
     }
 
-    async fn get_image(&self, name: &str, credentials: Vec<Credentials>) -> Result<(), String> {
+    async fn get_image(&self, name: &str, credentials: Vec<Credentials>, policy: &str) -> Result<(), String> {
         let (answer, answered) = oneshot::channel();
         let pulls =
             self.ask(Question::Pulls { answer }, answered).await.map_err(|error| error.to_string())?;
@@ -32,7 +32,7 @@ impl Agent {
         // No pod waits for the progress.
         let (reports, _) = mpsc::channel(1);
         let _permit = pulls.at_once.acquire().await.map_err(|error| error.to_string())?;
-        pulls.find(&wish, "IfNotPresent", &reports).await?;
+        pulls.find(&wish, policy, &reports).await?;
         self.builds.publish().await;
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Which build an image name stands for, so that all tasks run it and a rebuilt image makes its results outdated.
 
+use super::moved_tag;
 use super::preflight::Preflight;
 use crate::cluster::Api;
 use crate::plan::{Identity, Image};
@@ -28,14 +29,16 @@ pub(crate) async fn look_up(Api { client, .. }: Api<'_>, name: &str) -> Result<I
     Ok(image)
 }
 
-/// Has a node pull the image if none has it. A misspelt name fails here, before anything is uploaded.
+/// Has a node pull the image if none has it, or if its tag has moved. A misspelt name fails here, before anything is uploaded.
 pub(crate) async fn resolve(api: Api<'_>, preflight: &Preflight<'_>) -> Result<Image> {
     let name = &api.spec.program.image;
     let is_complete = |image: &Image| !image.id.is_empty() && image.entrypoint.is_some();
     let mut image = look_up(api, name).await?;
     // The nodes that have it may be off.
     image.entrypoint = image.entrypoint.take().or_else(|| Memo::of_entrypoint(api.spec, &image).recall());
-    if !is_complete(&image) {
+    if is_complete(&image) {
+        image = moved_tag::follow(api, preflight, image).await?;
+    } else {
         preflight.pull().await?;
         image = look_up(api, name).await?;
     }

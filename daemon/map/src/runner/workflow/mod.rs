@@ -3,7 +3,8 @@
 pub(crate) mod environment;
 pub(crate) mod image;
 mod install;
-pub(crate) mod preflight;
+pub(crate) mod moved_tag;
+mod preflight;
 mod private_image;
 pub(crate) mod runner;
 pub(crate) mod status;

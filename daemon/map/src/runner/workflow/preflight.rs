@@ -51,7 +51,7 @@ impl<'a> Preflight<'a> {
             return Ok(());
         }
         let nodes = nodes.context("--mount needs a newer gaggle on the nodes")?;
-        let name = self.start_trial().await.context("--mount is not possible")?;
+        let name = self.start_trial(None).await.context("--mount is not possible")?;
         let checked = self.await_findings(&name, nodes.iter().filter(|node| node.selected).count()).await;
         checked.and(self.clean_up().await)
     }
@@ -61,9 +61,9 @@ impl<'a> Preflight<'a> {
         let image = &self.api.spec.program.image;
         self.check().await?;
         self.api.events.note(format!("no node has {image} yet; pulling it"));
-        let pulled = match self.pull_once().await? {
+        let pulled = match self.pull_once(None).await? {
             // The scheduler has learnt this too, and chooses another architecture if there is one.
-            Err(error) if format!("{error:#}").contains(NO_BUILD) => self.pull_once().await?,
+            Err(error) if format!("{error:#}").contains(NO_BUILD) => self.pull_once(None).await?,
             pulled => pulled,
         };
         match pulled {
@@ -72,9 +72,15 @@ impl<'a> Preflight<'a> {
         }
     }
 
-    /// The inner result tells whether the trial pod has started.
-    async fn pull_once(&self) -> Result<Result<()>> {
-        let name = self.start_trial().await?;
+    /// Has a node of this architecture ask the registry. If that fails, the cluster keeps its build.
+    pub(crate) async fn pull_again(&self, architecture: &str) -> Result<()> {
+        self.check().await?;
+        self.pull_once(Some(architecture)).await.map(drop)
+    }
+
+    /// The inner result tells whether the trial pod has started. See [`Self::start_trial`] for `renewed`.
+    async fn pull_once(&self, renewed: Option<&str>) -> Result<Result<()>> {
+        let name = self.start_trial(renewed).await?;
         let pods = self.api.collection::<Pod>();
         let Api { client, events, .. } = self.api;
         let pulled =
@@ -91,10 +97,18 @@ impl<'a> Preflight<'a> {
         Ok(())
     }
 
-    async fn start_trial(&self) -> Result<String> {
+    /// `renewed` is the architecture whose build the pod pulls again.
+    async fn start_trial(&self, renewed: Option<&str>) -> Result<String> {
         let name = unique_name("map-pull");
         self.trial.replace(Some(name.clone()));
-        self.api.create(&pod::trial(self.api.spec, &name)).await.map(|_| name)
+        let mut pod = pod::trial(self.api.spec, &name);
+        if let Some((architecture, spec)) = renewed.zip(pod.spec.as_mut()) {
+            spec.containers[0].image_pull_policy = Some("Always".into());
+            spec.node_selector
+                .get_or_insert_default()
+                .insert("kubernetes.io/arch".into(), architecture.into());
+        }
+        self.api.create(&pod).await.map(|_| name)
     }
 
     /// Fails if all of the `selected` nodes lack a directory. One that is off may have it.

@@ -29,13 +29,24 @@ pub(super) async fn pull(api: Api<'_>, refusal: anyhow::Error) -> Result<()> {
         let advice = "build it on a node, use `gaggle image load`, or for a private image run";
         return Err(refusal.context(format!("{failure}: {advice} `docker login {registry}`")));
     };
-    api.events.note(format!("pulling {image} with your Docker login for {registry}"));
     let advice = "check its name and your `docker login`, or run `docker pull` on a node";
-    request(api, image, login).await.with_context(|| format!("{failure} with your login: {advice}"))
+    request(api, login, "IfNotPresent").await.with_context(|| format!("{failure} with your login: {advice}"))
 }
 
-async fn request(Api { client, .. }: Api<'_>, image: &str, login: Login) -> Result<()> {
-    let body = json!({"name": image, "username": login.username, "password": login.password});
+/// Has the node ask the registry for an image that the cluster has, if the user has a login.
+pub(super) async fn pull_again(api: Api<'_>) -> Result<()> {
+    let Some(login) = docker_login::find(docker_login::registry_of(&api.spec.program.image)).await? else {
+        return Ok(());
+    };
+    request(api, login, "Always").await
+}
+
+/// `policy` is as a pod's `imagePullPolicy`.
+async fn request(Api { client, spec, events, .. }: Api<'_>, login: Login, policy: &str) -> Result<()> {
+    let image = &spec.program.image;
+    events.note(format!("pulling {image} with your Docker login for {}", docker_login::registry_of(image)));
+    let body =
+        json!({"name": image, "username": login.username, "password": login.password, "policy": policy});
     let request = Request::post(format!("/gaggle/v1/namespaces/{}/image-pulls", client.namespace))
         .header(header::CONTENT_TYPE, JSON)
         .body(Body::from(body.to_string()))?;
