@@ -125,7 +125,7 @@ impl Home<'_> {
         for (name, value) in variables {
             let is_proxy = name.ends_with("_PROXY");
             let mut words = Vec::from_iter(value.split_whitespace());
-            if name.contains("INDEX") || name.contains("LINKS") {
+            if name.ends_with("_INDEX") || name.ends_with("_LINKS") {
                 for path in words.extract_if(.., |word| !word.contains("://") || word.contains("file://")) {
                     ensure!(
                         packages.pip.is_empty(),
