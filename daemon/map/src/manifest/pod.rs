@@ -145,7 +145,10 @@ impl Parts {
         if let Some((name, value)) = plan.image.findings.locale(&spec.program) {
             self.set(name, value);
         }
-        zone::mount(self, &spec.program);
+        if let Some((volume, mount)) = zone::mount(&spec.program) {
+            self.volumes.push(volume);
+            self.container.volume_mounts.get_or_insert_default().push(mount);
+        }
         self.annotations.insert(LARGE_SHM.into(), "true".into());
         // The reduce step has the references, but no inputs.
         let tasks = plan.tasks.iter().filter(|_| step == Step::Map).map(Some);

@@ -1,10 +1,9 @@
 //! The rules of the user's time zone, which many images lack. They travel in a ConfigMap.
 
-use super::pod::Parts;
 use crate::plan::digest;
 use crate::spec::{Program, Zone};
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::{ConfigMap, ConfigMapVolumeSource, Volume};
+use k8s_openapi::api::core::v1::{ConfigMap, ConfigMapVolumeSource, Volume, VolumeMount};
 use std::path::Path;
 
 const VOLUME: &str = "zone";
@@ -23,13 +22,15 @@ pub(crate) fn config_map(zone: &Zone) -> ConfigMap {
 }
 
 /// Puts the rules where the C library looks for the zone's name, unless a directory of the node is there.
-pub(super) fn mount(parts: &mut Parts, program: &Program) {
-    let Some(zone) = &program.zone else { return };
-    let path = format!("{}/{}", Zone::DIRECTORY, zone.name);
-    if program.mounts.iter().any(|mount| Path::new(&path).starts_with(&mount.path)) {
-        return;
+pub(super) fn mount(program: &Program) -> Option<(Volume, VolumeMount)> {
+    let zone = program.zone.as_ref()?;
+    let mount_path = format!("{}/{}", Zone::DIRECTORY, zone.name);
+    if program.mounts.iter().any(|mount| Path::new(&mount_path).starts_with(&mount.path)) {
+        return None;
     }
     let config_map = Some(ConfigMapVolumeSource { name: name(zone), ..Default::default() });
-    parts.volumes.push(Volume { name: VOLUME.into(), config_map, ..Volume::default() });
-    parts.mount(VOLUME, &path).sub_path = Some(KEY.into());
+    Some((
+        Volume { name: VOLUME.into(), config_map, ..Volume::default() },
+        VolumeMount { name: VOLUME.into(), mount_path, sub_path: Some(KEY.into()), ..VolumeMount::default() },
+    ))
 }

@@ -1,14 +1,20 @@
 //! Which build an image name stands for, so that all tasks run it and a rebuilt image makes its results outdated.
 
-use super::moved_tag;
 use super::preflight::Preflight;
+use super::private_image;
 use crate::cluster::Api;
+use crate::cluster::status::repository;
+use crate::inputs::registry::Registry;
 use crate::plan::{Identity, Image};
 use crate::runner::trial::Memo;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::query::Query;
+use std::time::Duration;
+use tokio::time::timeout;
 
+/// For a registry. Firewalls often drop packets silently.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(6);
 /// What release 0.2.0 calls itself.
 const OLD_VERSION: &str = "0.1.0";
 
@@ -37,7 +43,7 @@ pub(crate) async fn resolve(api: Api<'_>, preflight: &Preflight<'_>) -> Result<I
     // The nodes that have it may be off.
     image.entrypoint = image.entrypoint.take().or_else(|| Memo::of_entrypoint(api.spec, &image).recall());
     if is_complete(&image) {
-        image = moved_tag::follow(api, preflight, image).await?;
+        image = follow_tag(api, preflight, image).await?;
     } else {
         preflight.pull().await?;
         image = look_up(api, name).await?;
@@ -48,6 +54,46 @@ pub(crate) async fn resolve(api: Api<'_>, preflight: &Preflight<'_>) -> Result<I
         .with_context(|| format!("no node tells the entrypoint of {name}; upgrade gaggle on the nodes"))?;
     Memo::of_entrypoint(api.spec, &image).remember(entrypoint);
     warn_of_missing_build(api, &image).await?;
+    Ok(image)
+}
+
+/// Returns the image after the nodes have pulled what the registry has now. A user's own build stays.
+async fn follow_tag(api: Api<'_>, preflight: &Preflight<'_>, mut image: Image) -> Result<Image> {
+    let name = &api.spec.program.image;
+    if image.pulled.is_empty() {
+        return Ok(image);
+    }
+    let repository = repository(name);
+    let tag = name[repository.len()..].strip_prefix(':').unwrap_or("latest");
+    let answer = timeout(ANSWERS_WITHIN, Registry::of(repository).digest_of(tag)).await;
+    let digest = match answer.unwrap_or_else(|_| Err(anyhow!("it gave no answer"))) {
+        Ok(digest) => digest,
+        Err(error) => {
+            let why = error.root_cause();
+            api.events.note(format!(
+                "using the cluster's build of {name}, since its registry cannot be asked: {why}"
+            ));
+            return Ok(image);
+        }
+    };
+    for architecture in image.pulled.clone() {
+        let nodes = api.nodes(Some(format!("kubernetes.io/arch={architecture}"))).await?;
+        if image.has_digest(&architecture, &digest) || !nodes.iter().flatten().any(|node| node.selected) {
+            continue;
+        }
+        api.events.note(format!("the registry has a new build of {name}; pulling it"));
+        preflight.pull_again(&architecture).await?;
+        image = look_up(api, name).await?;
+        if !image.has_digest(&architecture, &digest) {
+            private_image::pull_again(api).await?;
+            image = look_up(api, name).await?;
+        }
+        ensure!(
+            image.has_digest(&architecture, &digest),
+            "the registry has a new build of {name}, {digest}, but no {architecture} node got it. Run `docker pull {name}` \
+             on one, or choose a build with --image {repository}@DIGEST"
+        );
+    }
     Ok(image)
 }
 

@@ -3,8 +3,7 @@
 pub(crate) mod environment;
 pub(crate) mod image;
 mod install;
-pub(crate) mod moved_tag;
-mod preflight;
+pub(crate) mod preflight;
 mod private_image;
 pub(crate) mod runner;
 pub(crate) mod status;

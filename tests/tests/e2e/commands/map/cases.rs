@@ -45,8 +45,7 @@ docker run --name rel busybox sh -ec 'mkdir -p /opt/bin /app/code; echo data > /
     printf "#!/bin/sh\necho scale=\$JEC\n" > /opt/bin/runit; chmod 755 /opt/entry.sh /opt/bin/runit'
 docker commit -c 'USER 1000' -c 'WORKDIR /app/code' -c 'ENTRYPOINT ["/opt/entry.sh", "{{word}} $$"]' rel rel:1
 image=rel:1; echo 1 > f
-exits 1 map -o out f -- runit {input}; says 'entrypoint (/opt/entry.sh' --keep-entrypoint
-ok map -o out --keep-entrypoint --on kubernetes.io/hostname=d2 --reduce 'cat {inputs}; runit' f -- runit {input}
+ok map -o out --on kubernetes.io/hostname=d2 --reduce 'cat {inputs}; runit' f -- runit {input}
 never_says 'is skipped'; [ "$(xargs < out/reduced)" = 'scale=1.05 scale=1.05' ]
 export PASSED='a "b" $(c) {{d}} \n'; echo first-proxy > proxy
 line='echo "$PASSED|$SET"; wc -c < /tmp/grid/x509; cp {input} tmp; cat tmp file ../up | xargs; stat -c "%a %u" /run/secrets/proxy /tmp/grid/x509'

@@ -13,6 +13,7 @@ pub mod overnight;
 pub mod packages;
 mod pipeline;
 mod root;
+mod software;
 mod storage;
 
 use super::{script, scripts};

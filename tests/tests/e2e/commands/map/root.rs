@@ -34,7 +34,7 @@ mkdir direct
 for file in "$data"/*.root; do over/opt/entry.sh root -l -b -q "muons.C(\"$file\",\"direct/${file##*/}\")"; done
 over/opt/entry.sh hadd direct.root direct/*; bins direct.root > expected; [ "$(awk '{ sum += $2 } END { print (sum > 2000) }' expected)" = 1 ]
 for file in "$data"/*.root; do echo "root://$server/$file"; done > addresses
-skim() { out=$1; shift; ok gaggle map --image root:1 --keep-entrypoint --include muons.C -o $out --reduce 'hadd {output}.root {inputs}' "$@" \
+skim() { out=$1; shift; ok gaggle map --image root:1 --include muons.C -o $out --reduce 'hadd {output}.root {inputs}' "$@" \
     -- root -l -b -q 'muons.C("{input}","{output}")'; says '6 files: 6 done'; bins $out/reduced.root | diff expected -; }
 "#;
 

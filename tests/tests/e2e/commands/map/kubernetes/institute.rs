@@ -59,7 +59,7 @@ pub const DELAYS: &str = r#"
 mkdir in; for n in 1 2 3 4 5; do head -c 300000 /dev/urandom > in/$n; done
 line='until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo $A $(id -u); cat "$1"'
 throttle
-start -o out "${new_claim[@]}" --cpu 1.2 --keep-entrypoint --reduce 'cat {inputs} | sha256sum' in/* -- sh -c "$line" sh {input}
+start -o out "${new_claim[@]}" --cpu 1.2 --reduce 'cat {inputs} | sha256sum' in/* -- sh -c "$line" sh {input}
 soon says 'is throttling requests'; release
 soon says 'waiting for the registry'; mirror
 soon lists pods 'map-.....-0-.*Running'
@@ -115,9 +115,12 @@ pub const IMAGES: &str = r#"
 claim; container=$(docker create busybox); docker commit -c 'USER 5' -c 'ENTRYPOINT ["env", "A=set"]' $container ana:1
 for name in alice/ana:1 group/ana:1; do docker tag ana:1 $registry/$name; docker push -q $registry/$name; docker tag ana:1 $name; done
 image=alice/ana:1; ok map -o out --param n=1 -- echo {n}
-image=group/ana:1; ok map -o own --keep-entrypoint --param n=2 -- sh -c 'echo $A {n}'; is 'set 2' own/n-2; never_says Warning 'is skipped'
+image=group/ana:1; ok map -o own --param n=2 -- sh -c 'echo $A {n}'; is 'set 2' own/n-2; never_says Warning 'is skipped'
 kubectl get jobs -o yaml | grep 'image: group/ana@sha256:'
-DOCKER_HOST=unix://$PWD/none exits 1 map -o out --keep-entrypoint --param n=2 -- echo {n}; says 'docker pull group/ana:1'
+blind() { XDG_CACHE_HOME=$PWD/cache DOCKER_HOST=unix://$PWD/none https_proxy=http://127.0.0.1:1 HTTPS_PROXY=http://127.0.0.1:1 \
+    no_proxy=${server%:*} NO_PROXY=${server%:*} "$@"; }
+blind exits 1 map -o out --param n=2 -- echo {n}; says 'docker pull group/ana:1'
+image=user:1 blind ok map -o out --param n=2 -- sh -c 'echo $LANG {n}'; is 'C.UTF-8 2' out/n-2
 mkdir -p arm/bin; cp /bin/busybox arm/bin/sh; printf '\267' | dd of=arm/bin/sh bs=1 seek=18 conv=notrunc
 image=arm:1; tar -C arm -c --mode=a+rX . | docker import -c 'USER 5' - $image; push $image
 exits 1 map -o out --param n=3 -- echo {n}; says 'exec format error' '--on kubernetes.io/arch=amd64'

@@ -79,6 +79,11 @@ fn a_run_moves_between_the_clusters() -> Result<()> {
 }
 
 #[test]
+fn full_images_and_time_zones_are_as_on_gaggle() -> Result<()> {
+    run(&[("images", institute::IMAGES), ("zone", &format!("claim{}", super::software::ZONE))])
+}
+
+#[test]
 fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
     run(&[
         ("results", cases::RESULTS),
@@ -92,7 +97,7 @@ fn full_options_and_results_are_as_on_gaggle() -> Result<()> {
 #[test]
 fn full_an_institutes_rules_only_delay_a_run() -> Result<()> {
     let delays = in_institute("", institute::DELAYS);
-    run(&[("images", institute::IMAGES), ("policy", institute::POLICY), ("institute", &delays)])
+    run(&[("policy", institute::POLICY), ("institute", &delays)])
 }
 
 /// `GAGGLE_TASKS` sets their number. The quota admits half as many pods.
