@@ -50,9 +50,11 @@ impl Namespace for ApiNamespace<'_> {
         let acquired = self.lock.acquire(waiting).await;
         if let (Some("Forbidden"), Err(error)) = (reason(&acquired), &acquired) {
             self.may_hold.set(false);
-            let warning = "do not start this command twice at once, since it has no lock";
-            self.api.events.warn(format!("{warning}: {}", error.root_cause()));
-            return Ok(());
+            anyhow::bail!(
+                "without its lock, two commands could write the same results: {}. Ask an administrator for the role `edit`, \
+                 or for the right to get, create and delete Leases",
+                error.root_cause()
+            );
         }
         // The waves of a head start share this lock, and another may have released it meanwhile.
         self.may_hold.set(true);

@@ -192,14 +192,11 @@ impl<'a> Helper<'a> {
                 self.profile.replace(pinned);
                 Ok((pod, digest.into()))
             }
-            Err(Obstacle::NoImage(_)) => {
-                self.api.events.warn(format!(
-                    "the node knows {name} as {}, and its own repository lacks that digest. Each task pulls the tag, so do \
-                     not push it during the run",
-                    printable(reported)
-                ));
-                Ok((self.relaunch(&self.profile()).await?, digest.into()))
-            }
+            Err(Obstacle::NoImage(_)) => Err(anyhow!(
+                "the node knows {name} as {0}, and its own repository lacks that digest, so the tasks could run different \
+                 builds. Pass --image {0}, or name a digest of your repository",
+                printable(reported)
+            )),
             Err(obstacle) => Err(self.explain(obstacle)),
         }
     }

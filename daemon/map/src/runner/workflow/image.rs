@@ -116,21 +116,21 @@ async fn warn_of_missing_build(api: Api<'_>, image: &Image) -> Result<()> {
 }
 
 /// Compares the image that tasks have run with the present one.
-pub(crate) async fn warn_of_rebuild(api: Api<'_>, before: &Image) {
+pub(crate) async fn check_rebuild(api: Api<'_>, before: &Image) -> Result<()> {
     let name = &api.spec.program.image;
-    let Ok(now) = look_up(api, name).await else { return };
+    let Ok(now) = look_up(api, name).await else { return Ok(()) };
     if before.builds.iter().all(|(architecture, id)| now.builds.get(architecture).is_none_or(|new| new == id))
     {
-        return;
+        return Ok(());
     }
     let nodes = api.nodes(None).await.ok().flatten();
-    match nodes.is_some_and(|nodes| nodes.iter().all(|node| !node.version.ends_with(OLD_VERSION))) {
-        true => api.events.note(format!(
-            "{name} was rebuilt during the run; all results are from the build that the run began with"
-        )),
-        false => api.events.warn(format!(
-            "{name} was rebuilt during the run, and nodes with release 0.2.0 may have run the new build. \
-             Upgrade them, and repeat the command with --force"
-        )),
-    }
+    ensure!(
+        nodes.is_some_and(|nodes| nodes.iter().all(|node| !node.version.ends_with(OLD_VERSION))),
+        "{name} was rebuilt during the run, and nodes with release 0.2.0 may have run the new build. \
+         Upgrade them, and repeat the command with --force"
+    );
+    api.events.note(format!(
+        "{name} was rebuilt during the run; all results are from the build that the run began with"
+    ));
+    Ok(())
 }

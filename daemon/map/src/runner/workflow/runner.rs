@@ -232,9 +232,11 @@ impl Runner for Workflows<'_> {
     }
 
     async fn close(&self) -> Result<()> {
-        if let Some(used) = self.used.take().filter(|image| image.environment.is_none()) {
-            image::warn_of_rebuild(self.api, &used).await;
-        }
-        self.installer.clean_up().await.and(self.preflight.clean_up().await).and(self.trials.clean_up().await)
+        let rebuilt = match self.used.take().filter(|image| image.environment.is_none()) {
+            Some(used) => image::check_rebuild(self.api, &used).await,
+            None => Ok(()),
+        };
+        let cleaned = self.installer.clean_up().await.and(self.preflight.clean_up().await);
+        rebuilt.and(cleaned).and(self.trials.clean_up().await)
     }
 }

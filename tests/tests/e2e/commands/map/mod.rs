@@ -113,7 +113,7 @@ gaggle apply -f - <<END
  rules: [{apiGroups: ["", argoproj.io], resources: ["*"], verbs: ["*"]}]}
 END
 gaggle kubeconfig --user ben --role no-leases -n default > ben
-ok gaggle --kubeconfig ben map --image tool:1 -o out --param n=2 -- echo {n}; says 'it has no lock' '1 done'
+exits 1 gaggle --kubeconfig ben map --image tool:1 -o out --param n=2 -- echo {n}; says 'without its lock' 'delete Leases'
 "#;
 
 /// No node has the image at first. Its build must be known before the first run, or the second would repeat it.
