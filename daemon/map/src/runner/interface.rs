@@ -34,8 +34,8 @@ pub(crate) trait Runner {
     /// The submissions that use the volume. It may leave out those that ended before the first call and need no clean-up.
     async fn list(&self) -> Result<Vec<Submission>>;
 
-    /// The tasks of a submission that have begun. Empty if it was deleted, or if a marker is proof of success.
-    async fn states(&self, name: &str) -> Result<HashMap<String, State>>;
+    /// The tasks of a submission that have begun. Empty if a marker is proof of success. `None` if it was deleted.
+    async fn states(&self, name: &str) -> Result<Option<HashMap<String, State>>>;
 
     async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>>;
 

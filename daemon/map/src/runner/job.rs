@@ -135,8 +135,8 @@ impl Runner for Jobs<'_> {
         self.api.fold(&format!("{LABEL}={}", self.api.spec.volume), "", add).await
     }
 
-    async fn states(&self, _: &str) -> Result<HashMap<String, State>> {
-        Ok(HashMap::new())
+    async fn states(&self, _: &str) -> Result<Option<HashMap<String, State>>> {
+        Ok(Some(HashMap::new()))
     }
 
     async fn divide<'a>(&self, _: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {

@@ -90,14 +90,18 @@ impl<'a> Cache<'a> {
             }
         }
         // A pod that has succeeded by now may have been writing during the first listing.
-        if states.values().any(|states| !states.is_empty()) {
+        if states.values().flatten().any(|states| !states.is_empty()) {
             let seen: HashSet<_> = found.into_iter().map(|stored| (stored.key, stored.workflow)).collect();
             found = list().await?;
             found.retain(|stored| seen.contains(&(stored.key.clone(), stored.workflow.clone())));
         }
         let common = &Common::new();
         let apply = |stored: Stored| {
-            let phase = states.get(&stored.workflow).and_then(|states| Some(states.get(&stored.key)?.phase));
+            let phase = states.get(&stored.workflow).and_then(|states| match states {
+                Some(states) => Some(states.get(&stored.key)?.phase),
+                // Only the Workflow knew whether the pod stored all its files.
+                None => Some(Phase::Failed),
+            });
             self.apply(decide::verdict(stored.seal(), phase, can_write), stored, common)
         };
         for_each(found, apply).await

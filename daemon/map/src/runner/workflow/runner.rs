@@ -156,16 +156,15 @@ impl Runner for Workflows<'_> {
         Ok(submissions)
     }
 
-    async fn states(&self, name: &str) -> Result<HashMap<String, State>> {
+    async fn states(&self, name: &str) -> Result<Option<HashMap<String, State>>> {
         let found = self.api.ride_out(async || self.api.client.get(WORKFLOWS, name).await).await;
         if reason(&found) != Some("NotFound") {
-            return Ok(status::states(&found?));
+            return Ok(Some(status::states(&found?)));
         }
-        self.api.events.warn(format!(
-            "{name} was deleted before its results were collected, so a failure to store one would go unnoticed; \
-             --force runs the tasks again"
+        self.api.events.note(format!(
+            "{name} was deleted before its results were collected; they may be incomplete, so those tasks run again"
         ));
-        Ok(HashMap::new())
+        Ok(None)
     }
 
     async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
@@ -206,7 +205,7 @@ impl Runner for Workflows<'_> {
             false => Ok(None),
         };
         let why_no_pod = async || {
-            let states = self.states(name).await?.into_values();
+            let states = self.states(name).await?.unwrap_or_default().into_values();
             let waiting = states.filter(|state| !state.phase.is_finished() && !state.message.is_empty());
             Ok(waiting.map(|state| state.message).min())
         };

@@ -246,12 +246,12 @@ impl Runner for Client<'_> {
         self.request(|cluster| Ok(cluster.submitted.iter().rev().map(listed).collect())).await
     }
 
-    async fn states(&self, name: &str) -> Result<HashMap<String, State>> {
+    async fn states(&self, name: &str) -> Result<Option<HashMap<String, State>>> {
         let known = |mut cluster: RefMut<'_, Cluster>| match cluster.kind {
             Kind::Workflow => find(&mut cluster, name).map(|it| states(it)),
-            Kind::Job => None,
+            Kind::Job => Some(HashMap::new()),
         };
-        Ok(self.request(known).await.unwrap_or_default())
+        Ok(self.request(known).await)
     }
 
     async fn divide<'a>(&self, _: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {

@@ -100,7 +100,7 @@ const FROZEN: &str = r#"
 start -o out --timeout 20 --on kubernetes.io/hostname=d1 --param n=1 -- sh -c 'for i in 1 2 3 4 5 6 7 8; do sleep 1; done; echo {n}'
 soon lists pods 'map-.*Running'; gaggle pause; soon says 'has frozen its tasks'; sleep 21; gaggle resume; ends 0
 name=$(map -o late --detach --param n=1 -- echo {n}); gaggle workflow wait $name; gaggle delete workflow $name
-ok map -o late --param n=1 -- echo {n}; says "$name was deleted before" '1 up to date'
+ok map -o late --param n=1 -- echo {n}; says "$name was deleted before" '1 done, 0 up to date'
 "#;
 
 #[test]
