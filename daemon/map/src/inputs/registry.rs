@@ -21,6 +21,10 @@ const MAX_BYTES: usize = 4 << 20;
 const ACCEPTED: &str = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json, */*";
 
+#[derive(Debug, thiserror::Error)]
+#[error("it needs TLS and a `docker login`")]
+pub(crate) struct NeedsLogin;
+
 /// One repository.
 pub(crate) struct Registry {
     /// As `docker login` names it.
@@ -135,7 +139,7 @@ impl Registry {
         let login = if is_secure { docker_login::find(&self.name).await? } else { None };
         let basic =
             login.map(|it| format!("Basic {}", STANDARD.encode(format!("{}:{}", it.username, it.password))));
-        let Some(realm) = realm else { return basic.context("it needs TLS and a `docker login`") };
+        let Some(realm) = realm else { return Ok(basic.ok_or(NeedsLogin)?) };
         let address = token_address(realm, parameter(challenge, "service"), &self.path);
         let answer = body(send("GET", &address, basic).await?).await.context("it gives no token")?;
         Ok(format!("Bearer {}", token(&answer).context("it gives no token")?))

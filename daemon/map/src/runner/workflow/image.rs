@@ -4,7 +4,7 @@ use super::preflight::Preflight;
 use super::private_image;
 use crate::cluster::Api;
 use crate::cluster::status::repository;
-use crate::inputs::registry::Registry;
+use crate::inputs::registry::{NeedsLogin, Registry};
 use crate::plan::{Identity, Image};
 use crate::runner::trial::Memo;
 use anyhow::{Context, Result, anyhow, ensure};
@@ -69,6 +69,10 @@ async fn follow_tag(api: Api<'_>, preflight: &Preflight<'_>, mut image: Image) -
     let digest = match answer.unwrap_or_else(|_| Err(anyhow!("it gave no answer"))) {
         Ok(digest) => digest,
         Err(error) => {
+            // A node's Docker may be set up to send a login without TLS.
+            if error.is::<NeedsLogin>() && private_image::pull_again(api).await? {
+                return look_up(api, name).await;
+            }
             let why = error.root_cause();
             api.events.note(format!(
                 "using the cluster's build of {name}, since its registry cannot be asked: {why}"

@@ -33,12 +33,12 @@ pub(super) async fn pull(api: Api<'_>, refusal: anyhow::Error) -> Result<()> {
     request(api, login, "IfNotPresent").await.with_context(|| format!("{failure} with your login: {advice}"))
 }
 
-/// Has the node ask the registry for an image that the cluster has, if the user has a login.
-pub(super) async fn pull_again(api: Api<'_>) -> Result<()> {
+/// Has the node ask the registry for an image that the cluster has. Returns `false` if the user has no login.
+pub(super) async fn pull_again(api: Api<'_>) -> Result<bool> {
     let Some(login) = docker_login::find(docker_login::registry_of(&api.spec.program.image)).await? else {
-        return Ok(());
+        return Ok(false);
     };
-    request(api, login, "Always").await
+    request(api, login, "Always").await.map(|()| true)
 }
 
 /// `policy` is as a pod's `imagePullPolicy`.

@@ -55,8 +55,8 @@ publish() {
 }
 run() { map -o out --param n=1 -- sh -c 'echo $BUILD # {n}'; }
 publish 1$password; ok run; is 1$password out/n-1
-ok run; says '1 up to date'; never_says pulling registry
-publish 2$password; ok run; says 'a new build' '1 done'; is 2$password out/n-1
+ok run; says '1 up to date'; never_says 'a new build' 'cannot be asked'
+publish 2$password; ok run; says pulling '1 done'; is 2$password out/n-1
 "#;
 
 const OWN_BUILD: &str = r#"
