@@ -109,7 +109,7 @@ ok run --lock own.lock; is '2.0 1' ann/n-1; grep -A1 own==2.0 own.lock | grep ha
 list=pre.txt ok run; is '3.0rc1 1' ann/n-1
 
 # An earlier release wrote no hashes for this index.
-sed -e '/--hash/d' -e 's/ \\$//' own.lock > old.lock; no cmp old.lock own.lock
+sed -e '/--hash/d' -e 's/ \\$//' own.lock > old.lock; chown nobody old.lock; no cmp old.lock own.lock
 ok run --lock old.lock; says 'lacks hashes'; cmp old.lock own.lock; is '2.0 1' ann/n-1
 
 curl -s $server/rebuild
