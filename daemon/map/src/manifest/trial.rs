@@ -1,6 +1,6 @@
 //! The pods that try an image before its first run.
 
-use super::job::{self, CONTAINER, Profile};
+use super::job::{self, Profile};
 use super::pod::{self, DATA, Parts};
 use crate::plan::Image;
 use crate::spec::Spec;
@@ -8,8 +8,9 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 
 /// What an entrypoint gets to start its command.
 pub(crate) const SECONDS: u64 = 60;
-pub(crate) const SCRIPT: &str = include_str!("shell/trial.sh");
+pub(crate) const CONTAINER: &str = "trial";
 
+const SCRIPT: &str = include_str!("shell/trial.sh");
 const DIRECTORY: &str = "/gaggle/trial";
 /// Ends the pod of a client that was killed. It includes the time for the image to arrive.
 const MAX_SECONDS: i64 = 6 * 3600;
@@ -50,8 +51,7 @@ pub(crate) fn of_unknown_entrypoint(spec: &Spec) -> Parts {
 }
 
 /// `profile` is set on Kubernetes, where the pod has the size of the helper. On gaggle it has that of a task.
-pub(crate) fn pod(spec: &Spec, profile: Option<&Profile>, name: &str, mut parts: Parts) -> Pod {
-    parts.container.name = CONTAINER.into();
+pub(crate) fn pod(spec: &Spec, profile: Option<&Profile>, name: &str, parts: Parts) -> Pod {
     let mut pod = match profile {
         Some(profile) => {
             let mut profile = Profile { single_node_claim: None, declines_sidecars: true, ..profile.clone() };
@@ -61,6 +61,12 @@ pub(crate) fn pod(spec: &Spec, profile: Option<&Profile>, name: &str, mut parts:
         None => pod::single(spec, name, parts),
     };
     let inner = pod.spec.get_or_insert_default();
+    inner.containers[0].name = CONTAINER.into();
+    inner.tolerations.get_or_insert_default().push(pod::toleration(
+        "node.kubernetes.io/unreachable",
+        "NoExecute",
+        Some(0),
+    ));
     inner.volumes.get_or_insert_default().retain(|volume| volume.name != DATA);
     inner.automount_service_account_token = Some(false);
     inner.active_deadline_seconds = Some(MAX_SECONDS);

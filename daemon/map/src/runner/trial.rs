@@ -1,13 +1,13 @@
 //! Tries an image in a container before its first run. The user's cache keeps the findings.
 
 use crate::cluster::{Api, reason, status, unique_name};
-use crate::manifest::job::{CONTAINER, Profile};
+use crate::manifest::job::Profile;
 use crate::manifest::pod::{Parts, command_line};
-use crate::manifest::trial;
+use crate::manifest::trial::{self, CONTAINER};
 use crate::plan::trial::{Finding, Findings};
 use crate::plan::{Image, Plan, architecture_advice, digest};
 use crate::spec::Spec;
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use gaggle_client_base::failure::Usage;
 use gaggle_client_base::platform;
 use gaggle_client_base::pod::started;
@@ -106,22 +106,21 @@ impl<'a> Trials<'a> {
     async fn run_script(&self, image: &Image, profile: Option<&Profile>) -> Result<Findings> {
         let spec = self.api.spec;
         let name = &spec.program.image;
-        let failed = |why: String| {
-            let advice = architecture_advice(&why).map(|advice| format!("\n{advice}")).unwrap_or_default();
-            anyhow!("cannot run `sh` in the image {name}: {}{advice}", printable(&why))
-        };
         for _ in 0..MAX_ATTEMPTS {
             let mut parts = trial::of_image(spec, image);
             parts.container.termination_message_policy = Some("FallbackToLogsOnError".into());
-            let Some(end) = self.run(parts, profile).await.map_err(|error| failed(format!("{error:#}")))?
-            else {
-                continue;
-            };
+            let end =
+                self.run(parts, profile).await.with_context(|| format!("cannot try the image {name}"))?;
+            let Some(end) = end else { continue };
             match end.exit_code {
                 0 => return Ok(Findings::parse(&end.message.unwrap_or_default())),
                 // It was stopped.
                 137 | 143 => {}
-                code => return Err(failed(end.message.unwrap_or_else(|| format!("exit code {code}")))),
+                code => {
+                    let why = end.message.unwrap_or_else(|| format!("exit code {code}"));
+                    let advice = architecture_advice(&why).unwrap_or("Choose an image that has it");
+                    bail!("cannot run `sh` in the image {name}: {}\n{advice}", printable(why.trim()));
+                }
             }
         }
         bail!(
@@ -159,8 +158,11 @@ impl<'a> Trials<'a> {
             None => self.api.create_within_quota(&pod).await?,
         };
         let pods = self.api.collection::<Pod>();
-        started(&client.connection, &pods, &name, CONTAINER, |why| events.note(why)).await?;
-        let end = timeout(ENDS_WITHIN, self.await_end(&name)).await.unwrap_or(Ok(None))?;
+        let end = match started(&client.connection, &pods, &name, CONTAINER, |why| events.note(why)).await {
+            Ok(()) => timeout(ENDS_WITHIN, self.await_end(&name)).await.unwrap_or(Ok(None))?,
+            Err(_) if self.api.get::<Pod>(&name).await?.is_none() => None,
+            Err(error) => return Err(error),
+        };
         self.clean_up().await.map(|()| end)
     }
 
@@ -169,9 +171,11 @@ impl<'a> Trials<'a> {
             let Some(pod) = self.api.ride_out(async || self.api.get::<Pod>(name).await).await? else {
                 return Ok(None);
             };
-            if status::has_exited(&pod) {
-                let mut containers = pod.status.into_iter().flat_map(|it| it.container_statuses).flatten();
-                return Ok(containers.find(|it| it.name == CONTAINER).and_then(|it| it.state?.terminated));
+            let has_ended = status::has_ended(&pod);
+            let mut containers = pod.status.into_iter().filter_map(|it| it.container_statuses).flatten();
+            let end = containers.find(|it| it.name == CONTAINER).and_then(|it| it.state?.terminated);
+            if has_ended || end.is_some() {
+                return Ok(end);
             }
             sleep(POLL).await;
         }
