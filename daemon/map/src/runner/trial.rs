@@ -144,7 +144,7 @@ impl<'a> Trials<'a> {
     /// `None` if the pod was lost, or has not ended in time.
     async fn run(&self, parts: Parts, profile: Option<&Profile>) -> Result<Option<ContainerStateTerminated>> {
         let Api { client, spec, events, .. } = self.api;
-        let name = unique_name("map-trial");
+        let name = unique_name("image-trial");
         self.pod.replace(Some(name.clone()));
         let pod = trial::pod(spec, profile, &name, parts);
         // A quota may need requests.

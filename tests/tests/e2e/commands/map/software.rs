@@ -32,7 +32,7 @@ build() {
 line='echo calib=${CALIB:-none} # {n}'
 run() { map -o out --param n=1 "$@" -- $before sh -c "$line"; }
 build 'exec "$@"'
-ok run; is calib=2012 out/n-1; never_says skipped; no lists pods map-trial
+ok run; is calib=2012 out/n-1; never_says skipped; no lists pods image-trial
 ok run --keep-entrypoint; says '1 up to date'; ok run --dry-run; says /entry
 before=/entry ok run; is calib=2012 out/n-1
 build 'exec wc "$@"'; ok run; says 'does not run its arguments'; is calib=none out/n-1
