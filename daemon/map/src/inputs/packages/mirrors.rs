@@ -99,6 +99,12 @@ impl Mirrors {
     }
 }
 
+/// Whether a local source of packages is missing or empty, so that pip takes nothing from it either.
+fn offers_nothing(source: &str) -> bool {
+    let path = Path::new(source.rsplit("file://").next().unwrap_or(source));
+    path.is_absolute() && !path.is_file() && std::fs::read_dir(path).into_iter().flatten().next().is_none()
+}
+
 impl Home<'_> {
     pub(super) fn mirrors(&self, packages: &Packages, events: &Events) -> Result<Mirrors> {
         let mut logins = packages.logins.clone();
@@ -128,7 +134,7 @@ impl Home<'_> {
             if name.ends_with("_INDEX") || name.ends_with("_LINKS") {
                 for path in words.extract_if(.., |word| !word.contains("://") || word.contains("file://")) {
                     ensure!(
-                        packages.pip.is_empty(),
+                        packages.pip.is_empty() || offers_nothing(path),
                         "the nodes cannot install from {path}, which pip's or uv's settings name, and might take other \
                          packages of the same names. Serve it over HTTP, or take it out of those settings"
                     );

@@ -157,7 +157,7 @@ fn mirrors_come_from_files_and_variables_and_only_their_credentials_travel() {
         (
             ".config/pip/pip.conf",
             "[global]\nindex_url = https://ann:it's@own.invalid/simple\nextra-index-url =\n  https://a.invalid\n  \
-             /opt/wheels\n[download]\nindex-url = https://other.invalid\n",
+             @/wheels\n[download]\nindex-url = https://other.invalid\n",
         ),
         (
             ".condarc",
@@ -169,7 +169,8 @@ fn mirrors_come_from_files_and_variables_and_only_their_credentials_travel() {
         ),
     ] {
         std::fs::create_dir_all(dir.path().join(file).parent().unwrap()).unwrap();
-        std::fs::write(dir.path().join(file), text).unwrap();
+        std::fs::write(dir.path().join(file), text.replace("@/", &format!("{}/", dir.path().display())))
+            .unwrap();
     }
     let variables = &|name: &str| (name == "https_proxy").then(|| "http://localhost:1".to_owned());
     let home = Home { dir: dir.path().into(), system: dir.path().join("etc"), variables };
@@ -190,8 +191,11 @@ fn mirrors_come_from_files_and_variables_and_only_their_credentials_travel() {
     assert!(mirrors.channels == ["lab"]);
     let warnings = said(|events| drop(home.mirrors(&Packages::default(), events)));
     assert!(warnings.contains("HTTPS_PROXY is on this computer's loopback"));
-    let refusal = home.mirrors(&read_one("r.txt", "six").unwrap().0, &silent()).err().unwrap();
-    assert!(refusal.to_string().contains("cannot install from /opt/wheels"));
+    let refusal = || home.mirrors(&read_one("r.txt", "six").unwrap().0, &silent()).err();
+    std::fs::create_dir(dir.path().join("wheels")).unwrap();
+    assert!(refusal().is_none(), "an empty directory changes no choice");
+    std::fs::write(dir.path().join("wheels/six-9-py3-none-any.whl"), "").unwrap();
+    assert!(refusal().unwrap().to_string().contains("/wheels, which pip's or uv's settings name"));
     assert!(warnings.contains("the token for c.invalid is not used") && !warnings.contains("tk-1"));
 }
 
