@@ -50,6 +50,14 @@ impl Image {
         digests.is_some_and(|digests| digests.contains(digest))
     }
 
+    /// The id of an architecture's build, if that is its only digest. Docker's containerd store shows the user's own
+    /// builds so, as well as pulled ones.
+    pub(crate) fn unproven_build(&self, architecture: &str) -> Option<&String> {
+        self.builds
+            .get(architecture)
+            .filter(|id| self.identity.0.get(*id).into_iter().flatten().all(|digest| digest == *id))
+    }
+
     /// Its entrypoint, if it has one that the user has not asked for.
     pub(crate) fn unnamed_entrypoint(&self, program: &Program) -> Option<&[String]> {
         self.entrypoint
@@ -109,6 +117,15 @@ impl fmt::Display for Identity {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+
+    #[test]
+    fn a_digest_that_is_the_id_does_not_prove_a_pull() {
+        let unproven = |digests: Value| {
+            let image = json!({"builds": {"amd64": "id"}, "digests": {"id": digests}});
+            serde_json::from_value::<Image>(image).unwrap().unproven_build("amd64").is_some()
+        };
+        assert!(unproven(json!(["id"])) && !unproven(json!(["id", "manifest"])));
+    }
 
     #[test]
     fn every_build_must_have_the_digest() {

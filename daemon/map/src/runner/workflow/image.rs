@@ -70,7 +70,9 @@ async fn follow_tag(api: Api<'_>, preflight: &Preflight<'_>, mut image: Image) -
         Ok(digest) => digest,
         Err(error) => {
             // A node's Docker may be set up to send a login without TLS.
-            if error.is::<NeedsLogin>() && private_image::pull_again(api).await? {
+            let is_proven =
+                image.pulled.iter().all(|architecture| image.unproven_build(architecture).is_none());
+            if error.is::<NeedsLogin>() && is_proven && private_image::pull_again(api).await? {
                 return look_up(api, name).await;
             }
             let why = error.root_cause();
@@ -83,6 +85,16 @@ async fn follow_tag(api: Api<'_>, preflight: &Preflight<'_>, mut image: Image) -
     for architecture in image.pulled.clone() {
         let nodes = api.nodes(Some(format!("kubernetes.io/arch={architecture}"))).await?;
         if image.has_digest(&architecture, &digest) || !nodes.iter().flatten().any(|node| node.selected) {
+            continue;
+        }
+        if let Some(id) = image.unproven_build(&architecture)
+            && !timeout(ANSWERS_WITHIN, Registry::of(repository).digest_of(id))
+                .await
+                .is_ok_and(|known| known.is_ok())
+        {
+            api.events.note(format!(
+                "using the cluster's build of {name}, which its registry does not have; `docker pull` on a node replaces it"
+            ));
             continue;
         }
         api.events.note(format!("the registry has a new build of {name}; pulling it"));
