@@ -96,12 +96,21 @@ impl<'a> Cache<'a> {
             found.retain(|stored| seen.contains(&(stored.key.clone(), stored.workflow.clone())));
         }
         let common = &Common::new();
+        // Only its Workflow knew whether a pod stored all its files. Release 0.2.0 sealed no result that it collected.
+        let is_unconfirmed = |stored: &Stored| {
+            stored.seal() == Seal::Missing
+                && matches!(states.get(&stored.workflow), Some(None))
+                && self.run.plan.task(&stored.key).is_none_or(|task| task.key == stored.key)
+        };
+        for name in BTreeSet::from_iter(found.iter().filter(|it| is_unconfirmed(it)).map(|it| &it.workflow)) {
+            self.run.events.note(format!(
+                "{name} was deleted before its results were collected; they may be incomplete, so those tasks run again"
+            ));
+        }
         let apply = |stored: Stored| {
-            let phase = states.get(&stored.workflow).and_then(|states| match states {
-                Some(states) => Some(states.get(&stored.key)?.phase),
-                // Only the Workflow knew whether the pod stored all its files.
-                None => Some(Phase::Failed),
-            });
+            let known = states.get(&stored.workflow).and_then(|states| states.as_ref()?.get(&stored.key));
+            let phase =
+                if is_unconfirmed(&stored) { Some(Phase::Failed) } else { known.map(|state| state.phase) };
             self.apply(decide::verdict(stored.seal(), phase, can_write), stored, common)
         };
         for_each(found, apply).await

@@ -36,6 +36,7 @@ pub(crate) async fn look_up(Api { client, .. }: Api<'_>, name: &str) -> Result<I
 }
 
 /// Has a node pull the image if none has it, or if its tag has moved. A misspelt name fails here, before anything is uploaded.
+/// A known build that cannot be had is returned without an entrypoint.
 pub(crate) async fn resolve(api: Api<'_>, preflight: &Preflight<'_>) -> Result<Image> {
     let name = &api.spec.program.image;
     let is_complete = |image: &Image| !image.id.is_empty() && image.entrypoint.is_some();
@@ -45,8 +46,15 @@ pub(crate) async fn resolve(api: Api<'_>, preflight: &Preflight<'_>) -> Result<I
     if is_complete(&image) {
         image = follow_tag(api, preflight, image).await?;
     } else {
-        preflight.pull().await?;
-        image = look_up(api, name).await?;
+        match preflight.pull().await {
+            Ok(()) => image = look_up(api, name).await?,
+            // Stored results outlive their image.
+            Err(error) if !image.id.is_empty() && !api.spec.program.keep_entrypoint => {
+                api.events.note(format!("only stored results can be used: {error:#}"));
+                return Ok(image);
+            }
+            Err(error) => return Err(error),
+        }
     }
     ensure!(!image.id.is_empty(), "no node reports the image {name}; see `gaggle image ls`");
     let entrypoint = image.entrypoint.as_ref();

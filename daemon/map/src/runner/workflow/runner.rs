@@ -17,7 +17,7 @@ use crate::runner::trial::{Trials, check_entrypoint};
 use crate::runner::zone;
 use crate::spec::Spec;
 use crate::store::{Location, MapVolume, SharedVolumes};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::capacity::NodeCapacity;
@@ -114,13 +114,20 @@ impl Runner for Workflows<'_> {
             None => given.context("the run has neither an image nor packages")?,
         };
         // The default base has a locale, and no entrypoint.
-        if software.has_image {
+        if software.has_image && image.entrypoint.is_some() {
             self.trials.examine(&mut image, None, self.preflight.check()).await?;
         }
         Ok((image, "gaggle".into()))
     }
 
     async fn check(&self, plan: &Plan, reduce: Option<&str>) -> Result<()> {
+        let Spec { software, program, .. } = self.api.spec;
+        let is_missing = software.has_image && plan.image.entrypoint.is_none();
+        ensure!(
+            !is_missing,
+            "tasks must run, but no node can get the image {}; see `gaggle image ls`",
+            program.image
+        );
         check_entrypoint(self.api.spec, plan)?;
         self.preflight.check().await?;
         zone::provide(self.api).await?;
@@ -161,9 +168,6 @@ impl Runner for Workflows<'_> {
         if reason(&found) != Some("NotFound") {
             return Ok(Some(status::states(&found?)));
         }
-        self.api.events.note(format!(
-            "{name} was deleted before its results were collected; they may be incomplete, so those tasks run again"
-        ));
         Ok(None)
     }
 
