@@ -108,7 +108,10 @@ fn slow_nodes_keep_their_epoch_and_tasks_and_a_stuck_leader_is_replaced() {
             node,
             &format!("map --image busybox --cpu 100m --param n=1..{TASKS} -o out -- echo {{n}}"),
         )?;
-        poll(SOON, "the first pod", || Ok((!events(node, "Scheduled")?.is_empty()).then_some(())))?;
+        let scheduled_tasks = || {
+            anyhow::Ok(events(node, "Scheduled")?.iter().filter(|it| !it.contains("image-trial-")).count())
+        };
+        poll(SOON, "the first task", || Ok((scheduled_tasks()? > 0).then_some(())))?;
         bench.each(|node| node.starve(8).and_then(|()| node.slow_disk(Some(5))))?;
         std::thread::sleep(Duration::from_secs(15));
         ensure!(leader.throttled()? > 0, "the leader was never short of CPU");
@@ -118,7 +121,7 @@ fn slow_nodes_keep_their_epoch_and_tasks_and_a_stuck_leader_is_replaced() {
             ensure!(after.epoch == before.epoch, "{before:?} became {after:?}");
             Ok(after)
         })?;
-        ensure!(events(node, "Scheduled")?.len() == TASKS, "a task ran twice");
+        ensure!(scheduled_tasks()? == TASKS, "a task ran twice");
 
         let (leader, others) = bench.leader_and_others(&before)?;
         let elections = events(node, "LeaderElected")?.len();

@@ -37,11 +37,14 @@ map
 const CHECK: &str = r#"
 mkdir back; gaggle volume get data:tree back; diff -r --no-dereference tree back/tree; test -x back/tree/run
 image=$(kubectl get configmap image -o 'jsonpath={.data.id}')
-# That release hid directories from the command, so its results count only under bare names. Its --reduce had a pipe.
-for input in tree/a tree/sub/b; do
-    gaggle map --image "$image" -o out $input -- sh -c 'wc -l < {input}' | grep '0 done, 1 up to date, 0 failed'
-done
-test "$(cat out/a out/b | xargs)" = '1 500'
+# The line of --reduce had a pipe, so it would run again.
+count() { gaggle map --image "$image" -o out "$@" -- sh -c 'wc -l < {input}' | grep "0 done, $# up to date, 0 failed"; }
+if gaggle volume ls -R gaggle-map:tasks | grep output/sub/b; then
+    count tree/a tree/sub/b; test "$(cat out/a out/sub/b | xargs)" = '1 500'
+else
+    # Release 47b1b39 hid directories from the command, so its results count only under bare names.
+    count tree/a; count tree/sub/b; test "$(cat out/a out/b | xargs)" = '1 500'
+fi
 "#;
 
 /// Runs a script on d1, with this build of `gaggle`.

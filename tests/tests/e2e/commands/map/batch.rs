@@ -10,7 +10,7 @@ mkdir -p in/a; : > in/empty; head -c 4096 /dev/urandom > "in/it's \"a\" \$(b) *"
 head -c 4097 /dev/urandom > in/a/large; echo tree > in/tree; echo program > in/program; echo 1 > calib
 line='cat "$1" > "$2.x"; [ ! -s "$1" ] || echo "$1 $2 $V $(cat calib; ls)" >> "$2.x"; echo 2 > calib; touch left
     case $1 in *tree) mkdir "$2.d"; ln -s nowhere "$2.d/link";; *program) chmod +x "$2.x";; esac'
-run() { map --include calib -e "V='{{v}}" --reduce 'cat {inputs} 2> /dev/null | md5sum' "$@" in/a/* in/[!a]* -- sh -c "$line" sh {input} {output}; }
+run() { map --include calib -e "V='{{v}}" --reduce '{ cat {inputs} 2> /dev/null || true; } | md5sum' "$@" in/a/* in/[!a]* -- sh -c "$line" sh {input} {output}; }
 before=$(pods)
 ok run -o batched --batch 3; says '6 files in 2 batches' '6 done, 0 up to date, 0 failed' 'upload: 7 copied'
 [ $(pods) = $((before + 3)) ]; [ -x batched/program.x ]
@@ -20,8 +20,8 @@ ok run -o again --volume single --batch auto; says '0 done, 6 up to date'
 "#;
 
 const OWN_ENDS: &str = r#"
-line='case {n} in 2) seq 30 >&2; exit 3;; 3) sleep 100 & sleep 100;; 4) exit;; 5) [ -e /tmp/1 ] || exit 9;; esac
-    ! pidof top || exit 8; top -b > /dev/null & touch /tmp/{n}; echo log of {n}; head -c8 /dev/urandom > {output}'
+line='case {n} in 2) top -b > /dev/null & seq 30 >&2; exit 3;; 3) top -b > /dev/null & sleep 100;; 4) exit;; 5) [ -e /tmp/1 ] || exit 9;; esac
+    ! pidof top || exit 8; touch /tmp/{n}; echo log of {n}; head -c8 /dev/urandom > {output}'
 run() { map -o out --batch 6 --timeout 5 "$@" --param n=1..6 -- sh -c "$line"; }
 exits 1 run; says '3 done, 0 up to date, 3 failed' 'FAILED n=2: Error (exit code 3)' '    30' 'FAILED n=3: timed out' 'FAILED n=4: the command wrote nothing'
 never_says '    20'; [ "$(ls out | xargs)" = 'n-1 n-5 n-6' ]

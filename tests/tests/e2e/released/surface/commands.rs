@@ -81,6 +81,9 @@ fn surface() -> Result<Surface> {
         let program = gaggle.parent().unwrap_or(&gaggle).join(name);
         ensure!(program.exists(), "{} not found: run `cargo build --workspace --bins`", program.display());
         add_command(&mut surface, &program, &[])?;
+        // The help no longer shows it.
+        let is_accepted = help(&program, ["map", "--keep-entrypoint"])?.status.success();
+        surface.add(&format!("{name} map"), is_accepted.then_some("--keep-entrypoint"));
     }
     let is_accepted = |line: &str| help(&gaggle, line.split(' ')).map(|output| output.status.success());
     ensure!(!is_accepted("up --unknown")? && !is_accepted("top unknown")?, "-h hides wrong spellings");

@@ -8,7 +8,7 @@ mkdir -p in/a code/empty; : > in/empty; head -c 300000 /dev/urandom > "in/it's \
 head -c 2000 /dev/urandom > "in/-$(printf 'x\351\ny')"; echo 1 > code/calib; ln -s calib code/link; echo proxy > key
 line='cat "$1" > "$2.x"; echo "$1 $2 $V $(cat code/link; ls code; stat -c "%a %u %s" /run/secrets/key)" >> "$2.x"
     case $1 in *tree) mkdir "$2.d"; ln -s nowhere "$2.d/link"; chmod +x "$2.x";; esac'
-run() { map --include code --secret key -e "V='{{v}}\$\$" --reduce 'cat {inputs} 2> /dev/null | md5sum' "$@" in/a/* in/[!a]* -- sh -c "$line" sh {input} {output}; }
+run() { map --include code --secret key -e "V='{{v}}\$\$" --reduce '{ cat {inputs} 2> /dev/null || true; } | md5sum' "$@" in/a/* in/[!a]* -- sh -c "$line" sh {input} {output}; }
 ok run -o out --storage-class $space --storage-size 1Gi --access-mode ReadWriteOnce
 says '4 files: 4 done, 0 up to date, 0 failed' 'all tasks run on that node' 'longest time' 'peak memory'; never_says Warning; [ $(pods) = 5 ]
 kubectl get jobs -o yaml > jobs; grep 'image: .*@sha256:' jobs; grep podAffinity jobs; no lists secrets map-; soon no lists pods helper
@@ -16,7 +16,8 @@ exits 1 grep -r proxy $state/disks/$space
 same() { diff -r --no-dereference out $1; [ -x $1/a/tree.x ]; }
 (cluster=(); ok run -o desktops); same desktops; same out
 rm out/empty.x; echo edited > out/reduced
-ok run -o out; says '0 done, 4 up to date' 'download: 2 copied'; [ $(pods) = 5 ]; same desktops
+ok run -o out; says '0 done, 4 up to date' 'download: 2 copied'; [ $(pods) = 5 ]
+is edited out/.replaced/*/reduced; rm -r out/.replaced; same desktops
 ok run -o batched --batch 3 --force; says '4 files in 2 batches' '4 done'; same batched
 "#;
 
