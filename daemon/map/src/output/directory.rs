@@ -296,7 +296,7 @@ fn stamp(file: &Metadata) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(state)
 }
 
-fn has_size_and_time(file: &Metadata, entry: &Entry) -> bool {
+pub(super) fn has_size_and_time(file: &Metadata, entry: &Entry) -> bool {
     let modified = file.modified().ok().and_then(|time| Timestamp::try_from(time).ok());
     file.len() == entry.size && modified.is_some_and(|time| time.as_nanosecond() == entry.mtime_ns.into())
 }

@@ -9,3 +9,4 @@ pub(crate) mod moving;
 pub(crate) mod notes;
 pub(crate) mod origins;
 pub(crate) mod receipts;
+pub(crate) mod relocated;

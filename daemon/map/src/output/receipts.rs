@@ -90,18 +90,12 @@ impl Receipts {
         mut producer: Producer,
         void: &HashSet<String>,
     ) -> Result<Self> {
-        let mut by_name = BTreeMap::new();
-        let (mut count, mut is_voided) = (0, false);
-        for line in path.iter().flat_map(|path| read(path)) {
+        let (mut by_name, count) = path.as_deref().map(latest).unwrap_or_default();
+        let mut is_voided = false;
+        for (name, receipt) in &mut by_name {
             // The node that knew a digest may be off now.
-            producer.image.add_digests_from(&line.producer.image);
-            let producer = Rc::new(line.producer);
-            for (name, mut receipt) in line.receipts {
-                receipt.producer = producer.clone();
-                is_voided |= void.contains(&name) && !std::mem::take(&mut receipt.key).is_empty();
-                by_name.insert(name, Rc::new(receipt));
-                count += 1;
-            }
+            producer.image.add_digests_from(&receipt.producer.image);
+            is_voided |= void.contains(name) && !std::mem::take(&mut Rc::make_mut(receipt).key).is_empty();
         }
         let is_bloated = count > 2 * by_name.len();
         let receipts = Self { path, producer: producer.into(), by_name: by_name.into() };
@@ -193,6 +187,19 @@ impl Receipts {
     }
 }
 
+/// The last receipt of each name in a file, and how many it has in all.
+pub(super) fn latest(path: &Path) -> (BTreeMap<String, Rc<Receipt>>, usize) {
+    let (mut by_name, mut count) = (BTreeMap::new(), 0);
+    for line in read(path) {
+        let producer = Rc::new(line.producer);
+        count += line.receipts.len();
+        let receipts = line.receipts.into_iter();
+        by_name
+            .extend(receipts.map(|(name, it)| (name, Rc::new(Receipt { producer: producer.clone(), ..it }))));
+    }
+    (by_name, count)
+}
+
 /// Skips lines that were cut off.
 fn read(path: &Path) -> impl Iterator<Item = Line<Producer, BTreeMap<String, Receipt>>> {
     let lines =
@@ -212,7 +219,7 @@ fn write(to: &mut impl Write, receipts: &[(String, Rc<Receipt>)]) -> io::Result<
     Ok(())
 }
 
-fn append(path: &Path, receipts: &[(String, Rc<Receipt>)]) -> io::Result<()> {
+pub(super) fn append(path: &Path, receipts: &[(String, Rc<Receipt>)]) -> io::Result<()> {
     platform::create_dir_all(path.parent().unwrap_or(path))?;
     write(&mut File::options().create(true).append(true).open(path)?, receipts)?;
     give_to_invoker(path)
@@ -246,7 +253,7 @@ mod tests {
     }
 
     fn count(path: &Path) -> usize {
-        read(path).map(|line| line.receipts.len()).sum()
+        latest(path).1
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::inputs::{grid, includes, references, secrets, subset};
 use crate::output::directory::Directory;
 use crate::output::lock::Lock;
 use crate::output::receipts::{self, Producer, Receipts};
+use crate::output::relocated;
 use crate::plan::basis::{Scope, name_of};
 use crate::plan::{Command, Image, Input, Item, Plan};
 use crate::report::moves;
@@ -97,6 +98,7 @@ impl<'a> Gathered<'a> {
             Mode::Detach => None,
             _ => Some(allow(interrupt, Lock::take(&spec.output, file.as_deref(), events).map(Ok)).await?),
         };
+        file.iter().for_each(|file| relocated::copy_receipts(&spec.output, file));
         allow(interrupt, room::check(spec, backend.store, sizes, events)).await?;
         let (image, cluster) = allow(interrupt, backend.runner.open()).await?;
         let mut hashing = allow(interrupt, self.start_hashing()).await?;

@@ -29,6 +29,9 @@ ok map -o out mc/z -- cat {input}; says 'also has 1 result of other inputs'; has
 mkdir data/day2; echo 4 > data/day2/c; ok run; has day1/a.txt day2/c.txt z
 line='grep [0-9] {input} > {output}.csv'; ok run --first 1; has day1/a.csv z
 echo x > data/day1/a; exits 1 run; has day2/c.csv z
+# The receipts follow a directory that is renamed.
+mkdir moved; mv data mc out moved; cd moved; echo 1 > data/day1/a; mv data/day2/c data/day2/d
+ok run; says 'moved to out/.outdated' day2/c.csv; has day1/a.csv day2/d.csv
 "#;
 
 pub const PIPES: &str = r#"
