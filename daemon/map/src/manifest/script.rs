@@ -116,9 +116,25 @@ pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String 
 pub(crate) fn arguments(spec: &Spec, plan: &Plan, step: Step, path: &str, words: Vec<String>) -> Vec<String> {
     let stdout = if plan.command.writes_output(step) { "-" } else { path };
     let variables = spec.program.variables.iter().map(|(name, value)| format!("{name}={}", escape(value)));
-    let entrypoint = plan.entrypoint.iter().map(|word| escape(word.as_bytes()));
+    let entrypoint = entrypoint(spec, plan, step).into_iter().map(|word| escape(word.as_bytes()));
     let before = [stdout.into(), path.into()].into_iter().chain(variables).chain(["--".into()]);
     before.chain(entrypoint).chain(words).collect()
+}
+
+/// The words before the command. An entrypoint that the user has not asked for starts in the image's directory, as with
+/// `docker run`, and the command still starts beside its included files.
+fn entrypoint<'a>(spec: &Spec, plan: &'a Plan, step: Step) -> Vec<&'a str> {
+    let words = plan.entrypoint.iter().map(String::as_str);
+    if plan.entrypoint.is_empty()
+        || spec.program.keep_entrypoint
+        || plan.files.working_directory(step).is_none()
+    {
+        return words.collect();
+    }
+    let directory = plan.image.findings.directory.as_deref().unwrap_or(".");
+    let leave = ["sh", "-c", r#"export GAGGLE_WORK="$PWD"; cd "$0" && exec "$@""#, directory];
+    let come_back = ["sh", "-c", r#"cd "${GAGGLE_WORK:-/gaggle/work}" && exec "$@""#, "sh"];
+    leave.into_iter().chain(words).chain(come_back).collect()
 }
 
 pub(crate) fn task_arguments(spec: &Spec, plan: &Plan, task: &Task) -> Vec<String> {

@@ -25,23 +25,31 @@ pub(crate) enum Finding {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Findings(BTreeSet<Finding>);
+pub(crate) struct Findings {
+    found: BTreeSet<Finding>,
+    /// The image's working directory, if it has an entrypoint.
+    pub directory: Option<String>,
+}
 
 impl From<Finding> for Findings {
     fn from(finding: Finding) -> Self {
-        Self([finding].into())
+        Self { found: [finding].into(), directory: None }
     }
 }
 
 impl Findings {
-    /// From the words that `trial.sh` writes.
+    /// From the lines that `trial.sh` writes.
     pub(crate) fn parse(text: &str) -> Self {
-        let words = text.split_whitespace().map(IntoDeserializer::into_deserializer);
-        Self(words.filter_map(|word: StrDeserializer<'_, Error>| Finding::deserialize(word).ok()).collect())
+        let words = text.lines().map(IntoDeserializer::into_deserializer);
+        let found = words.filter_map(|word: StrDeserializer<'_, Error>| Finding::deserialize(word).ok());
+        Self {
+            found: found.collect(),
+            directory: text.lines().find(|line| line.starts_with('/')).map(Into::into),
+        }
     }
 
     pub(crate) fn has(&self, finding: Finding) -> bool {
-        self.0.contains(&finding)
+        self.found.contains(&finding)
     }
 
     /// The variable that gives a task a UTF-8 locale, unless the image or the user has chosen one.

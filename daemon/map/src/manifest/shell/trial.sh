@@ -1,5 +1,6 @@
 #!/bin/sh
-# Tries an image before its first run. Each word of the termination message is a Finding of plan/trial.rs.
+# Tries an image before its first run. Each line of the termination message is a Finding of plan/trial.rs, or the
+# working directory.
 # The arguments are a directory, the seconds that the entrypoint gets, NAME=VALUE..., --, and the entrypoint.
 gaggle_dir=$1 gaggle_seconds=$2; shift 2
 say() { echo "$1" >> /dev/termination-log; }
@@ -27,6 +28,7 @@ fi
 
 while [ "$1" != -- ]; do export "${1?}"; shift; done; shift
 [ $# != 0 ] || exit 0
+say "$PWD"
 # shellcheck disable=SC2016 # The inner shell expands it.
 echo 'echo "$# $(command -v python3)" > "${0%/*}/seen"; exit 7' > "$gaggle_dir/command"
 "$@" sh "$gaggle_dir/command" 'two words' > "$gaggle_dir/output" &

@@ -41,6 +41,9 @@ build 'exec $@'; exits 2 run; says 'splits arguments'
 build '"$@"; true'; exits 2 run; says 'exits with 0 when'
 build 'echo Welcome; exec "$@"'; exits 2 run; says 'prints text'
 line='echo $CALIB > {output} # {n}'; ok run; is 2012 out/n-1
+# It is named by a relative path, and leaves the directory.
+build 'cd /tmp; exec "$@"'; docker commit -c 'WORKDIR /bin' -c 'ENTRYPOINT ["../entry"]' $(docker create $image) $image
+echo cuts > config; line='echo $CALIB $(cat config) # {n}'; ok run --include config; is '2012 cuts' out/n-1
 "##;
 
 /// The builds are pushed from this node, which keeps none of them.
