@@ -5,7 +5,7 @@ use crate::manifest::job::Profile;
 use crate::manifest::pod::{Parts, command_line};
 use crate::manifest::trial::{self, CONTAINER};
 use crate::plan::trial::{Finding, Findings};
-use crate::plan::{Image, Plan, architecture_advice, digest};
+use crate::plan::{Image, Kind, Plan, architecture_advice, digest};
 use crate::spec::Spec;
 use anyhow::{Context, Result, bail};
 use gaggle_client_base::failure::Usage;
@@ -26,6 +26,7 @@ use tokio::time::{sleep, timeout};
 /// Of a trial whose pod is lost.
 const MAX_ATTEMPTS: usize = 3;
 const ENDS_WITHIN: Duration = Duration::from_secs(trial::SECONDS + 30);
+const GONE_WITHIN: Duration = Duration::from_secs(10);
 
 /// A file of the user's cache with a fact about an image's build.
 pub(crate) struct Memo<T>(Option<PathBuf>, PhantomData<T>);
@@ -163,7 +164,16 @@ impl<'a> Trials<'a> {
             Err(_) if self.api.get::<Pod>(&name).await?.is_none() => None,
             Err(error) => return Err(error),
         };
-        self.clean_up().await.map(|()| end)
+        self.clean_up().await?;
+        // Until it is gone, it counts for the namespace's quota.
+        _ = timeout(GONE_WITHIN, self.await_removal(&name)).await;
+        Ok(end)
+    }
+
+    async fn await_removal(&self, name: &str) {
+        while let Ok(Some(_)) = self.api.get::<Pod>(name).await {
+            sleep(POLL / 5).await;
+        }
     }
 
     async fn await_end(&self, name: &str) -> Result<Option<ContainerStateTerminated>> {
@@ -184,8 +194,10 @@ impl<'a> Trials<'a> {
     /// Deletes the pod, if there is one.
     pub(super) async fn clean_up(&self) -> Result<()> {
         let Some(name) = self.pod.borrow().clone() else { return Ok(()) };
-        let at_once = DeleteOptions { grace_period_seconds: Some(0), ..Default::default() };
-        let deleted = self.api.delete::<Pod>(&name, at_once).await;
+        // A kubelet may still be starting an injected sidecar, and can crash if the pod vanishes meanwhile.
+        let grace_period_seconds = Some(i64::from(self.api.kind == Kind::Job));
+        let options = DeleteOptions { grace_period_seconds, ..Default::default() };
+        let deleted = self.api.delete::<Pod>(&name, options).await;
         // One that the user may not delete ends by itself.
         if reason(&deleted) != Some("Forbidden") {
             deleted.context("cannot remove the pod that has tried the image")?;

@@ -33,7 +33,7 @@ cp -p $data/B/a.root then; echo 2 > $data/B/a.root; touch -r then $data/B/a.root
 ok run --batch 2; says '1 done, 1 up to date'; is 2 out/B/a.root
 echo slow > $data/B/a.root; start -o out --cpu 100m 'data:*/*.root' -- sh -c "$line" sh {input}
 soon lists pods 'map-.....-0-.*Running'; echo 3 > $data/B/a.root; touch $state/disks/$space/inputs/go
-ends 1; says 'FAILED data:B/a.root: its input changed during the run'; is 2 out/B/a.root
+ends 1; says 'FAILED data:B/a.root: its input changed during the run'; [ ! -e out/B ]; is 2 out/.outdated/B/a.root
 exits 1 map -o out 'data:D/*.root' -- cat {input}; says 'cannot read data:D/*.root: no file matches'
 exits 1 map -o out data:B -- cat {input}; says 'FAILED data:B' 'Is a directory'
 exits 1 map -o out data:../../volume/inputs/go -- cat {input}; says 'cannot contain ".."'

@@ -45,7 +45,7 @@ as_robot() { curl --silent --http1.1 --noproxy '*' --cacert $state/ca.crt --oaut
 release() { kill $holder; kubectl delete --raw $flow/flowschemas/jail; }
 
 mkdir -p slc/{bin,usr/bin} $state/d1/hosts/$address:5001; cp "$(command -v bash)" slc/bin/sh
-for tool in base64 cat chmod cp cut date dd env find head id ln mkdir mv readlink rm sha256sum sleep stat sync tail tee touch wc; do cp /bin/$tool slc/bin; done
+for tool in base64 cat chmod cp cut date dd echo env find head id ln mkdir mv readlink rm sha256sum sleep stat sync tail tee touch wc; do cp /bin/$tool slc/bin; done
 [ -z "$old_tools" ] || cp "$old_tools"/* slc/bin
 cp --parents $(ldd slc/bin/* | grep -o '[[:space:]]/[^ ]*' | sort -u) slc; [ "$old_tools" ] || cp $old_dd slc/usr/bin/dd
 tar -C slc -c --mode=a+rX . | docker import -c 'USER cmsusr' -c 'ENTRYPOINT ["env", "A=set"]' - slc:6; push slc:6
@@ -62,7 +62,7 @@ throttle
 start -o out "${new_claim[@]}" --cpu 1.2 --reduce 'cat {inputs} | sha256sum' in/* -- sh -c "$line" sh {input}
 soon says 'is throttling requests'; release
 soon says 'waiting for the registry'; mirror
-soon lists pods 'map-.....-0-.*Running'
+soon lists pods 'map-.....-0-.*Running' || { cat ~/said; kubectl get pods,events; false; }
 kubectl get pods -l gaggle.dev/map-helper -o 'jsonpath={.items[*].spec.containers[0].resources}' > helper
 is '{"limits":{"cpu":"250m","memory":"256Mi"},"requests":{"cpu":"250m","memory":"256Mi"}}' helper; no lists jobs helper
 logins=$(wc -l < logins); expire; has_renewed() { [ $(wc -l < logins) -gt $logins ]; }; soon has_renewed
