@@ -35,23 +35,28 @@ const MAX_OUTPUT_CHARS: usize = 300;
 pub(crate) struct SharedVolumes<'a>(pub Api<'a>);
 
 impl<'a> SharedVolumes<'a> {
-    /// Creates the run's volume if it is missing.
+    /// Creates the run's volume if it is missing. Another command may have done so just now, and then it waits for that.
     pub(crate) async fn create(&self) -> Result<()> {
         let Api { client, spec, events, .. } = self.0;
         let name = &spec.volume;
+        let binding = claims::await_binding(&client.connection, &client.namespace, name);
         if let Some(claim) = self.0.get::<PersistentVolumeClaim>(name).await? {
             ensure!(
                 claim.metadata.deletion_timestamp.is_none(),
                 "the volume {name} is being deleted; delete the workflows that use it, or pass another --volume"
             );
-            return Ok(());
+            let is_bound = claim.status.and_then(|status| status.phase).is_some_and(|phase| phase == "Bound");
+            let is_shared =
+                claim.spec.and_then(|spec| spec.storage_class_name).is_some_and(|class| class == "shared");
+            return if is_shared && !is_bound { binding.await } else { Ok(()) };
         }
         self.0.require_quorum().await?;
         let created =
             claims::create(&client.connection, &client.namespace, name, SIZE, &Default::default()).await;
-        if reason(&created) != Some("AlreadyExists") {
-            events.output(created?);
+        if reason(&created) == Some("AlreadyExists") {
+            return binding.await;
         }
+        events.output(created?);
         Ok(())
     }
 

@@ -59,10 +59,16 @@ name=$(grep -oP '^workflow \Kmap-\w+' ~/said); gaggle workflow wait $name
 gaggle volume results --older-than 0s --prune; kill -CONT $run; ends 0; [ "$(xargs < out/reduced)" = '1 2' ]
 "#;
 
+/// One command creates the claim, and the others find it before it is bound.
+const NEW_VOLUME: &str = r#"
+runs=(); for n in 1 2 3 4; do map -o out$n --volume new --param n=$n -- echo {n} & runs+=($!); done
+for run in "${runs[@]}"; do wait $run; done; [ "$(cat out?/* | xargs)" = '1 2 3 4' ]
+"#;
+
 #[test]
 fn results_are_whole_whatever_happens_during_the_run() {
     on_bench(1, |bench| {
         bench.up()?;
-        run(bench.desktop(1), &[("meanwhile", MEANWHILE)])
+        run(bench.desktop(1), &[("meanwhile", MEANWHILE), ("new", NEW_VOLUME)])
     });
 }
