@@ -36,6 +36,8 @@ pub(crate) struct Results<'a> {
     pub doubted: HashSet<String>,
     /// Whether a result counts although the kernel has killed one of its task's processes.
     pub allows_oom_kills: bool,
+    /// Whether a result counts although its task found files of earlier tasks of its batch.
+    pub allows_shared_files: bool,
 }
 
 impl<'a> Results<'a> {
@@ -52,6 +54,7 @@ impl<'a> Results<'a> {
             refused: HashMap::new(),
             doubted: HashSet::new(),
             allows_oom_kills: false,
+            allows_shared_files: false,
         }
     }
 
@@ -113,6 +116,7 @@ impl<'a> Results<'a> {
             && stored.entries.iter().any(|entry| entry.kind == Kind::File && entry.size == 0);
         has(Mark::LeftProcesses)
             || has(Mark::LostProcess) && !self.allows_oom_kills
+            || has(Mark::FoundFiles) && !self.allows_shared_files
             || is_silent && !has(Mark::Silent)
     }
 

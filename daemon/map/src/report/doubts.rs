@@ -24,7 +24,7 @@ pub(super) fn report(results: &Results<'_>, events: &Events) {
     if let Some(names) = marked(Mark::FoundFiles) {
         events.warn(format!(
             "{names} ran in a batch whose earlier tasks had left files, as in the working directory or /tmp; if the \
-             command reads those, run it with --force and without --batch. --clean-workdir clears the working directory"
+             command reads those, repeat it without --batch. --clean-workdir clears the working directory"
         ));
     }
     report_contents(results, events);

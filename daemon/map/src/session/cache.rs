@@ -37,6 +37,7 @@ impl<'a> Cache<'a> {
     pub(crate) fn new(run: &'a Run<'a>, runner: &'a dyn Runner, namespace: &'a dyn Namespace) -> Self {
         let mut results = Results::new(run.plan);
         results.allows_oom_kills = run.spec.policy.allows_oom_kills;
+        results.allows_shared_files = run.spec.policy.batch.is_some();
         Self { run, runner, namespace, results: results.into() }
     }
 

@@ -119,12 +119,14 @@ fn a_task_whose_retries_stayed_on_one_node_runs_once_on_another() {
 
 #[test]
 fn a_stored_result_that_may_be_incomplete_runs_again() {
-    for (command, content, marks, allows_oom_kills, counts) in [
+    for (command, content, marks, is_allowed, counts) in [
         ("x {n}", "a", Some("e"), false, true),
         ("x {n}", "a", None, false, true),
         ("x {n}", "a", Some("p"), false, false),
         ("x {n}", "a", Some("m"), false, false),
         ("x {n}", "a", Some("m"), true, true),
+        ("x {n}", "a", Some("f"), false, false),
+        ("x {n}", "a", Some("f"), true, true),
         ("x {n}", "", Some("s"), false, true),
         ("x {n}", "", Some(""), false, false),
         ("x {n}", "", None, false, false),
@@ -134,7 +136,7 @@ fn a_stored_result_that_may_be_incomplete_runs_again() {
         let mut stored = Stored::packed(&plan.tasks[0], "w", 0, "", content.into());
         stored.facts = marks.and_then(|marks| Facts::parse(&format!("1,0,,{marks},pc1")));
         let mut results = Results::new(plan);
-        results.allows_oom_kills = allows_oom_kills;
+        (results.allows_oom_kills, results.allows_shared_files) = (is_allowed, is_allowed);
         results.insert(stored);
         assert_eq!(
             (results.are_enough(), results.doubted.is_empty()),
