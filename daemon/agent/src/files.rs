@@ -9,7 +9,7 @@ pub mod pins;
 mod sub_path;
 pub mod tree;
 
-pub use sub_path::find as find_sub_path;
+pub use sub_path::{find as find_sub_path, find_existing as find_existing_sub_path};
 
 use super::PodTokens;
 use super::spec::{Content, File, MessageFile, Source, TokenWish, Volume};

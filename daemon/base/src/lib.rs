@@ -9,6 +9,7 @@ pub mod bucket;
 pub mod capacity;
 pub mod documents;
 pub mod files;
+pub mod grants;
 pub mod health;
 pub mod idle;
 pub mod insecure_tls;

@@ -106,9 +106,8 @@ pub fn list(store: &Store) -> Vec<Backed> {
     let backed = services.into_iter().map(|service| {
         let (namespace, name) = (service.metadata.namespace.clone(), service.metadata.name.clone());
         let key = Key::of::<Service>(namespace.unwrap_or_default(), name.unwrap_or_default());
-        let violation =
-            service.spec.as_ref().and_then(|spec| check_service(store, &key.namespace, spec).err());
-        let is_restricted = Policy::enforced(store, &key.namespace).is_some();
+        let violation = check_service(store, &service).err();
+        let is_restricted = Policy::of(store, &service.metadata).is_some();
         Backed {
             slices: slices.remove(&key).unwrap_or_default(),
             key,

@@ -1,5 +1,5 @@
 //! What stands between the wish for a new object and the object: the rules of its namespace (LimitRanges,
-//! ResourceQuotas, Pod Security) and what its PriorityClass and RuntimeClass mean.
+//! ResourceQuotas, Pod Security), the limits of unprivileged users, and what its PriorityClass and RuntimeClass mean.
 //!
 //! Pure, and the same for what clients write and what controllers make. It knows objects and the store, and nothing of
 //! who asks. Refusals have Kubernetes' words; whoever tells them adds what was refused.
@@ -13,6 +13,7 @@ mod priority;
 pub mod quota;
 mod runtime_class;
 pub mod security;
+pub mod unprivileged;
 mod usage;
 
 pub use account::{TOKEN_PATH, account_name};

@@ -9,6 +9,7 @@ pub use binding::keep_binding;
 
 use crate::controller::{deletion, pods};
 use crate::state::{Key, Object, Resource, Store, Write};
+use crate::storage::Records;
 use k8s_openapi::api::core::v1::{
     PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Pod, Volume,
 };
@@ -61,6 +62,27 @@ pub fn claim_keys(pod: &Pod) -> impl Iterator<Item = Key> {
     pod_volumes(pod).filter_map(|volume| claim_key(pod, volume))
 }
 
+/// As [`claim_key`], but a volume that the pod only reads may be one that another namespace shares.
+pub fn resolved_key(records: Records<'_>, pod: &Pod, volume: &Volume) -> Option<Key> {
+    let key = claim_key(pod, volume)?;
+    let shared = records.shared_claim(&key);
+    Some(shared.filter(|_| volume.ephemeral.is_none() && is_read_only(pod, volume)).unwrap_or(key))
+}
+
+/// Whether no container of the pod can write to the volume, or to what is mounted below it.
+pub fn is_read_only(pod: &Pod, volume: &Volume) -> bool {
+    let Some(spec) = &pod.spec else { return true };
+    let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let debuggers = spec.ephemeral_containers.iter().flatten().map(|container| &container.volume_mounts);
+    let mounts = containers.map(|container| &container.volume_mounts).chain(debuggers).flatten().flatten();
+    let is_claimed =
+        volume.persistent_volume_claim.as_ref().is_some_and(|source| source.read_only == Some(true));
+    mounts.filter(|mount| mount.name == volume.name).all(|mount| {
+        (is_claimed || mount.read_only == Some(true))
+            && mount.recursive_read_only.as_deref() != Some("Disabled")
+    })
+}
+
 /// The claim of a pod's volume; `None` for a volume of another type.
 ///
 /// # Errors
@@ -70,8 +92,17 @@ pub fn claim_of(
     pod: &Pod,
     volume: &Volume,
 ) -> Result<Option<Arc<PersistentVolumeClaim>>, String> {
-    let Some(key) = claim_key(pod, volume) else { return Ok(None) };
-    let missing = || format!("persistentvolumeclaim \"{}\" not found", key.name);
+    let records = Records(store.objects());
+    let Some(key) = resolved_key(records, pod, volume) else { return Ok(None) };
+    let missing = || {
+        let hint = records.shared_claim(&key).map(|shared| {
+            format!(
+                "; to use the one that the namespace {} shares, mount it with readOnly: true",
+                shared.namespace
+            )
+        });
+        format!("persistentvolumeclaim \"{}\" not found{}", key.name, hint.unwrap_or_default())
+    };
     let object = store.get(&key).ok_or_else(missing)?;
     if volume.ephemeral.is_some() && !object.owner_uids().any(|uid| Some(uid) == pod.metadata.uid.as_deref())
     {

@@ -116,14 +116,18 @@ fn check_names<'a>(what: &'static str, names: impl Iterator<Item = &'a str>) -> 
     Ok(())
 }
 
-fn check_container(container: &Value) -> Result<(), Violation> {
-    let name = || name_of(container).to_owned();
+/// Whether a probe or hook sets `host`. The node sends these itself, so they would reach its loopback.
+pub(crate) fn probes_other_host(container: &Value) -> bool {
     let probes = ["startupProbe", "livenessProbe", "readinessProbe"].map(|probe| &container[probe]);
     let hooks = ["postStart", "preStop"].map(|hook| &container["lifecycle"][hook]);
-    // The node sends these itself, so they would reach its loopback.
     let sets_host =
         |action: &Value| is_set(&action["httpGet"]["host"]) || is_set(&action["tcpSocket"]["host"]);
-    if probes.into_iter().chain(hooks).any(sets_host) {
+    probes.into_iter().chain(hooks).any(sets_host)
+}
+
+fn check_container(container: &Value) -> Result<(), Violation> {
+    let name = || name_of(container).to_owned();
+    if probes_other_host(container) {
         return Err(Violation::ProbeHost(name()));
     }
     let mut mounts = container["volumeMounts"].as_array().into_iter().flatten();

@@ -150,7 +150,8 @@ fn class_of(demand: &Demand) -> ClassId {
         let affinity = spec.affinity.as_ref().map(|affinity| &affinity.node_affinity);
         (&spec.node_selector, affinity, &spec.tolerations, &spec.scheduling_gates, &spec.preemption_policy)
     });
-    let claims: Vec<Key> = claims::claim_keys(pod).collect();
+    let claim = |volume| Some((claims::claim_key(pod, volume)?, claims::is_read_only(pod, volume)));
+    let claims: Vec<(Key, bool)> = claims::pod_volumes(pod).filter_map(claim).collect();
     let owns_claims = claims::pod_volumes(pod).any(|volume| volume.ephemeral.is_some());
     let storage = (claims, pod.metadata.uid.as_ref().filter(|_| owns_claims));
     let pins = pod.metadata.annotations.as_ref().and_then(|all| all.get(crate::images::PINS));

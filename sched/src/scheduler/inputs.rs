@@ -128,7 +128,8 @@ impl<'a> Reader<'a> {
     }
 
     fn claim(&self, mount: &VolumeMount) -> Option<Key> {
-        claims::claim_key(self.pod, claims::pod_volumes(self.pod).find(|volume| volume.name == mount.name)?)
+        let volume = claims::pod_volumes(self.pod).find(|volume| volume.name == mount.name)?;
+        claims::resolved_key(self.records, self.pod, volume)
     }
 
     /// The handle of the shared volume behind a mount.

@@ -262,7 +262,7 @@ fn admit(pod: &Pod, awaited: &str) -> Result<(), Refusal> {
     if !awaited.is_empty() && identity::is_single(pod) {
         let message = format!(
             "the cluster resumed without {awaited}, where this at-most-once pod may still run: start gaggle there, \
-             or run `gaggle recover`"
+             or run `sudo gaggle recover`"
         );
         return Err(Refusal::unschedulable(message, Scope::Class));
     }

@@ -18,6 +18,7 @@ mod request;
 mod reservations;
 mod served;
 mod shares;
+pub mod sharing;
 mod snapshots;
 mod survey;
 mod tree;

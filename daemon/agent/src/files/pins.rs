@@ -1,4 +1,4 @@
-//! Pinned sub-paths, for namespaces that enforce Pod Security. Blocking.
+//! Pinned sub-paths, for pods that must not reach the node. Blocking.
 //!
 //! Docker mounts by name, and would follow a link that a container puts in a `subPath`'s way after it was checked. So the
 //! checked file is bind-mounted where no container can write, for as long as Docker needs it.
@@ -24,7 +24,16 @@ impl Drop for Pin {
     }
 }
 
+/// Otherwise detaching the pin would also unmount what the node has mounted below its source.
+fn isolate(place: &Path) -> nix::Result<()> {
+    mount(None::<&str>, place, None::<&str>, MsFlags::MS_SLAVE | MsFlags::MS_REC, None::<&str>)
+}
+
 fn detach(place: &Path) {
+    // A daemon may have been killed before it isolated the pin. Beside each pin is a link, which must not be followed.
+    if !place.is_symlink() {
+        _ = isolate(place);
+    }
     while umount2(place, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW).is_ok() {}
 }
 
@@ -50,8 +59,10 @@ pub fn pin(source: &Path, place: &Path) -> io::Result<Pin> {
         File::create_new(place)?;
     }
     symlink(source, record(place))?;
-    mount(Some(&opened), place, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
-    Ok(Pin(place.to_owned()))
+    mount(Some(&opened), place, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)?;
+    let pin = Pin(place.to_owned());
+    isolate(place)?;
+    Ok(pin)
 }
 
 /// Pins anew, for reading a stopped container's files. `None` if `source` is no pin, or its original is gone.

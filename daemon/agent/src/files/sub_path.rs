@@ -46,6 +46,18 @@ pub fn find(root: &Path, path: &Path) -> io::Result<PathBuf> {
     Ok(there.join(missing))
 }
 
+/// As [`find`], but it creates nothing.
+pub fn find_existing(root: &Path, path: &Path) -> io::Result<PathBuf> {
+    let root = fs::canonicalize(root)?;
+    let there = fs::canonicalize(root.join(path))?;
+    if !there.starts_with(&root) {
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it leads out of its volume"));
+    }
+    // Only a lookup inside it makes autofs mount a directory.
+    _ = fs::metadata(there.join("."));
+    Ok(there)
+}
+
 /// Where the part of `path` that exists really is, and the rest.
 fn resolve<'p>(root: &Path, path: &'p Path) -> io::Result<(PathBuf, &'p Path)> {
     for there in path.ancestors() {
@@ -105,6 +117,11 @@ mod tests {
         for path in ["absolute", "absolute/new", "up", "up/new", "dangling", "dangling/new"] {
             assert!(find(&root, Path::new(path)).is_err(), "{path}");
         }
+        assert_eq!(find_existing(&root, Path::new("within/new")).unwrap(), root.join("real/new"));
+        for path in ["absolute", "up", "dangling", "within/absent"] {
+            assert!(find_existing(&root, Path::new(path)).is_err(), "{path}");
+        }
+        assert!(!root.join("real/absent").exists());
         assert_eq!(fs::read_dir(&outside).unwrap().count(), 0, "and nothing is made there");
     }
 }

@@ -48,7 +48,7 @@ pub struct PodMounts {
     mounter: Arc<Mounter>,
     volumes: Result<Vec<Persistent>, String>,
     policy: ChangePolicy,
-    /// The node is confined, or the pod's namespace enforces Pod Security.
+    /// The node is confined, the pod's namespace enforces Pod Security, or its author is unprivileged.
     is_confined: bool,
     /// See [`FAIL_WHEN_FULL`].
     pub fails_when_full: bool,
@@ -69,8 +69,8 @@ impl PodMounts {
             Some("OnRootMismatch") => ChangePolicy::OnRootMismatch,
             _ => ChangePolicy::Always,
         };
-        let is_confined = confined.is_some()
-            || pod.is_some_and(|pod| Policy::enforced(store, &PodId::of(pod).namespace).is_some());
+        let is_confined =
+            confined.is_some() || pod.is_some_and(|pod| Policy::of(store, &pod.metadata).is_some());
         let inputs = pod.map(Inputs::of).unwrap_or_default();
         let annotations = pod.and_then(|pod| pod.metadata.annotations.as_ref());
         let fails_when_full =

@@ -60,11 +60,12 @@ impl Hands {
         let mut pinned = Vec::new();
         for (index, sub_path) in sub_paths.into_iter().enumerate() {
             let volume = sub_path.volume.clone();
+            let must_exist = sub_path.must_exist;
             let pin_dir = mounts.pin_dir(pod).filter(|_| !read_only.contains(&sub_path.root));
             let pin_at = pin_dir.map(|dir| dir.join(format!("{name}_{index}")));
             if pin_at.is_some() && !nix::unistd::geteuid().is_root() {
                 let why = format!(
-                    "volumeMount \"{volume}\": under Pod Security or --confine, a subPath needs gaggle to run as root on this node"
+                    "volumeMount \"{volume}\": under Pod Security or --confine, or for a user who is no administrator, a subPath needs gaggle to run as root on this node"
                 );
                 return self.refused(pod, Some(name), CONFIG_ERROR, why).await;
             }
@@ -76,7 +77,13 @@ impl Hands {
             if let Err(error) = entered.map(|pin| pinned.extend(pin)) {
                 tracing::warn!(%error, volume, container = %spec.name, "a subPath cannot be mounted");
                 let is_full = error.kind() == io::ErrorKind::StorageFull;
-                let cause = if is_full { ": no space left; `gaggle status` names the limit" } else { "" };
+                let cause = match (is_full, must_exist) {
+                    (true, _) => ": no space left; `gaggle status` names the limit",
+                    (_, true) => {
+                        ": the path is missing, or a link leads out of the volume or the allowed directory"
+                    }
+                    _ => "",
+                };
                 let why = format!(
                     "failed to prepare subPath for volumeMount \"{volume}\" of container \"{name}\"{cause}"
                 );
@@ -239,9 +246,10 @@ async fn enter(
     sub_path: SubPath,
     pin_at: Option<PathBuf>,
 ) -> io::Result<Option<Pin>> {
-    let SubPath { root, path, target: wanted, .. } = sub_path;
+    let SubPath { root, path, target: wanted, must_exist, .. } = sub_path;
     let found = tokio::task::spawn_blocking(move || -> io::Result<_> {
-        let found = files::find_sub_path(&root, &path)?;
+        let find = if must_exist { files::find_existing_sub_path } else { files::find_sub_path };
+        let found = find(&root, &path)?;
         let pin = pin_at.as_ref().map(|place| pins::pin(&found, place)).transpose()?;
         Ok((pin_at.unwrap_or(found), pin))
     });

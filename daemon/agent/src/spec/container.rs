@@ -107,7 +107,8 @@ fn mounts(
     let mut sub_paths = Vec::new();
     let persistent = persistent::all(context.store, context.pod)?;
     for mut wanted in container.volume_mounts.iter().flatten().cloned() {
-        if persistent.iter().any(|volume| volume.name == wanted.name && volume.read_only) {
+        let persistent = persistent.iter().find(|volume| volume.name == wanted.name);
+        if persistent.is_some_and(|volume| volume.read_only) {
             wanted.read_only = Some(true);
         }
         let volume = volumes.iter().find(|volume| volume.name == wanted.name).ok_or_else(|| {
@@ -117,9 +118,15 @@ fn mounts(
             Some(expression) => Some(environment.expand_all(expression)?),
             None => wanted.sub_path.clone().filter(|path| !path.is_empty()),
         };
+        let source = gaggle_sched::claims::pod_volumes(context.pod).find(|source| source.name == wanted.name);
+        let allowed = source.map(|source| persistent::allowed_directory(context.store, context.pod, source));
+        let allowed = allowed.transpose()?.flatten();
+        let must_exist = allowed.is_some() || persistent.is_some_and(|volume| volume.is_foreign);
+        let below = allowed.map(|allowed| allowed.below).filter(|below| !below.is_empty());
+        let sub_path = below.into_iter().chain(sub_path).reduce(|below, rest| format!("{below}/{rest}"));
         let (mount, sub_path) = mount(volume, &wanted, sub_path.as_deref())?;
         mounts.push(mount);
-        sub_paths.extend(sub_path);
+        sub_paths.extend(sub_path.map(|sub_path| SubPath { must_exist, ..sub_path }));
     }
     Ok((mounts, sub_paths))
 }

@@ -1,9 +1,11 @@
 //! Volumes that outlive a pod: claims, ephemeral claims and NFS exports.
 
 use super::SpecError;
+use gaggle_sched::admission::unprivileged::{self, HostDirectory};
 use gaggle_sched::claims::{self, LOCAL_DRIVER, SERVED_DRIVER, SHARED_DRIVER};
 use gaggle_sched::scheduler::volume_allows_node;
 use gaggle_sched::state::Store;
+use gaggle_sched::storage::Records;
 use k8s_openapi::api::core::v1::{NFSVolumeSource, PersistentVolume, Pod, Volume};
 use std::path::PathBuf;
 
@@ -13,6 +15,8 @@ pub struct Persistent {
     pub name: String,
     pub backing: Backing,
     pub read_only: bool,
+    /// Another namespace shares it.
+    pub is_foreign: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -39,7 +43,12 @@ pub fn resolve(store: &Store, pod: &Pod, volume: &Volume) -> Result<Option<Persi
     let name = volume.name.clone();
     if let Some(source) = &volume.nfs {
         let backing = Backing::Nfs { source: source.clone(), options: Vec::new() };
-        return Ok(Some(Persistent { name, backing, read_only: source.read_only == Some(true) }));
+        return Ok(Some(Persistent {
+            name,
+            backing,
+            read_only: source.read_only == Some(true),
+            is_foreign: false,
+        }));
     }
     let Some(claim) = claims::claim_of(store, pod, volume).map_err(SpecError::Invalid)? else {
         return Ok(None);
@@ -48,14 +57,34 @@ pub fn resolve(store: &Store, pod: &Pod, volume: &Volume) -> Result<Option<Persi
     let invalid = |why: &str| SpecError::Invalid(format!("persistentvolumeclaim \"{claim_name}\" {why}"));
     let bound =
         claims::bound_volume(store, &claim).ok_or_else(|| invalid("is not bound; its Events say why"))?;
-    let (backing, read_only) = backing(&bound).map_err(invalid)?;
+    let (mut backing, read_only) = backing(&bound).map_err(invalid)?;
+    if let Some(directory) = allowed_directory(store, pod, volume)? {
+        backing = Backing::HostPath { path: directory.root.into(), kind: "Directory".into() };
+    }
     // A pod with `nodeName` in its manifest has not passed the scheduler's check.
     let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
     if !matches!(backing, Backing::Shared(_)) && !volume_allows_node(store, &bound, node) {
         return Err(invalid("is bound to a volume whose node affinity excludes this node"));
     }
     let claimed_read_only = volume.persistent_volume_claim.as_ref().and_then(|source| source.read_only);
-    Ok(Some(Persistent { name, backing, read_only: [read_only, claimed_read_only].contains(&Some(true)) }))
+    let is_foreign =
+        claims::resolved_key(Records(store.objects()), pod, volume) != claims::claim_key(pod, volume);
+    let read_only = is_foreign || [read_only, claimed_read_only].contains(&Some(true));
+    Ok(Some(Persistent { name, backing, read_only, is_foreign }))
+}
+
+/// For an unprivileged pod, checks a volume against the administrator's list. A directory of the node is then mounted
+/// as a `subPath` of the allowed one, since the user may be able to make links below that.
+pub(super) fn allowed_directory(
+    store: &Store,
+    pod: &Pod,
+    volume: &Volume,
+) -> Result<Option<HostDirectory>, SpecError> {
+    if !unprivileged::applies(store, &pod.metadata) {
+        return Ok(None);
+    }
+    let directory = unprivileged::host_directory(store, pod, volume);
+    directory.map_err(|refusal| SpecError::Invalid(format!("volume \"{}\": {refusal}", volume.name)))
 }
 
 /// Every persistent volume of a pod.

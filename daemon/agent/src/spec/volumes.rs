@@ -59,6 +59,8 @@ pub struct SubPath {
     pub path: PathBuf,
     /// Where the container has it, which tells its mount from the others.
     pub target: String,
+    /// The volume is not the pod's to change, so a missing directory is not created.
+    pub must_exist: bool,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -206,6 +208,8 @@ fn named_volume(context: &Context, volume: &k8s_openapi::api::core::v1::Volume) 
         Source::Memory { engine_name: memory.engine_name, size_bytes: memory.size_bytes }
     } else if volume.empty_dir.is_some() {
         Source::Scratch(dir)
+    } else if let Some(allowed) = persistent::allowed_directory(context.store, context.pod, volume)? {
+        Source::Host { path: allowed.root.into(), kind: "Directory".into() }
     } else if let Some(host) = &volume.host_path {
         Source::Host { path: PathBuf::from(&host.path), kind: host.type_.clone().unwrap_or_default() }
     } else if let Some(source) = &volume.config_map {
@@ -290,7 +294,13 @@ pub fn mount(
     }
     let sub_path = sub_path.map(|path| {
         let (volume, root) = (volume.name.clone(), source.clone());
-        Ok(SubPath { volume, root, path: inside(path)?.to_owned(), target: target.clone() })
+        Ok(SubPath {
+            volume,
+            root,
+            path: inside(path)?.to_owned(),
+            target: target.clone(),
+            must_exist: false,
+        })
     });
     let sub_path = sub_path.transpose()?;
     let source = sub_path.as_ref().map_or_else(|| source.clone(), |part| part.root.join(&part.path));

@@ -159,7 +159,13 @@ mod tests {
             inputs.0.insert((INPUTS_VOLUME.into(), path.clone()), if target == "/shared" { 2 } else { 1 });
             spec.mounts.push(bind(target, false));
             let root = dir.path().into();
-            sub_paths.push(SubPath { volume: INPUTS_VOLUME.into(), root, path, target: target.into() });
+            sub_paths.push(SubPath {
+                volume: INPUTS_VOLUME.into(),
+                root,
+                path,
+                target: target.into(),
+                must_exist: false,
+            });
         }
         let Placement(copied) = inputs.place(&mut spec, &mut sub_paths);
         let copied = Vec::from_iter(

@@ -48,8 +48,9 @@ impl Attributes {
         if let Some((namespace, "image-builds" | "image-pulls" | "capacity")) = within {
             return Self::object("create", "", "pods", namespace, "");
         }
-        // It is a part of discovery, which every user has.
-        let path = if path == gaggle_base::paths::CLUSTER_UID { "/api" } else { path };
+        // These are a part of discovery, which every user has.
+        let is_discovery = [gaggle_base::paths::CLUSTER_UID, gaggle_base::grants::HOME].contains(&path);
+        let path = if is_discovery { "/api" } else { path };
         objects(method, uri, path).unwrap_or_else(|| Self {
             verb: method.as_str().to_ascii_lowercase(),
             asked: Asked::Path(path.to_owned()),

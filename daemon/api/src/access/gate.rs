@@ -1,8 +1,8 @@
 //! The one place through which every request comes in.
 
 use super::attributes::Attributes;
-use super::impersonation;
 use super::policy::{Policy, Verdict};
+use super::{impersonation, privilege};
 use crate::http::auth::{User, open_to_all};
 use crate::http::target::segments;
 use crate::model::status::ApiError;
@@ -43,7 +43,9 @@ fn admitted(state: &ApiState, request: &Request) -> Result<(User, Attributes), A
 /// Whether somebody may do something by what this desktop's view holds.
 pub fn authorize(state: &ApiState, user: &User, attributes: &Attributes) -> Result<(), ApiError> {
     match state.view.read(|store| Policy(store).decide(user, attributes)) {
-        Verdict::Allowed(_) => Ok(()),
+        Verdict::Allowed(_) => {
+            state.view.read(|store| privilege::refusal(store, user, attributes)).map_or(Ok(()), Err)
+        }
         Verdict::Denied(reason) => {
             tracing::debug!(user = %user.name, ?attributes, "a request is forbidden");
             Err(attributes.refusal(&user.name, &reason))

@@ -2,7 +2,7 @@
 //!
 //! `attributes` says what a request is about, `rules` whether a rule allows it, `policy` which rules somebody has, all
 //! pure; `gate` is the one place through which every request comes in, and `grants` keeps people from handing out what
-//! they do not have. Who somebody is was found out before.
+//! they do not have. `privilege` keeps those who are not administrators from becoming root on a node. Who somebody is was found out before.
 //! (Kubernetes, "Authorization Overview" and "Using RBAC Authorization".)
 
 mod attributes;
@@ -10,6 +10,7 @@ mod gate;
 mod grants;
 mod impersonation;
 mod policy;
+pub mod privilege;
 mod rules;
 
 pub use crate::tokens::{ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED};

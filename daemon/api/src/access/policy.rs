@@ -14,6 +14,20 @@ const MISSING_SHOWN: usize = 8;
 /// How the user of a ServiceAccount is called: `system:serviceaccount:NAMESPACE:NAME`.
 pub const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
 
+/// The groups and resources whose creation runs pods.
+const WORKLOADS: [(&str, &str); 10] = [
+    ("", "pods"),
+    ("", "replicationcontrollers"),
+    ("apps", "daemonsets"),
+    ("apps", "deployments"),
+    ("apps", "replicasets"),
+    ("apps", "statefulsets"),
+    ("batch", "cronjobs"),
+    ("batch", "jobs"),
+    ("argoproj.io", "cronworkflows"),
+    ("argoproj.io", "workflows"),
+];
+
 /// What is allowed by what a store holds.
 #[derive(Clone, Copy)]
 pub struct Policy<'a>(pub &'a Store);
@@ -78,6 +92,37 @@ impl Policy<'_> {
             ControlFlow::<()>::Continue(())
         });
         held
+    }
+
+    /// Whether somebody may do everything, in all namespaces.
+    pub fn is_administrator(self, user: &User) -> bool {
+        self.decide(user, &Attributes::object("*", "*", "*", "", "")).is_allowed()
+    }
+
+    /// Whether people who are not administrators may run pods in a namespace.
+    pub fn has_unprivileged_editors(self, namespace: &str) -> bool {
+        let runs_pods = |role: &RoleRef| {
+            let rules = self.rules_of(role, namespace).unwrap_or_default();
+            WORKLOADS.iter().any(|(group, resource)| {
+                let creation = Attributes::object("create", group, resource, namespace, "");
+                rules.iter().any(|rule| rules::allows(rule, &creation))
+            })
+        };
+        let is_unprivileged = |subject: &Subject| {
+            let name = subject.name.clone();
+            let user = match subject.kind.as_str() {
+                "User" => User { name, ..User::default() },
+                "Group" => User { groups: vec![name], ..User::default() },
+                _ => return false,
+            };
+            !subject.name.starts_with("system:serviceaccount") && !self.is_administrator(&user)
+        };
+        let (everywhere, here) =
+            (self.0.list_as::<ClusterRoleBinding>(None), self.0.list_as::<RoleBinding>(Some(namespace)));
+        let everywhere = everywhere.iter().map(|binding| (&binding.role_ref, &binding.subjects));
+        let mut bindings =
+            everywhere.chain(here.iter().map(|binding| (&binding.role_ref, &binding.subjects)));
+        bindings.any(|(role, subjects)| runs_pods(role) && subjects.iter().flatten().any(is_unprivileged))
     }
 
     /// The rules of a role; what to say where it is not there.
@@ -158,6 +203,11 @@ pub fn is_program(user: &User) -> bool {
     user.name.starts_with(SERVICE_ACCOUNT)
 }
 
+/// The namespace and the name of the ServiceAccount that has this user name.
+pub fn account_of(user: &str) -> Option<(&str, &str)> {
+    user.strip_prefix(SERVICE_ACCOUNT)?.split_once(':')
+}
+
 /// The rules of whoever may do everything.
 pub fn everything() -> Vec<PolicyRule> {
     let any = || Some(vec!["*".to_owned()]);
@@ -183,9 +233,7 @@ fn of_user<'s>(subjects: Option<&'s [Subject]>, user: &User, namespace: &str) ->
         "Group" => user.groups.contains(&subject.name),
         "ServiceAccount" => {
             let of = subject.namespace.as_deref().filter(|of| !of.is_empty()).unwrap_or(namespace);
-            !of.is_empty()
-                && user.name.strip_prefix(SERVICE_ACCOUNT).and_then(|rest| rest.split_once(':'))
-                    == Some((of, &subject.name))
+            !of.is_empty() && account_of(&user.name) == Some((of, &subject.name))
         }
         _ => false,
     })

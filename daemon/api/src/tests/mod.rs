@@ -23,6 +23,7 @@ mod metrics;
 mod monitoring;
 mod openapi;
 mod pod_security;
+mod privilege;
 #[path = "../../../model/src/protobuf/encode.rs"]
 mod protobuf;
 mod proxy;

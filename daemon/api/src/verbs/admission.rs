@@ -143,9 +143,8 @@ fn check_service(state: &ApiState, kind: &Kind, object: &Value) -> Result<(), Ap
     if !kind.is("", "Service") {
         return Ok(());
     }
-    let spec = typed::<Service>(object)?.spec.unwrap_or_default();
-    let namespace = text(object, "/metadata/namespace");
-    let allowed = state.view.read(|store| admission::security::check_service(store, namespace, &spec));
+    let service: Service = typed(object)?;
+    let allowed = state.view.read(|store| admission::security::check_service(store, &service));
     allowed.map_err(|why| ApiError::forbidden(kind, text(object, "/metadata/name"), &why))
 }
 

@@ -116,6 +116,7 @@ async fn attempt(
     workflow::admit(state, kind, &mut object)?;
     certificates::note_requester(kind, user, &mut object);
     note_user(kind, user, &mut object);
+    access::privilege::mark(state, user, kind, &target.namespace, &Value::Null, &mut object);
     apply::write(&mut object, managers);
     let name = text(&object, "/metadata/name").to_owned();
     let key = kind.key(&target.namespace, &name);
@@ -125,6 +126,7 @@ async fn attempt(
     access::check_grants(state, user, kind, None, &object)?;
     service::allocate(state, kind, &key, None, &mut object)?;
     let charges = admission::admit(state, kind, &object)?;
+    access::privilege::check(state, user, kind, &Value::Null, &object)?;
     let object = Some(kind.stored(object));
     let (expect, intent) = (Expect::Absent, Intent::Wish);
     // A program that makes what it does not find would make it again, or hold the same lock as another one elsewhere.

@@ -1,5 +1,6 @@
 //! The warnings of a write about pods: fields that are not honoured, and Pod Security.
 
+use crate::access::privilege::template_of;
 use crate::http::target::Target;
 use crate::model::kinds::{Kind, Subresource};
 use crate::model::value::text;
@@ -11,19 +12,6 @@ use serde_json::Value;
 
 /// Bounds the time that labelling a namespace takes.
 const MAX_PODS_CHECKED: usize = 3000;
-
-/// Group, kind, and where its objects have a pod or a pod template.
-const TEMPLATES: [(&str, &str, &str); 9] = [
-    ("", "Pod", ""),
-    ("", "PodTemplate", "/template"),
-    ("", "ReplicationController", "/spec/template"),
-    ("apps", "DaemonSet", "/spec/template"),
-    ("apps", "Deployment", "/spec/template"),
-    ("apps", "ReplicaSet", "/spec/template"),
-    ("apps", "StatefulSet", "/spec/template"),
-    ("batch", "CronJob", "/spec/jobTemplate/spec/template"),
-    ("batch", "Job", "/spec/template"),
-];
 
 /// The warnings for an object that was written.
 pub fn warnings(state: &ApiState, target: &Target, object: &Value) -> Vec<String> {
@@ -37,7 +25,7 @@ pub fn warnings(state: &ApiState, target: &Target, object: &Value) -> Vec<String
 }
 
 fn of_template(state: &ApiState, kind: &Kind, namespace: &str, object: &Value) -> Option<Vec<String>> {
-    let (.., pointer) = TEMPLATES.iter().find(|(group, name, _)| kind.is(group, name))?;
+    let pointer = template_of(kind)?;
     let pod = object.pointer(pointer)?;
     let prefix: String = pointer.split('/').skip(1).map(|step| format!("{step}.")).collect();
     let findings = fields::findings(pod).into_iter().map(|finding| {

@@ -287,10 +287,14 @@ pub async fn change(
     loop {
         let current = read::current(state, target)?;
         let shown = kind.shown(current.value());
-        let Wished { object: wished, warnings, managers, compares } = wish(&shown)?;
+        let Wished { object: mut wished, warnings, managers, compares } = wish(&shown)?;
+        access::privilege::keep_mark(state, query.user(), kind, &shown, &mut wished);
         // With a part of an object a client has no say in who manages it.
         let sent = if part_of(target) == Part::Main { apply::wished(&wished) } else { None };
         let (before, mut object) = prepare(target, &shown, wished)?;
+        if part_of(target) == Part::Main {
+            access::privilege::mark(state, query.user(), kind, &target.namespace, &before, &mut object);
+        }
         let records = workflow::admit_change(state, kind, &key, &before, &mut object)?;
         let has_action = !records.is_empty();
         let managers = managers.unwrap_or_else(|| {
@@ -321,6 +325,9 @@ pub async fn change(
             _ => {}
         }
         admission::check_pod_change(state, kind, current.value(), &object)?;
+        if matches!(part_of(target), Part::Main | Part::EphemeralContainers) {
+            access::privilege::check(state, query.user(), kind, &before, &object)?;
+        }
         let terminating = current.is_terminating();
         let intent = match part_of(target) {
             Part::Main | Part::EphemeralContainers if !terminating => Intent::Wish,

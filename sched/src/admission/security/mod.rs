@@ -7,8 +7,10 @@ mod services;
 pub use services::{MIN_UNPRIVILEGED_PORT, check_service};
 
 use super::fields::{APPARMOR_ANNOTATION, containers};
+use super::unprivileged;
 use crate::state::{Key, Store};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 use std::fmt;
 
@@ -76,6 +78,12 @@ impl Policy {
         Self::enforced_by(store.get(&Key::of::<Namespace>("", namespace))?.value())
     }
 
+    /// The policy for a pod or a Service: its namespace's, and at least `baseline` if its author is unprivileged.
+    pub fn of(store: &Store, metadata: &ObjectMeta) -> Option<Self> {
+        Self::enforced(store, metadata.namespace.as_deref().unwrap_or_default())
+            .or_else(|| unprivileged::applies(store, metadata).then_some(Self::BASELINE))
+    }
+
     /// What a pod or a pod template violates.
     pub fn violations(self, pod: &Value) -> Option<String> {
         let found = checks::violations(self, pod);
@@ -97,10 +105,14 @@ impl fmt::Display for Policy {
     }
 }
 
-/// Whether the namespace allows a new pod.
+/// Whether the namespace allows a new pod, and its author may have it.
 pub fn check(store: &Store, pod: &Pod) -> Result<(), String> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    Policy::enforced(store, namespace).map_or(Ok(()), |policy| policy.check(&json!(pod)))
+    Policy::enforced(store, namespace).map_or(Ok(()), |policy| policy.check(&json!(pod)))?;
+    if unprivileged::applies(store, &pod.metadata) {
+        unprivileged::check(store, pod).map_err(|refusal| refusal.to_string())?;
+    }
+    Ok(())
 }
 
 /// Whether the namespace allows a change. A pod from before the policy may change, except in what it runs and how.

@@ -1,21 +1,21 @@
-//! What a Service may publish in a namespace that enforces Pod Security. Kubernetes has no such controls, but these nodes
+//! What a Service may publish under Pod Security, or if its author is unprivileged. Kubernetes has no such controls, but these nodes
 //! are people's desktops.
 
 use super::Policy;
 use crate::state::{Key, Store};
-use k8s_openapi::api::core::v1::{Namespace, ServiceSpec};
+use k8s_openapi::api::core::v1::{Namespace, Service};
 
 /// With the value `true`, this namespace label lifts the controls.
 const EXEMPT: &str = "gaggle.dev/privileged-services";
 /// Only root can listen on a lower port of a desktop.
 pub const MIN_UNPRIVILEGED_PORT: u16 = 1024;
 
-pub fn check_service(store: &Store, namespace: &str, spec: &ServiceSpec) -> Result<(), String> {
-    let object = store.get(&Key::of::<Namespace>("", namespace));
-    let controlled = object.filter(|object| object.label(EXEMPT) != Some("true"));
-    let Some(policy) = controlled.and_then(|object| Policy::enforced_by(object.value())) else {
-        return Ok(());
-    };
+pub fn check_service(store: &Store, service: &Service) -> Result<(), String> {
+    let namespace =
+        store.get(&Key::of::<Namespace>("", service.metadata.namespace.clone().unwrap_or_default()));
+    let is_exempt = namespace.is_some_and(|namespace| namespace.label(EXEMPT) == Some("true"));
+    let policy = Policy::of(store, &service.metadata).filter(|_| !is_exempt);
+    let Some((policy, spec)) = policy.zip(service.spec.as_ref()) else { return Ok(()) };
     let is_balanced = spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none();
     let low_port = spec.ports.iter().flatten().find(|port| port.port < MIN_UNPRIVILEGED_PORT.into());
     let violation = match low_port.filter(|_| is_balanced) {

@@ -254,10 +254,15 @@ static ROLES: &[Role] = &[
     Role {
         name: "gaggle:aggregate-to-view",
         part_of: &["view"],
-        allows: Content::Rules(&[Paths {
-            paths: &["/gaggle/v1/images", "/gaggle/v1/status", "/gaggle/v1/storage"],
-            verbs: &["get"],
-        }]),
+        allows: Content::Rules(&[
+            Paths {
+                paths: &["/gaggle/v1/images", "/gaggle/v1/status", "/gaggle/v1/storage"],
+                verbs: &["get"],
+            },
+            Objects { group: "", resources: &["nodes"], verbs: READ },
+            Objects { group: "metrics.k8s.io", resources: &["nodes"], verbs: READ },
+            Paths { paths: &["/gaggle/v1/usage"], verbs: &["get"] },
+        ]),
     },
     Role {
         name: "gaggle:autoscaling-view",

@@ -43,7 +43,8 @@ impl PodClaims {
         for volume in claims::pod_volumes(pod) {
             claims::claim_of(store, pod, volume)?;
         }
-        let keys: BTreeSet<Key> = claims::claim_keys(pod).collect();
+        let resolved = |volume| claims::resolved_key(crate::storage::Records(store.objects()), pod, volume);
+        let keys: BTreeSet<Key> = claims::pod_volumes(pod).filter_map(resolved).collect();
         let mut found = Self::default();
         for claim in keys.iter().filter_map(|key| Claim::get(store, key)) {
             let name = &claim.key.name;

@@ -8,6 +8,7 @@ use crate::spec::{Concurrency, CronSpec, decode, items, overlay, text};
 use crate::submit::workflow_from;
 use crate::time::{self, Millis};
 use gaggle_sched::admission::Ledger;
+use gaggle_sched::admission::unprivileged::MARK;
 use gaggle_sched::controller::deletion::{self, Grace};
 use gaggle_sched::controller::names::Origin;
 use gaggle_sched::controller::{Controller, Plan};
@@ -196,10 +197,13 @@ impl<'a> Cron<'a> {
         let uid =
             Origin { owner_uid: self.object.uid(), purpose: &key.name, ordinal: 0, revision: Revision(0) }
                 .uid();
-        let metadata = json!({
+        let mut metadata = json!({
             "name": key.name, "namespace": key.namespace, "uid": uid, "generation": 1, "creationTimestamp": self.now,
             "annotations": {SCHEDULED_TIME: time::format(at)}, "ownerReferences": [names::owner_reference(self.object)],
         });
+        if self.object.annotation(MARK).is_some() {
+            metadata["annotations"][MARK] = "true".into();
+        }
         let workflow = overlay(workflow_from(self.object.value()), &json!({"metadata": metadata}));
         let mut ledger = Ledger::new(self.store);
         ledger.charge(&WORKFLOWS, &key.namespace, &workflow)?;

@@ -10,6 +10,7 @@ use crate::spec::{Template, items, text};
 use crate::task::{ANNOTATION, CONDITION, MAIN, PodTask, Report};
 use crate::time;
 use gaggle_sched::admission;
+use gaggle_sched::admission::unprivileged::MARK;
 use gaggle_sched::claims::SHARED_VOLUMES_LABEL;
 use gaggle_sched::controller::{DISRUPTION_TARGET, qos_class};
 use gaggle_sched::scheduler::quantity;
@@ -75,6 +76,9 @@ impl Pass<'_> {
         let pod =
             self.rules.prepare(PODS.as_str(), pod).map_err(|why| format!("the pod is invalid: {why}"))?;
         let mut pod: Pod = serde_json::from_value(pod).map_err(|why| format!("the pod is invalid: {why}"))?;
+        if self.records.workflow.annotation(MARK).is_some() {
+            pod.metadata.annotations.get_or_insert_default().insert(MARK.into(), "true".into());
+        }
         let (store, forbidden) = (self.records.store, |why| format!("the pod is forbidden: {why}"));
         admission::complete(store, &mut pod)
             .and_then(|()| admission::security::check(store, &pod))

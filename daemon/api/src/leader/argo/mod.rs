@@ -116,6 +116,7 @@ impl Executor {
                 let _slot = self.slots.take(&workflow, &waiting).await;
                 data::run(&state.view, &key.namespace, self.client(&key)?, request, &waiting).await
             } else {
+                state.view.read(|store| resource::check_account(store, &workflow, request))?;
                 let id = format!("{}.{}", key.name, node.started);
                 let api = self.api.clone();
                 resource::Call { state, api, namespace: &key.namespace, request, owners, id }.run().await

@@ -10,8 +10,9 @@ use crate::routes::argo::client::{Client, MERGE_PATCH, Refusal, escape, segment}
 use crate::state::ApiState;
 use crate::tokens::Account;
 use axum::Router;
+use gaggle_sched::admission::unprivileged;
 use gaggle_sched::controller::names::Origin;
-use gaggle_sched::state::{Key, Revision};
+use gaggle_sched::state::{Key, Revision, Store};
 use gaggle_workflow::expr::{jsonpath, print};
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
 use gaggle_workflow::spec::ResourceTemplate;
@@ -25,6 +26,21 @@ use std::time::Duration;
 const CREATED_BY: &str = "gaggle.dev/workflow-call";
 const POLL: Duration = Duration::from_secs(1);
 const TOKEN_SECONDS: u32 = 600;
+
+/// Whether the workflow's author may act as the request's ServiceAccount.
+pub fn check_account(store: &Store, workflow: &Key, request: &Request) -> Result<(), String> {
+    let (namespace, account) = (&workflow.namespace, &request.service_account);
+    let is_refused =
+        store.get(workflow).is_none_or(|workflow| workflow.annotation(unprivileged::MARK).is_some())
+            && !unprivileged::is_lifted(store, namespace)
+            && unprivileged::acts_beyond_namespace(store, namespace, account);
+    if is_refused {
+        return Err(format!(
+            "only the administrator may use the ServiceAccount {account}, which has rights in the whole cluster"
+        ));
+    }
+    Ok(())
+}
 
 pub struct Call<'a> {
     pub state: &'a ApiState,
