@@ -8,10 +8,9 @@ use crate::{lock, subnet};
 use gaggle_base::network::PodNetwork;
 use gaggle_base::web::Reach;
 use gaggle_sched::confinement::Confinement;
-use gaggle_sched::state::{Key, Store, View, resource_of};
+use gaggle_sched::state::{Key, Store, View};
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{ContainerPort, Pod};
-use k8s_openapi::api::networking::v1::NetworkPolicy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
@@ -137,7 +136,7 @@ impl Pods {
     fn needs_rules(&self, key: &Key) -> bool {
         let own_rules = self.view.read(|store| {
             let pod = store.get(key).and_then(|object| object.typed::<Pod>());
-            store.count(&resource_of::<NetworkPolicy>()) > 0
+            crate::policy::concerns(store, &key.namespace)
                 || pod.is_some_and(|pod| container_ports(&pod).any(|port| port.host_port.is_some()))
         });
         own_rules || !self.loaded.load(std::sync::atomic::Ordering::Relaxed)

@@ -19,6 +19,8 @@ const OURS: &str = "\"gg-*\"";
 pub const TUNNEL: &str = "gg-tun";
 /// What the names of Docker's bridges begin with. The containers of the machine's owner are behind them.
 pub const DOCKER_BRIDGES: [&str; 2] = ["docker", "br-"];
+/// An NFS server takes such a packet for one from the node's root, and believes the user that it names.
+const FROM_ROOTS_PORT: &str = "meta l4proto { tcp, udp } th sport < 1024";
 const JUMP_SERVICES: &str = "jump services";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,6 +89,13 @@ impl Ruleset {
     pub fn reserve_checked_source(&mut self, subnet: Ipv4Net, user: u32) {
         let rule = format!("ip saddr {} meta skuid != {user} drop", subnet::checked_source(subnet));
         self.chains.entry("filter-output".into()).or_default().push(rule);
+    }
+
+    /// Holds the desktop's other users to the policies of these pods, which must be isolated for ingress.
+    pub fn shield_from_users(&mut self, pods: &BTreeSet<Ipv4Addr>, user: u32) {
+        let jumps = set(pods.iter().map(|pod| format!("{pod} : jump ingress-{pod}")));
+        let rule = jumps.map(|jumps| format!("meta skuid != {user} ip daddr vmap {jumps}"));
+        self.chains.entry("filter-output".into()).or_default().extend(rule);
     }
 
     /// Leaves the desktop's own connections to these cluster IPs alone. Pods still reach their Services.
@@ -176,6 +185,7 @@ impl Ruleset {
                 Some(format!("oifname \"{TUNNEL}\" ip saddr != {subnet} snat to {gateway}")),
                 Some(format!("oifname {OURS} return")),
                 Some("oifname \"lo\" return".into()),
+                Some(format!("ip saddr {subnet} {FROM_ROOTS_PORT} masquerade to :1024-65535")),
                 Some(format!("ip saddr {subnet} masquerade")),
                 Some(format!("ct mark & {PUBLISHED} != 0 masquerade")),
             ],
@@ -263,6 +273,7 @@ impl Ruleset {
                 Some(format!("ip daddr {{ {gateway}, {source} }} iifname != {OURS} iifname != \"lo\" drop")),
                 idle.map(|ports| format!("meta l4proto . th dport {ports} goto refuse")),
                 Some(format!("ct original ip daddr {DNS_ADDRESS} accept")),
+                Some(format!("iifname {OURS} {FROM_ROOTS_PORT} goto refuse")),
                 egress.map(|rule| format!("iifname {OURS} {rule}")),
             ],
         );

@@ -20,7 +20,7 @@ use crate::tunnel::{Owners, Tunnel};
 use crate::{Fault, ingress, lock, ports};
 use futures::future::OptionFuture;
 use gaggle_sched::state::{Change, Key, Seen, resource_of};
-use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
+use k8s_openapi::api::networking::v1::Ingress;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -173,12 +173,14 @@ impl Node {
     /// Whether anything that matters here has changed.
     fn take_changes(&self, seen: &mut Seen) -> bool {
         self.config.view.read(|store| {
-            let has_policies = store.count(&resource_of::<NetworkPolicy>()) > 0;
             let has_ingresses = store.count(&resource_of::<Ingress>()) > 0;
             let matters = |change: &Arc<Change>| match change.key.resource.as_str() {
                 "services" | "namespaces" | "endpointslices.discovery.k8s.io" => true,
                 "nodes" => has_moved(change.previous.as_deref(), change.object.as_deref()),
-                "pods" => has_policies || self.with_host_ports.contains(&change.key),
+                "pods" => {
+                    crate::policy::concerns(store, &change.key.namespace)
+                        || self.with_host_ports.contains(&change.key)
+                }
                 "secrets" => has_ingresses,
                 other => other.ends_with(".networking.k8s.io"),
             };

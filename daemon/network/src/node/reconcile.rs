@@ -84,7 +84,9 @@ impl Node {
         let table = |network| if is_free(network) { Table::Main } else { Table::Pods };
         let tunnelled = tunnelled.into_iter().map(|network| (table(network), network)).collect();
         let mut rules = rules::render(subnet, &frontends, &cluster_ips, &isolation);
-        rules.reserve_checked_source(subnet, nix::unistd::geteuid().as_raw());
+        let user = nix::unistd::geteuid().as_raw();
+        rules.reserve_checked_source(subnet, user);
+        rules.shield_from_users(&isolation.private, user);
         rules.forbid_transit(self.borrowed.keys().copied());
         if is_confined {
             rules.protect_machine(&own);

@@ -2,10 +2,13 @@
 //!
 //! The result grows with the sum of a rule's peers and ports, and pods share the rules of a policy.
 
+mod private;
+
 use crate::Fault;
 use crate::budget::{Budget, EXCEEDED_REASON, Exceeded, MATCHES_PER_ELEMENT, RULE, RULE_WITH_SETS};
 use crate::pods::{LocalPod, container_ports, pod_address};
 use crate::services::{Protocol, port_number};
+use gaggle_sched::admission::unprivileged::is_private;
 use gaggle_sched::controller::selector::{self, Labels};
 use gaggle_sched::state::{Key, Store, resource_of};
 use ipnet::Ipv4Net;
@@ -53,6 +56,8 @@ pub struct Isolation {
     pub policies: Vec<(Direction, Vec<Allow>)>,
     /// Indexes into `policies`. A pod without an entry for a direction is not isolated in it.
     pub pods: BTreeMap<(Direction, Ipv4Addr), Vec<usize>>,
+    /// The pods of private namespaces. Their policies also apply to the users of their own node.
+    pub private: BTreeSet<Ipv4Addr>,
     pub faults: Vec<Fault>,
 }
 
@@ -99,17 +104,12 @@ pub fn isolation(store: &Store, local: &[LocalPod]) -> Isolation {
     let mut isolation = Isolation::default();
     let mut budget = Budget::default();
     let directory = LazyCell::new(|| directory(store, local));
-    let mut policies = store.list_as::<NetworkPolicy>(None);
-    policies.sort_by_key(|policy| policy.metadata.creation_timestamp.clone());
-    for policy in policies {
-        let Some(spec) = &policy.spec else { continue };
-        let namespace = policy.metadata.namespace.as_deref().unwrap_or_default();
-        let selects = |pod: &&LocalPod| {
-            pod.key.namespace == namespace && matches(spec.pod_selector.as_ref(), &pod.pod.metadata)
-        };
-        let selected = &Vec::from_iter(local.iter().filter(selects));
+    let mut add = |isolation: &mut Isolation, about: Key, spec: &NetworkPolicySpec, pods: &[&LocalPod]| {
+        let selects = |pod: &&LocalPod| matches(spec.pod_selector.as_ref(), &pod.pod.metadata);
+        let selected = &Vec::from_iter(pods.iter().copied().filter(selects));
         for direction in [Direction::Ingress, Direction::Egress] {
             let Some(rules) = rules(spec, direction).filter(|_| !selected.is_empty()) else { continue };
+            let namespace = &selected[0].key.namespace;
             let resolver =
                 Resolver { directory: &directory, budget: &mut budget, namespace, direction, selected };
             let index = match resolver.allows(&rules) {
@@ -119,7 +119,7 @@ pub fn isolation(store: &Store, local: &[LocalPod]) -> Isolation {
                 }
                 Err(Exceeded) => {
                     isolation.faults.push(Fault {
-                        about: Key::of::<NetworkPolicy>(namespace, policy.metadata.name.clone().unwrap_or_default()),
+                        about: about.clone(),
                         reason: EXCEEDED_REASON,
                         message: "the namespace's policies are too large for a node, so this one isolates its pods \
                                   and allows nothing; merge rules, or use fewer peers"
@@ -132,8 +132,35 @@ pub fn isolation(store: &Store, local: &[LocalPod]) -> Isolation {
                 isolation.pods.entry((direction, pod.address)).or_default().extend(index);
             }
         }
+    };
+    let mut by_namespace = BTreeMap::<&str, Vec<&LocalPod>>::new();
+    local.iter().for_each(|pod| by_namespace.entry(&pod.key.namespace).or_default().push(pod));
+    let mut policies = store.list_as::<NetworkPolicy>(None);
+    policies.sort_by_key(|policy| policy.metadata.creation_timestamp.clone());
+    for policy in policies {
+        let namespace = policy.metadata.namespace.as_deref().unwrap_or_default();
+        if let Some((spec, pods)) = policy.spec.as_ref().zip(by_namespace.get(namespace)) {
+            let key = Key::of::<NetworkPolicy>(namespace, policy.metadata.name.clone().unwrap_or_default());
+            add(&mut isolation, key, spec, pods);
+        }
+    }
+    for (namespace, mut pods) in
+        by_namespace.into_iter().filter(|(namespace, _)| is_private(store, namespace))
+    {
+        isolation.private.extend(pods.iter().map(|pod| pod.address));
+        pods.retain(|pod| !isolation.isolates(Direction::Ingress, pod.address));
+        isolation.pods.extend(pods.iter().map(|pod| ((Direction::Ingress, pod.address), Vec::new())));
+        pods.retain(|pod| !private::is_task(store, pod));
+        for spec in private::policies(store, namespace) {
+            add(&mut isolation, Key::of::<Namespace>("", namespace), &spec, &pods);
+        }
     }
     isolation
+}
+
+/// Whether a change of this namespace's pods can change the rules.
+pub fn concerns(store: &Store, namespace: &str) -> bool {
+    store.count(&resource_of::<NetworkPolicy>()) > 0 || is_private(store, namespace)
 }
 
 /// `None` if the policy does not isolate in this direction.

@@ -205,3 +205,26 @@ fn a_policy_beyond_the_budget_allows_nothing_and_spares_other_namespaces() {
     assert_eq!(Vec::from_iter(isolation.faults.iter().map(|fault| &fault.about.name)), ["huge"]);
     assert_eq!(Vec::from_iter(isolation.pods.into_values()), [vec![], vec![0]]);
 }
+
+#[test]
+fn a_private_namespace_admits_its_own_pods_and_what_it_publishes_unless_a_policy_decides() {
+    // The even hosts are in `a`. Hosts 0 and 4 have the label name=a, and 2 has name=b.
+    let (mut store, local) = cluster(5);
+    insert_namespace(&mut store, "a", json!({gaggle_sched::admission::unprivileged::PRIVATE_LABEL: "true"}));
+    let allows = |store: &Store, from: u8, to: u8, port: u16| {
+        let to = SocketAddrV4::new(address(to), port);
+        isolation(store, &local).allows(Direction::Ingress, Protocol::Tcp, address(from), to)
+    };
+    assert!(allows(&store, 2, 0, 80) && allows(&store, 0, 1, 80) && !allows(&store, 1, 0, 80));
+
+    let spec = json!({"selector": {"name": "a"}, "ports": [{"port": 8080, "targetPort": 80}]});
+    insert(&mut store, "services", "a", "web", json!({"apiVersion": "v1", "kind": "Service", "spec": spec}));
+    assert!(!allows(&store, 1, 0, 80));
+    let spec = json!({"defaultBackend": {"service": {"name": "web", "port": {"number": 8080}}}});
+    let ingress = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "spec": spec});
+    insert(&mut store, "ingresses.networking.k8s.io", "a", "web", ingress);
+    assert!(allows(&store, 1, 0, 80) && !allows(&store, 1, 0, 81) && !allows(&store, 1, 2, 80));
+
+    add_policy(&mut store, "a", "closed", json!({"podSelector": {"matchLabels": {"name": "a"}}}));
+    assert!(!allows(&store, 2, 0, 80) && !allows(&store, 1, 0, 80) && allows(&store, 0, 2, 80));
+}
