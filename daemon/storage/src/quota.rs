@@ -4,6 +4,7 @@ use crate::Storage;
 use crate::files::Destination;
 use crate::storage::{blocking, new_ino, now_ns};
 use gaggle_sched::admission::security::Policy;
+use gaggle_sched::admission::unprivileged::PRIVATE_LABEL;
 use gaggle_sched::scheduler::quantity;
 use gaggle_sched::state::{Key, Object, Resource};
 use gaggle_sched::storage::{
@@ -17,8 +18,8 @@ use tokio::sync::Mutex;
 
 const MAX_BYTES: &str = "gaggle.dev/max-stored-bytes";
 const MAX_FILES: &str = "gaggle.dev/max-stored-files";
-/// Without Pod Security, a namespace's users can fill a disk anyway. The files are a tenth of the cluster's.
-const UNDER_POD_SECURITY: Amount = Amount { bytes: 20 << 30, files: 25_000 };
+/// For a private namespace, or one under Pod Security. The files are a tenth of the cluster's.
+const LIMITED: Amount = Amount { bytes: 20 << 30, files: 25_000 };
 const UNLIMITED: Amount = Amount { bytes: u64::MAX, files: u64::MAX };
 /// Counting reads every stored log's record. In between, a node adds only its own writes.
 const RECOUNT_AFTER: Duration = Duration::from_secs(10);
@@ -34,8 +35,9 @@ struct Amount {
 pub struct Usages(Mutex<HashMap<String, (Amount, Instant)>>);
 
 fn limit_of(namespace: &Object) -> Result<Amount, Error> {
-    let default =
-        if Policy::enforced_by(namespace.value()).is_some() { UNDER_POD_SECURITY } else { UNLIMITED };
+    let is_limited =
+        Policy::enforced_by(namespace.value()).is_some() || namespace.label(PRIVATE_LABEL) == Some("true");
+    let default = if is_limited { LIMITED } else { UNLIMITED };
     let stated = |annotation: &str, default: u64| {
         let Some(text) = namespace.annotation(annotation) else { return Ok(default) };
         quantity::units(text).ok().and_then(|units| u64::try_from(units).ok()).ok_or_else(|| {

@@ -122,7 +122,7 @@ impl Storage {
 
     pub(crate) fn has_fair_disks(&self) -> bool {
         let key = Key::new(Resource::fixed("namespaces"), "", "kube-system");
-        self.read(|records| records.0.get(&key).is_some_and(|it| it.annotation(FAIR_DISKS) == Some("true")))
+        self.read(|records| records.0.get(&key).is_none_or(|it| it.annotation(FAIR_DISKS) != Some("false")))
     }
 
     /// What a write to this volume must leave free.

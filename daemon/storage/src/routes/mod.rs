@@ -77,6 +77,8 @@ struct Parameters {
     snapshots: bool,
     /// GET: list the deleted volumes of this name, or all for `*`.
     deleted: bool,
+    /// GET: list the volumes that other namespaces share with this one.
+    shared: bool,
     /// GET: tell how full the volume and the cluster are. The volume need not exist.
     fullness: bool,
     /// GET: the volume may be a served one. Backups and checks leave this out, and so skip those.
@@ -136,8 +138,23 @@ async fn answer(
     if parameters.fullness && method == Method::GET {
         return Ok(Json(storage.fullness(Some(claim.clone())).await?).into_response());
     }
+    if parameters.shared && method == Method::GET {
+        return Ok(read::shared_volumes(storage, &claim.namespace));
+    }
+    let namespace = claim.namespace.clone();
+    let shared = storage.read(|records| records.shared_claim(claim));
+    // Snapshots may hold what the owner removed before sharing.
+    if let Some(shared) = &shared
+        && (method != Method::GET || parameters.snapshots || parameters.snapshot.is_some())
+    {
+        return Err(Error::Invalid(format!(
+            "the volume belongs to the namespace {}, which lets you only read its present files; use one of your own",
+            shared.namespace
+        )));
+    }
+    let claim = shared.as_ref().unwrap_or(claim);
     if let Some(handle) = storage.read(|records| records.served_handle(claim).map(str::to_owned)) {
-        let volume = Served { namespace: claim.namespace.clone(), handle };
+        let volume = Served { namespace, handle };
         return served::Reader { storage: storage.clone(), volume }.files(method, parameters).await;
     }
     let volume = volume_of(storage, claim)?;

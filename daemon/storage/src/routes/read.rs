@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_sched::claims::released::Released;
 use gaggle_sched::state::Key;
+use gaggle_sched::storage::sharing::shared_name;
 use gaggle_sched::storage::{Error, Ino, Inode, Kind, Name, Records, Snapshot, Usage, Walk, pieces_of};
 
 fn kept(name: String, volume: String, time_ns: i64, capacity: u64, usage: Usage) -> Kept {
@@ -44,6 +45,23 @@ fn walk_named(
         let all = [(Vec::new(), inode)].into_iter().chain(below.into_iter().flatten());
         all.map(move |(path, inode)| ([vec![name.clone()], path].concat(), inode))
     })
+}
+
+/// Claims, with only their name for readers, their class, their volume and their status.
+pub(super) fn shared_volumes(storage: &Storage, namespace: &str) -> Response {
+    let items: Vec<_> = storage.read(|records| {
+        let shown = records.claims_shared_with(namespace).into_iter().filter_map(|key| {
+            let claim = records.0.get(&key)?.value();
+            let spec = &claim["spec"];
+            Some(serde_json::json!({
+                "metadata": {"name": shared_name(&key.namespace, &key.name), "namespace": key.namespace},
+                "spec": {"storageClassName": spec["storageClassName"], "volumeName": spec["volumeName"]},
+                "status": claim["status"],
+            }))
+        });
+        shown.collect()
+    });
+    Json(serde_json::json!({"items": items})).into_response()
 }
 
 /// Oldest first.
