@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 pub const ROOT: &str = "/apis/usage.gaggle.dev/v1";
+/// The route with one [`Item`] for each namespace, which every user may read.
+pub const BY_NAMESPACE: &str = "/gaggle/v1/usage";
 
 /// Whose use it is. All but the namespace is empty for pods that no Job or Workflow owns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

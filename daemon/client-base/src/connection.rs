@@ -1,6 +1,7 @@
 //! The way to the local daemon's API: finds it through the data directory, sends, and explains failures.
 
 mod contexts;
+mod home;
 mod proxy;
 mod reload;
 mod remedy;
@@ -83,13 +84,16 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Reads the kubeconfig that the daemon left; nothing is sent yet.
+    /// Reads the kubeconfig that the daemon left, or a user's. For that it asks the node for the user's namespace.
     pub async fn open(place: &Place) -> anyhow::Result<Self> {
         let file = kubeconfig_file(place)?;
-        let opened = Self::with_kubeconfig(contexts::read(place, &file)?).await;
+        let kubeconfig = contexts::read(place, &file)?;
+        let may_have_moved = home::may_have_moved(&kubeconfig);
+        let opened = Self::with_kubeconfig(kubeconfig).await;
         let opened = opened.with_context(|| format!("the kubeconfig {} cannot be used", file.display()))?;
         let login = Logins::here().login_of(&file).map(Into::into);
-        Ok(Self { login, ..opened.reloading_from(place, Origin::File(file)) })
+        let opened = Self { login, ..opened.reloading_from(place, Origin::File(file)) };
+        Ok(if opened.is_gaggle && may_have_moved { opened.at_home().await } else { opened })
     }
 
     /// The same for a context, which is looked for where kubectl would.

@@ -14,11 +14,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Marks the namespaces that this command made.
-const LABEL: &str = "gaggle.dev/attendee";
+pub(crate) const LABEL: &str = "gaggle.dev/attendee";
 const APPLY: &str = "application/apply-patch+yaml";
 /// Thirty attendees stay within the smallest cluster's limit of files.
-const ISOLATED_FILES: u32 = 8000;
-const ISOLATED_STORAGE: &str = "10Gi";
+const DEFAULT_FILES: u32 = 8000;
+const DEFAULT_STORAGE: &str = "10Gi";
 /// Of each kind in [`COUNTED`], since every laptop stores them all.
 const MAX_OBJECTS: &str = "200";
 /// Finished pods are not among them: a run of `gaggle map` would wait for ever.
@@ -55,14 +55,14 @@ pub struct AttendeeArgs {
     /// The memory that the pods of one attendee may request
     #[arg(long, value_name = "SIZE", value_parser = parse_memory, requires = "made", default_value = "8Gi")]
     memory: String,
-    /// The most that the volumes of one attendee may hold [default with --guests or --isolate: 10Gi]
+    /// The most that the volumes of one attendee may hold [default: 10Gi]
     #[arg(long, value_name = "SIZE", value_parser = parse_memory, requires = "made")]
     storage: Option<String>,
-    /// The most files in the volumes of one attendee [default with --guests or --isolate: 8000]
+    /// The most files in the volumes of one attendee [default: 8000]
     #[arg(long, value_name = "N", requires = "made")]
     files: Option<u32>,
-    /// Also limit objects and priority, keep the attendees' pods apart, and let them see the nodes and images
-    #[arg(long, requires = "users")]
+    /// Has no effect, since accounts are always isolated
+    #[arg(long, requires = "users", hide = true)]
     isolate: bool,
     /// The directory for the kubeconfigs
     #[arg(short, long, value_name = "DIR", requires = "users", default_value = "attendees")]
@@ -79,21 +79,14 @@ impl AttendeeArgs {
         self.lifetime
     }
 
-    /// The limits that the options give, with those of `--isolate`.
-    pub fn isolated_limits(&self) -> Limits {
-        let Limits { cpu, memory, storage, files, .. } = self.plain_limits();
-        let storage = storage.or_else(|| Some(ISOLATED_STORAGE.into()));
-        Limits { cpu, memory, storage, files: files.or(Some(ISOLATED_FILES)), is_isolated: true }
-    }
-
-    fn plain_limits(&self) -> Limits {
-        let Self { cpu, memory, storage, files, .. } = self;
+    /// The limits that the options give.
+    pub fn limits(&self) -> Limits {
         Limits {
-            cpu: cpu.clone(),
-            memory: memory.clone(),
-            storage: storage.clone(),
-            files: *files,
-            is_isolated: false,
+            cpu: self.cpu.clone(),
+            memory: self.memory.clone(),
+            storage: self.storage.clone().or_else(|| Some(DEFAULT_STORAGE.into())),
+            files: self.files.or(Some(DEFAULT_FILES)),
+            is_isolated: true,
         }
     }
 }
@@ -105,6 +98,7 @@ pub struct Limits {
     memory: String,
     storage: Option<String>,
     files: Option<u32>,
+    /// Always true. It is part of an invitation's stored terms.
     is_isolated: bool,
 }
 
@@ -115,19 +109,22 @@ pub async fn create_one(
     limits: &Limits,
     lifetime: Duration,
 ) -> anyhow::Result<String> {
-    let connection = Connection::open(place).await?;
-    apply(&connection, name, limits).await?;
-    kubeconfig::editor_token(&connection, name, lifetime).await
+    Ok(admit(place, &Connection::open(place).await?, name, limits, lifetime).await?.token)
 }
 
-/// To be called before the role is granted, so that nobody has that without the limits.
-async fn apply(connection: &Connection, name: &str, limits: &Limits) -> anyhow::Result<()> {
-    let isolation = isolation(name).into_iter().filter(|_| limits.is_isolated);
-    for (path, object) in Vec::from_iter(objects(name, limits).into_iter().chain(isolation)) {
+/// The role comes last, so that nobody has it without the limits.
+async fn admit(
+    place: &Place,
+    connection: &Connection,
+    name: &str,
+    limits: &Limits,
+    lifetime: Duration,
+) -> anyhow::Result<kubeconfig::Account> {
+    for (path, object) in objects(name, limits).into_iter().chain(isolation(name)) {
         let path = format!("{path}?fieldManager=gaggle-invite&force=true");
         connection.write(Method::PATCH, &path, APPLY, &object).await?;
     }
-    if limits.is_isolated { kubeconfig::grant_status(connection, name).await } else { Ok(()) }
+    Ok(kubeconfig::admit(place, name, Some("edit"), &[name.to_owned()], lifetime).await?.0)
 }
 
 /// `server`: the `HOST:PORT` of the API in the kubeconfigs.
@@ -148,10 +145,10 @@ pub async fn create(place: &Place, args: &AttendeeArgs, server: &str) -> anyhow:
     }
     platform::choose_file_user(&[(args.output.clone(), platform::Need::Write)])?;
     platform::create_dir_all(&args.output).with_context(|| format!("--output {}", args.output.display()))?;
-    let limits = if args.isolate { args.isolated_limits() } else { args.plain_limits() };
+    let limits = args.limits();
     for name in &names {
-        apply(&connection, name, &limits).await?;
-        let text = kubeconfig::for_editor(place, name, server, args.lifetime).await?;
+        let account = admit(place, &connection, name, &limits, args.lifetime).await?;
+        let text = kubeconfig::render(place, Some(server), Some(&account))?;
         let file_name = format!("{name}.kubeconfig");
         let file = args.output.join(&file_name);
         write_private(&args.output, &file_name, &text)
@@ -189,7 +186,7 @@ fn objects(name: &str, args: &Limits) -> [(String, Value); 3] {
     ]
 }
 
-/// What `--isolate` adds, each with its path.
+/// What keeps attendees from each other, each with its path.
 fn isolation(name: &str) -> [(String, Value); 3] {
     let quota = |quota: &str, spec: Value| {
         let object =

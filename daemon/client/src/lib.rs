@@ -2,6 +2,7 @@
 //!
 //! This crate knows nothing of the daemon's inside. It must not depend on the agent, libp2p, FUSE or netlink.
 
+mod allow_mount;
 mod apply;
 pub mod attendees;
 mod backup;
@@ -56,6 +57,7 @@ pub enum Command {
     Dashboard(dashboard::DashboardArgs),
     Recover(recover::RecoverArgs),
     Kubeconfig(kubeconfig::KubeconfigArgs),
+    AllowMount(allow_mount::AllowMountArgs),
     Image(image::ImageArgs),
     Volume(volume::VolumeArgs),
     Backup(backup::BackupArgs),
@@ -152,6 +154,7 @@ pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
         Command::Dashboard(args) => dashboard::run(place, args).await,
         Command::Recover(args) => recover::run(place, args).await,
         Command::Kubeconfig(args) => kubeconfig::run(place, args).await,
+        Command::AllowMount(args) => allow_mount::run(place, args).await,
         Command::Image(args) => image::run(place, args).await,
         Command::Volume(args) => volume::run(place, args).await,
         Command::Backup(args) => backup::backup(place, args).await,

@@ -103,6 +103,12 @@ pub async fn run(place: &Place, args: StatusArgs) -> anyhow::Result<()> {
     if let (Some(fields), Some(health)) = (answer.as_object_mut(), fetch_health(&connection).await?) {
         fields.insert("storage".into(), serde_json::to_value(health)?);
     }
+    if let (Some(fields), Some(reminder)) =
+        (answer.as_object_mut(), crate::kubeconfig::reminder(&connection).await)
+        && let Some(problems) = fields.entry("problems").or_insert(serde_json::json!([])).as_array_mut()
+    {
+        problems.push(reminder.into());
+    }
     let mut out = std::io::stdout().lock();
     match args.output {
         Some(StatusFormat::Json) => write_object(&mut out, &answer, &OutputFormat::Json)?,

@@ -1,11 +1,11 @@
 //! `gaggle usage`, and the peak use that `describe job` and `workflow get` show.
 
 use super::Place;
-use super::connection::Connection;
+use super::connection::{Connection, JSON, RequestError};
 use super::table::Columns;
 use super::target::Query;
 use crate::duration;
-use gaggle_base::totals::{Item, Total, Totals};
+use gaggle_base::totals::{BY_NAMESPACE, Item, Total, Totals};
 use gaggle_client_base::usage::{fetch, of_owner};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -56,10 +56,22 @@ fn parse_price(text: &str) -> Result<f64, &'static str> {
     price.ok_or("write a number with a decimal point and no currency, such as 0.03")
 }
 
+fn is_forbidden(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<RequestError>().is_some_and(|error| error.reason() == "Forbidden")
+}
+
 pub async fn run(place: &Place, args: UsageArgs) -> anyhow::Result<()> {
     let since = Timestamp::now().checked_sub(args.since).unwrap_or_default().max(Timestamp::UNIX_EPOCH);
     let query = Query::default().with("since", since.to_string());
-    let totals = fetch(&Connection::open(place).await?, args.namespace.as_deref(), query).await?;
+    let connection = Connection::open(place).await?;
+    let totals = match fetch(&connection, args.namespace.as_deref(), query.clone()).await {
+        // Users of one namespace see the others' sums, and only their own workflows.
+        Err(error) if args.namespace.is_none() && is_forbidden(&error) => match args.by {
+            By::Namespace => serde_json::from_value(connection.get(&query.on(BY_NAMESPACE), JSON).await?)?,
+            By::Workflow => fetch(&connection, Some(connection.namespace()), query).await?,
+        },
+        totals => totals?,
+    };
     let mut groups = BTreeMap::<_, Total>::new();
     for Item { owner, total } in &totals.items {
         let name = (args.by == By::Workflow && !owner.kind.is_empty())

@@ -11,7 +11,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Look after this node", &["doctor", "pause", "resume", "down", "reset"]),
     (
         "Administer the cluster",
-        &["kubeconfig", "invite", "evict", "rekey", "recover", "completion", "version"],
+        &["kubeconfig", "allow-mount", "invite", "evict", "rekey", "recover", "completion", "version"],
     ),
 ];
 

@@ -6,7 +6,7 @@ use axum::extract::{Path, Query, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use futures::StreamExt;
-use gaggle_base::totals::{Item, ROOT, Totals};
+use gaggle_base::totals::{BY_NAMESPACE, Item, ROOT, Totals};
 use gaggle_sched::state::{Resource, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,8 +14,18 @@ use std::sync::Arc;
 const ASKED_AT_ONCE: usize = 32;
 
 pub(crate) fn routes(view: View, pods: Arc<FlockPods>) -> Router {
-    let router = Router::new().route(&format!("{ROOT}/totals"), get(totals));
+    let router =
+        Router::new().route(&format!("{ROOT}/totals"), get(totals)).route(BY_NAMESPACE, get(by_namespace));
     router.route(&format!("{ROOT}/namespaces/{{namespace}}/totals"), get(totals)).with_state((view, pods))
+}
+
+/// For everybody, so without the names of what the namespaces run.
+async fn by_namespace(state: State<(View, Arc<FlockPods>)>, query: Query<TotalsQuery>) -> Json<Totals> {
+    let Json(Totals { items, missing }) = totals(state, None, query).await;
+    let mut sums = BTreeMap::<String, Total>::new();
+    items.into_iter().for_each(|item| sums.entry(item.owner.namespace).or_default().add(&item.total));
+    let item = |(namespace, total)| Item { owner: UsageOwner { namespace, ..UsageOwner::default() }, total };
+    Json(Totals { items: sums.into_iter().map(item).collect(), missing })
 }
 
 async fn totals(

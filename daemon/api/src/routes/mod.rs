@@ -8,6 +8,7 @@ pub mod credentials;
 pub mod discovery;
 pub mod dispatch;
 pub mod health;
+pub mod home;
 pub mod lag;
 pub mod log;
 pub mod metrics;
@@ -92,6 +93,7 @@ where
         .route("/openapi/v3/{*path}", get(openapi::group_document))
         .route(binding::ROUTE, post(binding::create))
         .route(resize::ROUTE, get(resize::answer).put(resize::answer).patch(resize::answer))
+        .route(gaggle_base::grants::HOME, get(home::answer))
         .route(credentials::USERS, post(credentials::users))
         .route(credentials::REVOCATIONS, post(credentials::revocations))
         .method_not_allowed_fallback(async || status::ApiError::method_not_allowed().into_response())

@@ -18,9 +18,13 @@ pub fn add(status: &mut Status, login: Option<&str>) {
             "Your access has expired or was revoked. An administrator can renew it with `{}`",
             command("NAME")
         ),
-        (403, Some(user)) => {
-            format!("An administrator can grant a role with `{} --role ROLE [-n NAMESPACE]`", command(user))
+        (403, Some(_)) if status.message.contains("\"/gaggle/v1/recover\"") => {
+            "An administrator can run `sudo gaggle recover` on a node".to_owned()
         }
+        (403, Some(user)) => format!(
+            "An administrator can run the command with sudo, or change your access with `{} --role ROLE [-n NAMESPACE]`",
+            command(user)
+        ),
         _ => return,
     };
     status.message = format!("{}. {remedy}", status.message);

@@ -6,6 +6,8 @@ use crate::connection::{Connection, JSON};
 use crate::output::{OutputFormat, take_items, write_object};
 use crate::table::Columns;
 use gaggle_base::listing::{Entry, Kept, Kind};
+use gaggle_client_base::text;
+use gaggle_sched::storage::sharing::SHARED_WITH;
 use indicatif::HumanBytes;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -53,7 +55,13 @@ impl Output {
 }
 
 pub async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) -> anyhow::Result<()> {
-    let claims = take_items(&mut connection.get(&claims::collection(namespace), JSON).await?);
+    let mut claims = take_items(&mut connection.get(&claims::collection(namespace), JSON).await?);
+    let shared = format!("{}/*/files?shared=true", claims::collection(namespace));
+    // The role `view` may not read them.
+    let mut shared =
+        connection.get(&shared, JSON).await.map(|mut list| take_items(&mut list)).unwrap_or_default();
+    shared.retain(|other| claims.iter().all(|own| own["metadata"]["name"] != other["metadata"]["name"]));
+    claims.extend(shared);
     let health = fetch_health(connection).await?.unwrap_or_default().health;
     let describe = |claim: &Value| {
         let usage = health.volumes.iter().find(|volume| claim["spec"]["volumeName"] == *volume.volume);
@@ -65,6 +73,8 @@ pub async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) ->
             "capacity": claim["status"]["capacity"]["storage"],
             "bytes": usage.map(|usage| usage.bytes),
             "files": usage.map(|usage| usage.files),
+            "sharedWith": claim["metadata"]["annotations"][SHARED_WITH],
+            "sharedBy": claim["metadata"]["namespace"].as_str().filter(|owner| *owner != namespace),
         })
     };
     let items: Vec<Value> = claims.iter().map(describe).collect();
@@ -75,11 +85,18 @@ pub async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) ->
             item["bytes"].as_u64().map(|bytes| HumanBytes(bytes).to_string()),
             item["files"].as_u64().map(|files| files.to_string()),
         ];
-        texts.into_iter().chain(numbers).map(|cell| cell.unwrap_or_else(|| "-".into())).collect()
+        let sharing = (item["sharedBy"].as_str().map(|owner| format!("by {owner}")))
+            .or_else(|| Some(format!("with {}", text::printable(item["sharedWith"].as_str()?))));
+        texts
+            .into_iter()
+            .chain(numbers)
+            .chain([sharing])
+            .map(|cell| cell.unwrap_or_else(|| "-".into()))
+            .collect()
     };
     args.output.print(
         &json!(items),
-        &["NAME", "STATUS", "CLASS", "CAPACITY", "USED", "FILES"],
+        &["NAME", "STATUS", "CLASS", "CAPACITY", "USED", "FILES", "SHARED"],
         items.iter().map(row),
     )
 }

@@ -6,6 +6,7 @@ mod health;
 mod ls;
 mod results;
 mod serving;
+pub mod share;
 mod undo;
 
 pub use gaggle_client_base::volume::*;
@@ -30,7 +31,7 @@ use std::path::PathBuf;
 pub struct VolumeArgs {
     #[command(subcommand)]
     verb: Verb,
-    /// The namespace [default: the kubeconfig's, "default"]
+    /// The namespace [default: the kubeconfig's]
     #[arg(short, long, global = true, value_name = "NAME")]
     namespace: Option<String>,
 }
@@ -43,6 +44,7 @@ Examples:
   gaggle volume get data:results .      creates ./results
   gaggle volume get data:results/ .     a trailing slash means the directory's contents, as in rsync
   gaggle volume serve /data/2012 raw    a read-only volume whose files stay where they are
+  gaggle volume share data --with ben   Ben reads it as ann.data, if your namespace is ann
   gaggle volume snapshot data monday
   gaggle volume rm -r data:input
   gaggle volume restore data@monday:input
@@ -86,6 +88,8 @@ enum Verb {
         /// The name of the read-only volume; it is created if it is missing
         name: String,
     },
+    /// Let others read a volume, without a copy
+    Share(share::ShareArgs),
     /// Name the files that cannot be read or lack copies; exits with 1 if there are any
     Check(check::CheckArgs),
     /// Show what gaggle map has stored by run, user and age, and prune it
@@ -121,8 +125,10 @@ pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
     match args.verb {
         Verb::Create { name, size, options } => {
             let created = claims::create(&connection, &namespace, &name, &size, &options).await?;
-            Ok(writeln!(std::io::stdout(), "{created}")?)
+            writeln!(std::io::stdout(), "{created}")?;
+            share::if_common(&connection, &namespace, &name).await
         }
+        Verb::Share(args) => share::run(&connection, &namespace, args).await,
         Verb::Ls(args) if args.deleted => {
             let deleted = claims::deleted(&connection, &namespace, "*").await?;
             let kept: Vec<_> = deleted.into_iter().map(|deleted| deleted.kept).collect();

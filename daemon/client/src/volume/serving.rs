@@ -17,7 +17,11 @@ pub async fn run(connection: &Connection, namespace: &str, path: &Path, name: &s
     let root = printable(directory.root());
     let claim = ServedClaim { connection, namespace, name };
     claim.has_source().await?;
+    let is_new = !claim.is_served().await;
     claim.create(&format!("{}:{root}", host.display()), None).await?;
+    if is_new {
+        super::share::if_common(connection, namespace, name).await?;
+    }
     let report = |link| match link {
         Link::Opened => eprintln!(
             "serving {root} as the volume {name}; all who can run pods in the namespace {namespace} can read it. \

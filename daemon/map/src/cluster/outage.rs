@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const NO_QUORUM: &str = "the cluster has no quorum: switch on more of its nodes, or go on without them with \
-                         `gaggle recover`. `gaggle status` lists them";
+                         `sudo gaggle recover`. `gaggle status` lists them";
 /// Nodes that have just started find each other within this.
 pub(crate) const QUORUM_WITHIN: Duration = Duration::from_secs(5);
 /// Longer than the cluster waits for stuck voters.

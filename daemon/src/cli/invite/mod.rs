@@ -74,7 +74,7 @@ Examples:
   gaggle invite --guests --for 6h --uses 35       the commands for each kind of laptop
   gaggle invite --guests --serve target/dist      the same, with downloads from this node
   gaggle invite --host                            the command for one more desktop
-  gaggle invite --users 30 --isolate --for 6h     30 kubeconfigs in attendees/, each for a namespace of its own";
+  gaggle invite --users 30 --for 6h               30 kubeconfigs in attendees/, each for a namespace of its own";
 const GUEST_USES: u16 = 100;
 
 pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
@@ -121,7 +121,7 @@ pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
     let downloads = args.serve.as_ref().map(open).transpose()?;
     let urls = downloads.as_ref().map(|downloads| downloads.urls(&host)).transpose()?.unwrap_or_default();
     let secret = if args.guests {
-        let account = AccountTerms { limits: args.attendees.isolated_limits(), seconds: lifetime.as_secs() };
+        let account = AccountTerms { limits: args.attendees.limits(), seconds: lifetime.as_secs() };
         let code = invitations()?.create(lifetime, args.uses.unwrap_or(GUEST_USES), Some(account)).await?;
         Some(Secret::Invitation(code))
     } else {

@@ -136,7 +136,7 @@ impl Shell {
             Step::TooFew(count) if self.gathered => self.founding.why = super::publish::slow_nodes(count),
             Step::TooFew(count) => {
                 self.founding.why = format!(
-                    "{} of {} nodes are reachable: more than half are needed (`gaggle recover` continues with the nodes present)",
+                    "{} of {} nodes are reachable: more than half are needed (`sudo gaggle recover` continues with the nodes present)",
                     count.there, count.of
                 );
                 let after = self.config.autonomy.map(|after| after.as_millis() as u64);

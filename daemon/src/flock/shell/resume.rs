@@ -45,7 +45,8 @@ impl Shell {
             // No node was switched off: the count of members says it all.
             Step::TooFew if known.roster.names(&me) && recent.len() <= known.roster.members.len() => {}
             Step::TooFew => {
-                self.absent = Some(format!("{waiting} (`gaggle recover` continues with the nodes present)"))
+                self.absent =
+                    Some(format!("{waiting} (`sudo gaggle recover` continues with the nodes present)"))
             }
             Step::Wait => self.absent = Some(format!("{waiting} (the nodes present continue shortly)")),
             Step::Resume => {
@@ -66,7 +67,7 @@ impl Shell {
             none if none.is_empty() => none,
             nodes => format!(
                 "resumed without the newer state of {nodes}: at-most-once pods wait until gaggle is started \
-                 there, or until you run `gaggle recover`"
+                 there, or until you run `sudo gaggle recover`"
             ),
         }
     }
