@@ -37,6 +37,7 @@ mod nodeloss;
 mod overload;
 mod panics;
 mod partitions;
+mod people;
 mod pods;
 mod power;
 mod python;

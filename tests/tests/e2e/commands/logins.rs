@@ -28,7 +28,7 @@ exits 1 user gaggle status; says "$command"
 exits 1 user gaggle --data-dir /var/lib/gaggle status; says "$command"
 exits 1 user gaggle kubeconfig --login nobody; says "$command"
 exits 2 gaggle kubeconfig --login no-such-login; says 'no login'
-(umask 077; ok gaggle kubeconfig --login nobody); says 'edit in the namespace default'
+(umask 077; ok gaggle kubeconfig --login nobody); says 'edit in the namespace nobody'
 ok user gaggle status; ok user gaggle --data-dir /var/lib/gaggle image ls; says logins:1
 ok user gaggle map --image logins:1 -o out in -- cat {input}; is text out/in
 ok user gaggle get workflows -o yaml; says 'gaggle.dev/user: nobody'
@@ -56,7 +56,7 @@ exits 1 user gaggle status; says 'expired or was revoked' "$command"
 ok gaggle kubeconfig --login nobody -n kube-public; ok gaggle kubeconfig --login nobody; says kube-public
 ok user gaggle get pods; exits 1 user gaggle get pods -n default
 ok gaggle kubeconfig --login nobody -n apart; says 'created the namespace apart'; [ $(grep -c 'each other' ~/said) = 0 ]
-ok gaggle kubeconfig --login daemon -n apart; says 'daemon and nobody can change each other' '-n daemon'
+ok gaggle kubeconfig --login daemon -n apart; says 'daemon and nobody can read and change each other' 'no -n'
 ok gaggle kubeconfig --revoke daemon; ok gaggle delete namespace apart
 ok gaggle kubeconfig --revoke nobody
 "#;

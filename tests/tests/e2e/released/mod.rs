@@ -9,7 +9,7 @@
 //! ```
 
 mod latest;
-mod previous;
+pub mod previous;
 mod restored;
 mod surface;
 

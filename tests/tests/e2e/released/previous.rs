@@ -109,7 +109,7 @@ fn write_fixtures() {
 }
 
 /// The program that `variable` names, or a build from the Git history, which is kept in the target directory.
-fn released_binary(release: &str, variable: &str) -> Result<PathBuf> {
+pub fn released_binary(release: &str, variable: &str) -> Result<PathBuf> {
     const BUILD: &str = r#"
         mkdir -p "$1/source"; git archive "$0" | tar -x -C "$1/source"; cd "$1"
         CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 \

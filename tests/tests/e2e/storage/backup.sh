@@ -57,7 +57,8 @@ exits 1 gaggle backup lacking; says "volume $retained, which has no claim"; lack
 kubectl annotate pv "$retained" gaggle.dev/backup-files=false
 
 # A user's backup is complete with all that the role `edit` can read.
-for role in edit view; do gaggle kubeconfig --user "$role" --role "$role" > "$role.kubeconfig"; done
+gaggle kubeconfig --user edit --role edit -n lab > edit.kubeconfig
+gaggle kubeconfig --user view --role view > view.kubeconfig
 soon gaggle --kubeconfig edit.kubeconfig backup -n lab users
 ok gaggle restore users --list; says ', cluster '
 exits 1 gaggle --kubeconfig view.kubeconfig backup -n default users; says 'kind Secret'

@@ -18,6 +18,8 @@ fill() {
 END
     has_ended() { as $ann get pod $1 | grep -E 'Completed|Error|Failed'; }; soon has_ended $1
 }
+fair_disks() { kubectl --kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig annotate namespace kube-system gaggle.dev/fair-disks$1; }
+fair_disks =false
 ok gaggle status; [ $(grep -c '^!' ~/said) = 0 ]
 # Enough tasks that a run's pins and notes are not stored inline.
 for n in 1 2 3 4 5; do echo $n > early$n; done; ok as $ben map --image busybox -o before early? -- wc -c {input}
@@ -36,7 +38,7 @@ head -c 1M /dev/urandom > late; as $ben map --image busybox -o uploaded late -- 
 soon grep 'the disks are full; waiting' sent; [ $(submission_pins | comm -13 old-pins - | wc -l) = 1 ]
 as $ann volume rm -r out:; wait $waiting; wait $sending; grep '5 done' waited; grep 1048576 uploaded/late
 rm $GAGGLE_DATA_DIR/ballast
-kubectl --kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig annotate namespace kube-system gaggle.dev/fair-disks=true
+fair_disks -
 fill first; [ $(stored) -gt 100 ]
 ok as $ann describe pod first; says 'kept for namespaces that store less'
 

@@ -117,7 +117,7 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
         shows(bench, guest, 2, &json!({}))?;
 
         let accounts = bench.layout().dir.join("accounts");
-        host.gaggle(&format!("invite --users 1 --isolate -o '{}'", accounts.display()))?.ok()?;
+        host.gaggle(&format!("invite --users 1 -o '{}'", accounts.display()))?.ok()?;
         let variables =
             format!("OTHER='{}/attendee-01.kubeconfig'; NAME=guest-{}-1", accounts.display(), number(&code));
         script(guest, "account", &format!("{variables}{ACCOUNT}"))?;
