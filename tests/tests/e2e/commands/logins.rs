@@ -45,7 +45,7 @@ exits 1 user gaggle --kubeconfig other get pods; says 'User "other"'
 exits 1 user env KUBECONFIG=absent gaggle get pods; says KUBECONFIG
 mkdir closed
 exits 1 user gaggle map --image logins:1 -o closed in -- wc {input}; says 'cannot write to closed'
-[ $(gaggle get workflows -o name | wc -l) = 1 ]
+[ $(user gaggle get workflows -o name | wc -l) = 1 ]
 ok user gaggle map --image logins:1 -o closed --detach in -- wc {input}; says 'cannot write to closed'
 chmod a-w out; ok user gaggle map --image logins:1 -o out in -- cat {input}; says '1 up to date'
 cp -p /var/lib/gaggle-logins/nobody.kubeconfig copy
@@ -57,7 +57,7 @@ ok gaggle kubeconfig --login nobody -n kube-public; ok gaggle kubeconfig --login
 ok user gaggle get pods; exits 1 user gaggle get pods -n default
 ok gaggle kubeconfig --login nobody -n apart; says 'created the namespace apart'; [ $(grep -c 'each other' ~/said) = 0 ]
 ok gaggle kubeconfig --login daemon -n apart; says 'daemon and nobody can read and change each other' 'no -n'
-ok gaggle kubeconfig --revoke daemon; ok gaggle delete namespace apart
+ok gaggle kubeconfig --revoke daemon; ok gaggle delete namespace apart nobody
 ok gaggle kubeconfig --revoke nobody
 "#;
 

@@ -38,9 +38,8 @@ ben gaggle apply -f - << END
 ---
 {apiVersion: argoproj.io/v1alpha1, kind: CronWorkflow, metadata: {name: cron}, spec: {schedule: "@every 2s", workflowSpec: {$template}}}
 END
-both_refused() { ben gaggle get workflows -o yaml | grep 'message: .*only the administrator' | wc -l | grep -v '^[0-2]$'; }
-soon both_refused
-ok ben gaggle get workflow patched -o yaml; says 'only the administrator may use'
+is_refused() { ok ben gaggle get "$(ben gaggle get workflows -o name | grep -m1 "/$1")" -o yaml; says 'only the administrator may use'; }
+for name in patched cron-; do soon is_refused $name; done
 ben gaggle delete cronworkflow cron
 [ "$(gaggle get pods -n "$ben" -o yaml | grep -c hostPID)" = 0 ]
 
