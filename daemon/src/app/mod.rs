@@ -100,7 +100,7 @@ pub struct MoreOptions {
     pub replaces_passphrase: bool,
     /// What is given as the passphrase is the code of an invitation.
     pub has_invitation: bool,
-    /// Whether pods' processes are capped. By default they are on a node that has joined by invitation.
+    /// Whether pods' processes are capped. By default they are.
     pub caps_processes: Option<bool>,
     /// The node of `map --local`. It looks for no peers, takes no fixed port, has no pod network, and leaves no container.
     /// So it can run beside a cluster's node.

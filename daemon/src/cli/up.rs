@@ -85,7 +85,7 @@ pub struct UpArgs {
     /// The CPU that all pods together may use: cores, or thousandths as in 1500m [default: all]
     #[arg(long, value_name = "CORES")]
     pub cpu: Option<CpuMillis>,
-    /// The memory that all pods together may use, as in 8Gi [default: all]
+    /// The memory that all pods together may use, as in 8Gi [default: three quarters of this machine's]
     #[arg(long, value_name = "AMOUNT")]
     pub memory: Option<MemoryBytes>,
     /// How many pods this node runs at most [default: 110]
@@ -122,7 +122,7 @@ pub struct OwnerArgs {
     /// Refuse privileged pods, host paths, published ports and whatever else would touch this machine [default: as --guest]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub confine: Option<bool>,
-    /// Keep pods from using up this machine's processes [default: true if it joined by invitation]
+    /// Keep pods from using up this machine's processes [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub cap_processes: Option<bool>,
     /// Let the HTTP requests and buckets of all workflows reach this machine's loopback [default: false]

@@ -57,11 +57,6 @@ pub fn given(options: &UpOptions, has_invitation: bool) -> Result<Option<Invitat
     InvitationCode::parse(text.expose()).map(Some).map_err(|error| Usage(error.to_string()))
 }
 
-/// Whether the node has joined with an invitation.
-pub fn is_invited(dir: &Path) -> Result<bool> {
-    Ok(Receipt::read(dir)?.is_some_and(|receipt| receipt.is_redeemed))
-}
-
 /// Whether the node has joined with this code already.
 pub fn is_redeemed(dir: &Path, code: &InvitationCode) -> Result<bool> {
     let receipt =

@@ -5,6 +5,9 @@ use super::{FEATURES_LABEL, MAX_FILES, MAX_PIECES, Records};
 use crate::scheduler::quantity;
 use crate::state::{Object, Resource};
 
+/// On a node without `--memory`. It offers three quarters of its memory to pods, but holds the records outside that cap.
+pub const DEFAULT_MEMORY_CAP_LABEL: &str = "gaggle.dev/default-memory-cap";
+
 /// Up to this memory, the limits are [`MAX_FILES`] and [`MAX_PIECES`].
 const LEAST_GIB: usize = 4;
 /// They grow in proportion up to this memory, at which a snapshot still fits its own limit.
@@ -26,6 +29,8 @@ pub struct Limits {
 fn memory_gib(node: &Object) -> Option<usize> {
     let bytes = node.value()["status"]["capacity"]["memory"].as_str().and_then(|it| quantity::units(it).ok());
     let bytes = bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or(0);
+    let bytes =
+        if node.label(DEFAULT_MEMORY_CAP_LABEL).is_some() { bytes.saturating_add(bytes / 3) } else { bytes };
     knows_served_volumes(node.label(FEATURES_LABEL)).then_some(bytes.div_ceil(1 << 30) as usize)
 }
 

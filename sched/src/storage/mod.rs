@@ -27,7 +27,7 @@ pub use allowance::{MAX_VOLUME_BYTES, MAX_VOLUME_FILES};
 pub use batch::{Batch, Operation, Outcome, Rejection};
 pub use deleted::DeletedVolume;
 pub use draft::Draft;
-pub use limits::Limits;
+pub use limits::{DEFAULT_MEMORY_CAP_LABEL, Limits};
 pub use locks::{Lock, LockFamily, LockMode, LockTable};
 pub use merge::{CONFLICTS_PREFIX, merge};
 pub use mirror::mirror;

@@ -70,5 +70,11 @@ fn map_in_batches() {
 
 #[test]
 fn map_on_a_private_node() {
-    share(1, scenarios![commands::map::local::a_private_node_runs_beside_the_clusters]);
+    share(
+        1,
+        scenarios![
+            autoscaling::caps::pods_leave_a_quarter_to_the_owner,
+            commands::map::local::a_private_node_runs_beside_the_clusters
+        ],
+    );
 }

@@ -41,6 +41,7 @@ pub struct State {
     pub takes: BTreeMap<String, (u64, u64)>,
     /// The cap on the memory of all containers.
     pub memory_cap: Option<u64>,
+    pub unenforced_memory_cap: Option<u64>,
     /// Containers that neither stop nor can be removed for now.
     pub lingering: Vec<String>,
     /// Starts of containers whose name has this in it fail.
@@ -273,6 +274,10 @@ impl Engine for FakeEngine {
         let running = state.containers.iter().filter(|(_, it)| matches!(it.state, RunState::Running { .. }));
         let used = running.filter_map(|(id, _)| state.takes.get(id)).map(|(_, bytes)| bytes).sum();
         Some((used, state.memory_cap?))
+    }
+
+    fn unenforced_memory_cap(&self) -> Option<u64> {
+        self.state().unenforced_memory_cap
     }
 
     async fn remove(&self, id: &str) -> Result<(), EngineError> {

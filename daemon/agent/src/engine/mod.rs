@@ -58,6 +58,7 @@ impl EngineError {
 pub struct Facts {
     pub version: String,
     pub cpus: u32,
+    /// What pods may use: their cap, or else all of the machine's.
     pub memory_bytes: u64,
     /// The size of the file system that holds its images and containers; `None` where that is not this desktop's.
     pub storage_bytes: Option<u64>,
@@ -90,7 +91,7 @@ pub struct Running {
     pub labels: BTreeMap<String, String>,
 }
 
-/// What all pods of a cluster may use of this node together. `None` is everything.
+/// What all pods of a cluster may use of this node together. `None` is all CPUs, and three quarters of the memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caps {
     pub cluster: String,
@@ -414,6 +415,10 @@ pub trait Engine: Send + Sync + 'static {
     }
     /// The memory that all pods use, and its cap, if they have one.
     fn capped_memory(&self) -> Option<(u64, u64)> {
+        None
+    }
+    /// The cap on all pods' memory where the kernel applies it only to each container, so that evictions must keep it.
+    fn unenforced_memory_cap(&self) -> Option<u64> {
         None
     }
     async fn create(&self, spec: &ContainerSpec) -> Result<String, EngineError>;

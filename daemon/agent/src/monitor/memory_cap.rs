@@ -1,4 +1,4 @@
-//! Which process the kernel kills when pods together reach `--memory`, and the Event that says so.
+//! Which process the kernel kills when pods together reach their cap on memory, and the Event that says so.
 //!
 //! The kernel takes the highest sum of a process's size and its `oom_score_adj`, in thousandths of the cap. With fixed
 //! adjustments, one large process within its request loses to many small ones beyond theirs.

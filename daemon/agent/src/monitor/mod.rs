@@ -94,18 +94,6 @@ impl Shortage {
     }
 }
 
-/// The supply that is short even if `departing` more bytes become free.
-fn short_memory(engine: &dyn Engine, departing: u64) -> Option<Supply> {
-    let capped = engine
-        .capped_memory()
-        .map(|(used, cap)| Supply::new("offered-memory", (cap + departing).saturating_sub(used), cap));
-    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let (available, capacity) = crate::usage::memory(&meminfo);
-    let mut supplies =
-        capped.into_iter().chain([Supply::new("system-memory", available + departing, capacity)]);
-    supplies.find(|supply| supply.is_short(Resource::Memory))
-}
-
 async fn memory_of(engine: &dyn Engine, containers: &[String]) -> u64 {
     let mut bytes = 0;
     for id in containers {
@@ -173,11 +161,32 @@ impl Monitor {
         }
     }
 
+    /// The memory that all pods use, and its cap.
+    async fn capped_memory(&self, engine: &dyn Engine) -> Option<(u64, u64)> {
+        let Some(cap) = engine.unenforced_memory_cap() else { return engine.capped_memory() };
+        let containers = self.pods(false).await.into_iter().flat_map(|pod| pod.containers);
+        let running =
+            containers.filter(|container| container.started.is_some()).map(|container| container.id);
+        Some((memory_of(engine, &Vec::from_iter(running)).await, cap))
+    }
+
+    /// The supply that is short even if `departing` more bytes become free.
+    async fn short_memory(&self, engine: &dyn Engine, departing: u64) -> Option<Supply> {
+        let capped = self.capped_memory(engine).await;
+        let capped = capped
+            .map(|(used, cap)| Supply::new("offered-memory", (cap + departing).saturating_sub(used), cap));
+        let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+        let (available, capacity) = crate::usage::memory(&meminfo);
+        let mut supplies =
+            capped.into_iter().chain([Supply::new("system-memory", available + departing, capacity)]);
+        supplies.find(|supply| supply.is_short(Resource::Memory))
+    }
+
     async fn watch_memory(&self, pressure: &watch::Sender<Pressure>) {
         let mut shortage = Shortage::default();
         loop {
             let engine = self.engine_after(CHECK_EVERY).await;
-            let short = short_memory(&*engine, 0);
+            let short = self.short_memory(&*engine, 0).await;
             let name = shortage.update(short.as_ref());
             pressure.send_if_modified(|now| std::mem::replace(&mut now.memory, name) != name);
             if short.is_none() {
@@ -191,7 +200,7 @@ impl Monitor {
             }
             let departing = memory_of(&*engine, &self.departing_containers().await).await;
             // Asking Docker takes time, in which the cause may have ended.
-            let Some(short) = short_memory(&*engine, departing) else { continue };
+            let Some(short) = self.short_memory(&*engine, departing).await else { continue };
             if let Some((pod, eviction)) = eviction::choose(Resource::Memory, &short, used) {
                 self.evict(pod, eviction).await;
                 sleep(BETWEEN_EVICTIONS).await;

@@ -1,4 +1,4 @@
-//! The Event for a container that could not start a process because of `--cap-processes`.
+//! The Event for a container that could not start a process because of the cap on processes.
 
 use super::{Monitor, SAMPLE_EVERY};
 use crate::engine::PodCgroup;

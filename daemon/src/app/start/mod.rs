@@ -17,6 +17,7 @@ use cluster::Cluster;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_sched::confinement::CONFINED_LABEL;
 use gaggle_sched::controller::node::GUEST_LABEL;
+use gaggle_sched::storage::DEFAULT_MEMORY_CAP_LABEL;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 use workloads::Workloads;
@@ -73,6 +74,9 @@ impl Daemon {
         let mut offer = Offer::new(&options, started_ms, api.port);
         offer.labels.extend(storage::labels(|problem| report(Milestone::Problem(problem))));
         offer.labels.extend((more.kind == NodeKind::Guest).then(|| (GUEST_LABEL.into(), "true".into())));
+        offer
+            .labels
+            .extend(options.memory.is_none().then(|| (DEFAULT_MEMORY_CAP_LABEL.into(), "true".into())));
         if more.confinement.is_confined() {
             offer.labels.insert(CONFINED_LABEL.into(), "true".into());
             report(Milestone::Step(CONFINED.into()));

@@ -9,7 +9,6 @@ use crate::app::watches::derived;
 use crate::app::{Milestone, network, notes, sharing, sleep, storage};
 use crate::control;
 use crate::guard::{Guard, agent_dir};
-use crate::invitation::invitee::is_invited;
 use crate::remote::{self, ClusterImages, FlockPods};
 use axum::Router;
 use gaggle_common::tasks::spawn_forever;
@@ -65,9 +64,9 @@ impl Workloads {
             memory_bytes: options.memory.map(|memory| memory.0),
         };
         let pause = control::pause::PauseState::load(node.clone(), dir.path("pause.json"));
-        let processes = match more.caps_processes.map_or_else(|| is_invited(&options.data_dir), Ok)? {
-            true => Processes::Capped,
-            false => Processes::Unlimited,
+        let processes = match more.caps_processes {
+            Some(true) | None => Processes::Capped,
+            Some(false) => Processes::Unlimited,
         };
         let agent = Agent::start_with_limits(
             (agent_config(setup, api), Some(caps), more.confinement, processes),

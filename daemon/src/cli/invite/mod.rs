@@ -143,7 +143,7 @@ async fn warn_of_unconfined_hosts(connection: &Connection) -> anyhow::Result<()>
     let hosts = format!("/api/v1/nodes?labelSelector=!{GUEST_LABEL},!{CONFINED_LABEL}");
     for node in connection.get(&hosts, JSON).await?["items"].as_array().into_iter().flatten() {
         eprintln!(
-            "Warning: the host {} is not confined, so whoever joins can become root on it. Restart it with `gaggle up --confine --cap-processes`.",
+            "Warning: the host {} is not confined, so whoever joins can become root on it. Restart it with `gaggle up --confine`.",
             node["metadata"]["name"].as_str().unwrap_or_default()
         );
     }

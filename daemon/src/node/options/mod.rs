@@ -291,7 +291,7 @@ pub struct UpOptions {
     pub api_listen: SocketAddr,
     pub peers: Vec<PeerAddress>,
     pub labels: BTreeMap<String, String>,
-    /// What this desktop offers; `None`: all that it has.
+    /// What this desktop offers; `None`: all CPUs, and three quarters of the memory.
     pub cpu: Option<CpuMillis>,
     pub memory: Option<MemoryBytes>,
     pub max_pods: u32,

@@ -48,6 +48,16 @@ fn at_the_limit_of_files_the_other_namespaces_get_a_tenth_more() {
 }
 
 #[test]
+fn the_default_cap_on_pods_memory_does_not_lower_the_limits() {
+    let mut store = cluster("a", VOLUME);
+    let labels =
+        json!({FEATURES_LABEL: FEATURES.to_string(), crate::storage::DEFAULT_MEMORY_CAP_LABEL: "true"});
+    let node = json!({"metadata": {"labels": labels}, "status": {"capacity": {"memory": "6Gi"}}});
+    put(&mut store, "nodes", "", "pc", node);
+    assert_eq!(Records(store.objects()).limits().files, 500_000);
+}
+
+#[test]
 fn the_limits_follow_the_smallest_node_once_all_are_upgraded() {
     let mut store = cluster("a", VOLUME);
     let mut with_node = |name: &str, features: u32, memory: &str| {

@@ -1,5 +1,6 @@
 //! Replicas, pod sizes and nodes follow the load, and give way to owners.
 
+pub mod caps;
 pub mod horizontal;
 mod owners;
 mod pressure;

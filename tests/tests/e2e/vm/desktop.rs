@@ -106,7 +106,7 @@ impl Lab<'_> {
 
     fn a_login_screen_and_an_ssh_connection_are_no_owner(&self) -> Result<()> {
         self.log_in("greeter")?;
-        self.join("--share idle --memory 600Mi --cap-processes")?;
+        self.join("--share idle --memory 600Mi")?;
         self.shows("describe node vm", "OwnerAway")?;
         let caps = self.vm.run("cd /sys/fs/cgroup/gaggle_*.slice; cat memory.max memory.swap.max")?;
         ensure!(caps == "629145600\n0\n", "{caps}");

@@ -78,7 +78,7 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
     on_bench(3, |bench| {
         let [host, guest, third] = [1, 2, 3].map(|index| bench.desktop(index));
         host.docker("tag busybox room:1")?.ok()?;
-        host.start_daemon(&Up::default())?;
+        host.start_daemon(&Up::default().arg("--cap-processes=false"))?;
         bench.assembled(&[1])?;
         let peer = format!("--peer={}", host.address());
         let refuses = |line: &str, words: &str| {
@@ -125,7 +125,7 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
 
         let cap =
             host.exec("cat /sys/fs/cgroup/pids/gaggle_*/pids.max /sys/fs/cgroup/gaggle_*/pids.max")?.stdout;
-        ensure!(cap == "max\n", "a node that was not invited caps processes only if told to: {cap}");
+        ensure!(cap == "max\n", "the host was told not to cap processes: {cap}");
 
         // A guest that gets the new key keeps its account. One that is left out needs a new invitation.
         let (earlier, _) = invite(host, "--host")?;

@@ -1,7 +1,8 @@
 //! The weights and caps of the cgroup that holds all pods, and containers' counters read straight from theirs.
 
 use super::PodCgroup;
-use crate::engine::{Caps, Counters, Processes};
+use super::limits::Limits;
+use crate::engine::Counters;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -18,31 +19,20 @@ const PERIOD_US: u64 = 100_000;
 pub(super) struct Parent {
     /// As Docker takes it: a systemd slice, or a path.
     pub name: String,
-    caps: Caps,
-    /// The most processes and threads of all pods together.
-    max_tasks: Option<u64>,
-    /// The same for one container.
-    pub max_container_tasks: Option<i64>,
+    limits: Limits,
+}
+
+/// The most processes and threads that this machine's kernel allows.
+pub(super) fn machine_tasks() -> Option<u64> {
+    let limit = |name| number(&Path::new("/proc/sys/kernel").join(name), "");
+    ["pid_max", "threads-max"].into_iter().filter_map(limit).min()
 }
 
 impl Parent {
     /// Creates the cgroup, or brings it up to date.
-    pub async fn create(caps: &Caps, processes: Processes, is_systemd: bool) -> io::Result<Self> {
-        let cgroup = PodCgroup::of(&caps.cluster);
-        let limits =
-            ["pid_max", "threads-max"].map(|name| number(&Path::new("/proc/sys/kernel").join(name), ""));
-        let max_tasks = limits
-            .into_iter()
-            .flatten()
-            .min()
-            .filter(|_| processes == Processes::Capped)
-            .map(|machine| machine / 4 * 3);
-        let parent = Self {
-            name: if is_systemd { cgroup.slice() } else { cgroup.path() },
-            caps: caps.clone(),
-            max_tasks,
-            max_container_tasks: max_tasks.and_then(|all| (all / 4).try_into().ok()),
-        };
+    pub async fn create(cluster: &str, limits: Limits, is_systemd: bool) -> io::Result<Self> {
+        let cgroup = PodCgroup::of(cluster);
+        let parent = Self { name: if is_systemd { cgroup.slice() } else { cgroup.path() }, limits };
         match is_systemd {
             true => cgroup.configure_slice(&parent.properties()).await?,
             false => parent.write_files(Path::new(ROOT))?,
@@ -57,7 +47,7 @@ impl Parent {
 
     /// The working set of all pods, and its cap.
     pub fn capped_memory(&self) -> Option<(u64, u64)> {
-        let cap = self.caps.memory_bytes?;
+        let cap = self.limits.memory_bytes?;
         Some((working_set(Path::new(ROOT), self.dir())?, cap))
     }
 
@@ -66,7 +56,7 @@ impl Parent {
     }
 
     fn quota_us(&self) -> Option<u64> {
-        self.caps.cpu_millis.map(|millis| (millis.saturating_mul(PERIOD_US) / 1000).max(1000))
+        self.limits.cpu_millis.map(|millis| (millis.saturating_mul(PERIOD_US) / 1000).max(1000))
     }
 
     fn properties(&self) -> [String; 6] {
@@ -75,15 +65,15 @@ impl Parent {
             format!("CPUWeight={WEIGHT}"),
             format!("IOWeight={WEIGHT}"),
             format!("CPUQuota={}", percent.unwrap_or_default()),
-            format!("MemoryMax={}", or(self.caps.memory_bytes, "infinity")),
+            format!("MemoryMax={}", or(self.limits.memory_bytes, "infinity")),
             format!("MemorySwapMax={}", or(self.swap_bytes(), "infinity")),
-            format!("TasksMax={}", or(self.max_tasks, "infinity")),
+            format!("TasksMax={}", or(self.limits.tasks, "infinity")),
         ]
     }
 
     /// cgroup v2 counts swap apart from memory, so the cap holds for both only if pods get none.
     fn swap_bytes(&self) -> Option<u64> {
-        self.caps.memory_bytes.map(|_| 0)
+        self.limits.memory_bytes.map(|_| 0)
     }
 
     fn write_files(&self, root: &Path) -> io::Result<()> {
@@ -100,7 +90,7 @@ impl Parent {
             }
             write("", "cpu.weight", WEIGHT.to_string())?;
             write("", "cpu.max", format!("{} {PERIOD_US}", or(self.quota_us(), "max")))?;
-            write("", "memory.max", or(self.caps.memory_bytes, "max"))?;
+            write("", "memory.max", or(self.limits.memory_bytes, "max"))?;
             _ = write("", "memory.swap.max", or(self.swap_bytes(), "max"));
             _ = ["io.weight", "io.bfq.weight"].map(|file| write("", file, WEIGHT.to_string()));
         } else {
@@ -108,14 +98,14 @@ impl Parent {
             write("cpu", "cpu.cfs_quota_us", or(self.quota_us(), "-1"))?;
             // The limit of memory and swap together may never be the lower one.
             _ = write("memory", "memory.memsw.limit_in_bytes", "-1".to_owned());
-            write("memory", "memory.limit_in_bytes", or(self.caps.memory_bytes, "-1"))?;
-            _ = write("memory", "memory.memsw.limit_in_bytes", or(self.caps.memory_bytes, "-1"));
+            write("memory", "memory.limit_in_bytes", or(self.limits.memory_bytes, "-1"))?;
+            _ = write("memory", "memory.memsw.limit_in_bytes", or(self.limits.memory_bytes, "-1"));
             _ = ["blkio.weight", "blkio.bfq.weight"]
                 .map(|file| write("blkio", file, V1_IO_WEIGHT.to_string()));
         }
         let hierarchy = if is_unified(root) { "" } else { "pids" };
-        if let Err(error) = write(hierarchy, "pids.max", or(self.max_tasks, "max"))
-            && self.max_tasks.is_some()
+        if let Err(error) = write(hierarchy, "pids.max", or(self.limits.tasks, "max"))
+            && self.limits.tasks.is_some()
         {
             tracing::warn!("pods may use up this machine's processes: {error}");
         }
@@ -173,9 +163,8 @@ mod tests {
 
     #[test]
     fn caps_and_counters_on_cgroup_v2_and_under_systemd() {
-        let caps = Caps { cluster: "lab".into(), cpu_millis: Some(1500), memory_bytes: None };
-        let parent =
-            Parent { name: "/gaggle_lab".into(), caps, max_tasks: Some(900), max_container_tasks: None };
+        let limits = Limits { cpu_millis: Some(1500), memory_bytes: None, tasks: Some(900) };
+        let parent = Parent { name: "/gaggle_lab".into(), limits };
         assert_eq!(
             parent.properties(),
             [

@@ -1,7 +1,8 @@
 //! Confining, freezing and resizing containers.
 
 use super::Docker;
-use super::cgroup::Parent;
+use super::cgroup::{Parent, machine_tasks};
+use super::limits::{Limits, Machine};
 use crate::engine::{Caps, ContainerSpec, EngineError, Processes};
 use bollard::models::{ContainerCreateBody, ContainerUpdateBody, SystemInfoCgroupDriverEnum};
 use bollard::query_parameters::{InspectContainerOptions, ListContainersOptions};
@@ -11,26 +12,22 @@ use std::sync::Arc;
 
 impl Docker {
     /// Puts the containers that it creates under one cgroup with a low weight and these caps. Where that is impossible,
-    /// it logs a warning and goes on without.
+    /// it logs a warning and caps each container alone.
     pub(crate) async fn confined(mut self, caps: &Caps, processes: Processes) -> Result<Self, EngineError> {
         let (info, read_at) = self.info().await?;
         self.info = Some(Arc::new((info.clone(), read_at)));
+        let memory_bytes = info.mem_total.and_then(|bytes| bytes.try_into().ok());
+        self.limits = Limits::new(caps, processes, Machine { memory_bytes, tasks: machine_tasks() });
+        let is_systemd = info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::SYSTEMD);
         let parent = match self.is_local() {
-            true => {
-                Parent::create(
-                    caps,
-                    processes,
-                    info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::SYSTEMD),
-                )
-                .await
-            }
+            true => Parent::create(&caps.cluster, self.limits, is_systemd).await,
             false => Err(io::Error::other("Docker is reached over TCP")),
         };
         match parent {
             Ok(parent) => self.parent = Some(Arc::new(parent)),
             Err(error) => tracing::warn!(
-                "pods get no lower priority than the owner's programs, and --cpu and --memory do not cap them: \
-                 {error}. Run gaggle as root, on Docker's socket"
+                "pods get no lower priority than the owner's programs, --cpu does not cap them, and the kernel caps \
+                 memory and processes only per container: {error}. Run gaggle as root, on Docker's socket"
             ),
         }
         self.root = info.docker_root_dir.filter(|_| self.is_local()).map(Into::into);
@@ -42,10 +39,14 @@ impl Docker {
     }
 
     pub(super) fn under_parent(&self, mut body: ContainerCreateBody) -> ContainerCreateBody {
-        if let (Some(parent), Some(host)) = (&self.parent, &mut body.host_config) {
-            host.cgroup_parent = Some(parent.name.clone());
-            host.pids_limit = parent.max_container_tasks;
-            host.cpu_quota = host.cpu_quota.map(|quota| parent.clamp_quota(quota));
+        let host = body.host_config.get_or_insert_default();
+        host.pids_limit = self.limits.container_tasks();
+        match &self.parent {
+            Some(parent) => {
+                host.cgroup_parent = Some(parent.name.clone());
+                host.cpu_quota = host.cpu_quota.map(|quota| parent.clamp_quota(quota));
+            }
+            None => self.limits.cap_memory_of(host),
         }
         body
     }

@@ -13,6 +13,7 @@ mod gpus;
 mod groups;
 mod hijack;
 mod inside;
+mod limits;
 mod logs;
 mod multiplex;
 mod pod_cgroup;
@@ -71,7 +72,8 @@ const EXEC_OUTPUT_BYTES: usize = 4096;
 pub struct Docker {
     host: String,
     client: bollard::Docker,
-    /// See [`Docker::confined`], which sets both.
+    /// See [`Docker::confined`], which sets these three.
+    limits: limits::Limits,
     parent: Option<Arc<cgroup::Parent>>,
     root: Option<std::path::PathBuf>,
     /// See [`Docker::info`].
@@ -130,6 +132,7 @@ impl Docker {
         Ok(Self {
             host,
             client,
+            limits: limits::Limits::default(),
             parent: None,
             root: None,
             info: None,
@@ -182,6 +185,7 @@ impl Engine for Docker {
         let root = self.containerd_root().map(|root| root.display().to_string());
         let root = root.or_else(|| info.docker_root_dir.clone()).unwrap_or_default();
         let mut facts = translate::facts(info);
+        facts.memory_bytes = self.limits.memory_bytes.unwrap_or(facts.memory_bytes);
         facts.clock = facts.clock.and_then(|then| then.checked_add(read_at.elapsed()).ok());
         facts.storage_bytes = match inside::storage_bytes(self, &root) {
             Ok(bytes) => Some(bytes),
@@ -327,6 +331,10 @@ impl Engine for Docker {
 
     fn capped_memory(&self) -> Option<(u64, u64)> {
         self.parent.as_ref()?.capped_memory()
+    }
+
+    fn unenforced_memory_cap(&self) -> Option<u64> {
+        self.limits.memory_bytes.filter(|_| self.parent.is_none())
     }
 
     async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {

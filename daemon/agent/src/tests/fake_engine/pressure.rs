@@ -57,3 +57,19 @@ async fn the_memory_of_a_pod_that_waits_for_a_merge_is_not_free() {
     assert!(bench.runs("waiting"));
     bench.agent.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn evictions_keep_a_cap_that_the_kernel_applies_only_per_container() {
+    let bench = bench();
+    let _pressure = bench.agent.monitor();
+    for (name, mib) in [("hog", 70), ("neighbour", 40)] {
+        bench.group.pod(name, one("app:1"));
+        bench.group.until_phase(name, "Running").await;
+        bench.engine.takes(&bench.engine.ids(name, "main").remove(0), 0, mib * MIB);
+    }
+    bench.engine.state().unenforced_memory_cap = Some(100 * MIB);
+    assert_eq!(bench.group.until_phase("hog", "Failed").await["reason"], "Evicted");
+    tokio::time::sleep(4 * TWO_CHECKS).await;
+    assert!(bench.runs("neighbour"));
+    bench.agent.stop().await;
+}

@@ -55,6 +55,9 @@ says 'join the group `docker`'
 # A second command shares the node, and leaves it to the first.
 mkdir in; seq 3 > 'in/a b'; seq 5 > in/c
 start "${slow[@]}"; soon is_at_work; first=$(node)
+memory=$(($(awk '/MemTotal/ { print $2 }' /proc/meminfo) * 3 / 4 >> 10 << 20)) tasks=$(sort -n /proc/sys/kernel/{pid_max,threads-max} | head -1)
+docker inspect -f '{{.HostConfig.Memory}} {{.HostConfig.MemorySwap}} {{.HostConfig.PidsLimit}}' $(containers) | sort -u > caps || true
+is "$memory $memory $((tasks / 4 * 3 / 4))" caps
 ok map -o lines --cpu 100m --in-place --reduce 'cat {inputs}' in/* -- sh -c 'mkdir -p /tmp/x; wc -l < {input}'; never_says starting
 [ "$(xargs < lines/reduced)" = '3 5' ]; [ $(node) = $first ]; [ $(stat -c %U lines/reduced) = nobody ]
 kill -INT $run; ends 130; says 'stopped map-'; is_gone
