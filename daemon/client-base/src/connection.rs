@@ -347,7 +347,8 @@ pub fn read_kubeconfig(place: &Place, file: &Path) -> anyhow::Result<String> {
         Err(error) => error,
     };
     if place.kubeconfig.is_some() {
-        return Err(anyhow::Error::new(error).context(format!("--kubeconfig {}", file.display())));
+        let unreadable = format!("cannot read {}, which --kubeconfig or KUBECONFIG names", file.display());
+        return Err(anyhow::Error::new(error).context(unreadable));
     }
     let dir = place.data_dir()?;
     let said = match error.kind() {

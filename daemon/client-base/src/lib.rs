@@ -1,6 +1,7 @@
 //! What `gaggle map` and the other client commands share: the connection to the API, transfers of files, and what differs
 //! between operating systems.
 
+pub mod choice;
 pub mod connection;
 pub mod duration;
 pub mod failure;

@@ -12,7 +12,7 @@ pub struct Place {
     /// Where the node keeps its data [default: /var/lib/gaggle for root, else ~/.local/share/gaggle]
     #[arg(long, global = true, value_name = "DIR", env = "GAGGLE_DATA_DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Reach the API by this kubeconfig instead of the one in the data directory [default without a daemon: $KUBECONFIG]
+    /// Reach the API by this kubeconfig instead of the one in the data directory [default without --data-dir: $KUBECONFIG]
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
 }

@@ -5,6 +5,7 @@ use super::connection::kubeconfig_file;
 use super::failure::Usage;
 use clap::error::{ContextKind, ErrorKind};
 use gaggle_base::shell::quote;
+use gaggle_client_base::choice::{self, OnGuest};
 use std::path::PathBuf;
 
 const VERBS: &str = "annotate api-resources api-versions attach auth autoscale certificate cluster-info config cordon \
@@ -33,7 +34,8 @@ pub fn advice(error: &clap::Error) -> Option<anyhow::Error> {
     let verb = words
         .first()
         .filter(|verb| **verb == unknown.to_string() && VERBS.split(' ').any(|known| known == *verb))?;
-    let kubeconfig = quote(&kubeconfig_file(&crate::with_users_kubeconfig(place)).ok()?.to_string_lossy());
+    let place = choice::for_cluster(&place, OnGuest::Account).ok()?;
+    let kubeconfig = quote(&kubeconfig_file(&place).ok()?.to_string_lossy());
     let sudo = if std::env::var_os("SUDO_USER").is_some() { "sudo " } else { "" };
     let line = words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
     Some(

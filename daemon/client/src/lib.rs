@@ -38,15 +38,15 @@ mod wait;
 mod workflow;
 
 pub use follow::lines;
+pub use gaggle_client_base::choice::{account_kubeconfig, check_for_node};
 pub use gaggle_client_base::logins::Logins;
 pub use gaggle_client_base::{Place, connection, duration, failure};
 pub use gaggle_map::{Janitor, MapArgs, Runs};
 pub use platform::{as_process_user, create_dir_all, give_to_invoker};
 
 use clap::Subcommand;
-use gaggle_base::paths::admin_kubeconfig;
+use gaggle_client_base::choice::{self, OnGuest};
 use gaggle_client_base::{follow, platform};
-use std::path::{Path, PathBuf};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -80,72 +80,24 @@ pub enum Command {
     Version(version::VersionArgs),
 }
 
-/// The kubeconfig that a guest's daemon writes if it has joined by invitation.
-pub fn account_kubeconfig(data_dir: &Path) -> PathBuf {
-    data_dir.join("account.kubeconfig")
-}
-
-/// The place with the first file in `$KUBECONFIG`, unless it names a kubeconfig already.
-fn with_kubeconfig_variable(mut place: Place) -> Place {
-    let listed = || std::env::split_paths(&std::env::var_os("KUBECONFIG")?).find(|file| file.is_file());
-    place.kubeconfig = place.kubeconfig.or_else(listed);
-    place
-}
-
-/// Whether the place names no data directory, and this user has never run a daemon here.
-fn has_no_daemon(place: &Place) -> bool {
-    let has_run = |dir: PathBuf| admin_kubeconfig(&dir).try_exists().unwrap_or(true);
-    place.data_dir.is_none() && !place.data_dir().is_ok_and(has_run)
-}
-
-/// The place with the kubeconfig of a user who has no daemon: the first file in `$KUBECONFIG`, or else the login's.
-fn with_users_kubeconfig(place: Place) -> Place {
-    if has_no_daemon(&place) { with_login(with_kubeconfig_variable(place)) } else { with_login(place) }
-}
-
-/// On a guest that has an account, the place with `$KUBECONFIG` or that account. Elsewhere it warns if that variable is ignored.
-fn with_account(place: Place) -> Place {
-    let (None, Ok(dir)) = (&place.kubeconfig, place.data_dir()) else { return place };
-    let named = with_kubeconfig_variable(place.clone()).kubeconfig.filter(|_| place.data_dir.is_none());
-    if let Some(account) = Some(account_kubeconfig(&dir)).filter(|file| file.is_file()) {
-        return Place { kubeconfig: named.or(Some(account)), ..place };
+/// The place with the kubeconfig that the command is to use.
+fn place_of(command: &Command, place: &Place) -> Result<Place, failure::Usage> {
+    match command {
+        // These two act on the node that answers, which must not be someone else's by accident.
+        Command::Pause(_) | Command::Resume(_) => choice::check_for_node(place).map(|()| place.clone()),
+        // A context is looked for in all files of the variable.
+        Command::Map(args) if args.has_context() => Ok(place.clone()),
+        // The owner of a guest decides on its images.
+        Command::Image(args) if args.is_load() => choice::for_cluster(place, OnGuest::Owner),
+        Command::Kubeconfig(_) if choice::is_listed_file_empty(place) => {
+            Ok(choice::default_place(place, OnGuest::Account))
+        }
+        _ => choice::for_cluster(place, OnGuest::Account),
     }
-    if let Some(file) = named.filter(|file| kubeconfig::is_another_users(file, &admin_kubeconfig(&dir))) {
-        eprintln!(
-            "Warning: acting as the administrator of this computer's daemon, although KUBECONFIG is set. To use that, pass \
-             --kubeconfig {}",
-            file.display()
-        );
-    }
-    place
-}
-
-/// The place with the kubeconfig from `gaggle kubeconfig --login`, unless the user has chosen another cluster.
-fn with_login(mut place: Place) -> Place {
-    let has_variable = std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
-    let is_meant = match &place.data_dir {
-        Some(dir) => admin_kubeconfig(dir).try_exists().is_err(),
-        None => has_no_daemon(&place) && !has_variable,
-    };
-    if is_meant && place.kubeconfig.is_none() {
-        place.kubeconfig = Logins::here().own(place.data_dir.as_deref());
-    }
-    place
 }
 
 pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
-    // These two act on the node that answers, which must not be someone else's by accident.
-    let is_local = matches!(command, Command::Pause(_) | Command::Resume(_));
-    // A context is looked for in all files of the variable.
-    let has_context = matches!(&command, Command::Map(args) if args.has_context());
-    let place = &match is_local || has_context {
-        true => place.clone(),
-        // The owner of a guest decides on its images.
-        false if matches!(&command, Command::Image(args) if args.is_load()) => {
-            with_users_kubeconfig(place.clone())
-        }
-        false => with_account(with_users_kubeconfig(place.clone())),
-    };
+    let place = &place_of(&command, place)?;
     match command {
         Command::Pause(args) => pause::pause(place, args).await,
         Command::Resume(args) => pause::resume(place, args).await,

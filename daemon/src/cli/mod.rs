@@ -145,13 +145,7 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
             memory::keep_buffers();
             Ok(gaggle_storage::mount::run(&dir)?)
         }
-        Command::Node(NodeCommand::Down(args)) => {
-            run_client(service::remove_after(&place, down::run(&place, args)))
-        }
-        Command::Node(NodeCommand::Reset(args)) => run_client(reset::run(&place, args)),
-        Command::Node(NodeCommand::Doctor(args)) => run_client(doctor::run(&place, args)),
-        Command::Node(NodeCommand::Invite(args)) => run_client(invite::run(&place, args)),
-        Command::Node(NodeCommand::Rekey(args)) => run_client(rekey::run(&place, args)),
+        Command::Node(command) => run_on_node(&place, command),
         Command::Client(command) => {
             memory::keep_buffers();
             match command {
@@ -159,6 +153,20 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
                 command => run_client(gaggle_client::run(&place, command)),
             }
         }
+    }
+}
+
+fn run_on_node(place: &Place, command: NodeCommand) -> anyhow::Result<()> {
+    // It changes nothing, and is needed most where the set-up is in doubt.
+    if !matches!(command, NodeCommand::Doctor(_)) {
+        gaggle_client::check_for_node(place)?;
+    }
+    match command {
+        NodeCommand::Down(args) => run_client(service::remove_after(place, down::run(place, args))),
+        NodeCommand::Reset(args) => run_client(reset::run(place, args)),
+        NodeCommand::Doctor(args) => run_client(doctor::run(place, args)),
+        NodeCommand::Invite(args) => run_client(invite::run(place, args)),
+        NodeCommand::Rekey(args) => run_client(rekey::run(place, args)),
     }
 }
 

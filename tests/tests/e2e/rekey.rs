@@ -82,6 +82,8 @@ says 'no rekey was begun'
 /// Returns the new passphrase, and all that the command printed.
 pub fn rekey(node: &Desktop) -> Result<(String, String)> {
     let said = node.gaggle("rekey --yes")?.ok()?;
+    // `KUBECONFIG` names it, so commands would take it for another cluster's.
+    _ = std::fs::remove_file(node.kubeconfig_file());
     let (_, rest) = said.split_once("Save it now:").with_context(|| format!("no passphrase in {said}"))?;
     Ok((rest.split_whitespace().next().unwrap_or_default().to_owned(), said))
 }

@@ -21,7 +21,6 @@ use gaggle_model::format::{document, yaml};
 use gaggle_sched::storage::sharing::COMMON_NAMESPACE;
 use serde_json::{Value, json};
 use std::io::Write;
-use std::path::Path;
 use std::time::Duration;
 
 /// Print a kubeconfig for kubectl, or let a login use gaggle without sudo
@@ -142,15 +141,6 @@ pub(crate) async fn admit(
         }
     }
     Ok((Account { user: user.into(), token, grants }, notes))
-}
-
-/// Whether `file` lacks the token of `own`. False if either cannot be read.
-pub(crate) fn is_another_users(file: &Path, own: &Path) -> bool {
-    let lacks_token = || {
-        let own = parse(&std::fs::read_to_string(own).ok()?).ok()?;
-        Some(!std::fs::read_to_string(file).ok()?.contains(own["users"][0]["user"]["token"].as_str()?))
-    };
-    lacks_token().unwrap_or(false)
 }
 
 /// This computer's kubeconfig, with another node's address or for another user.

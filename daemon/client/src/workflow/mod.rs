@@ -147,7 +147,7 @@ struct Argo {
     place: Place,
 }
 
-/// Parses the command line if the program was started as `argo`, which heeds `KUBECONFIG` as kubectl does.
+/// Parses the command line if the program was started as `argo`.
 pub fn parse_as_argo() -> anyhow::Result<Option<(Place, WorkflowArgs)>> {
     let names = ["argo".to_owned(), format!("argo{}", std::env::consts::EXE_SUFFIX)];
     let program = std::env::args_os().next().unwrap_or_default();
@@ -159,7 +159,7 @@ pub fn parse_as_argo() -> anyhow::Result<Option<(Place, WorkflowArgs)>> {
     let Argo { place, args } =
         clap::FromArgMatches::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     crate::program::choose_file_user(&cli, &matches)?;
-    Ok(Some((crate::with_kubeconfig_variable(place), args)))
+    Ok(Some((place, args)))
 }
 
 pub async fn run(place: &Place, args: WorkflowArgs) -> anyhow::Result<()> {

@@ -4,6 +4,7 @@ pub mod logins;
 mod manifests;
 pub mod map;
 mod verbs;
+mod which_cluster;
 
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop};

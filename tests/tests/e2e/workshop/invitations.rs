@@ -51,13 +51,6 @@ grep NodeOutOfMemory told
 ok other exec neighbour -- pidof dd; ok other describe pod neighbour; says Running; [ $(grep -cE 'OOM|OutOfMemory' ~/said) = 0 ]
 "#;
 
-/// With the node as root's default one, as in the tests of logins.
-const IGNORED_VARIABLE: &str = r#"
-unshare -m bash -ec 'mount -t tmpfs tmpfs /var/lib; mkdir /var/lib/gaggle; mount --bind $GAGGLE_DATA_DIR /var/lib/gaggle; unset GAGGLE_DATA_DIR
-    gaggle kubeconfig > own; KUBECONFIG=own gaggle get pods; echo then; KUBECONFIG=$0 gaggle get pods' $OTHER > said 2>&1
-[ $(grep -c 'although KUBECONFIG is set' said) = 1 ]; sed -n '/^then/,$p' said | grep KUBECONFIG
-"#;
-
 /// Returns the code, and what the command said beside it.
 fn invite(host: &Desktop, options: &str) -> Result<(String, String)> {
     let said = host.gaggle(&format!("invite {options}"))?;
@@ -121,7 +114,6 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
         let variables =
             format!("OTHER='{}/attendee-01.kubeconfig'; NAME=guest-{}-1", accounts.display(), number(&code));
         script(guest, "account", &format!("{variables}{ACCOUNT}"))?;
-        script(host, "variable", &format!("{variables}{IGNORED_VARIABLE}"))?;
 
         let cap =
             host.exec("cat /sys/fs/cgroup/pids/gaggle_*/pids.max /sys/fs/cgroup/gaggle_*/pids.max")?.stdout;

@@ -16,7 +16,7 @@ is_gone() { no node && no containers --all && [ -z "$(docker ps --all --quiet --
 
 /// On a machine that is also a cluster's node.
 const BESIDE: &str = r#"
-cluster=$GAGGLE_DATA_DIR private=$PWD/private
+cluster=$GAGGLE_DATA_DIR private=$PWD/private; unset KUBECONFIG
 exits 2 map --local -o out --param n=1 -- echo {n}; says 'needs a directory of its own'; [ ! -e $cluster/commands.lock ]
 export GAGGLE_DATA_DIR=$private
 exits 1 map -o out --param n=1 -- echo {n}; says 'no gaggle daemon' 'add --local'

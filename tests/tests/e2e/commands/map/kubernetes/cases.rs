@@ -139,7 +139,7 @@ openssl req -x509 -newkey rsa:2048 -nodes -CA $state/ca.crt -CAkey $state/ca.key
     -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1 > proxy.pem
 python3 $here/proxy.py 3129 $server proxy.pem > secure & secure=$!
 python3 $here/proxy.py 3128 $server > tunnels & proxy=$!; trap 'kill $proxy $secure' EXIT; soon grep listening tunnels; soon grep listening secure
-gaggle kubeconfig --server $(hostname -I | cut -d' ' -f1) > desktops
+KUBECONFIG= gaggle kubeconfig --server $(hostname -I | cut -d' ' -f1) > desktops
 HTTPS_PROXY=http://127.0.0.1:3128 ok gaggle --kubeconfig desktops get nodes; no grep tunnel tunnels
 HTTPS_PROXY=http://127.0.0.1:3128 ok map -o out --param n=1 -- echo {n}; grep tunnel tunnels
 HTTPS_PROXY=https://127.0.0.1:3129 ok map -o out --param n=1 -- echo {n}; grep tunnel secure
@@ -184,7 +184,7 @@ desktops ok run --force --detach; never_says 'another cluster'; desktops ok run;
 pub const PUSHED: &str = r#"
 claim; container=$(docker create busybox); build() { docker commit -c 'USER 5' -c 'ENTRYPOINT ["env", "A=1"]' -c "ENV B=$1" $container own:1; }
 blind() { DOCKER_HOST=unix://$PWD/none "$@"; }
-desktops() { gaggle map --image own:1 --cpu 100m --keep-entrypoint -o out --param n=$1 -- sh -c 'echo $A $B {n}'; }
+desktops() { KUBECONFIG= gaggle map --image own:1 --cpu 100m --keep-entrypoint -o out --param n=$1 -- sh -c 'echo $A $B {n}'; }
 institute() { map -o out "${@:2}" --param n=$1 -- env A=1 sh -c 'echo $A $B {n}'; }
 publish() { docker tag own:1 $image; push $image; }
 image=published:1; build 1; ok desktops 1; publish
@@ -198,7 +198,7 @@ ok institute 1..4 --volume second; says '1 done, 3 up to date'; never_says Warni
 "#;
 
 pub const SKIM: &str = r#"
-claim; gaggle image load $scratch/image.tar; image=gaggle-skim:1; push $image; cp $example/{skim,steps}.py .
+claim; KUBECONFIG= gaggle image load $scratch/image.tar; image=gaggle-skim:1; push $image; cp $example/{skim,steps}.py .
 skim() { map -o $1 --cpu 500m "$data"/*.root --include skim.py --include steps.py --reduce 'python3 steps.py merge {output} {inputs}' \
     -- python3 steps.py select {input} {output}.json; }
 map() { gaggle map "${cluster[@]}" --image $image "$@"; }
