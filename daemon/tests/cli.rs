@@ -301,7 +301,9 @@ fn the_daemons_own_endpoints() {
     run_with_input(api.data_dir(), &["image", "load", "-"], &tar).expect(0, "loaded web:1\n");
     assert_eq!(api.received_bytes(), tar.len());
 
-    run(api.data_dir(), &["down"]).expect(0, "handing over\nleft\n");
+    run(api.data_dir(), &["down"])
+        .expect(1, "handing over\nleft\n")
+        .says(&["without confirming", "gaggle reset"]);
     let config = run(api.data_dir(), &["kubeconfig", "--server", "pc7"]);
     assert!(config.out.contains("https://pc7:6443"), "{}", config.out);
 }

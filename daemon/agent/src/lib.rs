@@ -34,6 +34,7 @@ pub use hold::noted;
 pub use identities::Identities;
 pub use images::{Asker as ImageAsker, ImageArchive, ImageOffer, ImageRequest, LocalLayers};
 pub use monitor::{Owner as UsageOwner, Pressure, Total, TotalsQuery};
+pub use mounts::local::local_volumes;
 pub use spec::{ApiPlace, TokenWish};
 
 use futures::{FutureExt, StreamExt};

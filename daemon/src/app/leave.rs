@@ -2,7 +2,8 @@
 
 use super::eventually;
 use crate::agent::Agent;
-use crate::flock::{Flock, LeaveProgress};
+use crate::flock::{Flock, LeaveProgress, NodeKind, uncommitted};
+use gaggle_gossip::intent::Intent;
 use gaggle_sched::state::View;
 use std::fmt;
 use std::time::Duration;
@@ -14,6 +15,8 @@ const LET_GO_WITHIN: Duration = Duration::from_secs(20);
 const PODS_WITHIN: Duration = Duration::from_secs(45);
 /// The membership has no event for "the others have seen it": look again this often.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// A comparison of documents and replica reads every key.
+const COMPARE_EVERY: Duration = Duration::from_millis(500);
 
 /// Why the daemon stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +42,7 @@ impl fmt::Display for Left {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Gone(Departure::SwitchOff) => "switched off; the cluster remembers this node, and `gaggle up` brings it back",
-            Self::Gone(Departure::Down) => "left the cluster; `gaggle up` rejoins it",
+            Self::Gone(Departure::Down) => "left the cluster",
             Self::Last => "stopped; this was the last node, and `gaggle up` resumes from its saved state",
             Self::TimedOut => "stopped without leaving: the cluster did not confirm in time and will treat this node as failed",
             Self::Interrupted => "stopped immediately; no data is lost, but the cluster will treat this node as failed",
@@ -110,6 +113,70 @@ pub async fn finish_merge(flock: &Flock, tell: &impl Fn(String)) {
     }
 }
 
+/// Waits for the writes that this node has stored without quorum to be committed. Returns whether other nodes have them.
+///
+/// The leader may refuse one for good. After a while with quorum, anti-entropy has passed it on all the same.
+pub async fn commit_writes(flock: &Flock, view: &View, intent: &Intent) -> bool {
+    let deadline = Instant::now() + LET_GO_WITHIN;
+    let mut waiting = uncommitted(view, intent).await;
+    let mut had_quorum = true;
+    while !waiting.is_empty() {
+        had_quorum &= flock.status.borrow().quorum;
+        if Instant::now() > deadline {
+            return had_quorum;
+        }
+        tokio::time::sleep(COMPARE_EVERY).await;
+        // On a busy cluster, other documents are ahead of the replica at each look.
+        waiting = &waiting & &uncommitted(view, intent).await;
+    }
+    true
+}
+
+/// Why a node that was told to leave erases nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MustKeep {
+    #[error("no other host is on, so this node may have the only copy of the cluster's state")]
+    LastHost,
+    #[error("this node has not left, and its cluster may need it for quorum")]
+    StillMember,
+    #[error("this node holds writes or results that its cluster may lack")]
+    Unshared,
+}
+
+/// What `gaggle down` has not erased.
+#[derive(Debug, thiserror::Error)]
+pub enum Remains {
+    #[error(
+        "nothing was erased: {0}. Run `gaggle up` and repeat this while the other hosts are on, or give up the data with \
+         `gaggle reset`"
+    )]
+    Everything(MustKeep),
+    #[error(
+        "erased this node's keys and objects, but kept {}. To move or delete that data, rejoin with `gaggle up PASSPHRASE`. \
+         `gaggle reset` erases it",
+        .0.join(", and ")
+    )]
+    LastCopies(Vec<String>),
+    #[error("this node is not fully erased ({0:#}): run `sudo gaggle reset` on it")]
+    Files(anyhow::Error),
+    #[error(
+        "erased this node's keys and data, but not all containers: remove those of `docker ps --all --filter \
+         label=gaggle.dev/node`"
+    )]
+    Containers,
+}
+
+/// Whether a node may erase its state. `is_shared`: the cluster has all of its writes and results.
+pub fn may_erase(left: Left, kind: NodeKind, is_shared: bool) -> Result<(), MustKeep> {
+    match (left, kind) {
+        (Left::Last, NodeKind::Host) => Err(MustKeep::LastHost),
+        (Left::TimedOut, NodeKind::Host) | (Left::Interrupted, _) => Err(MustKeep::StillMember),
+        _ if !is_shared => Err(MustKeep::Unshared),
+        // No cluster counts on a guest, so it need not reach its hosts.
+        (Left::Gone(_), _) | (Left::Last | Left::TimedOut, NodeKind::Guest) => Ok(()),
+    }
+}
+
 /// Stops the pods where they are, within a time.
 pub async fn halt(agent: &Agent, tell: &impl Fn(String)) {
     tell("the machine is shutting down: stopping this node's pods".into());
@@ -132,7 +199,28 @@ pub async fn clear(agent: &Agent, tell: &impl Fn(String)) {
     if count > 0 {
         tell("removing containers".into());
         if !eventually(&mut pods, Instant::now() + PODS_WITHIN, |pods| *pods == 0).await {
-            tell("timed out removing containers; the rest will be removed when this node rejoins".into());
+            tell("timed out removing containers; `docker ps --all --filter label=gaggle.dev/node` lists the rest".into());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_that_no_cluster_needs_is_erased() {
+        use MustKeep::{LastHost, StillMember, Unshared};
+        for (left, host, guest) in [
+            (Left::Gone(Departure::Down), Ok(()), Ok(())),
+            (Left::Last, Err(LastHost), Ok(())),
+            (Left::TimedOut, Err(StillMember), Ok(())),
+            (Left::Interrupted, Err(StillMember), Err(StillMember)),
+        ] {
+            for (kind, wanted) in [(NodeKind::Host, host), (NodeKind::Guest, guest)] {
+                assert_eq!(may_erase(left, kind, true), wanted, "{left:?} {kind:?}");
+                assert_eq!(may_erase(left, kind, false), wanted.and(Err(Unshared)), "{left:?} {kind:?}");
+            }
         }
     }
 }

@@ -154,7 +154,7 @@ async fn run_supervised(
 /// Everything that runs, and what ends it.
 struct Daemon {
     options: UpOptions,
-    dir: DataDir,
+    dir: Arc<DataDir>,
     /// Until it is dismissed.
     guard: Option<Guard>,
     _threads: flock::Threads,
@@ -178,6 +178,7 @@ struct Daemon {
     certificate: Arc<ServerCertificate>,
     api_port: u16,
     leave: mpsc::Receiver<control::LeaveRequest>,
+    stop_writes: CancellationToken,
     stop_api: CancellationToken,
     api: tokio::task::JoinHandle<()>,
 }

@@ -37,7 +37,8 @@ pub(super) async fn catch_up(
     apply()?;
     let replaces = more.replaces_passphrase;
     ensure!(!(replaces && given.is_empty()), Usage("--replace-passphrase needs the new passphrase".into()));
-    if given.is_empty() || peek_key(path).is_none() || given.iter().any(|key| dir.holds(key)) {
+    let has_joined = peek_key(path).is_some() || dir.path("cluster.json").exists();
+    if given.is_empty() || !has_joined || given.iter().any(|key| dir.holds(key)) {
         return Ok(());
     }
     if is_former(options, given)? {

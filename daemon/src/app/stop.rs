@@ -1,9 +1,9 @@
 //! The ways in which the daemon stops: switched off, leaving, restarting, evicted, or as a duplicate of another node.
 
-use super::leave::{self, Departure};
+use super::leave::{self, Departure, MustKeep, Remains};
 use super::{Daemon, Milestone, Rekeyed, Resumed};
 use crate::control;
-use crate::node::logind;
+use crate::node::{left, logind};
 use gaggle_sched::controller::node::active_peers;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ const DRAIN: Duration = Duration::from_secs(3);
 /// The cluster does not take this node's key, so starting again cannot help.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Excluded(pub(super) String);
+pub(crate) struct Excluded(pub(crate) String);
 
 impl Daemon {
     /// The flock goes on without this desktop, for good: what ran here for it is removed.
@@ -105,7 +105,13 @@ impl Daemon {
         };
         let departure = if request.is_some() { Departure::Down } else { Departure::SwitchOff };
         self.power.stop().await;
+        let mut may_erase = Err(MustKeep::StillMember);
         let leaving = async {
+            if departure == Departure::Down {
+                self.stop_writes.cancel();
+            }
+            let has_no_own_writes = departure == Departure::Down
+                && leave::commit_writes(&self.flock, &self.view, &self.intent).await;
             leave::finish_merge(&self.flock, &tell).await;
             self.storage.store_logs().await;
             self.storage.hand_over(departure, &tell).await;
@@ -120,14 +126,23 @@ impl Daemon {
             if !matches!(left, leave::Left::Gone(_)) && logind::is_shutting_down().await {
                 leave::halt(&self.agent, &tell).await;
             }
-            if self.is_private {
+            let verdict = leave::may_erase(
+                left,
+                self.flock.kind,
+                has_no_own_writes && !self.flock.has_unmerged_results(),
+            );
+            if self.is_private || (verdict.is_ok() && !matches!(left, leave::Left::Gone(_))) {
                 leave::clear(&self.agent, &tell).await;
             }
             // Nodes that gossip takes for dead may only be behind a saturated link.
             let me = self.transport.local().to_string();
             let is_alone =
                 left == leave::Left::Last && self.view.read(active_peers).iter().all(|peer| *peer == me);
-            self.storage.report_last_copies(is_alone, &tell).await;
+            match verdict {
+                Ok(()) => self.storage.keep_only_last_copies(&tell).await,
+                Err(_) => self.storage.report_last_copies(is_alone, &tell).await,
+            }
+            may_erase = verdict;
             left
         };
         let left = tokio::select! {
@@ -149,17 +164,41 @@ impl Daemon {
         if departure == Departure::Down || self.is_private {
             self.remove_cgroup(&tell).await;
         }
-        match &request {
-            // Whoever asked is to know that it did not go as they wanted.
-            Some(request) if left == leave::Left::TimedOut => {
-                let _ = request.progress.try_send(format!("{}{left}", control::LEAVE_FAILED));
-                report(Milestone::Leaving(left.to_string()));
+        if may_erase.is_err() || matches!(left, leave::Left::Gone(_)) {
+            tell(left.to_string());
+        }
+        if departure == Departure::Down {
+            let erased = match may_erase {
+                Ok(()) => self.erase().await,
+                Err(why) => Err(Remains::Everything(why)),
+            };
+            match erased {
+                Ok(()) => tell(control::ERASED.into()),
+                Err(remains) => tell(format!("{}{remains}", control::LEAVE_FAILED)),
             }
-            _ => tell(left.to_string()),
         }
         drop((request, tell));
-        self.end().await;
+        if may_erase.is_ok() {
+            self.end_api().await;
+        } else {
+            self.end().await;
+        }
         left
+    }
+
+    /// Ends all but the API, which has yet to tell the outcome, and erases the node.
+    async fn erase(&mut self) -> Result<(), Remains> {
+        let has_containers = *self.agent.pods().borrow() > 0;
+        self.end_workloads().await;
+        self.membership.leave().await;
+        self.transport.shutdown().await;
+        let dir = self.dir.clone();
+        let erased = tokio::task::spawn_blocking(move || left::erase(&dir)).await;
+        let last = erased.unwrap_or_else(|error| Err(error.into())).map_err(Remains::Files)?;
+        if !last.descriptions.is_empty() {
+            return Err(Remains::LastCopies(last.descriptions));
+        }
+        if has_containers { Err(Remains::Containers) } else { Ok(()) }
     }
 
     async fn remove_cgroup(&self, tell: &(impl Fn(String) + ?Sized)) {
@@ -183,10 +222,18 @@ impl Daemon {
 
     async fn end_local(&mut self) {
         self.power.stop().await;
+        self.end_api().await;
+        self.end_workloads().await;
+    }
+
+    async fn end_api(&mut self) {
         self.stop_api.cancel();
         if tokio::time::timeout(DRAIN, &mut self.api).await.is_err() {
             self.api.abort();
         }
+    }
+
+    async fn end_workloads(&mut self) {
         self.agent.stop().await;
         self.storage.stop().await;
         if let Some(guard) = self.guard.take() {

@@ -99,6 +99,13 @@ impl Service {
         }
     }
 
+    /// For a node that is about to be erased. After a failure there is no note, so that all copies stay.
+    pub async fn keep_only_last_copies(&self, tell: &(dyn Fn(String) + Sync)) {
+        if let Err(error) = self.store.keep_only_last_copies().await {
+            tell(format!("warning: cannot tell whether other nodes have all volume data: {error}"));
+        }
+    }
+
     pub async fn stop(&self) {
         if let Err(error) = self.store.unpack_pieces().await {
             tracing::warn!(%error, "some pieces stay in their packs until the next start");

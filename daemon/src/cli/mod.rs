@@ -21,6 +21,7 @@ mod saved_options;
 mod service;
 mod up;
 
+use crate::node::left;
 use crate::options::OptionError;
 use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
@@ -122,7 +123,9 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
             let runtime = daemon_runtime()?;
             let ended = runtime.block_on(up::run(&place, args.clone(), secret));
             lines.finish();
-            ended.map_err(|error| up::restart_if_asked(error, &place, args))
+            ended.map_err(|error| up::restart_if_asked(error, &place, args))?;
+            drop(runtime);
+            left::finish(&place.data_dir()?)
         }
         Command::PrivateNode { dir } => {
             log_to(std::io::stderr, "warn,gaggle::cli=info,openraft=off");
@@ -162,7 +165,7 @@ fn run_on_node(place: &Place, command: NodeCommand) -> anyhow::Result<()> {
         gaggle_client::check_for_node(place)?;
     }
     match command {
-        NodeCommand::Down(args) => run_client(service::remove_after(place, down::run(place, args))),
+        NodeCommand::Down(args) => run_client(down::run(place, args)),
         NodeCommand::Reset(args) => run_client(reset::run(place, args)),
         NodeCommand::Doctor(args) => run_client(doctor::run(place, args)),
         NodeCommand::Invite(args) => run_client(invite::run(place, args)),

@@ -7,12 +7,12 @@ use crate::agent::identity::{CLUSTER, NODE, VOLUMES};
 use crate::datadir::DataDir;
 use crate::node::erase::erase;
 use crate::node::keys::peek_label;
+use crate::node::left::LastData;
 use crate::options::DEFAULT_DOCKER_HOST;
 use anyhow::{Context, ensure};
 use gaggle_client::Logins;
 use gaggle_client::connection::{Connection, JSON};
-use gaggle_client::failure::{AlreadyReported, Usage};
-use gaggle_storage::LastCopies;
+use gaggle_client::failure::Usage;
 use std::path::Path;
 
 /// Erase this node's cluster state and start over
@@ -44,20 +44,19 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
         ));
         ensure!(confirm("Erase it?")?, "nothing was done");
     }
-    if is_running(place).await {
-        match down::run(place, down::DownArgs {}).await {
-            Err(error) if !error.is::<AlreadyReported>() => return Err(error),
-            _ => {}
-        }
+    if let Some(connection) = running_daemon(place).await {
+        // What it keeps is asked about below.
+        down::leave(&connection).await?;
     }
     service::remove(&path)?;
     let dir = lock_once_stopped(&path)?;
-    if let Some(warning) = loss(&dir) {
-        eprintln!("Warning: {warning}.");
+    let last = LastData::find(&path)?.descriptions;
+    if !last.is_empty() {
+        eprintln!("Warning: this node has {}.", last.join(", and "));
         ensure!(
             args.yes || confirm("Erase that data too?")?,
-            "nothing was erased, but the node is stopped and any service is removed. To save the data, run `gaggle up` \
-             while another node is on, and reset again; or use `gaggle backup`"
+            "that data stays, but the node is stopped and any service is removed. To save the data, run `gaggle up \
+             PASSPHRASE` while another node is on, and reset again; or use `gaggle backup`"
         );
     }
     if let Err(error) = remove_containers(place, &dir).await {
@@ -82,18 +81,9 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The volume data that erasing this stopped node may destroy.
-fn loss(dir: &DataDir) -> Option<String> {
-    match LastCopies::noted(&dir.path("storage")) {
-        Some(last) if last.is_empty() => None,
-        Some(last) => Some(format!("when this node stopped, it had the last reachable copy of {last}")),
-        None => Some("this node did not stop cleanly, and may have the last copy of some volume data".into()),
-    }
-}
-
-async fn is_running(place: &Place) -> bool {
-    let Ok(connection) = Connection::open(place).await else { return false };
-    connection.get("/gaggle/v1/status", JSON).await.is_ok()
+async fn running_daemon(place: &Place) -> Option<Connection> {
+    let connection = Connection::open(place).await.ok()?;
+    connection.get("/gaggle/v1/status", JSON).await.ok().map(|_| connection)
 }
 
 /// A daemon that has left takes some seconds to exit, and each attempt waits for three.

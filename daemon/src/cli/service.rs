@@ -11,7 +11,6 @@ use crate::invitation::invitee;
 use crate::options::UpOptions;
 use anyhow::{Context, bail, ensure};
 use gaggle_client::connection::{Connection, JSON};
-use gaggle_client::failure::AlreadyReported;
 use serde_json::Value;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -157,18 +156,14 @@ async fn fetch_status(place: &Place) -> Option<Value> {
     connection.get("/gaggle/v1/status", JSON).await.ok()
 }
 
-/// Runs `leave`, then removes the service so that the node does not rejoin at the next boot.
-pub async fn remove_after(
-    place: &Place,
-    leave: impl Future<Output = anyhow::Result<()>>,
-) -> anyhow::Result<()> {
-    let left = leave.await;
-    // A daemon that the cluster did not let go has stopped all the same.
-    let has_stopped = left.as_ref().err().is_none_or(|error| error.is::<AlreadyReported>());
-    if has_stopped && place.kubeconfig.is_none() {
-        remove(&std::path::absolute(place.data_dir()?)?)?;
+/// Refuses to create a cluster as a service, which `--service` does before. The unit outlasts a `down` from another machine.
+pub fn require_cluster(options: &UpOptions) -> Result<(), Excluded> {
+    let has_key = options.phrase.is_some() || options.data_dir.join("cluster.key").exists();
+    if has_key || std::env::var_os(SERVICE_VARIABLE).is_none() {
+        return Ok(());
     }
-    left
+    let remedy = "`gaggle down` removes this service, and `gaggle up --service PASSPHRASE` joins a cluster";
+    Err(Excluded(format!("this node has left its cluster. {remedy}")))
 }
 
 /// Stops and removes the service if it is this data directory's.

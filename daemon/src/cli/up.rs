@@ -5,6 +5,7 @@ use crate::app::join::Respelled;
 use crate::app::{Milestone, MoreOptions, Rekeyed, Renamed, Resumed};
 use crate::datadir::peek_key;
 use crate::flock::NodeKind;
+use crate::node::left;
 use crate::options::{
     Autonomy, CpuMillis, DEFAULT_API_PORT, DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, DEFAULT_PEER_PORT,
     DockerHost, Label, MOST_VOTERS, MemoryBytes, NodeName, PeerAddress, Phrase, Surroundings, UpOptions,
@@ -280,6 +281,7 @@ impl UpArgs {
 /// Runs the daemon with the given options and the saved ones.
 pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow::Result<()> {
     let dir = place.data_dir()?;
+    left::finish(&dir)?;
     let (args, restored) = saved_options::restore(args, &dir)?;
     if !restored.is_empty() {
         tell(Milestone::Step(format!(
@@ -306,6 +308,7 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
     if args.service {
         return service::install(&options, more, &args).await;
     }
+    service::require_cluster(&options)?;
     let report = move |milestone| {
         // By the first step the directory is locked and the ports are bound, so the options work.
         if matches!(milestone, Milestone::Step(_)) {

@@ -3,6 +3,7 @@
 mod capacity;
 mod evict;
 mod images;
+mod leaving;
 mod links;
 mod metrics;
 mod owner_only;
@@ -12,6 +13,7 @@ mod peers;
 mod status;
 pub(crate) mod totals;
 
+pub(crate) use leaving::refuse_writes;
 pub use metrics::measure;
 pub(crate) use owner_only::owner_only;
 pub(crate) use peers::peer_routes;
@@ -42,6 +44,10 @@ const PROGRESS_LINES: usize = 64;
 
 /// What a line begins with that says why the node could not leave properly.
 pub const LEAVE_FAILED: &str = "error: ";
+
+/// The last line of a node that has left and keeps nothing.
+pub(crate) const ERASED: &str =
+    "erased this node's keys and data; rejoining needs the passphrase or an invitation";
 
 /// Somebody asked this node to leave, and reads what happens.
 pub struct LeaveRequest {

@@ -302,6 +302,14 @@ pub(crate) async fn adopt_pausable(
     }
 }
 
+/// The documents that hold writes which this node's replica lacks.
+pub(crate) async fn uncommitted(view: &View, intent: &Intent) -> BTreeSet<String> {
+    let ahead = Look::default().ahead(view, intent).await;
+    // An object that came and went without quorum leaves nothing to commit.
+    let is_void = |found: &Ahead| found.adopted.is_none() && intent.is_deleted(&found.doc);
+    ahead.into_iter().filter(|found| !is_void(found)).map(|found| found.doc).collect()
+}
+
 /// Commits the offline writes to one object. Returns whether to look again at once.
 async fn adopt_one(view: &View, intent: &Intent, propose: &dyn Propose, key: &Key, found: &Ahead) -> bool {
     let doc = &found.doc;

@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 const ERRANDS: usize = 64;
 
 const STILL_A_HOST: &str = "this node cannot be a guest, because it still counts toward the quorum of its cluster. \
-                            Start it with --guest=false and run `gaggle down`. If it was the only node, erase its state \
+                            Start it with --guest=false and run `gaggle down`, then join again. If it was the only node, erase its state \
                             with `gaggle reset`";
 
 #[derive(Clone)]

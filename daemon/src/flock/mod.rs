@@ -29,8 +29,8 @@ mod sync;
 mod tell;
 mod threads;
 
-pub(crate) use adopt::adopt_pausable;
 pub use adopt::{FlockDocuments, adopt_forever, apply_forever, compact_forever};
+pub(crate) use adopt::{adopt_pausable, uncommitted};
 pub(crate) use clones::until_cloned;
 pub use evicted::{bring_forever, refuse_forever, until_evicted};
 pub use handle::{Flock, FlockConfig, LeaveProgress};

@@ -125,7 +125,13 @@ impl DataDir {
     pub fn cluster_key(&self) -> anyhow::Result<Option<ClusterKey>> {
         let Some(belongs) = self.belongs()? else { return Ok(None) };
         let path = self.path("cluster.key");
-        let bytes = fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
+        let bytes = read_if_present(&path)?.with_context(|| {
+            format!(
+                "{} has data of a cluster but not its key, as after `gaggle down`: rejoin with `gaggle up PASSPHRASE`, or \
+                 erase the data with `gaggle reset`",
+                self.path.display()
+            )
+        })?;
         let key = <[u8; 32]>::try_from(bytes.as_slice()).ok().map(ClusterKey::from_bytes);
         match key {
             Some(key) if key.cluster_id() == belongs.cluster => Ok(Some(key)),

@@ -5,7 +5,7 @@ use anyhow::Context;
 use nix::mount::{MntFlags, umount2};
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
@@ -38,6 +38,7 @@ const STATE: &[&str] = &[
     "former-keys",
     "cluster.json",
     "cluster.key",
+    "left.json",
 ];
 
 /// Whether `name` is the file `known`, its temporary, or a damaged copy of it.
@@ -52,15 +53,44 @@ fn is_form_of(known: &str, name: &str) -> bool {
 
 /// Removes the cluster's state. Saved options stay.
 pub fn erase(dir: &DataDir) -> anyhow::Result<()> {
+    erase_except(dir, &[])
+}
+
+/// The same, but leaves these paths, which are relative to the directory.
+pub fn erase_except(dir: &DataDir, kept: &[PathBuf]) -> anyhow::Result<()> {
+    erase_listed(dir, STATE, kept)
+}
+
+/// Removes only these parts of the state.
+pub fn erase_parts(dir: &DataDir, parts: &[&str]) -> anyhow::Result<()> {
+    erase_listed(dir, parts, &[])
+}
+
+fn erase_listed(dir: &DataDir, parts: &[&str], kept: &[PathBuf]) -> anyhow::Result<()> {
     let root = dir.path("").canonicalize()?;
-    let names = fs::read_dir(&root)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
-    for known in STATE {
+    let kept = Vec::from_iter(kept.iter().map(|path| root.join(path)));
+    let names = names_in(&root)?;
+    for known in parts {
         for name in names.iter().filter(|name| name.to_str().is_some_and(|name| is_form_of(known, name))) {
-            let path = root.join(name);
-            remove(&path).with_context(|| format!("cannot remove {}", path.display()))?;
+            remove_except(&root.join(name), &kept)?;
         }
     }
     Ok(fs::File::open(root)?.sync_all()?)
+}
+
+fn names_in(dir: &Path) -> anyhow::Result<Vec<OsString>> {
+    let names = fs::read_dir(dir).and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
+    names.with_context(|| format!("cannot list {}", dir.display()))
+}
+
+fn remove_except(path: &Path, kept: &[PathBuf]) -> anyhow::Result<()> {
+    if kept.iter().any(|kept| kept == path) {
+        Ok(())
+    } else if kept.iter().any(|kept| kept.starts_with(path)) {
+        names_in(path)?.iter().try_for_each(|name| remove_except(&path.join(name), kept))
+    } else {
+        remove(path).with_context(|| format!("cannot remove {}", path.display()))
+    }
 }
 
 fn remove(path: &Path) -> anyhow::Result<()> {

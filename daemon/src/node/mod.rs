@@ -5,6 +5,7 @@ pub(crate) mod erase;
 pub(crate) mod firewall;
 pub(crate) mod keys;
 pub mod kubeconfig;
+pub(crate) mod left;
 pub(crate) mod logind;
 pub mod options;
 pub mod owner;

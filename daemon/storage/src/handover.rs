@@ -1,6 +1,7 @@
 //! Before a node stops: copying the pieces that no other running node holds, and saying what remains.
 
 use crate::Storage;
+use crate::disk::Disk;
 use crate::retry::Retry;
 use crate::storage::{blocking, load_json, locked, save_json};
 use futures::future::join_all;
@@ -9,14 +10,17 @@ use gaggle_sched::storage::{ARTIFACTS, Demand, Error, Hash, LOGS, NodeId, Record
 use indicatif::HumanBytes;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
 const PARALLEL: usize = 8;
 const PROGRESS_EVERY: Duration = Duration::from_secs(3);
 const STATUS_WITHIN: Duration = Duration::from_secs(5);
+/// Pieces that one request asks about.
+const CONFIRMED_AT_ONCE: usize = 4096;
 const NOTE_FILE: &str = "last-copies.json";
 
 /// The data of which no running node had a copy when this node stopped: its bytes, by what it belongs to.
@@ -24,6 +28,9 @@ const NOTE_FILE: &str = "last-copies.json";
 pub struct LastCopies(BTreeMap<String, u64>);
 
 impl LastCopies {
+    /// What holds the copies and this note, in a storage directory.
+    pub const FILES: [&str; 3] = ["pieces", "packs", NOTE_FILE];
+
     /// Reads what a stopped node has noted in its storage directory. `None` if it holds copies and did not stop cleanly.
     pub fn noted(dir: &Path) -> Option<Self> {
         let has_files = |place| fs::read_dir(dir.join(place)).is_ok_and(|mut names| names.next().is_some());
@@ -136,8 +143,55 @@ impl Storage {
     pub async fn note_last_copies(&self) -> Result<LastCopies, Error> {
         let relied_on = locked(&self.statuses.relied_on).clone();
         let staying = self.staying(&relied_on).await;
-        let snapshot = self.snapshot();
         let me = self.config.id;
+        self.note(move |records, hash| is_last(records, hash, me, &staying)).await
+    }
+
+    /// For a node that has left for good: notes its last copies, and deletes all others if there are any.
+    pub async fn keep_only_last_copies(&self) -> Result<LastCopies, Error> {
+        let last = Arc::new(self.unconfirmed_pieces().await?);
+        let noted = last.clone();
+        let noted = self.note(move |_, hash| noted.contains(&hash)).await?;
+        if !noted.is_empty() {
+            let delete_others = move |disk: &Disk| {
+                // A pack outlasts one call, and would bring its pieces back.
+                disk.retire_packs().and_then(|()| disk.retire_packs())?;
+                disk.list()?.difference(&last).try_for_each(|hash| disk.delete(*hash).map(drop))?;
+                Ok(())
+            };
+            self.disk.run(delete_others).await?;
+        }
+        Ok(noted)
+    }
+
+    /// The pieces in use on this disk that no staying node confirms having. The records may name a holder that has lost its
+    /// copy.
+    async fn unconfirmed_pieces(&self) -> Result<HashSet<Hash>, Error> {
+        let relied_on = locked(&self.statuses.relied_on).clone();
+        let staying = self.staying(&relied_on).await;
+        let snapshot = self.snapshot();
+        let in_use = move |disk: &Disk| {
+            let (records, local) = (Records(&snapshot), disk.list()?);
+            let used = Survey::of(records)?.0.into_values().flat_map(HashMap::into_keys);
+            let used = used.filter(|hash| local.contains(hash));
+            Ok(HashMap::<_, _>::from_iter(used.map(|hash| (hash, records.holders(hash).unwrap_or_default()))))
+        };
+        let mut holders = self.disk.run(in_use).await?;
+        for node in staying {
+            let held = holders.iter().filter(|(_, nodes)| nodes.contains(&node)).map(|(hash, _)| *hash);
+            for asked in Vec::from_iter(held).chunks(CONFIRMED_AT_ONCE) {
+                let Ok(confirmed) = self.renew_on(node, asked.to_vec()).await else { break };
+                confirmed.iter().for_each(|hash| drop(holders.remove(hash)));
+            }
+        }
+        Ok(holders.into_keys().collect())
+    }
+
+    async fn note(
+        &self,
+        is_last: impl Fn(Records, Hash) -> bool + Send + 'static,
+    ) -> Result<LastCopies, Error> {
+        let snapshot = self.snapshot();
         let file = self.config.dir.join(NOTE_FILE);
         blocking(move || {
             let records = Records(&snapshot);
@@ -150,8 +204,7 @@ impl Storage {
                     (_, Some(Some(claim))) => format!("volume {}/{}", claim.namespace, claim.name),
                     (_, Some(None)) => format!("volume {handle}"),
                 };
-                for (_, size) in pieces.into_iter().filter(|(hash, _)| is_last(records, *hash, me, &staying))
-                {
+                for (_, size) in pieces.into_iter().filter(|(hash, _)| is_last(records, *hash)) {
                     *last.0.entry(what.clone()).or_default() += u64::from(size);
                 }
             }

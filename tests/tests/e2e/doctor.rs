@@ -75,7 +75,7 @@ fn full_doctor_names_the_remedy_for_each_fault() {
         bench.assembled(&[1])?;
         bench.assembled(&[2])?;
         finds(&two.gaggle("doctor")?, &[("FAIL", &first, "another passphrase")])?;
-        two.down()?;
+        two.down_keeping_data()?;
         one.exec(
             "iptables -I INPUT -p udp --dport 5353 -j DROP && iptables -I INPUT -p tcp --dport 7474 -j DROP",
         )?

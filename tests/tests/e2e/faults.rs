@@ -331,7 +331,7 @@ fn containers_of_others_are_never_touched() {
         one.kubectl("delete deployment web")?.ok()?;
         one.gone("pods", "")?;
         bench.desktop(2).down()?;
-        bench.desktop(1).down()?;
+        bench.desktop(1).down_keeping_data()?;
         for (desktop, before) in bench.desktops().iter().zip(&foreign) {
             ensure!(containers(desktop)? == *before, "{} lost or restarted a container", desktop.name());
             desktop.docker("inspect not-started")?.ok()?;

@@ -256,7 +256,7 @@ fn full_the_service_survives_restart_upgrade_and_reboot() -> Result<()> {
         two.gaggle("down")?.ok()?;
         let no_unit = "! ls /etc/systemd/system/gaggle.service && ! systemctl is-active gaggle";
         two.exec(no_unit)?.ok()?;
-        up("")?.ok()?;
+        ensure!(up("")?.ok()?.contains("Created a new cluster"), "the node kept its key");
         two.exec(&format!("dpkg --remove gaggle && {no_unit}"))?.ok()?;
         Ok(())
     });

@@ -30,6 +30,7 @@ mod joined;
 mod joining;
 mod kinds;
 mod lab;
+mod leaving;
 mod lesson;
 mod membership;
 mod network;

@@ -136,7 +136,7 @@ fn a_closed_terminal_switches_a_node_off_and_only_down_forgets_it() {
         bench.each(|desktop| desktop.daemon().signal(Signal::SIGHUP))?;
         ensure!(bench.wait_until(SOON, "d2 to stop", || Ok(two.daemon().exit_code()))? == 0);
         ensure!(two.docker("ps -q")?.ok()?.is_empty(), "containers are left");
-        ensure!(two.gaggle("down")?.ok()?.contains("gaggle evict"));
+        ensure!(two.gaggle("down")?.refused()?.contains("gaggle evict"));
         let alone = bench.assembled(&[1])?;
         ensure!(alone.roster == 1, "{alone:?}");
         status_says(one, &[" off "])?;
@@ -153,11 +153,14 @@ fn a_closed_terminal_switches_a_node_off_and_only_down_forgets_it() {
             "{node}"
         );
 
-        two.down()?;
-        one.gone("node", "d2")?;
+        two.stop_daemon()?;
         one.stop_daemon()?;
         two.restart_daemon()?;
-        status_says(two, &["waiting for d1"])
+        status_says(two, &["waiting for d1"])?;
+        one.restart_daemon()?;
+        bench.assembled(&[1, 2])?;
+        two.down()?;
+        one.gone("node", "d2")
     });
 }
 

@@ -31,6 +31,18 @@ fn path(agent_dir: &Path, handle: &str) -> Result<PathBuf, String> {
     Ok(agent_dir.join(DIR).join(handle))
 }
 
+/// The directories of the local volumes that may hold files.
+pub fn local_volumes(agent_dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(agent_dir.join(DIR)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut dirs = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    dirs.retain(|dir| !is_empty(dir));
+    dirs.sort();
+    Ok(dirs)
+}
+
 /// Returns the volume's directory, creating it on first use.
 pub async fn create(agent_dir: &Path, handle: &str) -> Result<PathBuf, String> {
     let path = path(agent_dir, handle)?;

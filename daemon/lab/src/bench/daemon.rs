@@ -125,6 +125,14 @@ impl Desktop {
         self.daemon().wait_end(LEAVES_WITHIN)
     }
 
+    /// The same for a node that must keep something, and so fails. Returns what it said.
+    pub fn down_keeping_data(&self) -> Result<String> {
+        let outcome = self.gaggle("down")?;
+        ensure!(outcome.code == 1, "{outcome}");
+        self.daemon().wait_end(LEAVES_WITHIN)?;
+        outcome.refused()
+    }
+
     /// All that the daemon has said.
     #[must_use]
     pub fn daemon_log(&self) -> String {

@@ -39,6 +39,8 @@ pub struct Server {
     pub port: u16,
     pub certificate: Arc<ServerCertificate>,
     pub leave: mpsc::Receiver<LeaveRequest>,
+    /// Ends writes.
+    pub leaving: CancellationToken,
     pub stop: CancellationToken,
     pub task: JoinHandle<()>,
 }
@@ -82,9 +84,11 @@ impl Endpoint {
         let own = own_routes(setup, cluster, workloads, address, leave_sender);
         let status = flock.status.clone();
         let majority = api::MajorityConnected(derived(flock.status.clone(), |status| status.gathered));
+        let leaving = CancellationToken::new();
         let router =
             api::router_with(state.clone(), own, move |page| control::measure(&status.borrow(), page))
-                .layer(Extension(majority));
+                .layer(Extension(majority))
+                .layer(axum::middleware::from_fn_with_state(leaving.clone(), control::refuse_writes));
         tokio::task::spawn_blocking(api::schema::warm);
 
         let autoscalers =
@@ -119,7 +123,7 @@ impl Endpoint {
         }
         let task =
             tasks::spawn("API server", api::serve(listener, certificate.tls_config(), router, stop.clone()));
-        Ok(Server { port: address.port(), certificate, leave, stop, task })
+        Ok(Server { port: address.port(), certificate, leave, leaving, stop, task })
     }
 }
 

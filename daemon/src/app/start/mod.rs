@@ -86,7 +86,7 @@ impl Daemon {
             Power::watch(setup.node(), cluster.view.clone(), owner.clone(), workloads.availability.clone());
         Ok(Self {
             options,
-            dir,
+            dir: dir.into(),
             guard: Some(guard),
             _threads: cluster.threads,
             transport: cluster.transport,
@@ -109,6 +109,7 @@ impl Daemon {
             certificate: api.certificate,
             api_port: api.port,
             leave: api.leave,
+            stop_writes: api.leaving,
             stop_api: api.stop,
             api: api.task,
         })

@@ -49,7 +49,7 @@ fn a_node_gains_moves_and_removes_its_pod_network() {
         poll(SOON, "the moved pods to talk", || one.in_pod("client", &format!("{CURL} web")).map(Some))?;
         one.exec("ip route del 10.112.0.0/12 dev eth0")?.ok()?;
 
-        one.down()?;
+        one.down_keeping_data()?;
         let after = one.exec(SNAPSHOT)?.ok()?;
         ensure!(after == before, "before:\n{before}\nafter:\n{after}");
 
@@ -59,7 +59,7 @@ fn a_node_gains_moves_and_removes_its_pod_network() {
         pod_shows(bench, "client", &format!("{CURL} web"), &["late"])?;
         ensure!(container()? == first, "the pod on Docker's bridge was restarted");
         one.kill_daemon()?;
-        ensure!(one.gaggle("down")?.ok()?.contains("removed the pod network"));
+        ensure!(one.gaggle("down")?.refused()?.contains("removed the pod network"));
         ensure!(one.exec(SNAPSHOT)?.ok()? == before, "`gaggle down` without a daemon left something");
         Ok(())
     });

@@ -25,7 +25,7 @@ fn the_pod_network_is_retried_repaired_and_probed() {
 
         let two = bench.desktop(2);
         two.kill_daemon()?;
-        two.gaggle("down")?.ok()?;
+        two.gaggle("down")?.refused()?;
         ensure!(
             two.exec("sysctl -n net.ipv4.conf.eth0.forwarding")?.ok()?.trim() == "0",
             "forwarding stays on"

@@ -200,7 +200,7 @@ fn a_leaving_node_hands_over_its_last_copies_and_a_full_disk_is_reported() {
         stays.start_daemon(&Up::default())?;
         bench.assembled(&[1, 2])?;
         leaves.down()?;
-        ensure!(checksum(stays, "only")? == sum && pieces(leaves)?.len() == 1);
+        ensure!(checksum(stays, "only")? == sum && !leaves.data_dir().join("storage").exists());
 
         // A deleted volume is kept until its space is needed.
         let upload = |name: &str, megabytes: u32| {

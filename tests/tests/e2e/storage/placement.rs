@@ -216,7 +216,7 @@ fn data_stays_readable_while_nodes_are_switched_off() {
         let asked = at_home(leader, reset)?.ok()?;
         contains(asked.clone(), "of volume default/data")?;
         ensure!(
-            asked.contains("nothing was erased")
+            asked.contains("that data stays")
                 && at_home(leader, "ls $GAGGLE_DATA_DIR/storage/pieces | grep -q .")?.success(),
             "{asked}"
         );
