@@ -107,6 +107,7 @@ pub(crate) async fn enrol(
         ));
     }
     dir.belong_to(&key)?;
+    new_key::require_current(&options.data_dir, &key)?;
     if let Some(receipt) = receipt {
         receipt.write(&options.data_dir)?;
     }

@@ -39,7 +39,7 @@ use crate::node::keys;
 use crate::options::UpOptions;
 use crate::owner::{self, OwnerState};
 use crate::pki::ServerCertificate;
-use crate::rekey::Rekey;
+use crate::rekey::{Rekey, missed};
 use anyhow::Context;
 use facts::Offer;
 pub use gaggle_base::now;
@@ -145,6 +145,11 @@ async fn run_supervised(
         cluster: keys::label(&options.data_dir, &key)?,
         node: options.name.to_string(),
     });
+    let named = options.peers.iter().map(ToString::to_string).collect();
+    anyhow::ensure!(
+        !missed::is_left_out(&options.data_dir, &key, named).await,
+        Excluded(missed::ADVICE.into())
+    );
     let daemon = Daemon::start(options, more, dir, key, guard, &*report).await?;
     let outcome = daemon.run(report.clone(), supervisor).await;
     report(Milestone::Stopped);
@@ -203,6 +208,8 @@ impl Daemon {
         let mut connected = self.transport.connected();
         let mut known = self.transport.known();
         let rekey = self.rekey.clone();
+        let mut left_out =
+            Box::pin(missed::until_left_out(self.options.data_dir.clone(), self.transport.clone()));
         let mut key_problems = self.key_problems.clone();
         let mut has_met_peer = false;
         let mut ready = false;
@@ -289,6 +296,7 @@ impl Daemon {
                 Ok(()) = connected.changed() => self.publish_facts(),
                 _ = restart.recv() => return self.stop_for_restart(&*report).await,
                 () = rekey.committed() => return self.stop_for_rekey().await,
+                () = &mut left_out => return self.stop_left_out(&*report).await,
                 Ok(()) = key_problems.changed() => {
                     key_problems.borrow().iter().for_each(|problem| report(Milestone::Problem(problem.clone())));
                 }

@@ -1,21 +1,26 @@
 //! What a rekey means for a node's start: it takes the key that it has committed or has missed, and no former one.
 
 use super::join::{PROBES_AT_ONCE, SEARCH_FOR, forget_spellings};
-use super::{Milestone, MoreOptions};
+use super::{Excluded, Milestone, MoreOptions};
 use crate::datadir::{DataDir, peek_key, peek_remembered};
 use crate::invitation::invitee::Receipt;
 use crate::node::keys;
 use crate::options::UpOptions;
+use crate::rekey::missed::{self, notices_at};
+use crate::rekey::notices::Notices;
+use crate::rekey::set_aside;
 use crate::tokens::SigningKey;
 use anyhow::{Result, ensure};
 use futures::StreamExt;
 use gaggle_client::failure::Usage;
 use gaggle_gossip::identity::ClusterKey;
-use gaggle_gossip::transport::{Target, find_nodes, peer_at};
+use gaggle_gossip::transport::{Target, find_nodes, holds_key, peer_at};
 use std::collections::HashSet;
 use std::path::Path;
 
 const FORMER: &str = "`gaggle rekey` has replaced that passphrase";
+const UNCONFIRMED: &str = "no node with this passphrase confirms the rekey that left this node out. Switch on one that took \
+                           part, and try again. To overrule a hostile rekey instead, add --replace-passphrase";
 
 /// Brings the directory's key up to date. Empties `given`, the candidates of the passphrase, if that is a former one.
 pub(super) async fn catch_up(
@@ -47,11 +52,52 @@ pub(super) async fn catch_up(
         report(Milestone::Problem(format!("{FORMER}; using the key that this node has stored")));
         given.clear();
     } else if let Some(key) = if replaces { given.first() } else { held_by_a_peer(options, given).await } {
+        let mut report_more = "";
+        if let Some(old) = &peek_key(path) {
+            match find_notices(options, old, key).await {
+                Some(found) => {
+                    let has_run = found.replaced_at(old).is_some_and(|at| set_aside::has_run_since(path, at));
+                    // From here on, a crash leaves a node that does not start with its old key.
+                    Notices::update(path, |notices| notices.merge(found))?;
+                    if has_run {
+                        set_aside::give_up_replica(dir)?;
+                        report_more =
+                            ", except for writes that the cluster lacks; `gaggle status` will list any";
+                    }
+                }
+                // It overrules any rekey that it was told of, and the cluster's state may be only here.
+                None if replaces => Notices::update(path, |notices| notices.forget(old))?,
+                None => ensure!(Notices::read(path)?.replaced_at(old).is_none(), UNCONFIRMED),
+            }
+        }
         keys::commit(path, key)?;
         apply()?;
-        report(Milestone::Problem("took the cluster's new passphrase; this node keeps its data".into()));
+        report(Milestone::Problem(format!(
+            "took the cluster's new passphrase; this node keeps its data{report_more}"
+        )));
     }
     Ok(())
+}
+
+/// The notices of a node that has the `new` key, if they say that the `old` one was replaced.
+async fn find_notices(options: &UpOptions, old: &ClusterKey, new: &ClusterKey) -> Option<Notices> {
+    let probes = find_nodes(&places(options), None, SEARCH_FOR).map(|address| async move {
+        holds_key(address, new).await.ok().filter(|holds| *holds)?;
+        notices_at(address, old).await
+    });
+    probes.buffer_unordered(PROBES_AT_ONCE).filter_map(std::future::ready).boxed().next().await
+}
+
+/// Refuses a key that this node has been told is replaced.
+pub(super) fn require_current(dir: &Path, key: &ClusterKey) -> Result<()> {
+    ensure!(Notices::read(dir)?.replaced_at(key).is_none(), Excluded(missed::ADVICE.into()));
+    Ok(())
+}
+
+/// The remembered peers and the named ones.
+fn places(options: &UpOptions) -> Vec<String> {
+    let named = options.peers.iter().map(ToString::to_string);
+    peek_remembered(&options.data_dir).peers.into_iter().chain(named).collect()
 }
 
 fn renew_account(dir: &Path, new: &ClusterKey) -> Result<()> {
@@ -78,13 +124,13 @@ fn is_former(options: &UpOptions, given: &[ClusterKey]) -> Result<bool> {
 
 /// A machine that joins another cluster gets a new ID. So a known ID with another key is this node's own cluster.
 async fn held_by_a_peer<'a>(options: &UpOptions, given: &'a [ClusterKey]) -> Option<&'a ClusterKey> {
-    let mut places = peek_remembered(&options.data_dir).peers;
-    let known = &HashSet::<_>::from_iter(places.iter().filter_map(|text| Target::parse(text).ok()?.peer()));
+    let remembered = peek_remembered(&options.data_dir).peers;
+    let known =
+        &HashSet::<_>::from_iter(remembered.iter().filter_map(|text| Target::parse(text).ok()?.peer()));
     if known.is_empty() {
         return None;
     }
-    places.extend(options.peers.iter().map(ToString::to_string));
-    let probes = find_nodes(&places, None, SEARCH_FOR).map(|address| async move {
+    let probes = find_nodes(&places(options), None, SEARCH_FOR).map(|address| async move {
         for (index, key) in given.iter().enumerate() {
             if peer_at(address, key).await.is_some_and(|peer| known.contains(&peer)) {
                 return Some(index);

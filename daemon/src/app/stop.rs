@@ -4,6 +4,7 @@ use super::leave::{self, Departure, MustKeep, Remains};
 use super::{Daemon, Milestone, Rekeyed, Resumed};
 use crate::control;
 use crate::node::{left, logind};
+use crate::rekey::missed;
 use gaggle_sched::controller::node::active_peers;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +51,16 @@ impl Daemon {
         self.api.abort();
         self.stop_in_place().await;
         Err(Rekeyed.into())
+    }
+
+    /// A rekey has left this node out. Its pods go too, since whoever has the old credentials may have started them.
+    pub(super) async fn stop_left_out(mut self, report: &dyn Fn(Milestone)) -> anyhow::Result<()> {
+        self.stop_writes.cancel();
+        self.stop_api.cancel();
+        self.stop_duplicate(report).await;
+        self.network.remove(&|line| report(Milestone::Leaving(line))).await;
+        self.remove_cgroup(&|line| report(Milestone::Leaving(line))).await;
+        Err(Excluded(missed::ADVICE.into()).into())
     }
 
     async fn announce_restart(&self) {

@@ -16,6 +16,7 @@ use gaggle_client::Logins;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_model::strict;
 use std::path::Path;
+use std::time::SystemTime;
 
 const PREPARED: &str = "prepared.key";
 const COMMITTED: &str = "committed.key";
@@ -33,6 +34,12 @@ pub fn prepare(dir: &Path, key: &ClusterKey) -> anyhow::Result<()> {
 
 pub fn prepared(dir: &Path) -> anyhow::Result<Option<ClusterKey>> {
     read_key(&dir.join(PREPARED))
+}
+
+/// When this key was prepared, if it was.
+pub fn prepared_at(dir: &Path, key: &ClusterKey) -> Option<SystemTime> {
+    prepared(dir).ok()?.filter(|prepared| prepared == key)?;
+    dir.join(PREPARED).metadata().ok()?.modified().ok()
 }
 
 pub fn commit(dir: &Path, key: &ClusterKey) -> anyhow::Result<()> {

@@ -18,7 +18,8 @@ const REFUSAL_COUNTS_FOR: Duration = Duration::from_secs(150);
 const EXPLAIN_AFTER: Duration = Duration::from_secs(8);
 const PROBES_AT_ONCE: usize = 32;
 
-/// `named` are the `--peer` options. `problems` gets the advice for a node that has missed a rekey.
+/// `named` are the `--peer` options. `problems` gets the advice for a node whose peer has another key, and no notice
+/// that [stops](super::missed) this one.
 pub async fn watch_other_keys(
     rekey: Rekey,
     named: Vec<String>,
@@ -60,7 +61,7 @@ fn set(problems: &watch::Sender<Vec<String>>, member: Option<IpAddr>) {
     let now = Vec::from_iter(member.map(|ip| {
         format!(
             "the node at {ip} has another passphrase now. If `gaggle rekey` changed it without this node, stop this daemon \
-             and run `gaggle up NEW-PASSPHRASE`, or add --service. This node keeps its data"
+             and run `gaggle up NEW-PASSPHRASE`, or add --service"
         )
     }));
     problems.send_if_modified(|shown| std::mem::replace(shown, now) != *shown);

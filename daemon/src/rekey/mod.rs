@@ -4,13 +4,19 @@
 //! 2. That node has each listed node store the key. Noise authenticates them by their own keys, which no former member has.
 //! 3. It commits the key itself, tells the others to, and all restart with their pods running.
 //! 4. A node that missed step 3 [follows](follow) the first node that it finds with the key.
+//! 5. Each keeps a [notice](notices) for the nodes that were not listed. Those [stop](missed) when they get it, and
+//!    [set aside](set_aside) what they accepted meanwhile.
 
 mod follow;
+pub(crate) mod missed;
+pub(crate) mod notices;
 mod plan;
+pub(crate) mod set_aside;
 
 pub use follow::watch_other_keys;
 pub use plan::{Plan, Recipient};
 
+use crate::datadir::peek_key;
 use crate::node::keys;
 use crate::remote;
 use crate::wire::{read_frame, write_frame};
@@ -22,10 +28,11 @@ use futures::future::join_all;
 use gaggle_common::tasks;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_gossip::transport::{OpenError, Transport};
+use notices::Notices;
 use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 
@@ -47,6 +54,19 @@ pub struct Rekeyed;
 enum Request {
     Prepare([u8; 32]),
     Commit([u8; 32]),
+}
+
+/// The notice comes second, since a node does not start with a key that it has a notice about.
+fn commit_with_notice(dir: &Path, key: &ClusterKey) -> anyhow::Result<()> {
+    // A node that missed the commit may get here days later.
+    let at = keys::prepared_at(dir, key).unwrap_or_else(SystemTime::now);
+    keys::commit(dir, key)?;
+    if let Some(old) = peek_key(dir).filter(|old| old != key)
+        && let Err(error) = Notices::update(dir, |notices| notices.add(&old, at))
+    {
+        tracing::warn!("cannot store the notice of the rekey: {error:#}");
+    }
+    Ok(())
 }
 
 /// One node's part in a rekey.
@@ -112,7 +132,7 @@ impl Rekey {
             ensure!(!keys::is_former(&dir, &key)?, "it has had this key before");
             match request {
                 Request::Prepare(_) => keys::prepare(&dir, &key),
-                Request::Commit(_) => keys::commit(&dir, &key),
+                Request::Commit(_) => commit_with_notice(&dir, &key),
             }
         };
         tokio::task::spawn_blocking(write).await??;

@@ -47,6 +47,7 @@ pub struct Transport {
     pub(super) evicted: watch::Receiver<Option<PeerId>>,
     pub(super) relay: Arc<Relay>,
     pub(super) invitees: Arc<std::sync::Mutex<Option<mpsc::Receiver<super::Invitee>>>>,
+    pub(super) rekey_notices: super::rekey_notices::Published,
 }
 
 /// What carries the streams.
@@ -112,6 +113,11 @@ impl Transport {
     #[must_use]
     pub fn take_invitees(&self) -> Option<mpsc::Receiver<super::Invitee>> {
         self.invitees.lock().ok()?.take()
+    }
+
+    /// Sets what [`fetch_rekey_notices`](super::fetch_rekey_notices) gets from this node. Only the first call counts.
+    pub fn publish_rekey_notices(&self, notices: Vec<u8>) {
+        _ = self.rekey_notices.set(notices);
     }
 
     /// Whether a named address answered with this node's own key: it leads here, or to a copy of this node.

@@ -25,7 +25,7 @@ use super::stream::{read_frame, write_frame};
 use crate::identity::InvitationCode;
 
 /// As long as the nonce whose place it takes.
-const MARK: &[u8; 24] = b"gaggle invitation, v. 1\n";
+pub(super) const MARK: &[u8; 24] = b"gaggle invitation, v. 1\n";
 const READY: u8 = 0;
 const UNKNOWN: u8 = 1;
 const UNAVAILABLE: u8 = 2;
@@ -56,18 +56,6 @@ pub enum RedeemError {
 /// A connection on which somebody wants to redeem an invitation.
 #[derive(Debug)]
 pub struct Invitee(pub(super) TcpStream);
-
-/// Looks at the first bytes without taking them.
-pub(super) async fn is_invitee(socket: &TcpStream) -> io::Result<bool> {
-    let mut head = [0; MARK.len()];
-    loop {
-        let length = socket.peek(&mut head).await?;
-        if length == 0 || length == MARK.len() || head[..length] != MARK[..length] {
-            return Ok(head == *MARK);
-        }
-        sleep(Duration::from_millis(10)).await;
-    }
-}
 
 fn identities() -> [Identity; 2] {
     [Identity::new(b"gaggle invitee"), Identity::new(b"gaggle node")]

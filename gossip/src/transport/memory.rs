@@ -94,6 +94,7 @@ impl MemoryHub {
             evicted,
             relay: Arc::default(),
             invitees: Arc::default(),
+            rekey_notices: Arc::default(),
         }
     }
 

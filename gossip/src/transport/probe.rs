@@ -51,8 +51,9 @@ pub async fn peer_at(address: SocketAddr, key: &ClusterKey) -> Option<PeerId> {
     // A full handshake with the wrong key would make the node warn of it.
     holds_key(address, key).await.ok().filter(|holds| *holds)?;
     let stranger = NodeKey::ephemeral();
+    let (refusals, invitees) = (mpsc::channel(1).0, mpsc::channel(1).0);
     let mut transport =
-        wire::build(stranger.keypair(), wire::pre_shared_key(key), mpsc::channel(1).0, mpsc::channel(1).0)
+        wire::build(stranger.keypair(), wire::pre_shared_key(key), refusals, invitees, Default::default())
             .ok()?;
     let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
     Some(transport.dial(address::to_multiaddr(address), options).ok()?.await.ok()?.0)

@@ -20,6 +20,7 @@ use super::book::Book;
 use super::handle::{Backend, Transport};
 use super::notice;
 use super::ping;
+use super::rekey_notices::Published;
 use super::relay::Relay;
 use super::shell::{Refusing, Shell, Watches};
 use super::wanted::Wanted;
@@ -98,8 +99,10 @@ pub(super) fn start(
     let (noticed, refusals) = mpsc::channel(REFUSALS);
     let (invited, invitees) = mpsc::channel(INVITEES);
     let unusable = |error: noise::Error| TransportError::Key { reason: error.to_string() };
+    let rekey_notices = Published::default();
     let transport =
-        wire::build(node.keypair(), wire::pre_shared_key(cluster), noticed, invited).map_err(unusable)?;
+        wire::build(node.keypair(), wire::pre_shared_key(cluster), noticed, invited, rekey_notices.clone())
+            .map_err(unusable)?;
     let relay = Arc::new(Relay::new(noise::Config::new(node.keypair()).map_err(unusable)?));
     let streams = libp2p_stream::Behaviour::new();
     let control = streams.new_control();
@@ -156,6 +159,7 @@ pub(super) fn start(
         evicted,
         relay,
         invitees: Arc::new(Some(invitees).into()),
+        rekey_notices,
     })
 }
 

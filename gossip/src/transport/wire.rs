@@ -21,11 +21,12 @@ use libp2p::identity::Keypair;
 use libp2p::pnet::{PnetConfig, PnetOutput, PreSharedKey};
 use libp2p::{PeerId, noise, tcp, yamux};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::address;
 use super::ahead::{self, Ahead};
-use super::invitation::{Invitee, is_invitee};
+use super::invitation::{self, Invitee};
+use super::rekey_notices::{self, Published};
 use super::silence::Watched;
 use super::{Direction, Refusal};
 use crate::identity::ClusterKey;
@@ -53,13 +54,22 @@ pub(super) fn build(
     key: PreSharedKey,
     refusals: mpsc::Sender<Refusal>,
     invitees: mpsc::Sender<Invitee>,
+    notices: Published,
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, noise::Error> {
     Ok(tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
         .and_then(move |socket, point| async move {
-            if point.is_listener() && timeout(LONGEST_SILENCE, is_invitee(&socket.0)).await?? {
+            if point.is_listener()
+                && timeout(LONGEST_SILENCE, begins_with(&socket.0, invitation::MARK)).await??
+            {
                 // With the queue full it is closed, and the invitee tries again.
                 let _ = invitees.try_send(Invitee(socket.0));
                 return Err(io::Error::other("it redeems an invitation"));
+            }
+            if point.is_listener()
+                && timeout(LONGEST_SILENCE, begins_with(&socket.0, rekey_notices::MARK)).await??
+            {
+                rekey_notices::serve(socket.0, &notices).await?;
+                return Err(io::Error::other("it asks for the notices of rekeys"));
             }
             admit(Ahead::new(Watched::new(socket, LONGEST_SILENCE)), point, key, refusals).await
         })
@@ -68,6 +78,18 @@ pub(super) fn build(
         .multiplex(multiplexer())
         .timeout(HANDSHAKE_DEADLINE)
         .boxed())
+}
+
+/// Looks at the first bytes without taking them.
+async fn begins_with(socket: &tokio::net::TcpStream, mark: &[u8; 24]) -> io::Result<bool> {
+    let mut head = [0; 24];
+    loop {
+        let length = socket.peek(&mut head).await?;
+        if length == 0 || length == mark.len() || head[..length] != mark[..length] {
+            return Ok(head == *mark);
+        }
+        sleep(Duration::from_millis(10)).await;
+    }
 }
 
 pub(super) fn pre_shared_key(cluster: &ClusterKey) -> PreSharedKey {

@@ -88,11 +88,10 @@ pub fn rekey(node: &Desktop) -> Result<(String, String)> {
     Ok((rest.split_whitespace().next().unwrap_or_default().to_owned(), said))
 }
 
-fn wait_until_locked_out(bench: &Bench, node: &Desktop) -> Result<()> {
-    bench.wait_until(SOON, "the advice of a node that missed the rekey", || {
-        let status = node.gaggle("status")?;
-        Ok(format!("{status}").contains("run `gaggle up NEW-PASSPHRASE`").then_some(()))
-    })
+/// The daemon of a node that missed a rekey ends, with advice.
+pub fn wait_until_locked_out(bench: &Bench, node: &Desktop) -> Result<()> {
+    node.daemon().wait_end(SOON)?;
+    wait_for_line(bench, node, "without this node, so it serves nobody")
 }
 
 #[test]
@@ -131,17 +130,20 @@ fn work_and_data_outlast_a_rekey_and_no_credential_does() {
 
         // The old passphrase, with a new node key, on the cluster port.
         removed.gaggle("reset --yes")?.ok()?;
-        removed.start_daemon(
-            &Up::default().arg(format!("--peer={}", one.address())).arg(format!("--peer={}", two.address())),
-        )?;
-        for node in [one, two] {
-            wait_for_line(bench, node, &format!("! {}:", removed.address()))?;
-        }
-        removed.kill_daemon()?;
+        removed.start_daemon(&Up::default())?;
+        wait_until_locked_out(bench, removed)?;
+        let refusal = format!("! {}:", removed.address());
+        let has_refused = |node: &&Desktop| node.daemon_log().contains(&refusal);
+        bench.wait_until(SOON, "a refusal", || Ok([one, two].iter().any(has_refused).then_some(())))?;
 
+        // It has been off for an hour, and learns of the rekey before it opens anything.
+        off.exec(&format!("find '{}' -type f -exec touch -d '1 hour ago' {{}} +", off.data_dir().display()))?
+            .ok()?;
+        let starts = || off.daemon_log().matches("starting node").count();
+        let before = starts();
         off.restart_daemon()?;
         wait_until_locked_out(bench, off)?;
-        off.kill_daemon()?;
+        ensure!(starts() == before, "it served for a while");
         let stranger = off.gaggle("up orbit-canal-seven-lantern-otter-maple")?.refused()?;
         ensure!(stranger.contains("belongs to another cluster"), "{stranger}");
         off.start_daemon(&Up::phrase(&passphrase))?;
@@ -151,7 +153,68 @@ fn work_and_data_outlast_a_rekey_and_no_credential_does() {
         wait_for_line(bench, two, "has replaced that passphrase")?;
         bench.assembled(&[1, 2, 3])?;
         ensure!(std::fs::read(off.data_dir().join("node.key"))? == node_key, "it is another node");
+        ensure!(off.daemon_log().contains("this node keeps its data\n"), "its replica was set aside");
         run(off, "data", "\ngaggle volume get data:numbers .; seq 300000 | cmp - numbers").map(drop)
+    });
+}
+
+/// A revoked user on a node that reaches no other.
+const MEANWHILE: &str = r#"
+ben() { gaggle --kubeconfig ~/ben "$@"; }
+ben apply -f - <<< '{apiVersion: v1, kind: ConfigMap, metadata: {name: planted}, data: {by: ben}}'
+ben apply -f - <<< '{apiVersion: v1, kind: Secret, metadata: {name: hidden}, stringData: {by: ben}}'
+ben delete configmap precious --wait=false
+"#;
+
+const REJOINED: &str = r#"
+unset KUBECONFIG
+is_listed() { gaggle status > ~/said; says 'were not committed: configmaps/default/planted, configmaps/default/precious (deleted), secrets/default/hidden.'; }
+soon is_listed; grep '"planted"' $GAGGLE_DATA_DIR/set-aside.json; [ $(grep -c hidden $GAGGLE_DATA_DIR/set-aside.json) = 0 ]
+[ ! -e $GAGGLE_DATA_DIR/set-aside.redb ]
+exits 1 gaggle --kubeconfig ~/ben get pods
+[ "$(gaggle volume get data:file -)" = text ]
+# It writes after the rounds of anti-entropy in which the others would have got the old writes.
+sleep 11; gaggle apply -f - <<< '{apiVersion: v1, kind: ConfigMap, metadata: {name: precious}, data: {by: admin}}' | grep configured
+exits 1 gaggle get configmap planted; exits 1 gaggle get secret hidden
+"#;
+
+/// `meanwhile` runs on d3, which is cut off during the rekey.
+fn miss_a_rekey(bench: &Bench, meanwhile: &str) -> Result<()> {
+    let [one, three] = [1, 3].map(|index| bench.desktop(index));
+    bench.up()?;
+    three.write("precious")?;
+    let before = "gaggle kubeconfig --user ben --role edit -n default > ~/ben
+        gaggle volume create data; echo text > file; gaggle volume put file data:";
+    script(three, "before", before)?;
+    bench.cut(&[&[1, 2], &[3]])?;
+    bench.wait_until(SOON, "the partition", || {
+        Ok((one.status()?.ready().len() == 2 && !three.status()?.quorum).then_some(()))
+    })?;
+    one.gaggle("kubeconfig --revoke ben")?.ok()?;
+    let (passphrase, _) = rekey(one)?;
+    script(three, "meanwhile", meanwhile)?;
+
+    bench.heal()?;
+    wait_until_locked_out(bench, three)?;
+    // It remembers.
+    bench.cut(&[&[1, 2], &[3]])?;
+    ensure!(three.gaggle("up")?.refused()?.contains("serves nobody"));
+    bench.heal()?;
+    three.start_daemon(&Up::phrase(&passphrase))?;
+    bench.assembled(&[1, 2, 3])?;
+    script(three, "rejoined", REJOINED).map(drop)
+}
+
+#[test]
+fn a_node_that_missed_a_rekey_stops_and_its_writes_are_set_aside() {
+    on_bench(3, |bench| miss_a_rekey(bench, MEANWHILE));
+}
+
+#[test]
+fn full_writes_with_quorum_under_a_replaced_key_are_set_aside_too() {
+    let recover = "gaggle recover --yes; works() { gaggle status | grep 'is working'; }; soon works";
+    on_bench(3, |bench| {
+        miss_a_rekey(bench, &format!("{recover}{MEANWHILE}ben get configmap planted; sleep 1"))
     });
 }
 

@@ -152,6 +152,7 @@ fn own_routes(
         workloads.network.problems.clone(),
         firewall::watch(tcp_ports.clone()),
         cluster.key_problems.clone(),
+        cluster.set_aside.clone(),
     ];
     let routes = control::routes(state)
         .merge(workloads.routes.clone())

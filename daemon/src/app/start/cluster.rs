@@ -6,7 +6,8 @@ use crate::app::watches::{derived, runner_inputs};
 use crate::app::{Milestone, notes, progress, revocations, workflows};
 use crate::flock::{self, Flock, FlockConfig, FlockDocuments, Threads};
 use crate::invitation::Host;
-use crate::rekey::{Rekey, watch_other_keys};
+use crate::rekey::notices::Notices;
+use crate::rekey::{Rekey, set_aside, watch_other_keys};
 use crate::remote::data_port::DataPort;
 use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
 use anyhow::Context;
@@ -34,6 +35,8 @@ pub struct Cluster {
     pub tokens: Arc<TokenKeeper>,
     pub rekey: Rekey,
     pub key_problems: watch::Receiver<Vec<String>>,
+    /// Names the writes that were not committed after a missed rekey.
+    pub set_aside: watch::Receiver<Vec<String>>,
     pub events: mpsc::Sender<Note>,
 }
 
@@ -42,7 +45,9 @@ impl Cluster {
     pub async fn start(setup: &Setup<'_>) -> anyhow::Result<(Self, mpsc::Receiver<Note>)> {
         let Setup { options, more, dir, key, started_ms, report, .. } = *setup;
         let threads = Threads::start()?;
+        let notices = Notices::read(&options.data_dir)?;
         let transport = start_transport(setup, &threads)?;
+        transport.publish_rekey_notices(notices.to_bytes());
         let seed = key.derive("data port authority");
         let data_port =
             DataPort::start(transport.clone(), &seed, options.listen.ip(), more.data_port).await?;
@@ -88,6 +93,12 @@ impl Cluster {
         let (problems, key_problems) = watch::channel(Vec::new());
         let named = options.peers.iter().map(ToString::to_string).collect();
         spawn("other keys", watch_other_keys(rekey.clone(), named, flock.status.clone(), problems));
+        let (listed, set_aside) = watch::channel(Vec::new());
+        let state = (view.clone(), intent.clone());
+        spawn(
+            "set-aside writes",
+            set_aside::list(options.data_dir.clone(), state, flock.status.clone(), listed),
+        );
         let cluster = Self {
             threads,
             transport,
@@ -99,6 +110,7 @@ impl Cluster {
             tokens,
             rekey,
             key_problems,
+            set_aside,
             events,
         };
         Ok((cluster, waiting_events))

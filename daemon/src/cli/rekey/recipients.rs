@@ -72,8 +72,8 @@ impl Status {
         );
         if !others.is_empty() {
             text += &format!(
-                "These will not. Each rejoins, with its data, by `gaggle up NEW-PASSPHRASE` or --invitation. Until then the \
-                 old passphrase opens it.\n{}",
+                "These will not. Each stops when it meets one of the above, and rejoins by `gaggle up NEW-PASSPHRASE` or \
+                 --invitation. What it accepts until then is not committed.\n{}",
                 String::from_iter(others.iter().map(row))
             );
         }

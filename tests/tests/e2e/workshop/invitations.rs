@@ -125,8 +125,8 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
         guest.gaggle("get pod hog")?.ok()?;
         refuses(&earlier, "no such invitation")?;
         host.gaggle("rekey --yes --hosts-only")?.ok()?;
-        wait_for_line(bench, guest, "has another passphrase now")?;
-        guest.kill_daemon()?;
+        crate::rekey::wait_until_locked_out(bench, guest)?;
+        ensure!(guest.docker("ps --quiet")?.ok()?.is_empty(), "the pods of a locked-out node run on");
         guest.start_daemon(&invited(&invite(host, "--guests")?.0))?;
         third.start_daemon(&invited(&invite(host, "--host")?.0))?;
         shows(bench, host, 3, &json!({"roster": 2, "guests": ["d2"]}))?;

@@ -98,7 +98,7 @@ fn full_a_workshop_runs_as_its_page_says() -> Result<()> {
 
         run(host, &format!("{} --yes", end.trim()))?;
         host.exec("gaggle get pods --kubeconfig ~/attendees/attendee-01.kubeconfig")?.refused()?;
-        wait_for_line(bench, bench.desktop(4), "has another passphrase now")
+        crate::rekey::wait_until_locked_out(bench, bench.desktop(4))
     });
     Ok(())
 }
