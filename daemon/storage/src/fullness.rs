@@ -1,6 +1,7 @@
 //! How close the cluster is to its limits on disks, files and pieces, and the warnings of that.
 
 use crate::Storage;
+use crate::disk::{Reserve, for_others};
 use crate::storage::blocking;
 use futures::future::join_all;
 use gaggle_base::health::{Fullness, Gauge};
@@ -158,11 +159,16 @@ fn add_volume(fullness: &mut Fullness, records: Records, name: &str, volume: &Vo
 impl Storage {
     /// With a claim, it is for the users of that claim.
     pub(crate) async fn fullness(&self, claim: Option<Key>) -> Result<Fullness, Error> {
+        let volume = claim.as_ref().and_then(|claim| self.read(|records| records.volume_of_claim(claim)));
+        let spares = volume.is_some_and(|volume| self.reserve_for(&volume.handle) == Reserve::OwnerAndOthers);
         let peers = self.config.cluster.peers();
         let asked = peers.into_iter().filter(|peer| peer.is_reachable()).map(async |peer| {
             let status = self.recent_status(peer.id, ANSWER_WITHIN).await?;
             let used = status.stored_bytes?;
-            let bytes = Gauge { used, limit: used + status.free_bytes };
+            let capacity = used + status.free_bytes;
+            // Cached inputs are evicted by this gauge, which must happen before the volume's writes are refused.
+            let limit = if spares { (capacity - for_others(capacity)).max(used) } else { capacity };
+            let bytes = Gauge { used, limit };
             Some(NodeDisk {
                 id: peer.id,
                 name: peer.name,

@@ -7,7 +7,7 @@
 mod room;
 mod segments;
 
-pub use room::Reserve;
+pub use room::{Reserve, for_others};
 
 use crate::packs::{Pack, Packs};
 use crate::partial::Partials;

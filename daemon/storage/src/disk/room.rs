@@ -20,7 +20,7 @@ pub enum Reserve {
 }
 
 /// What is kept for other namespaces, if copies may take `capacity`.
-fn for_others(capacity: u64) -> u64 {
+pub fn for_others(capacity: u64) -> u64 {
     (capacity / 20).clamp(MIN_OTHERS_BYTES, MAX_RESERVE_BYTES).min(capacity / 4)
 }
 
