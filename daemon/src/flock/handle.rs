@@ -1,6 +1,7 @@
 //! The flock as the rest of the daemon holds it.
 
 use super::carry_over::{AfterMerge, CarryOver, Merger};
+use super::erasure::Eraser;
 use super::presence::{Leader, Leading, Promises, serve_presence};
 use super::raft_net::{RaftNetwork, serve_proposals, serve_raft};
 use super::shell::{Inlets, Outlets, Shell, Surroundings};
@@ -202,7 +203,7 @@ impl Flock {
         tasks::spawn("clone detection", super::clones::serve_witness(transport.clone()));
         let paused = leader.paused();
         on_gossip("leader leases", leader.run(promises.clone(), part.clone()).boxed());
-        let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), part));
+        let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), part.clone()));
         let merger = Merger {
             carry_over: carry_over.clone(),
             view: view.clone(),
@@ -223,7 +224,10 @@ impl Flock {
             tell,
         };
         let (led, leading) = (promises.led(), leases.leading());
-        let shell = Shell::new(config, surroundings, intent, promises, leases, outlets, aside);
+        let dir = config.view.with_file_name(".");
+        let shell = Shell::new(config, surroundings, intent.clone(), promises, leases, outlets, aside);
+        let eraser = Eraser { view: view.clone(), intent, part, replica: shell.replica_file(), dir };
+        runtimes.main.spawn(tasks::supervised("erasure of Secrets", eraser.run()));
         tasks::spawn("consensus", shell.run(inlets));
         Ok(Self {
             status,

@@ -7,6 +7,7 @@
 //! is prepared twice the same change.
 
 mod merging;
+mod restating;
 
 use super::beginning;
 use super::frame::MAX_CHANGE_BYTES;
@@ -96,6 +97,16 @@ pub struct Conflict {
     pub lost: Vec<Value>,
 }
 
+/// The operations of one change.
+#[derive(Default)]
+struct Edit<'a> {
+    gone: Vec<&'a String>,
+    put: Vec<(&'a String, &'a Leaf)>,
+    deleted_at: Option<i64>,
+    /// Keys that are no fields.
+    notes: BTreeMap<String, ScalarValue>,
+}
+
 /// One incarnation of one object.
 #[derive(Clone, Debug)]
 pub struct Document {
@@ -112,6 +123,8 @@ pub struct Document {
     pending: BTreeMap<ChangeHash, Change>,
     /// What the first change is to say of the objects that have ended before.
     ended_before: BTreeSet<String>,
+    /// The changes that the first change is to list as replaced.
+    replaces: Option<String>,
 }
 
 impl Document {
@@ -124,12 +137,13 @@ impl Document {
             whole_bytes: 0,
             pending: BTreeMap::new(),
             ended_before: BTreeSet::new(),
+            replaces: None,
         }
     }
 
-    /// An empty document of the incarnation after this one, which knows what has ended.
-    pub fn next(&self) -> Result<Self, DocumentError> {
-        let next = Self::new(self.incarnation.checked_add(1).ok_or(DocumentError::WornOut)?);
+    /// An empty document, `steps` incarnations after this one, which knows what has ended.
+    pub fn later(&self, steps: u32) -> Result<Self, DocumentError> {
+        let next = Self::new(self.incarnation.checked_add(steps).ok_or(DocumentError::WornOut)?);
         Ok(Self { ended_before: self.ended().collect(), ..next })
     }
 
@@ -149,7 +163,7 @@ impl Document {
         });
         let pending = pending.collect::<Result<_, vet::Refused>>()?;
         let (saved, whole_bytes) = (saved.to_vec(), merging::whole_bytes(saved));
-        Ok(Self { incarnation, heads, doc, saved, whole_bytes, pending, ended_before: BTreeSet::new() })
+        Ok(Self { heads, doc, saved, whole_bytes, pending, ..Self::new(incarnation) })
     }
 
     /// What [`load`](Self::load) takes.
@@ -381,16 +395,22 @@ impl Document {
         let put: Vec<(&String, &Leaf)> =
             wanted.iter().filter(|(path, leaf)| joins || current.get(*path) != Some(leaf)).collect();
         let stamp = deleted_at.filter(|_| !present.contains(DELETED_AT) || present.contains(ROOT));
-        let ended = self.ending(&gone, &put, &present, joins);
-        if gone.is_empty() && put.is_empty() && stamp.is_none() && ended.is_empty() {
+        let mut notes = self.ending(&gone, &put, &present, joins);
+        notes.extend(self.replaces.as_deref().map(|ids| (restating::REPLACED.to_owned(), ids.into())));
+        if gone.is_empty() && put.is_empty() && stamp.is_none() && notes.is_empty() {
             return Ok(Prepared { change: None, heads: self.heads() });
         }
+        self.commit(author, &Edit { gone, put, deleted_at: stamp, notes }, &current)
+    }
 
-        let actor = self.actor(author, &gone, &put, stamp, &ended);
-        let said = stamp.map(|at_ms| (DELETED_AT.to_owned(), ScalarValue::Int(at_ms)));
-        let said = said.into_iter().chain(ended);
+    /// The change with these operations. `current` are the document's leaves.
+    fn commit(&self, author: &str, edit: &Edit<'_>, current: &Leaves) -> Result<Prepared, DocumentError> {
+        let actor = self.actor(author, edit);
+        let Edit { gone, put, deleted_at, notes } = edit;
+        let said = deleted_at.map(|at_ms| (DELETED_AT.to_owned(), ScalarValue::Int(at_ms)));
+        let said = said.into_iter().chain(notes.clone());
         let (change, heads) = if self.is_empty() {
-            let put = put.into_iter().map(|(path, leaf)| (path.clone(), scalar(leaf)));
+            let put = put.iter().map(|&(path, leaf)| (path.clone(), scalar(leaf)));
             let change = caught(|| beginning::of(actor, put.chain(said)));
             let change = change.ok_or(automerge_error(automerge::AutomergeError::Fail))?;
             let heads = vec![change.hash().0];
@@ -403,7 +423,7 @@ impl Document {
                 for path in gone {
                     transaction.delete(MAP, path.as_str())?;
                 }
-                for (path, leaf) in put {
+                for &(path, leaf) in put {
                     // What is there already automerge would not put again.
                     if current.get(path) == Some(leaf) {
                         transaction.delete(MAP, path.as_str())?;
@@ -457,14 +477,8 @@ impl Document {
         parts.into_iter().chain(unsaid).collect()
     }
 
-    fn actor(
-        &self,
-        author: &str,
-        gone: &[&String],
-        put: &[(&String, &Leaf)],
-        stamp: Option<i64>,
-        ended: &BTreeMap<String, ScalarValue>,
-    ) -> ActorId {
+    fn actor(&self, author: &str, edit: &Edit<'_>) -> ActorId {
+        let Edit { gone, put, deleted_at: stamp, notes: ended } = edit;
         let mut content = Sha256::new();
         content.update(self.incarnation.to_be_bytes());
         for head in self.heads() {

@@ -271,6 +271,14 @@ impl Intent {
         self.change(key, Wanted::Edit { before: before.clone(), after: after.clone() }, noted).await
     }
 
+    /// The change that replaces the key's document by one that says the same and has no history; `None` if it has none.
+    ///
+    /// # Errors
+    /// When the change cannot be made.
+    pub async fn prepare_restatement(&self, key: &str) -> Result<Option<Change>, IntentError> {
+        self.read(key, Reader::restate).await?
+    }
+
     async fn change(&self, key: &str, wanted: Wanted, noted: Option<&Noted>) -> Result<Change, IntentError> {
         let (noted, light) = (noted.cloned(), wanted.is_light());
         let prepare =
@@ -420,6 +428,14 @@ impl Intent {
                 return Ok(total);
             }
         }
+    }
+
+    /// Replaces the file by a copy of its records, since freed pages still hold earlier ones. Writes wait meanwhile.
+    ///
+    /// # Errors
+    /// When the disk refuses it. The file then stays as it is.
+    pub async fn rewrite(&self) -> Result<(), IntentError> {
+        self.ask(|answer| Request::Rewrite { answer }).await?
     }
 
     /// The answer to another node's request (see [`Syncer`]). Hostile bytes get a refusal.

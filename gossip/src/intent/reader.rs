@@ -67,6 +67,12 @@ impl Reader {
         change.map_err(|source| IntentError::Prepare { key: key.to_owned(), source })
     }
 
+    /// See [`state::restate`].
+    pub fn restate(&self, key: &str) -> Result<Option<Change>, IntentError> {
+        let change = state::restate(self.held.state(key)?.as_deref(), &self.actor, &*self.schema);
+        change.map_err(|source| IntentError::Prepare { key: key.to_owned(), source })
+    }
+
     /// What the key's document says; `None` if it is deleted or not here.
     pub fn value(&self, key: &str) -> Result<Option<Value>, IntentError> {
         Ok(self.held.state(key)?.and_then(|state| state.value(&*self.schema)))

@@ -3,6 +3,8 @@
 //! Source of the table: the `patchMergeKey` and `x-kubernetes-list-map-keys` of the core, apps and batch APIs
 //! (Kubernetes API conventions, "Merge Strategy" and "Server-Side Apply"), and Argo's lists of named things.
 
+use serde_json::Value;
+
 /// One field of a list's merge key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyField {
@@ -25,6 +27,11 @@ pub trait Schema: Send + Sync + 'static {
     /// outlives the removal of the whole map on the other. Elsewhere the removal of a map takes concurrent edits
     /// inside it along, since half of a `rollingUpdate` or of a container is worse than none.
     fn open_map(&self, path: &[&str]) -> bool;
+
+    /// Whether the object's earlier values must not stay in its document.
+    fn is_confidential(&self, _object: &Value) -> bool {
+        false
+    }
 }
 
 /// The lists and maps of the core, apps, batch and Argo types, by how their path ends.
@@ -84,6 +91,10 @@ impl Schema for KubernetesLists {
 
     fn open_map(&self, path: &[&str]) -> bool {
         path.last().is_some_and(|last| OPEN_MAPS.contains(last))
+    }
+
+    fn is_confidential(&self, object: &Value) -> bool {
+        object["kind"] == "Secret" && object["apiVersion"] == "v1"
     }
 }
 

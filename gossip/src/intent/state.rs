@@ -10,6 +10,8 @@
 //!    without knowing of this one is not what was deleted, and stays.
 //! 3. A burial wins over the document of its incarnation. It takes the place of a document [`BURY_AFTER_MS`] after
 //!    the deletion, to free the history. It has to stay longer than any desktop is away with a copy of the object.
+//! 4. A [confidential](Schema::is_confidential) object goes on in a later incarnation whenever it is written as a whole,
+//!    which drops its history. Whoever gives up a copy replays what the new one lacks (`document::restating`).
 
 use super::document::{Document, DocumentError, Prepared, Target};
 use super::frame::{Body, Frame};
@@ -27,6 +29,10 @@ pub const BURIAL_COUNTS_MS: u64 = 60 * 24 * 60 * 60 * 1000;
 /// How much longer a burial is kept than it counts, so that nodes whose clocks differ agree that it no longer does
 /// before the first of them forgets it.
 pub const BURIAL_KEPT_MS: u64 = BURIAL_COUNTS_MS + 60 * 60 * 1000;
+
+/// How far the incarnation of a confidential object advances when it ends or is created again, so that this wins over the
+/// edits of another partition, which advance it by one each.
+const NEW_LIFE_STEPS: u32 = 1024;
 
 /// Whose changes those are by which an object that nobody knew joins a later incarnation.
 const STRANGER: &str = "stranger";
@@ -178,6 +184,8 @@ pub fn prepare(
     now_ms: u64,
 ) -> Result<(Vec<u8>, Heads), PrepareError> {
     let fresh;
+    let is_confidential = object.is_some_and(|object| schema.is_confidential(object));
+    let steps = if is_confidential { NEW_LIFE_STEPS } else { 1 };
     let (document, target) = match (state, object) {
         (None, None) => return Err(PrepareError::Missing),
         (Some(State::Buried { incarnation, at_ms }), None) => {
@@ -186,21 +194,45 @@ pub fn prepare(
         }
         (Some(State::Document(document)), None) if document.is_empty() => return Err(PrepareError::Missing),
         (Some(State::Document(document)), None) => (document, Target::Deleted { at_ms: now_ms }),
+        (Some(State::Document(document)), Some(object)) if is_confidential && document.has_object() => {
+            fresh = Box::new(document.successor(1)?);
+            (&fresh, Target::Object(object))
+        }
         (Some(State::Document(document)), Some(object)) if document.deleted_at_ms().is_none() => {
             (document, Target::Object(object))
         }
         (Some(State::Document(ended)), Some(object)) => {
-            fresh = Box::new(ended.next()?);
+            fresh = Box::new(ended.later(steps)?);
             (&fresh, Target::Object(object))
         }
         (ended, Some(object)) => {
             let last = ended.map_or(0, State::incarnation);
-            let next = last.checked_add(1).ok_or(DocumentError::WornOut)?;
+            let next = last.checked_add(if last == 0 { 1 } else { steps }).ok_or(DocumentError::WornOut)?;
             fresh = Box::new(Document::new(next));
             (&fresh, Target::Object(object))
         }
     };
     prepare_in(document, author, target, schema)
+}
+
+/// The change that replaces a document by one that says the same and has no history; `None` if it has none.
+pub fn restate(
+    state: Option<&State>,
+    author: &str,
+    schema: &dyn Schema,
+) -> Result<Option<Change>, PrepareError> {
+    let Some(State::Document(document)) = state else { return Ok(None) };
+    if !document.has_history() {
+        return Ok(None);
+    }
+    let object = document.value(schema);
+    let (steps, target) = match (&object, document.deleted_at_ms()) {
+        (Some(object), _) => (1, Target::Object(object)),
+        (None, Some(at_ms)) => (NEW_LIFE_STEPS, Target::Deleted { at_ms }),
+        (None, None) => return Ok(None),
+    };
+    let (bytes, heads) = prepare_in(&document.successor(steps)?, author, target, schema)?;
+    Ok(Some(Change { bytes, heads, base: state.map(State::marked_heads) }))
 }
 
 /// What is to become of an object.
@@ -338,6 +370,13 @@ pub fn apply(
         // What it would take the place of is not known before its first change has come. Anti-entropy brings the whole.
         return Ok(None);
     }
+    if let Some(State::Document(old)) = state.filter(|_| frame.incarnation > held) {
+        let mut replayed = document.clone();
+        match replayed.replay(old) {
+            Ok(()) => document = replayed,
+            Err(error) => tracing::warn!(%error, "an offline write cannot be merged into a newer document"),
+        }
+    }
     // Backwards: the first is what the copy says it is, and what the object is then.
     for object in given_up.iter().rev() {
         if uid_of(object).is_some_and(|uid| document.is_stranger(uid)) {
@@ -363,7 +402,7 @@ fn with(document: Box<Document>, object: &Value, schema: &dyn Schema) -> Box<Doc
         let identity = identity_of(object);
         let target = match document.value(schema) {
             None => {
-                *joined = document.next()?;
+                *joined = document.later(1)?;
                 Target::Object(object)
             }
             // Another node has made it anew already.
@@ -417,7 +456,9 @@ pub fn beyond(state: Option<&State>, incarnation: Option<u32>, heads: &[[u8; 32]
     };
     match state {
         State::Document(document) if document.is_empty() || !(anew || document.covers(heads)) => None,
-        State::Document(_) => Some(Beyond { heads: state.marked_heads(), anew }),
+        State::Document(document) => {
+            Some(Beyond { heads: state.marked_heads(), anew: anew && !document.continues(heads) })
+        }
         State::Buried { .. } => Some(Beyond { heads: Heads::new(), anew }),
     }
 }

@@ -179,6 +179,33 @@ impl Store {
         })
     }
 
+    /// Replaces the file by a new one with the same records. Only for the thread that writes.
+    pub fn rewrite(&self) -> Result<(), StoreError> {
+        let fresh = fresh_path(&self.path);
+        let copied = create(&fresh).and_then(|copy| {
+            self.guarded(|database| {
+                let writing = copy.begin_write()?;
+                match database.begin_read()?.open_table(DOCUMENTS) {
+                    Ok(records) => {
+                        let mut table = writing.open_table(DOCUMENTS)?;
+                        for entry in records.iter()? {
+                            let (key, record) = entry?;
+                            table.insert(key.value(), record.value())?;
+                        }
+                    }
+                    Err(redb::TableError::TableDoesNotExist(_)) => {}
+                    Err(error) => return Err(error.into()),
+                }
+                Ok(writing.commit()?)
+            })
+        });
+        copied.inspect_err(|_| _ = fs::remove_file(&fresh))?;
+        let mut place = self.place.write().unwrap_or_else(PoisonError::into_inner);
+        // The next use opens whichever file has the name.
+        place.database = None;
+        put_in_place(&fresh, &self.path)
+    }
+
     fn guarded<T>(&self, run: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, StoreError> {
         let mut place = self.place.read().unwrap_or_else(PoisonError::into_inner);
         if place.database.is_none() {
@@ -246,20 +273,27 @@ fn open_database(path: &Path) -> Result<Database, StoreError> {
 
 /// Makes an empty file under another name and moves it into place, so that a file that is there was whole once.
 fn begin(path: &Path) -> Result<(), StoreError> {
+    let fresh = fresh_path(path);
+    drop(create(&fresh)?);
+    put_in_place(&fresh, path)
+}
+
+fn fresh_path(path: &Path) -> PathBuf {
     let mut fresh = path.as_os_str().to_owned();
     fresh.push(".new");
-    let fresh = PathBuf::from(fresh);
-    let failed = |source: DatabaseError| open_error(&fresh, source);
-    let options =
-        || OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(&fresh);
-    let file = options().map_err(|error| failed(error.into()))?;
-    drop(file);
-    drop(Database::create(&fresh).map_err(failed)?);
-    let moved = || {
-        fs::rename(&fresh, path)?;
-        sync_parent(path)
-    };
-    moved().map_err(|error: io::Error| open_error(path, error.into()))
+    fresh.into()
+}
+
+/// An empty database in place of any file at `path`.
+fn create(path: &Path) -> Result<Database, StoreError> {
+    let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(path);
+    drop(file.map_err(|error| open_error(path, error.into()))?);
+    Database::builder().set_cache_size(CACHE_BYTES).create(path).map_err(|error| open_error(path, error))
+}
+
+fn put_in_place(fresh: &Path, path: &Path) -> Result<(), StoreError> {
+    let moved = fs::rename(fresh, path).and_then(|()| sync_parent(path));
+    moved.map_err(|error| open_error(path, error.into()))
 }
 
 /// Makes a name in a directory last.

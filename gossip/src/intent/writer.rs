@@ -37,12 +37,16 @@ pub enum Request {
         now_ms: u64,
         answer: oneshot::Sender<Result<usize, IntentError>>,
     },
+    Rewrite {
+        answer: oneshot::Sender<Result<(), IntentError>>,
+    },
 }
 
 /// Answers that wait for the commit.
 enum Waiting {
     Applied(oneshot::Sender<Vec<Result<Heads, IntentError>>>, Vec<Result<Heads, IntentError>>),
     Aged(oneshot::Sender<Result<usize, IntentError>>, usize),
+    Rewrite(oneshot::Sender<Result<(), IntentError>>),
 }
 
 #[derive(Default)]
@@ -93,6 +97,7 @@ impl Writer {
                 let count = self.age(now_ms, batch);
                 batch.waiting.push(Waiting::Aged(answer, count));
             }
+            Request::Rewrite { answer } => batch.waiting.push(Waiting::Rewrite(answer)),
         }
     }
 
@@ -164,6 +169,7 @@ impl Writer {
                 Waiting::Aged(answer, count) => {
                     let _ = answer.send(committed.clone().map(|()| count));
                 }
+                Waiting::Rewrite(answer) => _ = answer.send(self.held.store.rewrite().map_err(Into::into)),
             }
         }
     }

@@ -11,6 +11,7 @@
 mod backoff;
 mod change;
 mod codec;
+mod compact;
 mod config;
 mod damage;
 mod election;

@@ -103,6 +103,17 @@ impl ReplicaFile {
         Ok(())
     }
 
+    /// As [`Self::rewrite`], if there is a file. A voter may have one from before it voted.
+    ///
+    /// # Errors
+    /// When the file cannot be written. It still holds the previous save.
+    pub fn rewrite_existing(&mut self, view: &View) -> Result<(), PersistError> {
+        match self.path.try_exists().map_err(|error| failure(&self.path, error))? {
+            true => self.rewrite(view),
+            false => Ok(()),
+        }
+    }
+
     /// `None` if the file has to be rewritten instead.
     fn append(&self, tail: Tail, view: &View) -> Result<Option<Tail>, PersistFault> {
         let news = view.read(|store| Some((tail.changes(store)?, store.seen(), store.term())));

@@ -97,6 +97,20 @@ impl History {
         }
     }
 
+    /// Drops the newest change that `is_last` selects, and all before it.
+    pub fn drop_through(&mut self, is_last: impl Fn(&Change) -> bool) {
+        let mut changes = self.cold.changes.iter().chain(&self.hot.changes);
+        let Some(last) = changes.rfind(|change| is_last(change)).map(|change| change.revision) else {
+            return;
+        };
+        for segment in [&mut self.cold, &mut self.hot] {
+            while segment.changes.front().is_some_and(|change| change.revision <= last) {
+                segment.pop_oldest();
+            }
+        }
+        self.compacted = last;
+    }
+
     pub fn expired(&self) -> Expired {
         Expired { oldest: self.compacted }
     }

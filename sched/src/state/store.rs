@@ -3,6 +3,7 @@
 mod apply;
 mod load;
 mod memory;
+mod secrets;
 
 pub(crate) use load::Loaded;
 
@@ -99,6 +100,8 @@ pub struct Store {
     gaps: Gaps,
     history: History,
     record_history: History,
+    /// See [`Store::ended_secrets`].
+    ended_secrets: u64,
     /// Where the sweep goes on, and the writes since its last step.
     sweep: (Option<Key>, usize),
 }
@@ -129,6 +132,7 @@ impl Store {
             gaps: Gaps::default(),
             history: History::of_objects(revision),
             record_history: History::of_records(),
+            ended_secrets: 0,
             sweep: (None, 0),
         }
     }
@@ -246,7 +250,8 @@ impl Store {
         let back = with.revision < self.revision;
         let generation = self.generation + u64::from(other_group || back);
         let lineage = Some(lineage);
-        *self = Self { lineage, generation, claim: self.claim, owned: self.owned, ..with };
+        let ended_secrets = self.ended_secrets + with.ended_secrets + self.secrets_missing_in(&with);
+        *self = Self { lineage, generation, ended_secrets, claim: self.claim, owned: self.owned, ..with };
     }
 
     /// Keeps the content and begins a new order with it, at the start of the lineage's epoch or later. The founding
@@ -426,6 +431,7 @@ impl Store {
         let previous = self.set(key, object.clone());
         self.index_gone(key);
         let change = Change { revision: self.revision, key: key.clone(), object, previous, intent };
+        self.ended_secrets += u64::from(change.ends_secret());
         match key.resource.is_record() {
             true => self.record_history.push(Change { previous: None, ..change }),
             false => self.history.push(change),

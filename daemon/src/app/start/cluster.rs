@@ -124,6 +124,7 @@ impl Cluster {
         spawn_forever("document exchange", exchange);
         spawn_forever("document updates", flock::apply_forever(view.clone(), intent.clone(), hurry.clone()));
         spawn_forever("document compaction", flock::compact_forever(intent.clone()));
+        spawn_forever("document rewriting", flock::rewrite_forever(intent.clone()));
         let quorum = derived(flock.status.clone(), |status| status.quorum);
         FlockDocuments::new(intent.clone(), keeper, view.clone(), quorum, hurry)
     }
@@ -158,6 +159,8 @@ impl Cluster {
             paused.clone(),
         );
         spawn_forever("offline writes", adopt);
+        let restate = flock::restate_forever(view.clone(), intent.clone(), propose.clone(), lead.clone());
+        spawn_forever("history of Secrets", restate);
         spawn_forever(
             "cluster events",
             notes::store_forever(view.clone(), propose.clone(), events, setup.node()),

@@ -30,6 +30,10 @@ impl Saved {
 }
 
 impl Shell {
+    pub(in crate::flock) fn replica_file(&self) -> Arc<Mutex<ReplicaFile>> {
+        self.saved.file.clone()
+    }
+
     /// Starts a save if one is due and the previous one has ended. The first state of a new group is due at once.
     pub(super) fn save(&mut self) {
         let (lineage, revision) = self.view.read(|store| (store.lineage().cloned(), store.revision()));

@@ -4,6 +4,7 @@ mod edits;
 mod lives;
 mod ordered;
 mod properties;
+mod secrets;
 
 use super::frame::Frame;
 use super::samples::{deployment, object, with};

@@ -375,31 +375,42 @@ impl Disk {
     /// Writes the file anew where most of it does not count any more, unless it has less than `small_bytes`. What is written
     /// is bounded by what counts, so that a log costs at most half as much again.
     pub fn tidy(&self, small_bytes: u64) -> Result<(), LogFault> {
-        let _turn = self.turn();
-        let unnamed = unnamed(&self.path);
-        let copy = {
+        {
             let held = self.held();
             let bytes = held.journal.bytes();
             if bytes < small_bytes || bytes < SPARSENESS * held.index.bytes {
                 return Ok(());
             }
-            Held::create(&*self.storage, &unnamed, held.journal.number(), |put| held.copy(put))
-        };
-        let copy = match copy {
-            Ok(copy) => copy,
-            Err(error) => {
-                _ = self.storage.remove(&unnamed);
-                // There may be no room for two. The old file has everything, and the next time is soon.
-                let LogFault::Io(full) = &error else { return Err(error) };
-                if !matches!(full.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
-                    return Err(error);
-                }
+        }
+        let _turn = self.turn();
+        match self.copy() {
+            Ok(copy) => self.replace_by(copy),
+            // There may be no room for two. The old file has everything, and the next time is soon.
+            Err(LogFault::Io(full))
+                if matches!(full.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
+            {
                 tracing::warn!(path = %self.path.display(), error = %full, "cannot rewrite the log");
-                return Ok(());
+                Ok(())
             }
-        };
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes the file anew, without the bytes of removed entries.
+    pub fn rewrite(&self) -> Result<(), LogFault> {
+        let _turn = self.turn();
+        self.replace_by(self.copy()?)
+    }
+
+    fn copy(&self) -> Result<Held, LogFault> {
+        let (held, unnamed) = (self.held(), unnamed(&self.path));
+        let copy = Held::create(&*self.storage, &unnamed, held.journal.number(), |put| held.copy(put));
+        copy.inspect_err(|_| _ = self.storage.remove(&unnamed))
+    }
+
+    fn replace_by(&self, copy: Held) -> Result<(), LogFault> {
         let mut held = self.held_mut();
-        if let Err(error) = self.storage.rename(&unnamed, &self.path) {
+        if let Err(error) = self.storage.rename(&unnamed(&self.path), &self.path) {
             // Either of them may be the one that is found next time.
             held.journal.give_up();
             return Err(LogFault::Io(error));

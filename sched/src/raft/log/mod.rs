@@ -377,6 +377,11 @@ impl Log {
         result.map_err(|fault| self.error(fault))
     }
 
+    /// Writes the file anew, without the bytes of purged and truncated entries.
+    pub async fn rewrite(&self) -> Result<(), LogError> {
+        self.settled(|shared| shared.disk.rewrite()).await.map_err(|fault| self.error(fault))
+    }
+
     /// Work for the disk, after all that has been appended.
     async fn settled<T: Send + 'static>(
         &self,
