@@ -1,7 +1,7 @@
 //! What is done to a pod beside its plan: freezing it for the node's owner, and clearing it away after an eviction.
 
 use super::resize::Sizes;
-use super::{Report, Shell};
+use super::{Report, Shell, secrets};
 use crate::engine::{Engine, RunState};
 use crate::identity::{Observed, Role};
 use crate::monitor::{Tracked, TrackedContainer};
@@ -34,8 +34,10 @@ pub struct Control {
     pub failure: Option<(String, Timestamp)>,
     pub sizes: Sizes,
     pub eviction: Option<Eviction>,
-    /// When the containers of the finished pod are removed to free the disk.
+    /// When the containers of the finished pod are removed, to free the disk or to erase Secrets.
     reclaim_at: Option<Timestamp>,
+    /// When to look whether the finished pod's containers may go for the Secrets in them.
+    secrets_check_at: Option<Timestamp>,
 }
 
 impl Control {
@@ -69,6 +71,16 @@ impl Shell {
             && pod.status.as_ref().and_then(|status| status.reason.as_deref()) == Some(EVICTED)
         {
             entry.control.reclaim_at.get_or_insert(now + LOGS_WITHIN);
+        }
+        if is_finished(pod) && !entry.containers.is_empty() && secrets::in_variables(pod).next().is_some() {
+            let check_at = entry.control.secrets_check_at.get_or_insert(now + secrets::CHECK_EVERY);
+            if *check_at <= now {
+                *check_at = now + secrets::CHECK_EVERY;
+                if self.inputs.view.read(|store| secrets::may_remove_containers(store, pod)) {
+                    entry.control.reclaim_at = Some(now);
+                }
+            }
+            wake(plan, *check_at);
         }
         match entry.control.reclaim_at {
             Some(at) if now < at => wake(plan, at),

@@ -23,6 +23,7 @@ mod pulse;
 mod questions;
 mod reports;
 mod resize;
+mod secrets;
 mod settle;
 mod solo;
 mod starts;
