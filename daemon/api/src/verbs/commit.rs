@@ -90,7 +90,7 @@ pub async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Done, Comm
     }
     let wish = object.as_ref().filter(|_| intent == Intent::Wish).map(wish_of);
     let failed = |error| CommitError::Failed(ApiError::from_documents(&error));
-    let bears_intent = bears_intent(kind, &shown, intent);
+    let bears_intent = bears_intent(state, kind, &key, &shown, intent);
     // A removal that something is charged for may only happen if it can be: kept as intent, it would happen anyhow.
     let is_conditional = is_judged || (intent == Intent::Drop && !charges.is_empty());
     let refuse = |unavailable: &Unavailable| Err(ApiError::from_unavailable(unavailable).into());
@@ -170,8 +170,11 @@ async fn keep(
 }
 
 /// Objects that a controller made can be made again; only what people made is kept as intent.
-fn bears_intent(kind: &Kind, object: &Value, intent: Intent) -> bool {
+fn bears_intent(state: &ApiState, kind: &Kind, key: &Key, object: &Value, intent: Intent) -> bool {
     let controlled =
         items(object, "/metadata/ownerReferences").iter().any(|owner| flag(owner, "/controller"));
-    kind.keeping == Keeping::Intent && intent != Intent::None && !controlled
+    // The document of a Secret that a controller has taken over would otherwise keep its first values.
+    let is_stored_secret =
+        || key.resource.as_str() == "secrets" && state.view.read(|store| store.adopted(key).is_some());
+    kind.keeping == Keeping::Intent && intent != Intent::None && (!controlled || is_stored_secret())
 }
