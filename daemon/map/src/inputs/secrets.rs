@@ -1,5 +1,6 @@
-//! `--secret`: files that reach the tasks in a Secret.
+//! What reaches the tasks in a Secret: the files of `--secret` and the values of `--env`.
 
+use crate::manifest::variables;
 use crate::output::directory::Directory;
 use crate::spec::Spec;
 use anyhow::{Context, Result, ensure};
@@ -13,10 +14,12 @@ use std::io::Read;
 /// Kubernetes' limit for a Secret.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// The contents, by the index of their option.
+/// The Secret's data. A file's key is the index of its option.
 pub(crate) fn read(spec: &Spec, output: &Directory) -> Result<BTreeMap<String, ByteString>> {
-    let mut files = BTreeMap::new();
-    let mut room = MAX_BYTES;
+    let script = variables::script(&spec.program);
+    let room = MAX_BYTES.checked_sub(script.as_ref().map_or(0, Vec::len) as u64);
+    let mut room = room.context("the values of --env exceed 1 MiB; pass files with --include")?;
+    let mut files = BTreeMap::from_iter(script.map(|script| (variables::KEY.into(), ByteString(script))));
     for (index, secret) in spec.program.secrets.iter().enumerate() {
         let shown = printable(&secret.file);
         let is_input = output.is_input(&secret.file);

@@ -9,5 +9,6 @@ pub(crate) mod limits;
 pub(crate) mod pod;
 pub(crate) mod script;
 pub(crate) mod trial;
+pub(crate) mod variables;
 pub(crate) mod workflow;
 pub(crate) mod zone;

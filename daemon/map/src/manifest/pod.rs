@@ -4,7 +4,7 @@ use super::script::{
     self, BATCH_DIRECTORY, IN_PLACE_DIRECTORY, SCRATCH_DIRECTORY, STORED_DIRECTORY, TASK_DIRECTORY,
     VOLUMES_DIRECTORY,
 };
-use super::{affinity, zone};
+use super::{affinity, variables, zone};
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
 use crate::plan::{Image, Placement, Plan, Step, quote, sizing};
 use crate::spec::Spec;
@@ -18,7 +18,7 @@ use k8s_openapi::api::core::v1::{
     Container, EnvVar, Pod, PodSpec, ResourceRequirements, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The label of Workflows, Jobs and claims with the volume's name.
@@ -116,6 +116,20 @@ impl Parts {
         });
     }
 
+    /// Adds the Secret of this name, if the container's variables or `needs_files` call for it.
+    pub(super) fn add_secret(&mut self, spec: &Spec, name: &str, needs_files: bool) {
+        let has_variables = variables::script(&spec.program).is_some();
+        if has_variables {
+            let mount = self.mount(SECRETS, variables::PATH);
+            (mount.sub_path, mount.read_only) = (Some(variables::KEY.into()), Some(true));
+        }
+        if has_variables || needs_files {
+            let secret =
+                Some(core::SecretVolumeSource { secret_name: Some(name.into()), ..Default::default() });
+            self.volumes.push(Volume { name: SECRETS.into(), secret, ..Volume::default() });
+        }
+    }
+
     /// Mounts the volumes that hold inputs.
     pub(crate) fn add_input_volumes(&mut self, spec: &Spec, volumes: BTreeSet<&String>) {
         for (index, volume) in volumes.into_iter().enumerate() {
@@ -162,6 +176,7 @@ impl Parts {
             self.mount(IN_PLACE, IN_PLACE_DIRECTORY).read_only = Some(true);
             self.volumes.push(claim(IN_PLACE, owner));
         }
+        self.add_secret(spec, owner, !spec.program.secrets.is_empty());
         if !spec.program.secrets.is_empty() {
             let mounts = vec![mount(SECRETS, "/gaggle/secrets"), mount("private", "/gaggle/private")];
             self.init = Some(Container {
@@ -170,10 +185,7 @@ impl Parts {
                 volume_mounts: Some(mounts),
                 ..self.container.clone()
             });
-            let secret =
-                Some(core::SecretVolumeSource { secret_name: Some(owner.into()), ..Default::default() });
-            self.volumes
-                .extend([Volume { name: SECRETS.into(), secret, ..Volume::default() }, empty_dir("private")]);
+            self.volumes.push(empty_dir("private"));
         }
         for (index, secret) in spec.program.secrets.iter().enumerate() {
             self.mount("private", &secret.path).sub_path = Some(index.to_string());
@@ -242,6 +254,12 @@ pub(crate) fn toleration(key: &str, effect: &str, toleration_seconds: Option<i64
 pub(crate) fn labelled(spec: &Spec, name: Option<&str>) -> ObjectMeta {
     let labels = Some([(LABEL.into(), spec.volume.clone())].into());
     ObjectMeta { name: name.map(Into::into), labels, ..ObjectMeta::default() }
+}
+
+/// For objects that end with a pod that has been created.
+pub(crate) fn pod_as_owner(pod: Pod) -> OwnerReference {
+    let (name, uid) = (pod.metadata.name.unwrap_or_default(), pod.metadata.uid.unwrap_or_default());
+    OwnerReference { api_version: "v1".into(), kind: "Pod".into(), name, uid, ..Default::default() }
 }
 
 /// As a user would type it.

@@ -3,6 +3,7 @@
 //! The text is in `shell/`. A line `#= NAME` begins a section, whose comments, indentation and empty lines are dropped.
 //! `__NAME__` stands for a value; alone on a line, for whole lines.
 
+use super::variables;
 use crate::plan::journal::Cause;
 use crate::plan::layout::{INPUTS, LIST, MAX_LOG_BYTES, OUTPUT, REDUCED, REFERENCES, TASKS, UNPACK};
 use crate::plan::pipes;
@@ -83,7 +84,10 @@ pub(crate) fn quoted<T: AsRef<[u8]>>(words: impl IntoIterator<Item = T>) -> Vec<
 pub(crate) fn prelude(spec: &Spec) -> String {
     let threads = spec.resources.limits_threads.then(|| lines("limit-threads", &[]));
     let killed = inline(if spec.policy.allows_oom_kills { "mark-killed" } else { "fail-killed" }, &[]);
-    lines("checks", &[("killed", &killed)]) + &threads.unwrap_or_default()
+    let variables =
+        variables::script(&spec.program).map(|_| lines("variables", &[("path", variables::PATH)]));
+    lines("checks", &[("killed", &killed), ("variables", &variables.unwrap_or_default())])
+        + &threads.unwrap_or_default()
 }
 
 /// Reads the [`arguments`], and prepares the directories.
@@ -115,7 +119,7 @@ pub(crate) fn task(spec: &Spec, plan: &Plan, step: Step, owner: &str) -> String 
 /// The arguments of [`task`]. `path`, which is the `{output}`, and `words` are escaped.
 pub(crate) fn arguments(spec: &Spec, plan: &Plan, step: Step, path: &str, words: Vec<String>) -> Vec<String> {
     let stdout = if plan.command.writes_output(step) { "-" } else { path };
-    let variables = spec.program.variables.iter().map(|(name, value)| format!("{name}={}", escape(value)));
+    let variables = variables::public(&spec.program).map(|(name, value)| format!("{name}={}", escape(value)));
     let entrypoint = entrypoint(spec, plan, step).into_iter().map(|word| escape(word.as_bytes()));
     let before = [stdout.into(), path.into()].into_iter().chain(variables).chain(["--".into()]);
     before.chain(entrypoint).chain(words).collect()

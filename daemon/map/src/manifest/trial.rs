@@ -1,7 +1,8 @@
 //! The pods that try an image before its first run.
 
 use super::job::{self, Profile};
-use super::pod::{self, DATA, Parts};
+use super::pod::{self, DATA, Parts, SECRETS};
+use super::variables;
 use crate::plan::Image;
 use crate::spec::Spec;
 use k8s_openapi::api::core::v1::{Container, Pod};
@@ -16,16 +17,19 @@ const DIRECTORY: &str = "/gaggle/trial";
 const MAX_SECONDS: i64 = 6 * 3600;
 
 /// Runs `shell/trial.sh`. Only an entrypoint gets the user's variables and mounts, and it can write to none of these.
-pub(crate) fn of_image(spec: &Spec, image: &Image) -> Parts {
+/// The variables are in the Secret `name`.
+pub(crate) fn of_image(spec: &Spec, image: &Image, name: &str) -> Parts {
     let entrypoint = image.entrypoint.as_deref().unwrap_or_default();
     let mut parts = Parts::new(spec);
     if entrypoint.is_empty() {
         parts = Parts { container: Container { volume_mounts: None, ..parts.container }, ..Parts::default() };
+    } else {
+        parts.add_secret(spec, name, false);
     }
     parts.container.volume_mounts.iter_mut().flatten().for_each(|mount| mount.read_only = Some(true));
     parts.use_image(spec, image);
     parts.add_empty("trial", DIRECTORY);
-    let variables = spec.program.variables.iter().filter(|_| !entrypoint.is_empty());
+    let variables = variables::public(&spec.program).filter(|_| !entrypoint.is_empty());
     let variables = variables.map(|(name, value)| format!("{name}={}", String::from_utf8_lossy(value)));
     let words = [DIRECTORY.into(), SECONDS.to_string()].into_iter().chain(variables).chain(["--".into()]);
     parts.run(
@@ -34,6 +38,11 @@ pub(crate) fn of_image(spec: &Spec, image: &Image) -> Parts {
         words.chain(entrypoint.to_vec()).map(|word| word.replace('$', "$$")).collect(),
     );
     parts
+}
+
+/// What the Secret of a trial with these parts holds, if it has one.
+pub(crate) fn secret(spec: &Spec, parts: &Parts) -> Option<Vec<u8>> {
+    variables::script(&spec.program).filter(|_| parts.volumes.iter().any(|volume| volume.name == SECRETS))
 }
 
 /// For an entrypoint whose words are unknown. It reports `runs-command` if that changes a command's variables.

@@ -12,7 +12,7 @@ use gaggle_client_base::query::Query;
 use gaggle_client_base::volume::serve::{Link, NamedFile, NamedFiles};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, OwnerReference};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -84,10 +84,7 @@ impl Namespace for ApiNamespace<'_> {
     }
 
     async fn create_secret(&self, owner: &Submission, files: &BTreeMap<String, ByteString>) -> Result<()> {
-        let mut secret = Secret { data: Some(files.clone()), ..Secret::default() };
-        secret.metadata.name = Some(owner.name().into());
-        secret.metadata.owner_references = Some(vec![owner.object.clone()]);
-        self.api.create_within_quota(&secret).await.map(drop).context("cannot store the secrets")
+        create_secret(self.api, &owner.object, files.clone()).await
     }
 
     async fn delete_secret(&self, name: &str) -> Result<()> {
@@ -123,4 +120,16 @@ impl Namespace for ApiNamespace<'_> {
     async fn delete_served(&self, name: &str) -> Result<()> {
         self.api.delete::<PersistentVolumeClaim>(name, DeleteOptions::default()).await
     }
+}
+
+/// The Secret has its owner's name, and is deleted with it.
+pub(super) async fn create_secret(
+    api: Api<'_>,
+    owner: &OwnerReference,
+    files: BTreeMap<String, ByteString>,
+) -> Result<()> {
+    let mut secret = Secret { data: Some(files), ..Secret::default() };
+    secret.metadata.name = Some(owner.name.clone());
+    secret.metadata.owner_references = Some(vec![owner.clone()]);
+    api.create_within_quota(&secret).await.map(drop).context("cannot store the Secret for --env and --secret")
 }

@@ -1,9 +1,11 @@
 //! Tries an image in a container before its first run. The user's cache keeps the findings.
 
+use super::namespace::create_secret;
 use crate::cluster::{Api, reason, status, unique_name};
 use crate::manifest::job::Profile;
-use crate::manifest::pod::{Parts, command_line};
+use crate::manifest::pod::{Parts, command_line, pod_as_owner};
 use crate::manifest::trial::{self, CONTAINER};
+use crate::manifest::variables;
 use crate::plan::trial::{Finding, Findings};
 use crate::plan::{Image, Kind, Plan, architecture_advice, digest};
 use crate::spec::Spec;
@@ -13,6 +15,7 @@ use gaggle_client_base::platform;
 use gaggle_client_base::pod::started;
 use gaggle_client_base::text::printable;
 use gaggle_client_base::workflow::POLL;
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
 use serde::Serialize;
@@ -23,6 +26,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
+const POD: &str = "image-trial";
 /// Of a trial whose pod is lost.
 const MAX_ATTEMPTS: usize = 3;
 const ENDS_WITHIN: Duration = Duration::from_secs(trial::SECONDS + 30);
@@ -57,8 +61,10 @@ impl Memo<Vec<String>> {
 impl Memo<Findings> {
     /// It is named after all that the trial depends on.
     pub(crate) fn of_trial(spec: &Spec, image: &Image) -> Self {
-        let Parts { container, volumes, .. } = trial::of_image(spec, image);
-        let trial = serde_json::json!([container.command, container.args, container.volume_mounts, volumes]);
+        let parts = trial::of_image(spec, image, "");
+        let (secret, Parts { container, volumes, .. }) = (trial::secret(spec, &parts), parts);
+        let trial =
+            serde_json::json!([container.command, container.args, container.volume_mounts, volumes, secret]);
         Self::at(spec, digest([&image.id, &trial.to_string()]))
     }
 }
@@ -108,10 +114,13 @@ impl<'a> Trials<'a> {
         let spec = self.api.spec;
         let name = &spec.program.image;
         for _ in 0..MAX_ATTEMPTS {
-            let mut parts = trial::of_image(spec, image);
+            let pod = unique_name(POD);
+            let mut parts = trial::of_image(spec, image, &pod);
             parts.container.termination_message_policy = Some("FallbackToLogsOnError".into());
-            let end =
-                self.run(parts, profile).await.with_context(|| format!("cannot try the image {name}"))?;
+            let end = self
+                .run(pod, parts, profile)
+                .await
+                .with_context(|| format!("cannot try the image {name}"))?;
             let Some(end) = end else { continue };
             match end.exit_code {
                 0 => return Ok(Findings::parse(&end.message.unwrap_or_default())),
@@ -135,7 +144,8 @@ impl<'a> Trials<'a> {
         if let Some(known) = memo.recall() {
             return Ok(known);
         }
-        let end = self.run(trial::of_unknown_entrypoint(self.api.spec), Some(profile)).await?;
+        let end =
+            self.run(unique_name(POD), trial::of_unknown_entrypoint(self.api.spec), Some(profile)).await?;
         let Some(end) = end else { return Ok(false) };
         let is_set_up = Findings::parse(&end.message.unwrap_or_default()).has(Finding::RunsCommand);
         memo.remember(&is_set_up);
@@ -143,9 +153,14 @@ impl<'a> Trials<'a> {
     }
 
     /// `None` if the pod was lost, or has not ended in time.
-    async fn run(&self, parts: Parts, profile: Option<&Profile>) -> Result<Option<ContainerStateTerminated>> {
+    async fn run(
+        &self,
+        name: String,
+        parts: Parts,
+        profile: Option<&Profile>,
+    ) -> Result<Option<ContainerStateTerminated>> {
         let Api { client, spec, events, .. } = self.api;
-        let name = unique_name("image-trial");
+        let secret = trial::secret(spec, &parts);
         self.pod.replace(Some(name.clone()));
         let pod = trial::pod(spec, profile, &name, parts);
         // A quota may need requests.
@@ -154,10 +169,14 @@ impl<'a> Trials<'a> {
         } else {
             None
         };
-        match weightless.filter(|created| reason(created) != Some("Forbidden")) {
+        let created = match weightless.filter(|created| reason(created) != Some("Forbidden")) {
             Some(created) => created?,
             None => self.api.create_within_quota(&pod).await?,
         };
+        if let Some(script) = secret {
+            let files = [(variables::KEY.into(), ByteString(script))].into();
+            create_secret(self.api, &pod_as_owner(created), files).await?;
+        }
         let pods = self.api.collection::<Pod>();
         let end = match started(&client.connection, &pods, &name, CONTAINER, |why| events.note(why)).await {
             Ok(()) => timeout(ENDS_WITHIN, self.await_end(&name)).await.unwrap_or(Ok(None))?,

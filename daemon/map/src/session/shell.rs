@@ -7,6 +7,7 @@ use super::upload::Upload;
 use crate::cluster::{Api, unique_name};
 use crate::manifest::interactive;
 use crate::manifest::job::CONTAINER;
+use crate::manifest::pod::pod_as_owner;
 use crate::plan::sizing::Sizer;
 use crate::plan::{Placement, Pods, Submission, Work};
 use crate::run::Run;
@@ -20,7 +21,7 @@ use gaggle_client_base::pod::{end_of, started};
 use gaggle_client_base::query::Query;
 use gaggle_client_base::terminal::{PROTOCOL, STDIN, talk};
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
 use std::io::{self, IsTerminal};
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -70,15 +71,7 @@ async fn enter(api: Api<'_>, backend: Backend<'_>, mut gathered: Gathered<'_>, n
     let has_tty = io::stdin().is_terminal();
     let pod =
         api.create_within_quota(&interactive::pod(spec, plan, &work, runner.pod_profile(), has_tty)).await?;
-    let uid = pod.metadata.uid.unwrap_or_default();
-    let object = OwnerReference {
-        api_version: "v1".into(),
-        kind: "Pod".into(),
-        name: name.into(),
-        uid,
-        ..Default::default()
-    };
-    let owner = &Submission { object, ..Submission::default() };
+    let owner = &Submission { object: pod_as_owner(pod), ..Submission::default() };
     if !gathered.secrets.is_empty() {
         namespace.create_secret(owner, &gathered.secrets).await?;
     }

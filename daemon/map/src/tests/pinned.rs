@@ -107,3 +107,10 @@ fn keys_are_those_of_the_release_and_manifests_are_those_on_record() {
         assert!(now == then, "{} {}: {}", then[0], then[1], json_patch::diff(then, now));
     }
 }
+
+#[test]
+fn no_manifest_holds_a_value_of_env() {
+    let made = made("@/a/x --reduce {inputs} -e TOKEN=hunter2 -- cat {input}");
+    assert!(made.values().any(|it| it.to_string().contains("/gaggle/variables")));
+    assert!(made.values().all(|it| !it.to_string().contains("hunter2")));
+}

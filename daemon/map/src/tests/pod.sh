@@ -14,7 +14,7 @@ for top in usr lib lib64; do
     if [ -L /$top ]; then cp -P /$top "$root"; elif [ -d /$top ]; then mkdir "$root/$top"; mount --rbind /$top "$root/$top"; fi
 done
 while [ "$1" != -- ]; do
-    mkdir -p "$2" "$root$3"
+    if [ -f "$2" ]; then mkdir -p "$root${3%/*}"; : > "$root$3"; else mkdir -p "$2" "$root$3"; fi
     mount --bind "$2" "$root$3"
     [ "$1" = rw ] || mount -o remount,bind,ro "$root$3"
     shift 3

@@ -4,6 +4,7 @@ use super::work;
 use crate::manifest::batch;
 use crate::manifest::job::{self, Profile};
 use crate::manifest::script::{reference_links, result_patterns};
+use crate::manifest::variables;
 use crate::manifest::workflow::Workflow;
 use crate::plan::facts::Facts;
 use crate::plan::journal::{self, End};
@@ -109,7 +110,10 @@ fn upload(volume: &Path, spec: &Spec, plan: &Plan, pods: Pods) {
 }
 
 /// Returns what the pod has said, if it fails.
-fn run_pod(dir: &Path, image: Image, container: Container) -> Option<String> {
+fn run_pod(dir: &Path, image: Image, spec: &Spec, container: Container) -> Option<String> {
+    if let Some(script) = variables::script(&spec.program) {
+        write(&dir.join("secrets").join(variables::KEY), script);
+    }
     let root = dir.join("root");
     write(&dir.join("home/given"), "image");
     let protect = |mode| fs::set_permissions(dir.join("home"), fs::Permissions::from_mode(mode)).unwrap();
@@ -168,7 +172,7 @@ fn run(image: Image, spec: &Spec, plan: &Plan, place @ (kind, pods): (Kind, Pods
     let dir = tempfile::tempdir().unwrap();
     let volume = &dir.path().join("data");
     upload(volume, spec, plan, pods);
-    let failure = run_pod(dir.path(), image, container(spec, plan, kind, pods));
+    let failure = run_pod(dir.path(), image, spec, container(spec, plan, kind, pods));
     let task = &plan.tasks[0];
     let directory = volume.join("tasks").join(&task.key);
     let journal =
@@ -213,6 +217,6 @@ pub(super) fn reduce(image: Image, spec: &Spec, plan: &Plan, suffixes: &[&str]) 
     let reduce = work.reduce.as_ref().unwrap();
     write(&volume.join("inputs").join(&reduce.list).join(LIST), result_patterns(reduce));
     write(&volume.join("batches").join(&plan.recipe).join("name/tasks"), job::task_list(spec, plan, &work));
-    let failure = run_pod(dir.path(), image, container(spec, plan, Kind::Job, Pods::Reduce));
+    let failure = run_pod(dir.path(), image, spec, container(spec, plan, Kind::Job, Pods::Reduce));
     failure.map_or_else(|| Ok(contents(&output(&reduce.key))), Err)
 }

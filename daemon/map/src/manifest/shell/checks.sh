@@ -56,6 +56,7 @@ gaggle_count $gaggle_events 1 oom_kill; gaggle_kills=$gaggle_sum
 gaggle_command() {
   [ "$gaggle_stdout" = - ] || exec > "$gaggle_stdout"
   while [ "$1" != -- ]; do export "${1?}"; shift; done; shift
+  __variables__
   # This saves a fork, and prefers a program to a builtin: the echo of dash would interpret backslashes.
   # A local variable would replace one of that name in the command's environment.
   gaggle_word=$PATH:; while [ "$gaggle_word" ]; do

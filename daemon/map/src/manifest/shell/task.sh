@@ -79,6 +79,10 @@ gaggle_stdout=-; gaggle_command "$@"
 #= interact
 export input="$1" output="$2"; ! command -v bash > /dev/null || exec bash; exec sh
 
+#= variables
+# shellcheck source=/dev/null
+. __path__
+
 #= copy-includes
 if command -v cp > /dev/null; then cp -R /gaggle/include/. .; else cd /gaggle/include; fi || exit
 

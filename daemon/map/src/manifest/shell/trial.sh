@@ -28,6 +28,8 @@ fi
 
 while [ "$1" != -- ]; do export "${1?}"; shift; done; shift
 [ $# != 0 ] || exit 0
+# shellcheck source=/dev/null
+[ ! -e /gaggle/variables ] || . /gaggle/variables
 say "$PWD"
 # shellcheck disable=SC2016 # The inner shell expands it.
 echo 'echo "$# $(command -v python3)" > "${0%/*}/seen"; exit 7' > "$gaggle_dir/command"

@@ -52,7 +52,7 @@ line='echo "$PASSED|$SET"; wc -c < /tmp/grid/x509; cp {input} tmp; cat tmp file 
 run() { map -o out -e PASSED --env SET=x=1 --secret proxy --secret proxy:/tmp/grid/x509 -m 64m f -- sh -ec "$line" ; }
 ok run; is "$(printf '%s\n' "$PASSED|x=1" 12 '1 data up' '600 1000' '600 1000')" out/f
 no lists secrets map-; gaggle volume get gaggle-map: volume; exits 1 grep -r first-proxy volume
-gaggle get workflows,pods -o yaml > objects; no grep -e first-proxy -e "$(base64 proxy)" objects
+gaggle get workflows,pods -o yaml > objects; no grep -e first-proxy -e "$(base64 proxy)" -e SET=x objects
 echo renewed > proxy; ok run; says '1 up to date'
 exits 2 map -o out --env UNSET_HERE f -- cat {input}; says 'is not set'
 "##;

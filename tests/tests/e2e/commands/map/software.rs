@@ -37,6 +37,9 @@ ok run --keep-entrypoint; says '1 up to date'; ok run --dry-run; says /entry
 before=/entry ok run; is calib=2012 out/n-1
 build 'exec wc "$@"'; ok run; says 'does not run its arguments'; is calib=none out/n-1
 build '[ -e /run/secrets/key ] || exit 9; exec "$@"'; echo 1 > key; ok run --secret key; is calib=2012 out/n-1
+# The trial has the variables, although its manifest does not.
+build 'case $GATE in open) exec env "$@" ;; esac'; ok run -e GATE=open; is calib=2012 out/n-1; soon no lists secrets image-trial
+ok run -e GATE=shut; says 'does not run its arguments'
 build 'exec $@'; exits 2 run; says 'splits arguments'
 build '"$@"; true'; exits 2 run; says 'exits with 0 when'
 build 'echo Welcome; exec "$@"'; exits 2 run; says 'prints text'
