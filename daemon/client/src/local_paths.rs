@@ -5,12 +5,13 @@ use clap::{ArgMatches, ValueHint};
 use std::path::PathBuf;
 
 /// The arguments that name where a command writes: the command's last word, and the argument's ID.
-const WRITTEN: [(&str, &str); 9] = [
+const WRITTEN: [(&str, &str); 10] = [
     ("map", "output"),
     ("map", "lock"),
     ("map", "logs"),
     ("map", "report"),
     ("backup", "location"),
+    ("backup", "key_file"),
     ("restore", "to"),
     ("get", "target"),
     ("cp", "destination"),

@@ -109,6 +109,15 @@ pub fn as_process_user<T>(work: impl FnOnce() -> T) -> T {
     done
 }
 
+/// Under `sudo`, does `work` with the invoker's file-system IDs.
+pub(super) fn as_invoker<T>(work: impl FnOnce() -> T) -> T {
+    let Some(user) = invoker() else { return work() };
+    let (uid, gid) = set_ids(user.uid, user.gid);
+    let done = work();
+    set_ids(uid, gid);
+    done
+}
+
 /// Sets this thread's file-system IDs, and returns the earlier ones.
 fn set_ids(uid: Uid, gid: Gid) -> (Uid, Gid) {
     let set_secure_bits = |bits: libc::c_int| {

@@ -8,8 +8,10 @@ mod system;
 
 #[cfg_attr(not(target_os = "linux"), path = "one_file_user.rs")]
 mod file_user;
+mod private;
 
 pub use file_user::{as_process_user, choose_file_user};
+pub use private::{is_public, make_stdout_private};
 pub use system::*;
 
 use std::path::Path;

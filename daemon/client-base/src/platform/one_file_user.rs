@@ -14,3 +14,8 @@ pub(super) fn is_acting_as_invoker() -> bool {
 pub fn as_process_user<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
+
+#[cfg(unix)]
+pub(super) fn as_invoker<T>(work: impl FnOnce() -> T) -> T {
+    work()
+}

@@ -39,6 +39,7 @@ fn newest_among<'a>(backups: impl Iterator<Item = &'a (String, Series)>) -> Vec<
 /// Removes from a backup what a newer one has, or knows to be deleted.
 pub fn remove_superseded(older: &mut Manifest, newer: &Series) {
     older.objects.retain(|saved| !newer.covers(saved.home(), saved.kind()));
+    older.secrets.retain(|secret| !newer.covers(&secret.namespace, super::secrets::KIND));
     older.volumes.retain(|volume| !newer.covers(&volume.namespace, CLAIM));
     let namespace = older.series.namespace.as_deref().unwrap_or_default();
     older.series.unlisted.retain(|kind| !newer.covers(namespace, kind));

@@ -4,11 +4,11 @@ use super::fault::{Outage, ensure_unmixed, is_damage, remedy};
 use super::index::Index;
 use super::manifest::{File, Manifest};
 use super::repository::Repository;
-use super::warnings;
+use super::{privacy, secrets};
 use crate::failure::Tally;
 use crate::volume::{Progress, Source, below, path_of, printable, restore_into};
 use crate::{platform, say};
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use gaggle_base::files::{self, Flush};
 use gaggle_base::listing::{Entry, Kind};
@@ -115,8 +115,14 @@ pub async fn run(
     }
     ensure!(is_found, "the backup has no {}", only.unwrap_or_default().display());
     if only.is_none() {
-        write_objects(&index.manifest, dir)
+        let left_out = write_objects(&index.manifest, dir)
             .with_context(|| format!("cannot write objects.json in {}", dir.display()))?;
+        if left_out > 0 {
+            tally.note::<()>(Err(anyhow!(
+                "objects.json lacks the Secrets, since other users can read files in {}; choose a file system that has modes",
+                dir.display()
+            )));
+        }
     }
     say(&progress.summary());
     ensure!(!is_damaged, "the files named above are not restored; {}", remedy(repository));
@@ -135,12 +141,14 @@ fn strangers(root: &Path, path: &Path, files: &[File]) -> Vec<PathBuf> {
     present.filter(|file| !listed.contains(file)).collect()
 }
 
-/// Only its owner can read the file, which holds Secrets.
-fn write_objects(manifest: &Manifest, dir: &Path) -> anyhow::Result<()> {
+/// The file holds Secrets only if its owner alone can read it. Returns how many were left out.
+fn write_objects(manifest: &Manifest, dir: &Path) -> anyhow::Result<usize> {
     platform::create_dir_all(dir)?;
-    let items: Vec<_> = manifest.objects.iter().map(|saved| &saved.object).collect();
+    let is_private = privacy::is_private(dir)?;
+    let written = manifest.objects.iter().filter(|saved| is_private || saved.kind() != secrets::KIND);
+    let items: Vec<_> = written.map(|saved| &saved.object).collect();
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
     files::replace(&dir.join("objects.json"), &serde_json::to_vec_pretty(&list)?, Flush::Nothing)?;
-    warnings::if_public(&dir.join("objects.json"));
-    Ok(platform::give_to_invoker(dir, ["objects.json".as_ref()])?)
+    platform::give_to_invoker(dir, ["objects.json".as_ref()])?;
+    Ok(manifest.objects.len() - items.len())
 }

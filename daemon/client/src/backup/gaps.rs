@@ -3,7 +3,7 @@
 use super::objects::BACKUP_FILES;
 use std::fmt;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Gap<'a> {
     /// The files of a claim that is not a shared volume.
     Claim { namespace: &'a str, name: &'a str },
@@ -11,6 +11,8 @@ pub enum Gap<'a> {
     Volume(&'a str),
     /// The objects of a kind that the user may not list.
     Kind(&'a str),
+    /// These Secrets, which had no key.
+    Secrets(String),
 }
 
 impl fmt::Display for Gap<'_> {
@@ -21,6 +23,7 @@ impl fmt::Display for Gap<'_> {
             }
             Self::Volume(name) => write!(f, "the files of the volume {name}, which has no claim"),
             Self::Kind(kind) => write!(f, "the objects of the kind {kind}, which its user may not list"),
+            Self::Secrets(names) => write!(f, "the Secrets {names}, since others may be able to read it"),
         }
     }
 }
@@ -37,13 +40,16 @@ impl Gap<'_> {
                 "bind a claim to it, or exclude it with `kubectl annotate pv {name} {BACKUP_FILES}=false`"
             ),
             Self::Kind(_) => "ask an administrator for a role that may list them".into(),
+            Self::Secrets(_) => "add `--key-file FILE` to encrypt them; it creates the file".into(),
         }
     }
 
     pub fn remedy_for_restore(&self) -> &'static str {
         match self {
             Self::Claim { .. } => "unless its storage outlived the cluster, load its data from a dump",
-            Self::Volume(_) | Self::Kind(_) => "another backup may have them, which --list shows",
+            Self::Volume(_) | Self::Kind(_) | Self::Secrets(_) => {
+                "another backup may have them, which --list shows"
+            }
         }
     }
 }

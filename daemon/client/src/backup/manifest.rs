@@ -2,6 +2,7 @@
 
 use super::gaps::Gap;
 use super::objects::{Saved, is_administrators};
+use super::secrets::{self, Protected};
 use crate::failure::Tally;
 use crate::volume::{path_of, printable};
 use anyhow::anyhow;
@@ -26,6 +27,9 @@ pub struct Manifest {
     /// The PersistentVolumes that had files, but no claim through which to read them.
     #[serde(default)]
     pub unclaimed: Vec<String>,
+    /// The Secrets that are encrypted or left out. Others are among the objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<Protected>,
 }
 
 /// What a backup is of. Only a backup of the same series replaces it in full.
@@ -73,6 +77,8 @@ impl Manifest {
         let bytes = HumanBytes(self.volumes.iter().map(|volume| volume.bytes).sum());
         let mut summary =
             format!("objects: {}, volumes: {} ({bytes})", self.objects.len(), self.volumes.len());
+        let encrypted = self.secrets.iter().filter(|secret| secret.encrypted.is_some()).count();
+        summary.extend((encrypted > 0).then(|| format!(", encrypted Secrets: {encrypted}")));
         let missing: usize = self.volumes.iter().map(|volume| volume.missing.len()).sum();
         let lacks = [("files missing", missing), ("volumes or kinds left out", self.gaps().count())];
         let lacks = lacks.into_iter().filter(|(_, count)| *count > 0);
@@ -97,6 +103,7 @@ impl Manifest {
         claims
             .chain(self.unclaimed.iter().map(|name| Gap::Volume(name)))
             .chain(kinds.map(|kind| Gap::Kind(kind)))
+            .chain(secrets::names(self.secrets.iter().filter(|it| it.encrypted.is_none())).map(Gap::Secrets))
     }
 }
 

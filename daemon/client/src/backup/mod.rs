@@ -13,14 +13,15 @@ mod manifest;
 mod mounts;
 mod objects;
 mod pieces;
+mod privacy;
 mod prune;
 mod repair;
 mod repository;
 mod save;
+mod secrets;
 #[cfg(test)]
 mod tests;
 mod verify;
-mod warnings;
 
 use crate::connection::{Connection, JSON, RequestError};
 use crate::failure::Tally;
@@ -36,8 +37,9 @@ use std::path::PathBuf;
 
 /// Copy users' objects and shared volumes into a directory or bucket
 ///
-/// Each run adds a backup, and copies only the content that earlier ones lack. A backup includes Secrets, unencrypted.
-/// The exit code is 1 if it lacks data, such as the files of a claim that is not a shared volume.
+/// Each run adds a backup, and copies only the content that earlier ones lack.
+/// Where others may read it, as in a bucket or on exFAT, it includes Secrets only with --key-file.
+/// The exit code is 1 if it lacks data, such as those Secrets or the files of a claim that is not a shared volume.
 /// For a bucket, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL unless it is Amazon's.
 #[derive(clap::Args, Debug)]
 #[command(after_help = BACKUP_EXAMPLES)]
@@ -47,6 +49,9 @@ pub struct BackupArgs {
     /// Only this namespace [default: the whole cluster]
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
+    /// Encrypt Secrets with the key in FILE, which is created if it is missing
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["repair", "prune"])]
+    key_file: Option<PathBuf>,
     /// Add no backup: read all of them, and write what is damaged or missing again from the cluster
     #[arg(long, conflicts_with_all = ["prune", "selection", "dry_run"])]
     repair: bool,
@@ -67,7 +72,7 @@ pub struct BackupArgs {
 const BACKUP_EXAMPLES: &str = "\
 Examples:
   gaggle backup /media/usb/lab
-  gaggle backup s3://backups/lab
+  gaggle backup s3://backups/lab --key-file ~/backup.key
   gaggle backup /media/usb/lab --repair
   gaggle backup /media/usb/lab --prune --keep 7 --dry-run";
 
@@ -84,6 +89,9 @@ pub struct RestoreArgs {
     /// The backup to use; can be repeated [default: the newest of each namespace]
     #[arg(long, value_name = "NAME")]
     backup: Vec<String>,
+    /// Decrypt Secrets with the key in FILE
+    #[arg(long, value_name = "FILE", conflicts_with = "list")]
+    key_file: Option<PathBuf>,
     /// Write the files into DIR/NAMESPACE/VOLUME and the objects into DIR/objects.json
     #[arg(long, value_name = "DIR", group = "offline")]
     to: Option<PathBuf>,
@@ -122,7 +130,10 @@ pub async fn backup(place: &Place, args: BackupArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     match args.repair {
         true => repair::run(&connection, &repository, namespace).await,
-        false => save::run(&connection, &repository, namespace).await,
+        false => {
+            let key = args.key_file.as_deref().map(privacy::read_or_create_key).transpose()?;
+            save::run(&connection, &repository, namespace, key.as_ref()).await
+        }
     }
 }
 
@@ -132,11 +143,22 @@ pub async fn restore(place: &Place, args: RestoreArgs) -> anyhow::Result<()> {
     if args.list {
         return list(&repository, &names).await;
     }
-    let parts = read_chosen(&repository, &names, args.backup).await?;
+    let key = args.key_file.as_deref().map(privacy::read_key).transpose()?;
+    let mut parts = read_chosen(&repository, &names, args.backup).await?;
     let mut gaps = Vec::new();
-    for (name, stored) in &parts {
-        let manifest = &stored.content.manifest;
+    for (name, stored) in &mut parts {
+        let manifest = &mut stored.content.manifest;
         say(&format!("backup {name}: {}", manifest.summary()));
+        key.iter().for_each(|key| secrets::decrypt(manifest, key));
+        // The checksum covers encrypted Secrets, so --verify needs no key.
+        let needs_secrets = args.only.is_none() && (key.is_some() || !args.verify);
+        let locked = manifest.secrets.iter().filter(|secret| needs_secrets && secret.encrypted.is_some());
+        let why = if key.is_some() { "encrypted with another key" } else { "encrypted" };
+        gaps.extend(secrets::names(locked).map(|names| {
+            anyhow!(
+                "the Secrets {names} are {why}; repeat the command with the --key-file of the backup {name}"
+            )
+        }));
         let wanted = manifest.gaps().filter(|_| args.only.is_none());
         gaps.extend(wanted.map(|gap| anyhow!("the backup {name} lacks {gap}; {}", gap.remedy_for_restore())));
         for claim in manifest.objects.iter().filter(|it| it.is_claim_with_files() && it.is_excluded()) {
@@ -194,7 +216,7 @@ async fn read_chosen(
         let series = manifest.series.clone();
         newer.iter().for_each(|newer| choice::remove_superseded(manifest, newer));
         newer.push(series);
-        if parts.is_empty() || !manifest.objects.is_empty() {
+        if parts.is_empty() || !manifest.objects.is_empty() || !manifest.secrets.is_empty() {
             parts.push((name, stored));
         }
     }

@@ -117,6 +117,14 @@ impl Repository {
         Ok(())
     }
 
+    /// Whether it is known that no other user can read what is written. That is never so in a bucket or on Windows.
+    pub fn is_private(&self) -> anyhow::Result<bool> {
+        match self {
+            Self::Directory(top) if cfg!(unix) => super::privacy::is_private(top),
+            _ => Ok(false),
+        }
+    }
+
     /// The names of the backups, oldest first.
     pub async fn backups(&self) -> anyhow::Result<Vec<String>> {
         let mut names = BTreeSet::new();

@@ -1,13 +1,14 @@
 //! Making a backup.
 
+use super::cluster_uid;
 use super::fetch::copy_pieces;
 use super::index::Index;
 use super::lock::{Lock, has_purpose};
 use super::manifest::{FORMAT, File, Manifest, Series, Volume, all_pieces, encode_listing, pieces_of};
 use super::objects::{self, Saved};
 use super::pieces::{Pieces, REREAD_BYTES, Reading};
-use super::repository::{Repository, index_keys};
-use super::{cluster_uid, warnings};
+use super::repository::Repository;
+use super::secrets::{self, Key};
 use crate::connection::{Connection, JSON, RequestError};
 use crate::discovery::Catalogue;
 use crate::failure::Tally;
@@ -23,9 +24,13 @@ pub async fn run(
     connection: &Connection,
     repository: &Repository,
     namespace: Option<&str>,
+    key: Option<&Key>,
 ) -> anyhow::Result<()> {
     let mut manifest = read_objects(connection, namespace).await?;
     repository.prepare()?;
+    if key.is_some() || !repository.is_private()? {
+        secrets::protect(&mut manifest, key)?;
+    }
     Lock::hold(repository, "backup", async |lock| {
         lock.await_pruning().await?;
         lock.remove_temporary_files().await?;
@@ -77,9 +82,6 @@ fn next_name(last: Option<&String>) -> String {
 
 fn report(name: &str, manifest: &Manifest, pieces: &Pieces) {
     let repository = pieces.repository;
-    if let Repository::Directory(top) = repository {
-        warnings::if_public(&top.join(&index_keys(name)[0]));
-    }
     if pieces.replaced > 0 {
         eprintln!(
             "Warning: damaged pieces that were written again: {}; `gaggle backup {repository} --repair` checks all others",
@@ -130,7 +132,7 @@ async fn read_objects(connection: &Connection, namespace: Option<&str>) -> anyho
     objects.retain(Saved::is_users);
     unlisted.sort();
     let series = Series { cluster, namespace: namespace.map(Into::into), unlisted };
-    Ok(Manifest { format: FORMAT, series, objects, volumes: Vec::new(), unclaimed })
+    Ok(Manifest { format: FORMAT, series, objects, volumes: Vec::new(), unclaimed, secrets: Vec::new() })
 }
 
 struct Backup<'a> {

@@ -31,7 +31,7 @@ fn manifest(namespace: Option<&str>, volumes: Vec<Volume>) -> Manifest {
     let objects = names.into_iter().map(|name| Saved { collection: String::new(), object: object(name) });
     let series =
         Series { cluster: cluster("own"), namespace: namespace.map(Into::into), unlisted: Vec::new() };
-    Manifest { format: FORMAT, series, objects: objects.collect(), volumes, unclaimed: Vec::new() }
+    Manifest { format: FORMAT, series, objects: objects.collect(), volumes, ..Manifest::default() }
 }
 
 impl Location {

@@ -60,13 +60,14 @@ const STEPS: &[Line] = &[
     line(
         "export AWS_ACCESS_KEY_ID=ann AWS_SECRET_ACCESS_KEY=let-me-in AWS_ENDPOINT_URL=http://s3.test:9000; \
          g() { gaggle --kubeconfig $KUBECONFIG \"$@\"; }; seq 2000000 > long && g volume create data && \
-         g volume put long data: && g backup s3://lab/copies && g backup s3://lab/copies/ && \
-         gaggle restore s3://lab/copies --to restored && cmp long restored/default/data/long",
+         g volume put long data: && ! g backup s3://lab/plain 2> said && grep 'lacks the Secrets' said && \
+         g backup s3://lab/copies --key-file backup.key && g backup s3://lab/copies/ --key-file backup.key && \
+         gaggle restore s3://lab/copies --key-file backup.key --to restored && cmp long restored/default/data/long",
         &["14.20 MiB copied", "; 0 B copied"],
     ),
     line(
         "export AWS_ACCESS_KEY_ID=ann AWS_SECRET_ACCESS_KEY=let-me-in AWS_ENDPOINT_URL=http://s3.test:9000; \
-         g() { gaggle --kubeconfig $KUBECONFIG \"$@\"; }; g volume rm data:long && g backup s3://lab/copies && \
+         g() { gaggle --kubeconfig $KUBECONFIG \"$@\"; }; g volume rm data:long && g backup s3://lab/copies --key-file backup.key && \
          g backup s3://lab/copies --repair && gaggle backup s3://lab/copies --prune --keep 1 && \
          gaggle restore s3://lab/copies --verify",
         &["14.20 MiB intact", "14.20 MiB freed; backups kept: 1", "all files are intact"],
