@@ -42,6 +42,7 @@ pub async fn run(place: &Place, args: DashboardArgs) -> anyhow::Result<()> {
     let server = Server::bind(port, User { api, namespace, uid }).await.with_context(|| {
         format!("cannot listen on 127.0.0.1:{port}; choose another --port, or leave it out")
     })?;
+    platform::make_stdout_private()?;
     say(&server.link());
     eprintln!("Anyone on this computer who has the link has your permissions. Ctrl-C ends the dashboard.");
     if var_os("SSH_CONNECTION").is_some() {

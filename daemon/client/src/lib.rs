@@ -42,7 +42,7 @@ pub use gaggle_client_base::choice::{account_kubeconfig, check_for_node};
 pub use gaggle_client_base::logins::Logins;
 pub use gaggle_client_base::{Place, connection, duration, failure};
 pub use gaggle_map::{Janitor, MapArgs, Runs};
-pub use platform::{as_process_user, create_dir_all, give_to_invoker};
+pub use platform::{as_process_user, create_dir_all, give_to_invoker, make_stdout_private};
 
 use clap::Subcommand;
 use gaggle_client_base::choice::{self, OnGuest};

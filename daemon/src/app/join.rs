@@ -190,7 +190,7 @@ pub(super) async fn watch_alone(
 fn explain_conflict(report: &impl Fn(Milestone)) {
     report(Milestone::Problem(
         "another cluster uses a different spelling of this passphrase. To join it and lose this node's objects, run \
-         `gaggle reset`, then `gaggle up PASSPHRASE`"
+         `gaggle reset`, then `gaggle up --ask`"
             .into(),
     ));
 }

@@ -384,7 +384,7 @@ fn cloned_key(options: &UpOptions, others: &std::collections::BTreeSet<std::net:
     let dir = options.data_dir.display();
     anyhow::Error::new(Excluded(format!(
         "this node's key is in use by another daemon {at}: the data directory was copied, perhaps with a disk \
-         image. On the copy, run `gaggle reset` or move {dir} away, then `gaggle up PASSPHRASE` to join with a key of \
+         image. On the copy, run `gaggle reset` or move {dir} away, then `gaggle up --ask` to join with a key of \
          its own"
     )))
 }

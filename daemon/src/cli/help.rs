@@ -18,12 +18,12 @@ const TASKS: [(&str, &[&str]); 6] = [
 pub const EXAMPLES: &str = "\
 Examples:
   gaggle up                   on the first node; prints a passphrase
-  gaggle up PASSPHRASE        on every other node
+  gaggle up --ask             on every other node; asks for it
   gaggle map --image analysis:1 --include skim.py --output results/ data/*.root -- python skim.py {input} {output}
   sudo gaggle kubeconfig --login ben     lets Ben use gaggle without sudo
   gaggle COMMAND --help       the options of one command
 
-kubectl works too: (umask 077; gaggle kubeconfig > config) && kubectl --kubeconfig config get nodes
+kubectl works too: gaggle kubeconfig > config && kubectl --kubeconfig config get nodes
 
 Exit codes: 0 success, 1 failure, 2 usage error. exec returns its command's exit code.";
 

@@ -169,7 +169,11 @@ fn run_on_node(place: &Place, command: NodeCommand) -> anyhow::Result<()> {
         NodeCommand::Reset(args) => run_client(reset::run(place, args)),
         NodeCommand::Doctor(args) => run_client(doctor::run(place, args)),
         NodeCommand::Invite(args) => run_client(invite::run(place, args)),
-        NodeCommand::Rekey(args) => run_client(rekey::run(place, args)),
+        NodeCommand::Rekey(args) => {
+            // It prints the new passphrase.
+            gaggle_client::make_stdout_private()?;
+            run_client(rekey::run(place, args))
+        }
     }
 }
 

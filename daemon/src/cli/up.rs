@@ -28,11 +28,11 @@ use std::time::Duration;
 
 /// Create or join a cluster, and run this node in the foreground or as a service
 ///
-/// Run the same command on every machine. The first creates the cluster; the others find it by mDNS or --peer.
+/// The first machine creates the cluster. The others join with --ask, and find it by mDNS or --peer.
 /// Without a passphrase, a node rejoins its last cluster, and a new node generates and prints a passphrase.
 ///
-/// Anyone with the passphrase has root access to every node that is not confined. The passphrase is read from the
-/// argument (which is hidden from the process list at once), else --passphrase-file, else GAGGLE_PASSPHRASE.
+/// Anyone with the passphrase has root access to every node that is not confined. Without --ask, it is read from
+/// the argument, else --passphrase-file, else GAGGLE_PASSPHRASE.
 ///
 /// Options that describe the node are saved, and apply until they are given again or reset.
 ///
@@ -41,7 +41,7 @@ use std::time::Duration;
 #[derive(clap::Args, Clone, Debug, PartialEq)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct UpArgs {
-    /// The passphrase of the cluster: five words or more, in quotes or not
+    /// The passphrase of the cluster: five words or more. Prefer --ask: an argument stays in the shell's history and sudo's log
     #[arg(value_name = "PASSPHRASE", hide_possible_values = true)]
     pub phrase: Vec<String>,
     /// Read the passphrase from FILE, which should be readable by you alone
@@ -149,11 +149,11 @@ fn parse_sleep_after(text: &str) -> anyhow::Result<Duration> {
 const EXAMPLES: &str = "\
 Examples:
   gaggle up                                          create a cluster, or rejoin the last one
-  gaggle up ivory-canal-seven-lantern-otter-maple    join with the passphrase that the first node printed
+  gaggle up --ask                                    join, and type the passphrase that the first node printed
   gaggle up --passphrase-file /etc/gaggle.secret     the same from a file
-  sudo gaggle up --service PASSPHRASE                join in the background, now and at every boot
+  sudo gaggle up --service --ask                     join in the background, now and at every boot
   gaggle up --peer pc7.lab.example                   reach a cluster on another network
-  gaggle up --guest --peer pc7 PASSPHRASE            lend a laptop that may leave at any time
+  gaggle up --guest --peer pc7 --ask                 lend a laptop that may leave at any time
   gaggle up --invitation 4071-2296-0058-7313         join with a code from `gaggle invite`
   gaggle up --cpu 4 --memory 8Gi --label gpu=yes     limit the offered resources and add a label";
 
@@ -383,11 +383,16 @@ pub fn tell(milestone: Milestone) {
     };
     match milestone {
         Milestone::MadePhrase { phrase } => {
+            // The cluster exists by now, and its passphrase is stored nowhere.
+            if let Err(error) = gaggle_client::make_stdout_private() {
+                aside(&format!("! {error}"));
+            }
             say(
-                "Created a new cluster. Anyone with its passphrase has root access to every node that is not \
-             confined. To add a node, run:\n",
+                "Created a new cluster. Anyone with its passphrase has root access to every node that is not confined.",
             );
-            say(&format!("  gaggle up {phrase}\n"));
+            say(&format!(
+                "To add a node, run `gaggle up --ask` there, and type this passphrase:\n\n  {phrase}\n"
+            ));
         }
         Milestone::Step(step) => aside(&format!("… {step}")),
         Milestone::Problem(problem) => aside(&format!("! {problem}")),

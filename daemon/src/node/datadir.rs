@@ -43,7 +43,7 @@ pub struct Remembered {
 /// A file of the data directory that does not say what was written to it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-        "{} is damaged: run `gaggle up PASSPHRASE` to repair it, or move the data \
+        "{} is damaged: run `gaggle up --ask` to repair it, or move the data \
          directory away to join as a new node",
     path.display()
 )]
@@ -135,7 +135,7 @@ impl DataDir {
         let key = <[u8; 32]>::try_from(bytes.as_slice()).ok().map(ClusterKey::from_bytes);
         match key {
             Some(key) if key.cluster_id() == belongs.cluster => Ok(Some(key)),
-            _ => bail!("{} is damaged: run `gaggle up PASSPHRASE` to repair it", path.display()),
+            _ => bail!("{} is damaged: run `gaggle up --ask` to repair it", path.display()),
         }
     }
 

@@ -82,7 +82,8 @@ pub async fn run(place: &Place, args: KubeconfigArgs) -> anyhow::Result<()> {
     if let Some(login) = &args.login {
         return login::run(place, login, &args).await;
     }
-    // Before anything is granted.
+    // Both can fail, so they come before anything is granted.
+    crate::platform::make_stdout_private()?;
     render(place, args.server.as_deref(), None)?;
     let lifetime = args.lifetime.unwrap_or(DEFAULT_LIFETIME);
     let account = match (&args.user, &args.role) {

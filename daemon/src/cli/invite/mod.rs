@@ -25,13 +25,14 @@ use std::path::PathBuf;
 
 /// Invite guests or a host to join, or create accounts for attendees
 ///
-/// Run it as root on a host that every laptop can reach. --guests and --host make an invitation, which expires and
-/// needs no passphrase. A guest that joins with it gets an account, which commands on that laptop use.
+/// Run it as root on a host that every laptop can reach. It makes an invitation, by default for guests, which expires
+/// and needs no passphrase. A guest that joins with it gets an account, which commands on that laptop use.
 ///
 /// Every machine that joins gets the cluster's key. Its owner can then control the cluster until `gaggle rekey`,
 /// and has root access to every node that is not confined. Guests are confined by default, and hosts are not.
 ///
-/// Without those options, the commands hold the passphrase. Give it with --ask, --passphrase-file or GAGGLE_PASSPHRASE.
+/// With --ask, --passphrase-file or GAGGLE_PASSPHRASE, the commands hold the passphrase instead. It then stays in each
+/// guest's shell history, so prefer an invitation.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct InviteArgs {
@@ -112,6 +113,7 @@ pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
         port => format!("{host}:{port}"),
     };
     let lifetime = args.attendees.lifetime();
+    gaggle_client::make_stdout_private()?;
     if args.host {
         let code = invitations()?.create(lifetime, args.uses.unwrap_or(1), None).await?;
         say(&format!("sudo gaggle up --service --peer {} --invitation {}", quote(&peer), *code.expose()));
@@ -120,19 +122,18 @@ pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
     let open = |dir: &PathBuf| Downloads::open(dir, options.listen.ip(), args.serve_port);
     let downloads = args.serve.as_ref().map(open).transpose()?;
     let urls = downloads.as_ref().map(|downloads| downloads.urls(&host)).transpose()?.unwrap_or_default();
-    let secret = if args.guests {
-        let account = AccountTerms { limits: args.attendees.limits(), seconds: lifetime.as_secs() };
-        let code = invitations()?.create(lifetime, args.uses.unwrap_or(GUEST_USES), Some(account)).await?;
-        Some(Secret::Invitation(code))
-    } else {
-        passphrase(&args, &options)?.map(|phrase| Secret::Passphrase(phrase.expose().to_owned()))
+    let given = if args.guests { None } else { passphrase(&args, &options)? };
+    let secret = match given {
+        Some(phrase) => Secret::Passphrase(phrase.expose().to_owned()),
+        None => {
+            let account =
+                AccountTerms { limits: args.attendees.limits(), seconds: lifetime.as_secs() };
+            Secret::Invitation(
+                invitations()?.create(lifetime, args.uses.unwrap_or(GUEST_USES), Some(account)).await?,
+            )
+        }
     };
-    say(&slide::text(&peer, secret.as_ref(), &urls));
-    if secret.is_none() {
-        eprintln!(
-            "PASSPHRASE stands for the cluster's passphrase. --ask puts it in, and --guests needs none."
-        );
-    }
+    say(&slide::text(&peer, &secret, &urls));
     warn_of_unconfined_hosts(&connection).await?;
     let Some(downloads) = downloads else { return Ok(()) };
     eprintln!("Serving the downloads until Ctrl-C. A firewall must allow TCP port {}.", args.serve_port);

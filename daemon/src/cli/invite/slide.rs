@@ -14,11 +14,10 @@ pub enum Secret {
 }
 
 /// `urls`: where each served file is, by its name.
-pub fn text(peer: &str, secret: Option<&Secret>, urls: &BTreeMap<String, String>) -> String {
+pub fn text(peer: &str, secret: &Secret, urls: &BTreeMap<String, String>) -> String {
     let secret = match secret {
-        Some(Secret::Passphrase(text)) => quote(text),
-        Some(Secret::Invitation(code)) => format!("--invitation {}", *code.expose()),
-        None => "PASSPHRASE".to_owned(),
+        Secret::Passphrase(text) => quote(text),
+        Secret::Invitation(code) => format!("--invitation {}", *code.expose()),
     };
     let join = format!("--peer {} {secret}", quote(peer));
     let fetch = |ending: &str, then: &str| {
@@ -53,7 +52,7 @@ mod tests {
     fn each_kind_of_laptop_gets_its_downloads_and_a_passphrase_stays_one_word() {
         let urls = ["gaggle_1_amd64.deb", "gaggle-node-amd64.tgz"]
             .map(|name| (name.into(), format!("http://pc/t/{name}")));
-        let text = text("pc", Some(&Secret::Passphrase("ann's $HOME; five words".into())), &urls.into());
+        let text = text("pc", &Secret::Passphrase("ann's $HOME; five words".into()), &urls.into());
         let (native, container) = text.split_once("\n\n").unwrap();
         assert!(
             native.contains(
