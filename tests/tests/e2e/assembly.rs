@@ -241,9 +241,7 @@ fn full_a_node_without_a_phrase_makes_one_and_says_what_to_type() {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.start_daemon(&Up::bare())?;
         let phrase = bench.wait_until(SOON, "the line to type on the other desktops", || {
-            let log = one.daemon_log();
-            let typed = log.lines().find_map(|line| line.split_once("gaggle up "));
-            Ok(typed.map(|(_, phrase)| phrase.trim().trim_matches(['"', '\'', '`']).to_owned()))
+            Ok(crate::secrets::printed_passphrase(one))
         })?;
         ensure!(phrase.split(['-', ' ']).count() >= 5, "too short a phrase: {phrase:?}");
         two.start_daemon(&Up::bare().arg(phrase))?;

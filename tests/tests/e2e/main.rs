@@ -47,6 +47,7 @@ mod released;
 mod rust;
 mod scenario;
 mod schemas;
+mod secrets;
 mod shared;
 mod shutdown;
 mod skim;

@@ -42,7 +42,7 @@ fn run_block(node: &Desktop, block: &str) -> Result<String> {
 }
 
 /// Runs every `sh` block on the nodes that its first line names, and returns the output. The `install` suite tests
-/// `--service`, which needs systemd.
+/// `--service`, which needs systemd, and the `secrets` suite `--ask`, which needs a terminal.
 fn run_blocks(bench: &Bench, page: &str) -> Result<String> {
     let mut output = String::new();
     for (language, block) in blocks(page) {
@@ -56,10 +56,8 @@ fn run_blocks(bench: &Bench, page: &str) -> Result<String> {
         for number in hosts.with_context(|| format!("no `# On pcN` line in {block}"))?.split(" and pc") {
             let node = bench.desktop(number.parse()?);
             if block.contains("gaggle up") {
-                let log = bench.desktop(1).daemon_log();
-                let passphrase = log.lines().find_map(|line| line.strip_prefix("  gaggle up "));
-                let block =
-                    block.replace(" --service", "").replace("PASSPHRASE", passphrase.unwrap_or_default());
+                let passphrase = crate::secrets::printed_passphrase(bench.desktop(1)).unwrap_or_default();
+                let block = block.replace(" --service", "").replace("--ask", &passphrase);
                 node.daemon().start(&["bash", "-c", &script(node, &block)], &[])?;
                 wait_for_line(bench, node, &format!("pc{number} is ready"))?;
                 // A node is ready a moment before the others count it.

@@ -3,6 +3,7 @@
 
 use super::{kill_and_pack, latest, reports_no_damage, require_released_binary, tar};
 use crate::image_stores::layers::{BASE_KILOBYTES, IMAGE, copies_whole, grow};
+use crate::secrets;
 use crate::skim::{finish, root};
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
@@ -203,6 +204,40 @@ fn full_a_cluster_of_the_latest_release_is_upgraded_node_by_node() -> Result<()>
         upgrade_node_by_node(bench)?;
         latest::the_lock_holds_until_its_pod_is_deleted(bench)?;
         latest::check(bench)
+    });
+    Ok(())
+}
+
+#[test]
+fn full_secrets_that_ended_before_or_during_an_upgrade_are_erased() -> Result<()> {
+    let released = released_binary(latest::RELEASE, "GAGGLE_LATEST_BINARY")?;
+    on_bench(3, |bench| {
+        bench.each(|node| node.start_daemon_from(&released, &Up::default()))?;
+        bench.assembled(&[1, 2, 3])?;
+        let one = bench.desktop(1);
+        one.kubectl("create secret generic edited --from-literal=word=ENDED-MARK-")?.ok()?;
+        one.kubectl("create secret generic deleted --from-literal=word=ENDED-MARK-")?.ok()?;
+        secrets::await_in(bench, one, "ENDED-MARK-", &["intent.redb", "raft/"])?;
+        one.kubectl("delete secret deleted")?.ok()?;
+        let edit = |node: &Desktop, value: &str| {
+            node.kubectl(&format!(r#"patch secret edited -p '{{"stringData":{{"word":"{value}"}}}}'"#))?.ok()
+        };
+        for upgraded in bench.desktops() {
+            for node in bench.desktops() {
+                edit(node, "ENDED-MARK-")?;
+                node.kubectl("create secret generic deleted --from-literal=word=ENDED-MARK-")?.ok()?;
+                node.kubectl("delete secret deleted")?.ok()?;
+                edit(node, "new")?;
+            }
+            upgraded.daemon().signal(Signal::SIGUSR1)?;
+            upgraded.daemon().wait_end(SOON)?;
+            upgraded.restart_daemon()?;
+            bench.assembled(&[1, 2, 3])?;
+        }
+        secrets::await_erasure(bench, &["ENDED-MARK-"])?;
+        let left = one.list("secrets", "")?;
+        ensure!(matches!(&left[..], [edited] if edited["data"]["word"] == "bmV3"), "{left:?}");
+        Ok(())
     });
     Ok(())
 }
