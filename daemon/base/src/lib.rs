@@ -19,7 +19,6 @@ pub mod paths;
 pub mod platform;
 pub mod pods;
 pub mod served;
-pub mod shell;
 pub mod storage;
 pub mod totals;
 pub mod unpack;

@@ -4,8 +4,8 @@ use super::Place;
 use super::connection::kubeconfig_file;
 use super::failure::Usage;
 use clap::error::{ContextKind, ErrorKind};
-use gaggle_base::shell::quote;
 use gaggle_client_base::choice::{self, OnGuest};
+use gaggle_sched::strings::quote;
 use std::path::PathBuf;
 
 const VERBS: &str = "annotate api-resources api-versions attach auth autoscale certificate cluster-info config cordon \

@@ -7,12 +7,12 @@ use crate::output::take_items;
 use crate::volume::{claims, share};
 use crate::{allow_mount, say};
 use anyhow::Result;
-use gaggle_base::shell::quote;
 use gaggle_client_base::text::printable;
 use gaggle_sched::admission::unprivileged::Mount;
 use gaggle_sched::claims::{SERVED_DRIVER, SHARED_CLASS};
 use gaggle_sched::scheduler::USER;
 use gaggle_sched::storage::sharing::{COMMON_NAMESPACE, SHARED_WITH};
+use gaggle_sched::strings::quote;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -12,13 +12,13 @@ use crate::options::{DEFAULT_PEER_PORT, PeerAddress, Phrase, UpOptions, WeakPhra
 use anyhow::{Context, ensure};
 use codes::Invitations;
 use downloads::Downloads;
-use gaggle_base::shell::quote;
 use gaggle_client::attendees::{self, AttendeeArgs};
 use gaggle_client::connection::{Connection, JSON};
 use gaggle_client::failure::Usage;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_sched::confinement::CONFINED_LABEL;
 use gaggle_sched::controller::node::GUEST_LABEL;
+use gaggle_sched::strings::quote;
 use serde_json::Value;
 use slide::Secret;
 use std::path::PathBuf;
@@ -126,8 +126,7 @@ pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
     let secret = match given {
         Some(phrase) => Secret::Passphrase(phrase.expose().to_owned()),
         None => {
-            let account =
-                AccountTerms { limits: args.attendees.limits(), seconds: lifetime.as_secs() };
+            let account = AccountTerms { limits: args.attendees.limits(), seconds: lifetime.as_secs() };
             Secret::Invitation(
                 invitations()?.create(lifetime, args.uses.unwrap_or(GUEST_USES), Some(account)).await?,
             )

@@ -1,7 +1,7 @@
 //! The text for the projector. Pure.
 
-use gaggle_base::shell::quote;
 use gaggle_gossip::identity::InvitationCode;
+use gaggle_sched::strings::quote;
 use std::collections::BTreeMap;
 
 const CONTAINER: &str =

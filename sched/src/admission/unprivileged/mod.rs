@@ -14,7 +14,7 @@ use super::security::{LABEL, Policy};
 use super::{SYSTEM_CLASSES, account_name};
 use crate::claims;
 use crate::state::{Key, Store};
-use crate::strings::text;
+use crate::strings::{quote, text};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ pub const PRIVATE_LABEL: &str = "gaggle.dev/private";
 pub enum Refusal {
     #[error(
         "only the administrator may {}. To allow that, an administrator runs `sudo gaggle allow-mount {}`",
-        .0.action(), shell_word(&.0.to_string())
+        .0.action(), quote(&.0.to_string())
     )]
     Mount(Mount),
     #[error("{0}")]
@@ -39,12 +39,6 @@ pub enum Refusal {
          nodes, an administrator runs `kubectl label namespace {namespace} {LABEL}enforce=privileged`"
     )]
     Privilege { what: String, namespace: String },
-}
-
-/// The administrator pastes the command, and the user has chosen the path.
-fn shell_word(word: &str) -> String {
-    let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/.:_-".contains(letter));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Whether the administrator has lifted the limits for everybody in the namespace.
