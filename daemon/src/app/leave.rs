@@ -152,7 +152,7 @@ pub enum Remains {
     )]
     Everything(MustKeep),
     #[error(
-        "erased this node's keys and objects, but kept {}. To move or delete that data, rejoin with `gaggle up PASSPHRASE`. \
+        "erased this node's keys and objects, but kept {}. To move or delete that data, rejoin with `gaggle up --ask`. \
          `gaggle reset` erases it",
         .0.join(", and ")
     )]

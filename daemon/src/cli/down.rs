@@ -30,7 +30,7 @@ nothing was erased: no daemon runs on this node, so it cannot hand over its data
 Run `gaggle up` and then `gaggle down`. Or erase it with `gaggle reset`, and run `gaggle evict` on another node.";
 const KEPT_DATA: &str = "\
 this node has left, but still has the last copy of some data
-To move or delete that data, rejoin with `gaggle up PASSPHRASE`. `gaggle reset` erases it.";
+To move or delete that data, rejoin with `gaggle up --ask`. `gaggle reset` erases it.";
 const UNCONFIRMED: &str =
     "the node stopped without confirming that it erased its keys and data: run `gaggle reset` on it";
 

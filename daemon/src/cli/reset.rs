@@ -21,7 +21,7 @@ use std::path::Path;
 /// kubeconfigs, and its copies of objects and shared volumes are deleted. Images stay. If no other node holds some
 /// volume data, reset says so and asks again.
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment, after_help = "Example:\n  gaggle reset && gaggle up PASSPHRASE")]
+#[command(verbatim_doc_comment, after_help = "Example:\n  gaggle reset && gaggle up --ask")]
 pub struct ResetArgs {
     /// Do not ask for confirmation, not even before erasing the last copy of volume data
     #[arg(short, long)]
@@ -56,7 +56,7 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
         ensure!(
             args.yes || confirm("Erase that data too?")?,
             "that data stays, but the node is stopped and any service is removed. To save the data, run `gaggle up \
-             PASSPHRASE` while another node is on, and reset again; or use `gaggle backup`"
+             --ask` while another node is on, and reset again; or use `gaggle backup`"
         );
     }
     if let Err(error) = remove_containers(place, &dir).await {
@@ -77,7 +77,7 @@ pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
         eprintln!("Warning: failed to remove the kubeconfigs in {} ({error}); delete them", Logins::here());
     }
     saved_options::discard(&path)?;
-    say("erased this node's state. `gaggle up PASSPHRASE` joins a cluster, and `gaggle up` creates one");
+    say("erased this node's state. `gaggle up --ask` joins a cluster, and `gaggle up` creates one");
     Ok(())
 }
 

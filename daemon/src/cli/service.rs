@@ -162,7 +162,7 @@ pub fn require_cluster(options: &UpOptions) -> Result<(), Excluded> {
     if has_key || std::env::var_os(SERVICE_VARIABLE).is_none() {
         return Ok(());
     }
-    let remedy = "`gaggle down` removes this service, and `gaggle up --service PASSPHRASE` joins a cluster";
+    let remedy = "`gaggle down` removes this service, and `gaggle up --service --ask` joins a cluster";
     Err(Excluded(format!("this node has left its cluster. {remedy}")))
 }
 

@@ -127,7 +127,7 @@ impl DataDir {
         let path = self.path("cluster.key");
         let bytes = read_if_present(&path)?.with_context(|| {
             format!(
-                "{} has data of a cluster but not its key, as after `gaggle down`: rejoin with `gaggle up PASSPHRASE`, or \
+                "{} has data of a cluster but not its key, as after `gaggle down`: rejoin with `gaggle up --ask`, or \
                  erase the data with `gaggle reset`",
                 self.path.display()
             )

@@ -24,7 +24,7 @@ const FORMER: &str = "former-keys";
 
 fn read_key(file: &Path) -> anyhow::Result<Option<ClusterKey>> {
     let Some(bytes) = read_if_present(file)? else { return Ok(None) };
-    let damaged = || format!("{} is damaged: remove it, and run `gaggle up NEW-PASSPHRASE`", file.display());
+    let damaged = || format!("{} is damaged: remove it, and run `gaggle up --ask`", file.display());
     Ok(Some(ClusterKey::from_bytes(bytes.try_into().ok().with_context(damaged)?)))
 }
 

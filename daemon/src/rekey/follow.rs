@@ -61,7 +61,7 @@ fn set(problems: &watch::Sender<Vec<String>>, member: Option<IpAddr>) {
     let now = Vec::from_iter(member.map(|ip| {
         format!(
             "the node at {ip} has another passphrase now. If `gaggle rekey` changed it without this node, stop this daemon \
-             and run `gaggle up NEW-PASSPHRASE`, or add --service"
+             and run `gaggle up --ask`, or add --service"
         )
     }));
     problems.send_if_modified(|shown| std::mem::replace(shown, now) != *shown);

@@ -16,7 +16,7 @@ const ASK_AT_START_FOR: Duration = Duration::from_millis(300);
 const PROBES_AT_ONCE: usize = 64;
 
 pub const ADVICE: &str = "`gaggle rekey` has changed the cluster's passphrase without this node, so it serves nobody. \
-                          While another node is on, run `gaggle up NEW-PASSPHRASE` or use an invitation, with --service \
+                          While another node is on, run `gaggle up --ask` or use an invitation, with --service \
                           for a service. `gaggle reset` erases this node instead";
 
 /// The notices of the node at `address`, if one of them says that `key` was replaced.

@@ -56,7 +56,7 @@ fn a_local_volume_stays_without_the_key(bench: &Bench) -> Result<()> {
     says(&two.down_keeping_data()?, "but kept the local volume")?;
     let kept = format!("cluster.json lock options.json pods/volumes/{volume}/rows remembered.json");
     ensure!(files(two)? == kept, "{}", files(two)?);
-    says(&two.gaggle("up")?.refused()?, "rejoin with `gaggle up PASSPHRASE`")?;
+    says(&two.gaggle("up")?.refused()?, "rejoin with `gaggle up --ask`")?;
     says(&two.gaggle("down")?.refused()?, "still has the last copy")?;
     says(&two.gaggle("up orbit-canal-seven-lantern-otter-maple")?.refused()?, "belongs to another cluster")?;
 

@@ -72,7 +72,7 @@ impl Status {
         );
         if !others.is_empty() {
             text += &format!(
-                "These will not. Each stops when it meets one of the above, and rejoins by `gaggle up NEW-PASSPHRASE` or \
+                "These will not. Each stops when it meets one of the above, and rejoins by `gaggle up --ask` or \
                  --invitation. What it accepts until then is not committed.\n{}",
                 String::from_iter(others.iter().map(row))
             );
