@@ -39,7 +39,7 @@ exits 1 user gaggle pause; says 'use sudo'
 exits 2 user gaggle rollout status; says /var/lib/gaggle-logins/nobody.kubeconfig
 exits 1 as daemon cat /var/lib/gaggle-logins/nobody.kubeconfig
 exits 1 as daemon gaggle status; says '--login daemon'
-gaggle kubeconfig --user other > other
+gaggle kubeconfig --user other > other; chown nobody other
 exits 1 user env KUBECONFIG=other gaggle get pods; says 'User "other"'
 exits 1 user gaggle --kubeconfig other get pods; says 'User "other"'
 exits 1 user env KUBECONFIG=absent gaggle get pods; says KUBECONFIG

@@ -109,7 +109,7 @@ fn full_map_reads_in_place_through_nfs() -> Result<()> {
         gaggle up > /tmp/log 2>&1 &
         is_ready() { gaggle get clusterrole edit -o yaml | grep /source && gaggle get nodes | grep ' Ready '; }
         for _ in $(seq 120); do is_ready && break; sleep 1; done
-        cd ~ann; gaggle kubeconfig --user ann --role edit -n default > config
+        cd ~ann; gaggle kubeconfig --user ann --role edit -n default > config; chown ann config
         map() { runuser -u ann -- gaggle --kubeconfig config map --image busybox --in-place -o out "$@" -- md5sum {input}; }
         is_right() { for name in a b; do grep $(md5sum < /srv/data/$name | cut -c-32) out/$name; done; }
         map /nfs/data/{a,b}; is_right
