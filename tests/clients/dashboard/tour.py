@@ -230,6 +230,8 @@ def sudo_opens_the_users_own_browser(_):
 
 def a_forwarded_port_asks_for_a_token(browser):
     gaggle("kubeconfig --user ben --role edit -n default > ben.kubeconfig")
+    # What remains is a role as kubectl grants it.
+    gaggle("delete clusterrolebinding gaggle-user:ben:gaggle:aggregate-to-view")
     token = sh("kubectl --kubeconfig ben.kubeconfig config view --raw --minify -o jsonpath='{..token}'")
     with background("kubectl -n argo port-forward svc/argo-server 12746:2746"):
         browser.open("https://localhost:12746")

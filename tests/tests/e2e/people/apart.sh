@@ -23,11 +23,11 @@ volume results -n $ann --older-than 0s --prune
 workflow list -n $ann
 workflow terminate -n $ann @latest
 map -n $ann --image busybox -o out in -- cat {input}
-kubeconfig --user $ann
 allow-mount /
 evict d1 --yes
 END
 exits 1 ben gaggle volume get "$ann.data:in" -; never_says ann-marker
+exits 1 ben sh -c "gaggle kubeconfig --user $ann > kubeconfig"; says orbidden
 exits 1 ben gaggle recover --yes; says 'sudo gaggle recover'
 
 # In his own namespace he finds nothing of hers, and her command is not up to date for him.

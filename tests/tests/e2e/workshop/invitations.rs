@@ -20,7 +20,7 @@ docker -H unix:///var/run/docker.sock save busybox | gaggle image load -; ok gag
 echo text > in; ok gaggle map --image room:1 -o out in -- cat {input}; is text out/in
 ok gaggle get pvc -o yaml; says "namespace: $NAME"
 gaggle kubeconfig > own; ok kubectl --kubeconfig own get namespace $NAME -o yaml; says max-volume-bytes max-volume-files
-exits 1 gaggle apply -f - <<< $(pod first true '' 'priorityClassName: system-node-critical'); says attendee-priority
+exits 1 gaggle apply -f - <<< $(pod first true '' 'priorityClassName: system-node-critical'); says 'only the administrator may use the PriorityClass'
 for n in $(seq 201); do echo "{apiVersion: batch/v1, kind: Job, metadata: {name: j$n}, spec: {suspend: true,
     template: {spec: {restartPolicy: Never, containers: [{name: c, image: 'room:1'}]}}}}"; echo ---; done > jobs
 exits 1 gaggle apply -f jobs; says 'j200 created' 'exceeded quota' count/jobs.batch

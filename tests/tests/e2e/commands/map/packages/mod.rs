@@ -65,7 +65,7 @@ ok skim --update-lock; says 'outdated: the packages changed'; is '2.0 3' ann/3; 
 
 # From another namespace, nothing of hers can be changed. A pod's image is named after its own namespace.
 echo '{apiVersion: v1, kind: Namespace, metadata: {name: eve}}' | gaggle apply -f -
-gaggle kubeconfig --user eve --role edit -n eve > eve.kubeconfig; hers=$(environments)
+gaggle kubeconfig --user eve --role edit -n eve > eve.kubeconfig; chown nobody eve.kubeconfig; hers=$(environments)
 who=eve; ok skim --first 1; says 'installing the packages'; [ "$(environments)" = "$hers" ]
 exits 1 user gaggle volume put -n default eve.lock gaggle-map:environments/; says Forbidden
 exits 1 user gaggle run -n default thief --image $first; says Forbidden
