@@ -14,7 +14,7 @@ says '4 files: 4 done, 0 up to date, 0 failed' 'all tasks run on that node' 'lon
 kubectl get jobs -o yaml > jobs; grep 'image: .*@sha256:' jobs; grep podAffinity jobs; no lists secrets map-; soon no lists pods helper
 exits 1 grep -r proxy $state/disks/$space
 same() { diff -r --no-dereference out $1; [ -x $1/a/tree.x ]; }
-(cluster=(--data-dir $GAGGLE_DATA_DIR); ok run -o desktops); same desktops; same out
+(cluster=(--kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig); ok run -o desktops); same desktops; same out
 rm out/empty.x; echo edited > out/reduced
 ok run -o out; says '0 done, 4 up to date' 'download: 2 copied'; [ $(pods) = 5 ]
 is edited out/.replaced/*/reduced; rm -r out/.replaced; same desktops
@@ -162,7 +162,7 @@ line='[ -z "$(cat /run/secrets/fail)" ] || case $1 in *last) exit 1; esac
     case $1 in *large) head -c 9000 /dev/urandom;; *) head -c 9 /dev/urandom;; esac | base64 > "$2.x"
     case $1 in *tree) mkdir -p "$2.d/empty"; ln -s nowhere "$2.d/link"; esac'
 run() { echo $fail > fail; map -o out --secret fail --reduce 'for f in {inputs}; do cat "$f" 2> /dev/null || ls "$f"; done' "$@" in/*/* -- sh -c "$line" sh {input} {output}; }
-desktops() { (cluster=(--data-dir $GAGGLE_DATA_DIR); "$@"); }
+desktops() { (cluster=(--kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig); "$@"); }
 is_reduced() { (cd out; cat a/small.x; ls a/tree.d; cat a/tree.x b/it*.x b/last.x) | cmp - out/reduced; }
 unchanged() { diff -r --no-dereference "$@" before out; }
 keep() { rm -rf before; cp -a out before; }
@@ -204,7 +204,7 @@ skim() { map -o $1 --cpu 500m "$data"/*.root --include skim.py --include steps.p
 map() { gaggle map "${cluster[@]}" --image $image "$@"; }
 ok skim institute; says '6 files: 6 done'; [ $(pods) = 7 ]
 ok skim institute; says '0 done, 6 up to date'; [ $(pods) = 7 ]
-cluster=(--data-dir $GAGGLE_DATA_DIR); ok skim desktops; diff -r institute desktops
+cluster=(--kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig); ok skim desktops; diff -r institute desktops
 mkdir direct; for file in "$data"/*.root; do $scratch/venv/bin/python steps.py select $file direct/${file##*/}.json; done
 $scratch/venv/bin/python steps.py merge direct/reduced $(printf 'direct/%s.json ' $(cd "$data"; echo *.root)); diff -r institute direct
 "#;

@@ -196,7 +196,7 @@ fn full_random_edits_end_as_a_run_from_nothing() -> Result<()> {
 
 /// Each run is on the other cluster than the one before.
 const ALTERNATING: &str = r#"
-other=("${cluster[@]}"); cluster=(--data-dir $GAGGLE_DATA_DIR)
+other=("${cluster[@]}"); cluster=(--kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig)
 choose_cluster() { last=("${cluster[@]}"); cluster=("${other[@]}"); other=("${last[@]}"); }
 "#;
 
