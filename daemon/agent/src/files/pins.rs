@@ -29,11 +29,10 @@ fn isolate(place: &Path) -> nix::Result<()> {
     mount(None::<&str>, place, None::<&str>, MsFlags::MS_SLAVE | MsFlags::MS_REC, None::<&str>)
 }
 
+/// Also runs on the daemon's async threads, so it must not `stat` the pin: a shared volume would ask those very threads.
 fn detach(place: &Path) {
-    // A daemon may have been killed before it isolated the pin. Beside each pin is a link, which must not be followed.
-    if !place.is_symlink() {
-        _ = isolate(place);
-    }
+    // A daemon may have been killed before it isolated the pin.
+    _ = isolate(place);
     while umount2(place, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW).is_ok() {}
 }
 
@@ -74,5 +73,7 @@ pub fn again(agent_dir: &Path, source: &Path) -> Option<Pin> {
 
 /// Detaches what a killed daemon left.
 pub(super) fn detach_all(pod_dir: &Path) {
-    fs::read_dir(pod_dir.join(DIR)).into_iter().flatten().flatten().for_each(|entry| detach(&entry.path()));
+    let entries = fs::read_dir(pod_dir.join(DIR)).into_iter().flatten().flatten().map(|entry| entry.path());
+    // A record is a link, which `isolate` would follow.
+    entries.filter(|path| *path != record(path)).for_each(|place| detach(&place));
 }
