@@ -16,7 +16,7 @@ pub const BASE_IMAGE: &str = "gaggle.internal/base:1";
 /// [`BASE_IMAGE`] with uv and micromamba in `/installers`.
 pub const INSTALLERS_IMAGE: &str = "gaggle.internal/installers:1";
 
-const SAVED_PREFIX: &str = "gaggle.internal/env/";
+pub(crate) const SAVED_PREFIX: &str = "gaggle.internal/env/";
 
 /// The image that is saved from a pod.
 pub fn image_name(namespace: &str, pod_uid: &str) -> String {

@@ -84,7 +84,7 @@ mod tests {
     #[tokio::test]
     async fn of_all_containers_the_running_identities_of_this_node_are_killed() {
         let engine = FakeEngine::default();
-        engine.add_image("app:1");
+        engine.add_build("app:1", "app");
         let owner = |node: &str| Owner { cluster: "lab".into(), node: node.into() };
         let main = Role::Container("main".into());
         for (name, node, role, single) in [

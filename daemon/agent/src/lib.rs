@@ -32,7 +32,7 @@ pub use gaggle_base::accounts::PodTokens;
 use gaggle_common::tasks;
 pub use hold::noted;
 pub use identities::Identities;
-pub use images::{Asker as ImageAsker, ImageArchive, ImageOffer, ImageRequest, LocalLayers};
+pub use images::{Asker as ImageAsker, Audience, ImageArchive, ImageOffer, ImageRequest, LocalLayers};
 pub use monitor::{Owner as UsageOwner, Pressure, Total, TotalsQuery};
 pub use mounts::local::local_volumes;
 pub use spec::{ApiPlace, TokenWish};
@@ -88,6 +88,8 @@ pub struct AgentConfig {
     pub dns_search: Vec<String>,
     /// The API of this desktop, for pods; `None`: they are told of none.
     pub api: Option<ApiPlace>,
+    /// Whether it is one user's own cluster, as for `gaggle map --local`. Pods then use the engine's tags directly.
+    pub is_personal: bool,
 }
 
 /// The [problem](EngineState::problem) until the engine has been tried.
@@ -299,7 +301,7 @@ impl Agent {
         let builds = Arc::new(images::Builds::open(
             owner.node.clone(),
             &dir,
-            confinement,
+            images::Catalog { confinement, is_personal: config.is_personal, ..Default::default() },
             view.clone(),
             propose.clone(),
         ));

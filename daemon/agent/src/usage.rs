@@ -177,7 +177,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn processors_are_measured_over_a_window_and_told_again_for_a_while() {
         let engine = FakeEngine::default();
-        engine.add_image("app:1");
+        engine.add_build("app:1", "app");
         let owner = Owner { cluster: "lab".into(), node: "ada".into() };
         let main = Role::Container("main".into());
         let id = started(&engine, &owner, "web", &main).await;

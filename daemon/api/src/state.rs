@@ -3,7 +3,7 @@
 use crate::model::kinds;
 use crate::tokens::TokenKeeper;
 use gaggle_base::documents::Documents;
-use gaggle_base::pods::PodStreams;
+use gaggle_base::pods::{LocalImages, PodStreams};
 use gaggle_base::usage::Usages;
 use gaggle_sched::state::{Propose, View};
 use std::sync::Arc;
@@ -18,6 +18,7 @@ pub struct ApiState {
     pub propose: Arc<dyn Propose>,
     pub documents: Arc<dyn Documents>,
     pub pods: Arc<dyn PodStreams>,
+    pub images: Arc<dyn LocalImages>,
     pub usages: Arc<dyn Usages>,
     pub tokens: Arc<TokenKeeper>,
     /// This desktop's name.

@@ -138,6 +138,16 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 pub type ByteStream = BoxStream<'static, Result<Vec<u8>, std::io::Error>>;
 
+/// The images in this node's Docker.
+#[async_trait::async_trait]
+pub trait LocalImages: Send + Sync + 'static {
+    /// Somebody on this machine has named an image. If Docker has it, the namespace's pods run that build from now on.
+    ///
+    /// # Errors
+    /// Why they may run another one.
+    async fn enter(&self, namespace: &str, image: &str) -> Result<(), String>;
+}
+
 /// Streams of pods, wherever they run.
 #[async_trait::async_trait]
 pub trait PodStreams: Send + Sync + 'static {

@@ -18,16 +18,9 @@ pub fn account_kubeconfig(data_dir: &Path) -> PathBuf {
     data_dir.join("account.kubeconfig")
 }
 
-/// Whose credentials a command uses on a guest that has an account.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum OnGuest {
-    Account,
-    Owner,
-}
-
 /// The place for a command that acts on a cluster.
-pub fn for_cluster(place: &Place, on_guest: OnGuest) -> Result<Place, Usage> {
-    let default = default_place(place, on_guest);
+pub fn for_cluster(place: &Place) -> Result<Place, Usage> {
+    let default = default_place(place);
     let Some(file) = listed_file(place) else { return Ok(default) };
     let own_file = default.kubeconfig.clone().or_else(|| Some(admin_kubeconfig(&default.data_dir().ok()?)));
     let own = own_file.as_deref().and_then(Context::read);
@@ -72,11 +65,11 @@ fn listed_file(place: &Place) -> Option<PathBuf> {
 }
 
 /// What counts without `KUBECONFIG`: a guest's account, the user's own daemon, or the kubeconfig of their login.
-pub fn default_place(place: &Place, on_guest: OnGuest) -> Place {
+pub fn default_place(place: &Place) -> Place {
     let dir = place.data_dir().ok();
     let account = || {
         let file = account_kubeconfig(dir.as_deref()?);
-        (on_guest == OnGuest::Account && file.is_file()).then_some(file)
+        file.is_file().then_some(file)
     };
     let login = || {
         let has_daemon = dir.as_deref().map_or(Ok(false), |dir| admin_kubeconfig(dir).try_exists());

@@ -1,7 +1,7 @@
 //! `gaggle image`: the container images of the cluster's desktops, without a registry.
 
 use super::Place;
-use super::connection::{Connection, JSON};
+use super::connection::{JSON, RequestError};
 use super::failure::Tally;
 use super::output::{OutputFormat, write_object};
 use super::table::{Columns, text};
@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::http::{Method, Request, header};
 use clap::Subcommand;
 use futures::TryStreamExt;
+use gaggle_client_base::workflow::Client;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::{Value, json};
 use std::io::{IsTerminal, Write};
@@ -22,12 +23,16 @@ use tokio_util::io::ReaderStream;
 
 /// Load, list and remove container images
 ///
-/// Nodes fetch images from each other, so no registry is needed.
+/// Nodes fetch images from each other, so no registry is needed. What a user loads is for their namespace, and what
+/// the administrator loads is for all.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct ImageArgs {
     #[command(subcommand)]
     command: ImageCommand,
+    /// Act only for this namespace
+    #[arg(short, long, global = true, value_name = "NAME")]
+    namespace: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -38,13 +43,13 @@ enum ImageCommand {
         #[arg(value_name = "FILE|-")]
         file: PathBuf,
     },
-    /// List the images that the nodes have
+    /// List the images that you can use
     Ls {
         /// json: everything, for scripts
         #[arg(short, long, value_name = "FORMAT")]
         output: Option<ListFormat>,
     },
-    /// Remove images from the Docker engines of all nodes
+    /// Remove the cluster's copies of images from all nodes
     Rm {
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
@@ -64,37 +69,47 @@ Examples:
   gaggle image rm analysis:1";
 
 const IMAGES: &str = "/gaggle/v1/images";
-const LOAD_DENIED: &str = "\
-Forbidden: only an administrator may load images, since they replace those of all users. Ask one to run \
-`sudo gaggle image load FILE`, or to grant you the role cluster-admin with `sudo gaggle kubeconfig`. Python and conda \
-packages need no image: use `gaggle map --packages FILE`";
+const IF_LOAD_IS_DENIED: &str = "\
+An administrator can run `sudo gaggle image load FILE -n NAMESPACE`. Python and conda packages need no image: use \
+`gaggle map --packages FILE`";
 /// The bytes of one read from the file; each is one piece of the upload.
 const PIECE_BYTES: usize = 256 << 10;
 const REDRAW: Duration = Duration::from_millis(200);
 
-impl ImageArgs {
-    pub(crate) fn is_load(&self) -> bool {
-        matches!(self.command, ImageCommand::Load { .. })
-    }
-}
-
 pub async fn run(place: &Place, args: ImageArgs) -> anyhow::Result<()> {
+    let client = Client::open(place, args.namespace).await?;
     match args.command {
-        ImageCommand::Load { file } => load(place, file).await,
-        ImageCommand::Ls { output } => list(place, output).await,
+        ImageCommand::Load { file } => load(&client, file).await,
+        ImageCommand::Ls { output } => list(&client, output).await,
         ImageCommand::Rm { names } => {
-            let (connection, mut tally) = (Connection::open(place).await?, Tally::default());
+            let mut tally = Tally::default();
             for name in names {
-                tally.note(remove(&connection, &name).await);
+                tally.note(remove(&client, &name).await);
             }
             tally.finish()
         }
     }
 }
 
-async fn remove(connection: &Connection, name: &str) -> anyhow::Result<()> {
-    let path = Query::default().with("name", name).on(IMAGES);
-    let answer = connection.write(Method::DELETE, &path, JSON, &Value::Null).await?;
+/// The route for loading and removing: the cluster's for an administrator who names no namespace, else the namespace's.
+async fn route(client: &Client, query: Query) -> anyhow::Result<String> {
+    let review = json!({
+        "apiVersion": "authorization.k8s.io/v1",
+        "kind": "SelfSubjectAccessReview",
+        "spec": {"nonResourceAttributes": {"verb": "post", "path": IMAGES}},
+    });
+    let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
+    if client.asked.is_none()
+        && client.connection.write(Method::POST, path, JSON, &review).await?["status"]["allowed"] == true
+    {
+        return Ok(query.with("namespace", &client.namespace).on(IMAGES));
+    }
+    Ok(query.on(&format!("/gaggle/v1/namespaces/{}/images", client.namespace)))
+}
+
+async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
+    let path = route(client, Query::default().with("name", name)).await?;
+    let answer = client.connection.write(Method::DELETE, &path, JSON, &Value::Null).await?;
     let nodes =
         |field: &str| answer[field].as_array().into_iter().flatten().map(text).collect::<Vec<_>>().join(", ");
     let (removed, unreachable) = (nodes("removed"), nodes("unreachable"));
@@ -107,24 +122,35 @@ async fn remove(connection: &Connection, name: &str) -> anyhow::Result<()> {
     let failed = answer["failed"].as_object().into_iter().flatten();
     let failed: Vec<_> = failed.map(|(node, why)| format!("{node} keeps {name}: {}", text(why))).collect();
     ensure!(failed.is_empty(), "{}", failed.join("\n"));
-    ensure!(!removed.is_empty(), "no node has the image {name}; see `gaggle image ls`");
+    ensure!(
+        !removed.is_empty(),
+        "the cluster has no image {name} that you may remove; see `gaggle image ls`. `docker rmi` removes a desktop's own"
+    );
     Ok(())
 }
 
-async fn load(place: &Place, file: PathBuf) -> anyhow::Result<()> {
-    let connection = Connection::open(place).await?;
+async fn load(client: &Client, file: PathBuf) -> anyhow::Result<()> {
+    let connection = &client.connection;
+    let path = route(client, Query::default()).await?;
     let (reader, size) = open(&file).await?;
     let bar = progress_bar(size);
     let sent = bar.clone();
     let pieces = ReaderStream::with_capacity(reader, PIECE_BYTES)
         .inspect_ok(move |piece| sent.inc(piece.len() as u64));
-    let request = Request::post(IMAGES)
+    let request = Request::post(&path)
         .header(header::CONTENT_TYPE, "application/x-tar")
         .header(header::ACCEPT, JSON)
         .body(Body::from_stream(pieces))?;
     let response = connection.send(request).await;
     bar.finish_and_clear();
-    ensure!(response.is_ok() || may_load(&connection).await, "{}", LOAD_DENIED);
+    // A refusal during a long upload may show only as a broken connection, so an empty one is tried.
+    if response.is_err()
+        && let Err(RequestError::Refused(status)) =
+            connection.write(Method::POST, &path, JSON, &Value::Null).await
+        && status.code == 403
+    {
+        bail!("{}\n{IF_LOAD_IS_DENIED}", status.message.trim_end());
+    }
     // The daemon has seen bytes and no name.
     let response = response.map_err(|error| anyhow!("{}: {:#}", file.display(), anyhow!(error)))?;
     const MAX_REPORT_BYTES: usize = 1 << 20;
@@ -135,7 +161,11 @@ async fn load(place: &Place, file: PathBuf) -> anyhow::Result<()> {
     }
     let loaded: Vec<&str> =
         report["loaded"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    ensure!(!loaded.is_empty(), "{} contains no image: make it with `docker save NAME`", file.display());
+    ensure!(
+        !loaded.is_empty(),
+        "{} contains no tagged image: make it with `docker save NAME`",
+        file.display()
+    );
     for name in loaded {
         writeln!(std::io::stdout(), "loaded {name}")?;
     }
@@ -143,18 +173,6 @@ async fn load(place: &Place, file: PathBuf) -> anyhow::Result<()> {
         eprintln!("Warning: {}", text(warning));
     }
     Ok(())
-}
-
-/// A refusal during a long upload may show only as a broken connection, so the API is asked. True without an answer.
-async fn may_load(connection: &Connection) -> bool {
-    let review = json!({
-        "apiVersion": "authorization.k8s.io/v1",
-        "kind": "SelfSubjectAccessReview",
-        "spec": {"nonResourceAttributes": {"verb": "post", "path": IMAGES}},
-    });
-    let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-    let answer = connection.write(Method::POST, path, JSON, &review).await;
-    !answer.is_ok_and(|answer| answer["status"]["allowed"] == false)
 }
 
 type Reader = Pin<Box<dyn AsyncRead + Send>>;
@@ -189,14 +207,17 @@ fn progress_bar(size: Option<u64>) -> ProgressBar {
     bar
 }
 
-async fn list(place: &Place, output: Option<ListFormat>) -> anyhow::Result<()> {
-    let answer = Connection::open(place).await?.get(IMAGES, JSON).await?;
+async fn list(client: &Client, output: Option<ListFormat>) -> anyhow::Result<()> {
+    let mut answer = client.connection.get(IMAGES, JSON).await?;
+    if let Some((images, asked)) = answer["images"].as_array_mut().zip(client.asked.as_deref()) {
+        images.retain(|image| image["namespace"].as_str().is_none_or(|own| own == asked));
+    }
     let mut out = std::io::stdout().lock();
     if let Some(ListFormat::Json) = output {
         write_object(&mut out, &answer, &OutputFormat::Json)?;
         return Ok(());
     }
-    let mut rows = vec![["IMAGE", "NODES", "ID", "ARCH", "STATUS"].map(str::to_owned).to_vec()];
+    let mut rows = vec![["IMAGE", "NODES", "ID", "ARCH", "STATUS", "NAMESPACE"].map(str::to_owned).to_vec()];
     let listed = &answer["images"];
     rows.extend(listed.as_array().into_iter().flatten().flat_map(image_rows));
     Columns::default().print(&mut out, &rows)?;
@@ -212,6 +233,14 @@ fn image_rows(image: &Value) -> impl Iterator<Item = Vec<String>> {
         let field = |name: &str| build[name].as_str().unwrap_or("-");
         let id = field("id").trim_start_matches("sha256:").chars().take(SHORT_ID).collect();
         let status = build["outdated"].as_bool().map_or("-", |old| if old { "outdated" } else { "current" });
-        vec![text(&image["name"]), nodes.join(","), id, field("architecture").into(), status.into()]
+        let namespace = image["namespace"].as_str().unwrap_or("(all)");
+        vec![
+            text(&image["name"]),
+            nodes.join(","),
+            id,
+            field("architecture").into(),
+            status.into(),
+            namespace.into(),
+        ]
     })
 }

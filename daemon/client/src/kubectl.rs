@@ -4,7 +4,7 @@ use super::Place;
 use super::connection::kubeconfig_file;
 use super::failure::Usage;
 use clap::error::{ContextKind, ErrorKind};
-use gaggle_client_base::choice::{self, OnGuest};
+use gaggle_client_base::choice;
 use gaggle_sched::strings::quote;
 use std::path::PathBuf;
 
@@ -34,7 +34,7 @@ pub fn advice(error: &clap::Error) -> Option<anyhow::Error> {
     let verb = words
         .first()
         .filter(|verb| **verb == unknown.to_string() && VERBS.split(' ').any(|known| known == *verb))?;
-    let place = choice::for_cluster(&place, OnGuest::Account).ok()?;
+    let place = choice::for_cluster(&place).ok()?;
     let kubeconfig = quote(&kubeconfig_file(&place).ok()?.to_string_lossy());
     let sudo = if std::env::var_os("SUDO_USER").is_some() { "sudo " } else { "" };
     let line = words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");

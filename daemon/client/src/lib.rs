@@ -45,7 +45,7 @@ pub use gaggle_map::{Janitor, MapArgs, Runs};
 pub use platform::{as_process_user, create_dir_all, give_to_invoker, make_stdout_private};
 
 use clap::Subcommand;
-use gaggle_client_base::choice::{self, OnGuest};
+use gaggle_client_base::choice;
 use gaggle_client_base::{follow, platform};
 
 #[derive(Debug, Subcommand)]
@@ -87,12 +87,8 @@ fn place_of(command: &Command, place: &Place) -> Result<Place, failure::Usage> {
         Command::Pause(_) | Command::Resume(_) => choice::check_for_node(place).map(|()| place.clone()),
         // A context is looked for in all files of the variable.
         Command::Map(args) if args.has_context() => Ok(place.clone()),
-        // The owner of a guest decides on its images.
-        Command::Image(args) if args.is_load() => choice::for_cluster(place, OnGuest::Owner),
-        Command::Kubeconfig(_) if choice::is_listed_file_empty(place) => {
-            Ok(choice::default_place(place, OnGuest::Account))
-        }
-        _ => choice::for_cluster(place, OnGuest::Account),
+        Command::Kubeconfig(_) if choice::is_listed_file_empty(place) => Ok(choice::default_place(place)),
+        _ => choice::for_cluster(place),
     }
 }
 

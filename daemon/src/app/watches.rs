@@ -6,7 +6,9 @@ use gaggle_common::{tasks, ticks};
 use gaggle_gossip::membership::Membership;
 use gaggle_sched::controller::Settings;
 use gaggle_sched::controller::node::NodeConfig;
+use gaggle_sched::images::names::origin;
 use gaggle_sched::runner;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -81,7 +83,11 @@ pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Se
             let reports = restarts.bridge(flock::node_reports(&gossiped, &group, &whole.held()), instant);
             let is_failover = reports.iter().any(|report| !report.alive && report.since < FAILOVER);
             let period = if is_failover { FAILOVER_REPORT_EVERY } else { REPORT_EVERY };
-            let held = Arc::new(flock::images_by_node(&gossiped));
+            let origins = |(node, tags): (String, BTreeSet<String>)| {
+                (node, tags.iter().map(|tag| origin(tag)).collect())
+            };
+            let held =
+                Arc::new(BTreeMap::from_iter(flock::images_by_node(&gossiped).into_iter().map(origins)));
             if nodes_tx.send(Arc::new(reports)).is_err() {
                 return;
             }

@@ -1,14 +1,19 @@
-//! Routes for images: which nodes hold which build, which build is current, pulls, and removal.
+//! Routes for images: which nodes hold which build, which build is current, loads, pulls, and removal.
 
 use super::ControlState;
-use crate::agent::ImageRequest;
 use crate::agent::engine::Credentials;
+use crate::agent::{Audience, ImageRequest};
+use crate::api::User;
+use crate::api::access::{Attributes, Location, Policy};
 use crate::flock::images_by_node;
 use crate::remote::ClusterImages;
 use axum::body::Body;
-use axum::extract::{Query, State};
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use gaggle_sched::images::{self, Build};
+use futures::{StreamExt, TryStreamExt};
+use gaggle_sched::images::{self, Build, names};
 use gaggle_sched::scheduler::familiar;
 use gaggle_sched::state::{Resource, Store};
 use serde_json::{Value, json};
@@ -22,8 +27,10 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 /// The nodes that have a name, each with its build if that is known.
 type Holders = BTreeMap<String, Option<Build>>;
 
+/// The images for all, and those of the namespaces whose pods the user may list.
 pub(super) async fn list(
     State(state): State<ControlState>,
+    Extension(user): Extension<User>,
     peers: Option<Extension<ClusterImages>>,
 ) -> Json<Value> {
     let mut builds = match peers {
@@ -42,16 +49,23 @@ pub(super) async fn list(
             all.entry(name).or_default().insert(node.clone(), Some(build));
         }
     }
-    let images: Vec<_> =
-        state.view.read(|store| all.iter().map(|(name, holders)| image(store, name, holders)).collect());
+    let mut images: Vec<_> = state.view.read(|store| {
+        let may_see =
+            |namespace| Policy(store).decide(&user, &Attributes::object("list", "", "pods", namespace, ""));
+        let seen = all
+            .iter()
+            .filter(|(tag, _)| names::namespace_of(tag).is_none_or(|own| may_see(own).is_allowed()));
+        seen.map(|(tag, holders)| image(store, tag, holders)).collect()
+    });
+    images.sort_by(|one, other| one["name"].as_str().cmp(&other["name"].as_str()));
     Json(json!({"images": images}))
 }
 
-fn image(store: &Store, name: &str, holders: &Holders) -> Value {
+fn image(store: &Store, tag: &str, holders: &Holders) -> Value {
     let mut groups: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (node, build) in holders {
         let key = build.as_ref().map(|build| {
-            let current = images::current(store, name, &build.architecture);
+            let current = images::current(store, tag, &build.architecture);
             (current.is_some_and(|current| current.build.supersedes(build)), &build.id, &build.architecture)
         });
         groups.entry(key).or_default().push(node);
@@ -62,7 +76,7 @@ fn image(store: &Store, name: &str, holders: &Holders) -> Value {
         }
         None => json!({"nodes": nodes}),
     });
-    json!({"name": name, "nodes": holders.keys().collect::<Vec<_>>(), "builds": builds.collect::<Vec<_>>()})
+    json!({"name": names::origin(tag), "namespace": names::namespace_of(tag), "nodes": holders.keys().collect::<Vec<_>>(), "builds": builds.collect::<Vec<_>>()})
 }
 
 #[derive(serde::Deserialize)]
@@ -70,14 +84,23 @@ pub(super) struct Named {
     name: String,
 }
 
-/// The id of a tag's newest build for each architecture. Also its entrypoint and registry digests, if a node that has them answers.
+/// The id of an image's build for each architecture: the caller's desktop's, or else the newest. Also its entrypoint and registry digests, if a node that has them answers.
 /// `pulled` has the architectures whose builds came from the registry and have a digest.
 pub(super) async fn current(
     State(state): State<ControlState>,
     peers: Option<Extension<ClusterImages>>,
-    Query(Named { name }): Query<Named>,
-) -> Json<Value> {
-    let name = familiar(&name);
+    Extension(location): Extension<Location>,
+    Path(namespace): Path<String>,
+    Query(Named { name: image }): Query<Named>,
+) -> Result<Json<Value>, (StatusCode, String)> {
+    let entered = match location {
+        Location::OnNode => state.agent.enter_image(&namespace, &image).await,
+        Location::Elsewhere => Ok(None),
+    };
+    let entered = entered.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, why))?;
+    let name = state.agent.resolve_image(&namespace, &image);
+    let name =
+        name.ok_or_else(|| (StatusCode::BAD_REQUEST, format!("{image} names no image of this namespace")))?;
     state.agent.refresh_image(&name).await;
     // The record may lag behind the nodes, and the node that has the newest build may be off.
     let recorded = state
@@ -90,22 +113,30 @@ pub(super) async fn current(
         builds.extend(state.agent.offer_image(&request).await.ok().flatten().and_then(|offer| offer.build));
     }
     state.agent.expect_pin(&name).await;
-    let mut reported = Vec::from_iter(state.agent.image_digests(&name).await);
+    let mut reported = Vec::new();
+    // A namespace's copy of a public image may have left its digests with the original.
+    let tags = BTreeSet::from([name.clone(), names::origin(&name)]);
+    for tag in &tags {
+        reported.extend(state.agent.image_digests(tag).await);
+    }
     if let Some(peers) = &peers {
-        let (tags, digests) = tokio::join!(peers.builds(), peers.digests(&name));
-        builds.extend(tags.into_values().filter_map(|mut tags| tags.remove(&name)));
-        reported.extend(digests);
+        let digests = futures::future::join_all(tags.iter().map(|tag| peers.digests(tag)));
+        let (by_node, digests) = tokio::join!(peers.builds(), digests);
+        builds.extend(by_node.into_values().filter_map(|mut tags| tags.remove(&name)));
+        reported.extend(digests.into_iter().flatten());
     }
     let mut digests = BTreeMap::<_, BTreeSet<_>>::new();
     reported.into_iter().for_each(|(id, known)| digests.entry(id).or_default().extend(known));
     builds.sort_by_key(|build| build.version);
+    builds.extend(entered);
+    digests.retain(|id, _| builds.iter().any(|build| build.id == *id));
     let newest: BTreeMap<_, _> = builds.iter().map(|build| (&build.architecture, build)).collect();
     let is_pulled =
         |build: &&&Build| !build.required && digests.get(&build.id).is_some_and(|known| !known.is_empty());
     let pulled: Vec<_> = newest.values().filter(is_pulled).map(|build| &build.architecture).collect();
     let newest: BTreeMap<_, _> =
         newest.iter().map(|(architecture, build)| (architecture, &build.id)).collect();
-    let pinned = newest.values().map(|id| images::pinned_name(&name, id));
+    let pinned = newest.values().map(|id| names::private(&namespace, &images::pinned_name(&image, id)));
     let mut entrypoint = None;
     for name in pinned.chain(newest.is_empty().then(|| name.clone())) {
         entrypoint = match (state.agent.image_entrypoint(&name).await, &peers) {
@@ -116,7 +147,7 @@ pub(super) async fn current(
             break;
         }
     }
-    Json(json!({"builds": newest, "entrypoint": entrypoint, "digests": digests, "pulled": pulled}))
+    Ok(Json(json!({"builds": newest, "entrypoint": entrypoint, "digests": digests, "pulled": pulled})))
 }
 
 #[derive(serde::Deserialize)]
@@ -128,17 +159,17 @@ pub(super) struct Pull {
     policy: Option<String>,
 }
 
-/// Pulls an image to this node with the caller's login. Answers `{"error": ...}` at the end, with `null` for success. The pull
+/// Pulls an image to this node with the caller's login, for their namespace. Answers `{"error": ...}` at the end, with `null` for success. The pull
 /// ends with the connection.
 pub(super) async fn pull(
     State(state): State<ControlState>,
+    Path(namespace): Path<String>,
     Json(Pull { name, username, password, policy }): Json<Pull>,
 ) -> Body {
     let policy = policy.unwrap_or_else(|| "IfNotPresent".into());
-    let pull =
-        Box::pin(
-            async move { state.agent.pull_image(&name, Credentials { username, password }, &policy).await },
-        );
+    let pull = Box::pin(async move {
+        state.agent.pull_image(&namespace, &name, Credentials { username, password }, &policy).await
+    });
     Body::from_stream(futures::stream::unfold(Some(pull), |pull| async {
         let mut pull = pull?;
         let (text, rest) = match tokio::time::timeout(HEARTBEAT, &mut pull).await {
@@ -149,19 +180,89 @@ pub(super) async fn pull(
     }))
 }
 
-pub(super) async fn remove(
+#[derive(serde::Deserialize)]
+pub(super) struct Caller {
+    /// The administrator's own, whose builds are replaced or removed too.
+    namespace: Option<String>,
+}
+
+impl Caller {
+    fn namespace(&self) -> &str {
+        self.namespace.as_deref().unwrap_or("default")
+    }
+}
+
+pub(super) async fn load_for_all(
+    State(state): State<ControlState>,
+    Query(caller): Query<Caller>,
+    body: Body,
+) -> Response {
+    load(&state, caller.namespace(), Audience::All, body).await
+}
+
+/// Such an image stays on its node however short the disk is, so users load only on the desktop that they work at.
+pub(super) async fn load_own(
+    State(state): State<ControlState>,
+    Extension(user): Extension<User>,
+    Extension(location): Extension<Location>,
+    Path(namespace): Path<String>,
+    body: Body,
+) -> Response {
+    if location == Location::Elsewhere && !state.view.read(|store| Policy(store).is_administrator(&user)) {
+        return (StatusCode::FORBIDDEN, "users may load images only on a node, with their login there\n")
+            .into_response();
+    }
+    load(&state, &namespace, Audience::Namespace, body).await
+}
+
+async fn load(state: &ControlState, namespace: &str, audience: Audience, body: Body) -> Response {
+    let bytes = body.into_data_stream().map_ok(|bytes| bytes.to_vec()).map_err(std::io::Error::other).boxed();
+    match state.agent.load_image(bytes, namespace, audience).await {
+        Ok(tags) => {
+            let loaded: Vec<_> = tags.iter().map(|tag| names::origin(tag)).collect();
+            let warnings: Vec<_> = tags.iter().filter_map(|tag| state.agent.image_warning(tag)).collect();
+            Json(json!({"loaded": loaded, "warnings": warnings})).into_response()
+        }
+        Err(error) => (StatusCode::UNPROCESSABLE_ENTITY, format!("{error}\n")).into_response(),
+    }
+}
+
+pub(super) async fn remove_for_all(
     State(state): State<ControlState>,
     peers: Option<Extension<ClusterImages>>,
+    Query(caller): Query<Caller>,
     Query(Named { name }): Query<Named>,
 ) -> Json<Value> {
-    let others = async {
-        match &peers {
-            Some(peers) => peers.remove(&name).await,
-            None => Vec::new(),
+    let tags = [names::private(caller.namespace(), &name), names::for_all(&name), familiar(&name)];
+    remove(&state, peers.as_deref(), &tags).await
+}
+
+pub(super) async fn remove_own(
+    State(state): State<ControlState>,
+    peers: Option<Extension<ClusterImages>>,
+    Path(namespace): Path<String>,
+    Query(Named { name }): Query<Named>,
+) -> Json<Value> {
+    let is_own_tag = names::namespace_of(&name) == Some(&namespace);
+    let tag = if is_own_tag { name } else { names::private(&namespace, &name) };
+    remove(&state, peers.as_deref(), &[tag]).await
+}
+
+async fn remove(state: &ControlState, peers: Option<&ClusterImages>, tags: &[String]) -> Json<Value> {
+    let mut answers = BTreeMap::<_, Result<bool, String>>::new();
+    for tag in tags {
+        let others = async {
+            match peers {
+                Some(peers) => peers.remove(tag).await,
+                None => Vec::new(),
+            }
+        };
+        let (others, own) = tokio::join!(others, state.agent.remove_image(tag));
+        for (node, answer) in others.into_iter().chain([(state.node.clone(), own)]) {
+            let earlier = answers.remove(&node).unwrap_or(Ok(false));
+            answers.insert(node, earlier.and_then(|was_removed| Ok(answer? || was_removed)));
         }
-    };
-    let (others, own) = tokio::join!(others, state.agent.remove_image(&name));
-    let answers: BTreeMap<_, _> = others.into_iter().chain([(state.node.clone(), own)]).collect();
+    }
     let removed: Vec<_> =
         answers.iter().filter(|(_, answer)| **answer == Ok(true)).map(|(node, _)| node).collect();
     let failed: BTreeMap<_, _> =

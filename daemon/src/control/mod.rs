@@ -27,7 +27,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use gaggle_gossip::membership::Member;
 use gaggle_sched::state::{Key, Propose, View};
 use k8s_openapi::api::core::v1::Namespace;
@@ -76,7 +76,8 @@ pub fn routes(state: ControlState) -> Router {
         .route(LEAVE, post(leave))
         .route("/gaggle/v1/evict", post(evict::evict))
         .route("/gaggle/v1/recover", post(recover))
-        .route(IMAGES, get(images::list).post(load_image).delete(images::remove))
+        .route(IMAGES, get(images::list).post(images::load_for_all).delete(images::remove_for_all))
+        .route("/gaggle/v1/namespaces/{namespace}/images", post(images::load_own).delete(images::remove_own))
         .route("/gaggle/v1/namespaces/{namespace}/image-builds", get(images::current))
         .route("/gaggle/v1/namespaces/{namespace}/image-pulls", post(images::pull))
         .route("/gaggle/v1/namespaces/{namespace}/capacity", get(capacity::list))
@@ -153,16 +154,5 @@ async fn recover(State(state): State<ControlState>) -> Response {
     match state.recover.recover().await {
         Ok(done) => Json(json!({"done": done})).into_response(),
         Err(why) => (StatusCode::CONFLICT, why).into_response(),
-    }
-}
-
-async fn load_image(State(state): State<ControlState>, body: Body) -> Response {
-    let bytes = body.into_data_stream().map_ok(|bytes| bytes.to_vec()).map_err(std::io::Error::other).boxed();
-    match state.agent.load_image(bytes).await {
-        Ok(loaded) => {
-            let warnings: Vec<_> = loaded.iter().filter_map(|name| state.agent.image_warning(name)).collect();
-            Json(json!({"loaded": loaded, "warnings": warnings})).into_response()
-        }
-        Err(error) => (StatusCode::UNPROCESSABLE_ENTITY, format!("{error}\n")).into_response(),
     }
 }

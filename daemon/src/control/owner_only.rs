@@ -6,7 +6,7 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-/// They stop the daemon, override the owner's pause, and can replace the owner's images.
+/// They stop the daemon, override the owner's pause, or fill the owner's disk.
 const POSTS: [&str; 3] = [super::LEAVE, super::pause::PATH, super::IMAGES];
 
 const REFUSAL: &str = "this node is confined, and takes this request only from its own machine: run the command there \

@@ -157,7 +157,7 @@ fn class_of(demand: &Demand) -> ClassId {
     let pins = pod.metadata.annotations.as_ref().and_then(|all| all.get(crate::images::PINS));
     let avoided = pod.metadata.annotations.as_ref().and_then(|all| all.get(AVOID_NODES));
     let placement = (placement, avoided.map(|own| (own, &demand.controller_uid)));
-    let needs =
-        (&demand.requests, &demand.ports, &demand.images, pins, &demand.required_paths, demand.violation());
+    let images = (&demand.key.namespace, &demand.images, pins);
+    let needs = (&demand.requests, &demand.ports, images, &demand.required_paths, demand.violation());
     format!("{:?}", (needs, placement, storage, identity::is_single(pod), pods::is_batch(pod))).into()
 }

@@ -3,7 +3,11 @@
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Image, LOGIN, on_bench, poll};
 use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_tests::layers::enter;
 use serde_json::Value;
+
+/// The tag of an image that the administrator loads.
+const SPECIAL: &str = "gaggle.internal/all/lab/special:1";
 
 #[test]
 fn an_image_that_one_desktop_has_runs_on_all() {
@@ -18,7 +22,8 @@ fn an_image_that_one_desktop_has_runs_on_all() {
 
         three.apply(&pod_on("first", Some("d2"), "lab/special:1", "echo ran"))?;
         two.pod_in("first", &["Succeeded"])?;
-        let id = |desktop: &Desktop| desktop.docker("image inspect -f '{{.Id}}' lab/special:1")?.ok();
+        let id =
+            |desktop: &Desktop| desktop.docker(&format!("image inspect -f '{{{{.Id}}}}' {SPECIAL}"))?.ok();
         ensure!(id(one)? == id(two)?, "another image of the same name");
 
         an_image_leaves_its_registry_once(bench)?;
@@ -99,7 +104,7 @@ fn an_image_for_another_architecture_replaces_nothing(node: &Desktop) -> Result<
         .ok()?;
         node.gaggle(&format!("image load '{}/foreign.tar'", node.dir().display()))
     };
-    let id = || node.docker("image inspect -f '{{.Id}}' lab/special:1")?.ok();
+    let id = || node.docker(&format!("image inspect -f '{{{{.Id}}}}' {SPECIAL}"))?.ok();
     let before = id()?;
     let refusal = load("lab/special:1")?.refused()?;
     ensure!(refusal.contains(own) && refusal.contains(other) && id()? == before, "{refusal}");
@@ -139,12 +144,19 @@ fn a_rebuilt_or_loaded_tag_runs_everywhere(bench: &Bench) -> Result<()> {
     one.exec("iptables -w -I INPUT -p tcp --dport 7475 -j DROP")?.ok()?;
     let build = |desktop: &Desktop, version: &str| {
         desktop.docker(&format!("create --name {version} busybox"))?.ok()?;
-        desktop.docker(&format!("commit -c 'ENV VERSION={version}' {version} ana:1"))?.ok()
+        let id = desktop.docker(&format!("commit -c 'ENV VERSION={version}' {version} ana:1"))?.ok()?;
+        enter(desktop, "ana:1").map(|()| id)
     };
     let runs = |desktop: &Desktop, round: &str, version: &str| {
         let node = desktop.name();
         let name = format!("{round}-{node}");
-        desktop.apply(&pod_on(&name, Some(&node), "ana:1", &format!("test $VERSION = {version}")))?;
+        // The third node has built nothing, so it takes the namespace's build.
+        bench.desktop(3).apply(&pod_on(
+            &name,
+            Some(&node),
+            "ana:1",
+            &format!("test $VERSION = {version}"),
+        ))?;
         desktop.pod_in(&name, &["Succeeded"]).map(drop)
     };
     let runs_everywhere = |round: &str, version: &str| bench.each(|desktop| runs(desktop, round, version));
@@ -169,7 +181,10 @@ fn a_rebuilt_or_loaded_tag_runs_everywhere(bench: &Bench) -> Result<()> {
     })?;
     runs_everywhere("rebuilt", "new")?;
     one.gaggle(&format!("image load '{}'", saved.display()))?.ok()?;
-    runs_everywhere("loaded", "old")
+    runs_everywhere("loaded", "old")?;
+    let own = two.docker("image inspect -f '{{.Id}}' ana:1")?.ok()?;
+    ensure!(own == id, "the second desktop's tag has moved from {id} to {own}");
+    Ok(())
 }
 
 #[test]

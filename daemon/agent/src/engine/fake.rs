@@ -3,6 +3,7 @@
 use super::*;
 use futures::StreamExt;
 use gaggle_base::pods::{ProcessOptions, fake};
+use gaggle_sched::images::names;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::broadcast;
@@ -93,8 +94,9 @@ impl FakeEngine {
         }
     }
 
+    /// Adds an image for all namespaces.
     pub fn add_image(&self, name: &str) {
-        self.add_build(name, name);
+        self.add_build(&if names::is_internal(name) { name.to_owned() } else { names::for_all(name) }, name);
     }
 
     /// An id that ends in `arm64` is an image of that architecture.
@@ -341,12 +343,13 @@ impl Engine for FakeEngine {
     }
 
     async fn image_user(&self, image: &str) -> Result<String, EngineError> {
-        Ok(self.here()?.users.get(image).cloned().unwrap_or_default())
+        Ok(self.here()?.users.get(&names::origin(image)).cloned().unwrap_or_default())
     }
 
     async fn image_details(&self, image: &str) -> Result<ImageDetails, EngineError> {
-        let id =
-            self.here()?.images.get(image).ok_or_else(|| EngineError::NotFound(image.into()))?.id.clone();
+        let state = self.here()?;
+        let found = state.images.get(image).or_else(|| state.images.values().find(|other| other.id == image));
+        let id = found.ok_or_else(|| EngineError::NotFound(image.into()))?.id.clone();
         let architecture = if id.ends_with("arm64") { "arm64" } else { "amd64" }.into();
         Ok(ImageDetails { id, architecture, ..ImageDetails::default() })
     }
@@ -362,11 +365,17 @@ impl Engine for FakeEngine {
         Ok(())
     }
 
+    /// The digest holds the tag, so that a pull by digest is answered like one by tag.
+    async fn registry_digest(&self, tag: &str, _: Option<&Credentials>) -> Result<String, EngineError> {
+        Ok(format!("sha256:of-{tag}"))
+    }
+
     fn pull(
         &self,
-        image: &str,
+        name: &str,
         credentials: Option<&Credentials>,
     ) -> BoxStream<'static, Result<PullProgress, EngineError>> {
+        let image = name.split_once("@sha256:of-").map_or(name, |(_, tag)| tag);
         let mut state = self.state();
         state.calls.push(match credentials {
             None => format!("pull {image}"),
@@ -397,8 +406,9 @@ impl Engine for FakeEngine {
             let error = EngineError::Refused("dial tcp: lookup registry: no such host".into());
             return futures::stream::iter([Err(error)]).boxed();
         }
-        let (engine, image) = (self.clone(), image.to_owned());
-        let pulled = futures::stream::once(tokio::time::sleep(delay)).map(move |()| engine.add_image(&image));
+        let (engine, name, image) = (self.clone(), name.to_owned(), image.to_owned());
+        let pulled =
+            futures::stream::once(tokio::time::sleep(delay)).map(move |()| engine.add_build(&name, &image));
         pulled.filter_map(async |()| None).boxed()
     }
 

@@ -480,6 +480,14 @@ pub trait Engine: Send + Sync + 'static {
     async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
         Err(EngineError::Refused(format!("this engine cannot remove {name}")))
     }
+    /// The digest that a tag has in its registry now.
+    async fn registry_digest(
+        &self,
+        tag: &str,
+        _credentials: Option<&Credentials>,
+    ) -> Result<String, EngineError> {
+        Err(EngineError::Refused(format!("this engine cannot look up {tag}")))
+    }
     /// `credentials`: what the registry is shown; `None`: it is asked as by anybody.
     fn pull(
         &self,

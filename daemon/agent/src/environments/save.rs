@@ -67,7 +67,7 @@ impl Saver {
         // As a pulled image, it can be made again, and so gives way when the disk is short.
         self.builds.record(engine, name, Arrival::Pulled).await?;
         drop(transfer);
-        self.builds.publish().await;
+        self.builds.publish(engine).await;
         Ok(())
     }
 

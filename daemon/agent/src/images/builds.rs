@@ -1,16 +1,15 @@
 //! Keeps the [`Catalog`] in step with the engine, on disk, and published in the store.
 
-use super::catalog::{Arrival, Catalog, Entry, is_tracked};
+use super::catalog::{Arrival, Catalog, Entry, is_tracked, source};
 use super::contents;
 use super::fetches::Fetches;
-use super::holds::{self, HOLD_FOR, Holds};
-use crate::engine::{Engine, EngineError, Image, has_image_source};
+use super::holds::{HOLD_FOR, Holds};
+use crate::engine::{Engine, EngineError, Image, ImageDetails, has_image_source};
 use crate::spec::all_containers;
 use gaggle_base::files::{self, Flush};
 use gaggle_common::ticks;
-use gaggle_sched::confinement::Confinement;
 use gaggle_sched::environments;
-use gaggle_sched::images::{self, Pinned, Published, architecture};
+use gaggle_sched::images::{self, Pinned, Published, architecture, names};
 use gaggle_sched::scheduler::familiar;
 use gaggle_sched::state::{Propose, Resource, Tracked, View};
 use k8s_openapi::api::core::v1::Pod;
@@ -36,9 +35,9 @@ const UNUSABLE_FOR: Duration = Duration::from_secs(600);
 const MAX_UNUSABLE: usize = 64;
 
 pub struct Builds {
-    node: String,
+    pub(super) node: String,
     file: PathBuf,
-    view: View,
+    pub(super) view: View,
     propose: Arc<dyn Propose>,
     catalog: watch::Sender<Arc<Catalog>>,
     /// Held while the catalog is updated. Holds what a change found by the next sync means.
@@ -59,17 +58,21 @@ pub struct Transfer<'a>(&'a Builds, &'a str);
 
 impl Drop for Transfer<'_> {
     fn drop(&mut self) {
-        self.0.transfers().extract_if(.., |tag| tag == self.1).next();
-        self.0.fetches().end(self.1);
+        let mut transfers = self.0.transfers();
+        transfers.extract_if(.., |tag| tag == self.1).next();
+        if !transfers.iter().any(|tag| tag == self.1) {
+            self.0.fetches().end(self.1);
+        }
         self.0.request_sync();
     }
 }
 
 impl Builds {
+    /// `settings` has the fields that the file does not keep.
     pub fn open(
         node: String,
         agent_dir: &Path,
-        confinement: Confinement,
+        settings: Catalog,
         view: View,
         propose: Arc<dyn Propose>,
     ) -> Self {
@@ -84,7 +87,8 @@ impl Builds {
                 (Catalog::default(), Arrival::Found)
             }
         };
-        let catalog = Catalog { confinement, has_source: has_image_source(), ..catalog };
+        let Catalog { confinement, is_personal, .. } = settings;
+        let catalog = Catalog { confinement, is_personal, has_source: has_image_source(), ..catalog };
         let holds: Holds = catalog.held.iter().map(|name| (name.clone(), Instant::now())).collect();
         let (catalog, updating) = (watch::Sender::new(Arc::new(catalog)), arrival.into());
         Self {
@@ -117,6 +121,16 @@ impl Builds {
         self.view.read(|store| self.catalog().missing(store, tag, id))
     }
 
+    /// See [`source`].
+    pub fn source(&self, tag: &str) -> String {
+        self.view.read(|store| source(store, tag, &self.catalog().architecture))
+    }
+
+    /// See [`Catalog::find_current`].
+    pub fn find_current(&self, tag: &str) -> Option<String> {
+        self.view.read(|store| self.catalog().find_current(store, tag).map(str::to_owned))
+    }
+
     /// Whether the image `id` under `tag` is the current build, and a node knows that build by this registry digest.
     pub fn has_digest(&self, tag: &str, id: &str, digest: &str) -> bool {
         let catalog = self.catalog();
@@ -134,14 +148,14 @@ impl Builds {
     }
 
     /// Tells the scheduler that this node has found no build of an image for its architecture.
-    pub async fn report_unusable(&self, name: &str) {
+    pub async fn report_unusable(&self, engine: &dyn Engine, name: &str) {
         {
             let mut unusable = self.unusable();
             if unusable.len() < MAX_UNUSABLE || unusable.contains_key(name) {
                 unusable.insert(name.to_owned(), Instant::now());
             }
         }
-        self.publish().await;
+        self.publish(engine).await;
     }
 
     fn unusable(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
@@ -170,10 +184,12 @@ impl Builds {
         named
     }
 
-    /// See [`holds::pinned`].
+    /// The builds that unfinished pods pin.
     pub(super) fn pinned(&self) -> BTreeSet<String> {
         let mut pinned = self.pinned.lock().unwrap_or_else(PoisonError::into_inner);
-        self.view.read(|store| holds::pinned(pinned.current(store)))
+        self.view.read(|store| {
+            pinned.current(store).pins().flatten().flat_map(|(_, builds)| builds.into_values()).collect()
+        })
     }
 
     /// Changes the catalog.
@@ -206,12 +222,16 @@ impl Builds {
     pub async fn run(
         self: Arc<Self>,
         engine: watch::Receiver<Option<Arc<dyn Engine>>>,
-        current: watch::Receiver<bool>,
+        mut current: watch::Receiver<bool>,
     ) {
         let mut is_stale = true;
         loop {
-            is_stale |=
-                tokio::time::timeout_at(ticks::next_tick(PUBLISH_EVERY), self.stale.notified()).await.is_ok();
+            tokio::select! {
+                () = self.stale.notified() => is_stale = true,
+                // An image that was named without quorum must be known before its workload gets pods.
+                Ok(()) = current.changed() => {}
+                () = ticks::tick(PUBLISH_EVERY) => {}
+            }
             is_stale |= self.view.read(|store| self.catalog().equal_builds(store).next().is_some());
             let Some(engine) = engine.borrow().clone() else { continue };
             if is_stale && let Err(error) = self.sync(&*engine).await {
@@ -220,7 +240,7 @@ impl Builds {
             }
             is_stale = false;
             if *current.borrow() {
-                self.publish().await;
+                self.publish(&*engine).await;
             }
             self.hold(&*engine, &self.pinned()).await;
             self.release(&*engine, |_, unneeded| unneeded > HOLD_FOR).await;
@@ -256,10 +276,23 @@ impl Builds {
                     .view
                     .read(|store| catalog.record(store, &tag, &image, arrival.clone(), Timestamp::now())),
                 Err(error) if error.is_unreachable() => return Err(error),
-                Err(error) => tracing::warn!(%error, tag, "cannot inspect an image"),
+                Err(error) => {
+                    tracing::warn!(%error, tag, "cannot inspect an image");
+                    // Pods that name a desktop's tag wait until it is recorded.
+                    if !names::is_internal(&tag) {
+                        let image = ImageDetails { id: id.clone(), ..ImageDetails::default() };
+                        self.view.read(|store| {
+                            catalog.record(store, &tag, &image, Arrival::Found, Timestamp::now())
+                        });
+                    }
+                }
             }
         }
         self.view.read(|store| catalog.match_digests(store, &images));
+        if catalog.is_personal {
+            // No registry's build may take the place of what the user has.
+            catalog.tags.values_mut().for_each(|entry| entry.build.required = entry.fetched.is_none());
+        }
         *arrival = Arrival::Changed;
         self.replace(catalog).await;
         Ok(images)
@@ -284,18 +317,24 @@ impl Builds {
         Ok(image.id)
     }
 
-    /// Makes loaded images the current builds of their tags. With a quorum, they are when this returns.
-    pub async fn loaded(&self, engine: &dyn Engine, names: &[String]) -> Result<(), EngineError> {
-        self.sync(engine).await?;
-        for name in names {
-            self.record(engine, &familiar(name), Arrival::Loaded).await?;
-        }
-        self.publish().await;
-        Ok(())
+    /// Gives an image a tag of the cluster.
+    pub async fn add_tag(
+        &self,
+        engine: &dyn Engine,
+        image: &str,
+        tag: &str,
+        arrival: Arrival,
+    ) -> Result<(), EngineError> {
+        let _transfer = self.transfer(tag);
+        engine.tag_image(image, tag).await?;
+        self.record(engine, tag, arrival).await.map(drop)
     }
 
     /// A failure is not reported: [`Self::run`] tries again.
-    pub(crate) async fn publish(&self) {
+    pub(crate) async fn publish(&self, engine: &dyn Engine) {
+        if let Err(error) = self.carry_over(engine).await {
+            return tracing::warn!(%error, "cannot keep the images of stored workloads; will retry");
+        }
         for _ in 0..MAX_ROUNDS {
             let mut writes = self.view.read(|store| {
                 let catalog = self.catalog();

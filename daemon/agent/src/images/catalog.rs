@@ -4,7 +4,8 @@ use super::{check_architecture, contents};
 use crate::engine::{Image, ImageDetails, PAUSE_IMAGE};
 use gaggle_sched::confinement::Confinement;
 use gaggle_sched::environments::{BASE_IMAGE, INSTALLERS_IMAGE};
-use gaggle_sched::images::{self, Build, Published, architecture};
+use gaggle_sched::images::{self, Build, Published, architecture, names};
+use gaggle_sched::scheduler::familiar;
 use gaggle_sched::state::Store;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,7 @@ pub struct Catalog {
     /// The node's; empty until the engine's images have been listed for the first time.
     pub architecture: String,
     pub tags: BTreeMap<String, Entry>,
-    /// The builds that tags named before, the latest first. One that returns gets its id back.
+    /// The builds that the cluster's tags named before, the latest first. One that returns gets its id back.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub earlier: VecDeque<Earlier>,
     /// The second tags that the agent has given to pinned builds.
@@ -32,6 +33,9 @@ pub struct Catalog {
     /// Whether another Docker engine takes the place of registries, as in a lab.
     #[serde(skip)]
     pub has_source: bool,
+    /// See [`crate::AgentConfig::is_personal`].
+    #[serde(skip)]
+    pub is_personal: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,9 +49,9 @@ pub struct Entry {
     /// Its registry digests. Docker's containerd store uses those as ids, and the classic store does not.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub digests: Vec<String>,
-    /// A user built, pulled, tagged or loaded it while the node ran.
+    /// It came from `gaggle image load` on this node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub lent: bool,
+    pub loaded: bool,
     /// See [`ImageDetails::content`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<String>,
@@ -60,17 +64,6 @@ pub struct Earlier {
     content: String,
     /// [`Build::id`].
     id: String,
-}
-
-/// What the cluster may do with a tag on this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
-    /// Also replace and remove it. On a confined node, this is for the tags that the agent fetched.
-    Full,
-    /// Run and copy it.
-    Lent,
-    /// Nothing.
-    Private,
 }
 
 /// How a tag came to name an image.
@@ -107,20 +100,43 @@ impl Catalog {
         self.tags.get(tag).filter(|entry| entry.id == id).map(|entry| &entry.build)
     }
 
-    /// For the image `id` under `tag`. A tag that is not recorded yet is private.
-    pub fn access(&self, tag: &str, id: &str) -> Access {
-        match self.tags.get(tag).filter(|entry| entry.id == id) {
-            _ if !self.confinement.is_confined() || !is_tracked(tag) => Access::Full,
-            Some(entry) if entry.fetched.is_some() => Access::Full,
-            Some(entry) if entry.lent => Access::Lent,
-            _ => Access::Private,
+    /// Whether the agent made `tag` for the image `id`. The cluster neither uses nor moves any other tag, unless the
+    /// engine has no other users, as in a lab.
+    pub fn is_shared(&self, tag: &str, id: &str) -> bool {
+        if self.is_personal {
+            // Those are the tags of a node that shares the engine.
+            return names::origin(tag) == tag;
         }
+        // Release 0.4.0 also copied users' builds under their own names.
+        let is_public = |entry: &Entry| entry.id == id && entry.fetched.is_some() && !entry.build.required;
+        self.has_source
+            || names::is_internal(tag)
+            || self.held.contains(tag)
+            || self.tags.get(tag).is_some_and(is_public)
     }
 
-    /// The tags that the cluster may know of, with their builds.
+    /// The cluster's tags, with their builds.
     pub fn shared(&self) -> impl Iterator<Item = (&str, &Build)> {
-        let shared = self.tags.iter().filter(|(tag, entry)| self.access(tag, &entry.id) != Access::Private);
+        let shared = self.tags.iter().filter(|(tag, entry)| self.is_shared(tag, &entry.id));
         shared.map(|(tag, entry)| (tag.as_str(), &entry.build))
+    }
+
+    /// As [`names::resolve`], but it also knows the tags that this node has yet to publish.
+    pub fn resolve(&self, store: &Store, namespace: &str, image: &str) -> Option<String> {
+        if self.is_personal {
+            return Some(familiar(image));
+        }
+        let name = names::resolve(store, namespace, image)?;
+        if names::is_internal(&name) {
+            return Some(name);
+        }
+        let own = [names::private(namespace, &name), names::for_all(&name)];
+        own.into_iter().find(|tag| self.tags.contains_key(tag)).or(Some(name))
+    }
+
+    /// The tag for an image that only one namespace may use.
+    pub fn private_tag(&self, namespace: &str, image: &str) -> String {
+        if self.is_personal { familiar(image) } else { names::private(namespace, image) }
     }
 
     /// Whether a tag has appeared or moved since the engine's images were last listed.
@@ -149,7 +165,7 @@ impl Catalog {
 
     /// The current build of a tag, if this node lacks it. `id`: the tag's image here.
     pub fn missing(&self, store: &Store, tag: &str, id: Option<&str>) -> Option<Published> {
-        let current = images::current(store, tag, &self.architecture)?;
+        let current = images::current(store, &source(store, tag, &self.architecture), &self.architecture)?;
         id.is_none_or(|id| !self.satisfies(tag, id, &current.build)).then_some(current)
     }
 
@@ -171,9 +187,27 @@ impl Catalog {
         })
     }
 
-    /// Removes a tag, and adds its build to the earlier ones.
+    /// Whether a tag that `accepts` takes has named this build before.
+    pub fn had_build(&self, id: &str, accepts: impl Fn(&str) -> bool) -> bool {
+        self.earlier.iter().any(|earlier| earlier.id == id && accepts(&earlier.tag))
+    }
+
+    /// The id here of the current build of a tag, under whichever tag this node has it.
+    pub fn find_current(&self, store: &Store, tag: &str) -> Option<&str> {
+        let source = source(store, tag, &self.architecture);
+        let current = images::current(store, &source, &self.architecture)?.build;
+        let is_equal = |entry: &&Entry| {
+            entry.build.id == current.id
+                || is_current(store, &source, &current, &entry.digests, entry.content.as_deref())
+        };
+        self.tags.values().find(is_equal).map(|entry| entry.id.as_str())
+    }
+
+    /// Removes a tag. If it was the cluster's, its build becomes one of the earlier ones.
     pub fn forget(&mut self, tag: &str) {
-        let Some(Entry { content: Some(content), build, .. }) = self.tags.remove(tag) else { return };
+        let was_shared = self.tags.get(tag).is_some_and(|entry| self.is_shared(tag, &entry.id));
+        let entry = self.tags.remove(tag).filter(|_| was_shared);
+        let Some(Entry { content: Some(content), build, .. }) = entry else { return };
         self.earlier.retain(|earlier| earlier.tag != tag || earlier.content != content);
         self.earlier.push_front(Earlier { tag: tag.to_owned(), content, id: build.id });
         self.earlier.truncate(MAX_EARLIER);
@@ -207,7 +241,8 @@ impl Catalog {
     ) {
         let built_for = if image.architecture.is_empty() { &self.architecture } else { &image.architecture };
         let built_for = architecture(built_for);
-        let current = images::current(store, tag, built_for).map(|published| published.build);
+        let source = source(store, tag, built_for);
+        let current = images::current(store, &source, built_for).map(|published| published.build);
         let millis = |time: Timestamp| u64::try_from(time.min(now).as_millisecond()).unwrap_or_default();
         let after = |build: &Build| build.version.saturating_add(1);
         let after_own = self.tags.get(tag).map_or(0, |entry| after(&entry.build));
@@ -215,17 +250,18 @@ impl Catalog {
         let newest = millis(now).max(after_own).max(current.as_ref().map_or(0, after));
         let digests = bare(&image.digests);
         let content = image.content.as_deref();
-        let equal = current
-            .filter(|current| current.id == image.id || is_current(store, tag, current, &digests, content));
-        let known = equal.as_ref().map(|equal| &equal.id).or_else(|| self.known_id(tag, content?));
+        let equal = current.filter(|current| {
+            current.id == image.id || is_current(store, &source, current, &digests, content)
+        });
+        let known = || self.known_id(tag, content?).or_else(|| self.known_id(&names::origin(tag), content?));
+        let known = equal.as_ref().map(|equal| &equal.id).or_else(known);
         let id = known.unwrap_or(&image.id).clone();
         let new = |version, required| Build { id, architecture: built_for.into(), version, required };
         let is_fetch = matches!(
             arrival,
             Arrival::Pulled | Arrival::Substituted | Arrival::Copied(_) | Arrival::CopiedUnversioned
         );
-        let lent = matches!(arrival, Arrival::Changed | Arrival::Loaded);
-        let is_ours = is_fetch && self.tags.get(tag).is_none_or(|entry| entry.fetched.is_some());
+        let loaded = arrival == Arrival::Loaded;
         let build = match (arrival, equal) {
             (Arrival::Copied(build), _) => build,
             (Arrival::Loaded, _) => new(newest, true),
@@ -239,18 +275,31 @@ impl Catalog {
             // No pod asked for an image of another architecture, so it supersedes no build.
             (Arrival::Pulled | Arrival::Substituted, _) => new(0, false),
         };
-        let fetched = is_ours.then_some(now);
+        let was_users =
+            !names::is_internal(tag) && self.tags.get(tag).is_some_and(|entry| entry.fetched.is_none());
+        let fetched = (is_fetch && !was_users).then_some(now);
         let entry =
-            Entry { id: image.id.clone(), build, fetched, digests, lent, content: image.content.clone() };
+            Entry { id: image.id.clone(), build, fetched, digests, loaded, content: image.content.clone() };
         self.forget(tag);
         self.tags.insert(tag.to_owned(), entry);
     }
+}
+
+/// The tag whose record names the build for `tag`. A namespace that has no build of its own takes the public one.
+pub fn source(store: &Store, tag: &str, architecture: &str) -> String {
+    let has_none = names::namespace_of(tag).is_some() && images::current(store, tag, architecture).is_none();
+    if has_none { names::origin(tag) } else { tag.to_owned() }
 }
 
 /// Whether an image with these digests and this content is the tag's `current` build.
 fn is_current(store: &Store, tag: &str, current: &Build, digests: &[String], content: Option<&str>) -> bool {
     digests.contains(&current.id)
         || content.is_some() && content == contents::current(store, tag, &current.architecture).as_deref()
+}
+
+/// A name without its tag or digest.
+pub fn repository(name: &str) -> &str {
+    name.split_once('@').or_else(|| name.rsplit_once(':')).map_or(name, |(repository, _)| repository)
 }
 
 /// Digests without their repositories.
@@ -260,8 +309,9 @@ pub(super) fn bare(digests: &[String]) -> Vec<String> {
 
 /// Whether the tag's registry is known to have the image. The containerd store lists every image's id as a
 /// digest, which says nothing.
-fn is_from_registry(tag: &str, image: &ImageDetails) -> bool {
-    let repository = tag.rsplit_once(':').map_or(tag, |(repository, _)| repository);
+pub(super) fn is_from_registry(tag: &str, image: &ImageDetails) -> bool {
+    let name = names::origin(tag);
+    let repository = repository(&name);
     let mut digests = image.digests.iter().filter_map(|digest| digest.split_once('@'));
     digests.any(|(of, digest)| of == repository && digest != image.id)
 }
@@ -302,7 +352,9 @@ mod tests {
         }
     }
 
-    /// Records an image of `app:1` on a node, publishes it, and returns the id of its build.
+    const APP: &str = "gaggle.internal/all/app:1";
+
+    /// Records an image of [`APP`] on a node, publishes it, and returns the id of its build.
     fn arrive(
         store: &mut Store,
         (node, catalog): (&str, &mut Catalog),
@@ -312,12 +364,12 @@ mod tests {
     ) -> String {
         catalog.architecture = "amd64".into();
         let image = ImageDetails { id: id.into(), content: Some(content.into()), ..Default::default() };
-        catalog.record(store, "app:1", &image, arrival, Timestamp::UNIX_EPOCH);
+        catalog.record(store, APP, &image, arrival, Timestamp::UNIX_EPOCH);
         store.apply(&images::publish(store, node, &catalog.shared().collect()).into()).unwrap();
         store.apply(&contents::publish(store, catalog).into()).unwrap();
         assert_eq!(images::publish(store, node, &catalog.shared().collect()), []);
         assert_eq!(contents::publish(store, catalog), []);
-        catalog.tags["app:1"].build.id.clone()
+        catalog.tags[APP].build.id.clone()
     }
 
     #[test]
@@ -330,10 +382,10 @@ mod tests {
         assert_eq!(arrive(&mut store, ("two", &mut two), "3", "a", Arrival::Pulled), "1");
         assert_eq!(arrive(&mut store, ("two", &mut two), "4", "a", Arrival::Loaded), "1");
         assert_eq!(arrive(&mut store, ("one", &mut one), "5", "b", Arrival::Changed), "5");
-        assert!(two.missing(&store, "app:1", Some("4")).is_some());
-        one.forget("app:1");
+        assert!(two.missing(&store, APP, Some("4")).is_some());
+        one.forget(APP);
         assert_eq!(arrive(&mut store, ("one", &mut one), "6", "a", Arrival::Changed), "1");
-        assert_eq!(two.missing(&store, "app:1", Some("4")), None);
+        assert_eq!(two.missing(&store, APP, Some("4")), None);
     }
 
     #[test]
@@ -343,7 +395,7 @@ mod tests {
         arrive(&mut Store::default(), ("apart", &mut apart), "own", "a", Arrival::Found);
         arrive(&mut store, ("one", &mut Catalog::default()), "current", "a", Arrival::Changed);
         apart.match_digests(&store, &[]);
-        assert_eq!(apart.tags["app:1"].build.id, "current");
+        assert_eq!(apart.tags[APP].build.id, "current");
         assert_eq!(apart.equal_builds(&store).count(), 0);
     }
 

@@ -2,11 +2,14 @@
 //! that users built, pulled or loaded stay.
 
 use super::Builds;
+use super::holds::held_build;
+use super::remove::remove_tag;
 use crate::engine::Engine;
 use crate::monitor::Tracked;
 use crate::spec::all_containers;
 use gaggle_sched::controller::is_finished;
 use gaggle_sched::environments;
+use gaggle_sched::images::names;
 use gaggle_sched::scheduler::familiar;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use std::collections::BTreeSet;
@@ -46,7 +49,7 @@ impl Builds {
         // No registry has them, and this may be the only copy.
         used.extend(self.named_environments(|pod| !is_finished(pod)));
         let pinned = self.pinned();
-        let mut removed = self.release(engine, |name, _| !pinned.contains(name)).await;
+        let mut removed = self.release(engine, |name, _| !pinned.contains(&held_build(name))).await;
         // A user may have moved a tag since the last look.
         if self.sync(engine).await.is_err() {
             return false;
@@ -55,12 +58,12 @@ impl Builds {
         let unused = catalog
             .tags
             .iter()
-            .filter(|(tag, entry)| !used.contains(*tag) && !self.is_source(tag, &entry.build));
+            .filter(|(tag, entry)| !used.contains(&names::origin(tag)) && !self.is_source(tag, &entry.build));
         let mut fetched: Vec<_> = unused.filter_map(|(tag, entry)| Some((entry.fetched?, tag))).collect();
         fetched.sort();
         for (_, tag) in fetched {
             // Docker refuses while any container has it, the owner's included.
-            if is_short() && engine.remove_image(tag).await.is_ok() {
+            if is_short() && remove_tag(engine, tag).await.is_ok() {
                 tracing::info!(tag, "removed an unused image to free the disk");
                 removed = true;
             }

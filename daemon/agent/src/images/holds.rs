@@ -3,10 +3,11 @@
 //! The containerd store deletes an image as soon as BuildKit moves its last tag. The classic store keeps it, but only under its
 //! local id, which may not be the build's. In both cases a pinned build gets the tag that a copy of a superseded build has.
 
+use super::remove::remove_tag;
 use super::{Builds, digest_alias};
 use crate::engine::{Engine, EngineError};
 use gaggle_sched::environments;
-use gaggle_sched::images::{Pinned, pinned_name};
+use gaggle_sched::images::pinned_name;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -22,27 +23,26 @@ pub(super) fn hold_name(tag: &str, build: &str) -> Option<String> {
     digest_alias(&pinned_name(tag, build))
 }
 
-/// The second tags of the builds that unfinished pods pin.
-pub(super) fn pinned(pods: &Pinned) -> BTreeSet<String> {
-    let pins = pods.pins().flatten();
-    pins.flat_map(|(image, builds)| builds.into_values().filter_map(move |id| hold_name(&image, &id)))
-        .collect()
+/// The build that a second tag keeps.
+pub(super) fn held_build(name: &str) -> String {
+    name.rsplit(':').next().unwrap_or_default().replacen('-', ":", 1)
 }
 
 impl Builds {
-    /// Adds or renews those of the `wanted` second tags whose builds this node has.
+    /// Adds or renews the second tags of the `wanted` builds that this node has.
     pub(super) async fn hold(&self, engine: &dyn Engine, wanted: &BTreeSet<String>) {
         if wanted.is_empty() {
             return;
         }
         let mut holds = self.holds.lock().await;
-        holds.iter_mut().filter(|(name, _)| wanted.contains(*name)).for_each(|(_, at)| *at = Instant::now());
+        let renewed = holds.iter_mut().filter(|(name, _)| wanted.contains(&held_build(name)));
+        renewed.for_each(|(_, at)| *at = Instant::now());
         let catalog = self.catalog();
         // An environment's tag never moves.
         for (tag, build) in catalog.shared().filter(|(tag, _)| !environments::is_saved(tag)) {
             let id = &catalog.tags[tag].id;
-            let name =
-                hold_name(tag, &build.id).filter(|name| wanted.contains(name) && !holds.contains_key(name));
+            let name = hold_name(tag, &build.id)
+                .filter(|name| wanted.contains(&build.id) && !holds.contains_key(name));
             let Some(name) = name.filter(|_| engine.has_containerd_store() || *id != build.id) else {
                 continue;
             };
@@ -65,7 +65,7 @@ impl Builds {
         let before = holds.len();
         let due = holds.iter().filter(|(name, at)| is_due(name, at.elapsed()));
         for name in Vec::from_iter(due.map(|(name, _)| name.clone())) {
-            match engine.remove_image(&name).await {
+            match remove_tag(engine, &name).await {
                 Ok(()) | Err(EngineError::NotFound(_)) => {
                     holds.remove(&name);
                     self.edit(|catalog| catalog.held.remove(&name)).await;

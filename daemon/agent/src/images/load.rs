@@ -1,38 +1,68 @@
 //! `gaggle image load`.
 
-use super::check_architecture;
+use super::{Arrival, check_architecture, retag};
 use crate::Agent;
 use crate::engine::{Engine, EngineError};
 use crate::planner::ImageIndex;
 use gaggle_base::pods::{ByteStream, StreamError};
-use gaggle_sched::images::architecture;
+use gaggle_sched::images::{architecture, names};
 use gaggle_sched::scheduler::familiar;
 
+/// For whom images are loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Audience {
+    /// The namespace of whoever loads them.
+    Namespace,
+    /// That namespace, and all that have no build of their own.
+    All,
+}
+
 impl Agent {
-    /// Loads a `docker save` archive and returns the names in it. New pods on every node then run these images.
+    /// Loads a `docker save` archive, and returns the tags that its images got. New pods then run these images.
     ///
     /// # Errors
     /// Among others, if an image that this node cannot run would replace one that it can. The archive's other images are
     /// loaded all the same.
-    pub async fn load_image(&self, archive: ByteStream) -> Result<Vec<String>, StreamError> {
+    pub async fn load_image(
+        &self,
+        archive: ByteStream,
+        namespace: &str,
+        audience: Audience,
+    ) -> Result<Vec<String>, StreamError> {
         let engine = self.engine_now()?;
+        let own = namespace.to_owned();
+        let archive = retag::with_names(archive, move |name| match audience {
+            Audience::Namespace => names::private(&own, &names::origin(name)),
+            Audience::All => names::for_all(&names::origin(name)),
+        });
         let loaded = async {
             let before = ImageIndex::new(&self.builds.sync(&*engine).await?);
-            let mut names = Vec::new();
+            let mut tags = Vec::new();
             let mut refusals = Vec::new();
-            for name in engine.load(archive).await? {
-                match self.restore_native(&*engine, &name, before.find(&name)).await? {
+            for tag in engine.load(archive).await?.iter().map(|name| familiar(name)) {
+                match self.restore_native(&*engine, &tag, before.find(&tag)).await? {
                     Some(why) => refusals.push(why),
-                    None => names.push(name),
+                    None => tags.push(tag),
                 }
             }
-            self.builds.loaded(&*engine, &names).await.map(|()| (names, refusals))
+            for tag in &tags {
+                self.builds.record(&*engine, tag, Arrival::Loaded).await?;
+                let used = self.resolve_image(namespace, &names::origin(tag));
+                if let Some(private) = used.filter(|used| used != tag && names::namespace_of(used).is_some())
+                {
+                    self.builds.add_tag(&*engine, tag, &private, Arrival::Loaded).await?;
+                }
+            }
+            self.builds.publish(&*engine).await;
+            Ok::<_, EngineError>((tags, refusals))
         };
         match loaded.await {
-            Ok((names, refusals)) if refusals.is_empty() => Ok(names),
+            Ok((tags, refusals)) if refusals.is_empty() => Ok(tags),
             Ok((_, refusals)) => Err(StreamError::BadRequest(refusals.join("\n"))),
             Err(error) if error.is_unreachable() => Err(StreamError::Unavailable(error.to_string())),
-            Err(error) => Err(StreamError::BadRequest(format!("Docker does not take the archive: {error}"))),
+            Err(error) => Err(StreamError::BadRequest(format!(
+                "Docker does not take the archive: {error}. It must be what `docker save NAME` writes, plain or gzipped"
+            ))),
         }
     }
 
@@ -55,16 +85,18 @@ impl Agent {
         engine.remove_image(name).await?;
         engine.tag_image(before, name).await?;
         let built = architecture(&new.architecture);
+        let name = names::origin(name);
         Ok(Some(format!(
             "{name} is built for {built}, so it does not replace this node's {name} for {node}. Load it on an {built} \
              node, or build it with `docker build --platform linux/{node}`"
         )))
     }
 
-    /// A warning if this node cannot run its image of that name.
-    pub fn image_warning(&self, name: &str) -> Option<String> {
+    /// A warning if this node cannot run the image of a tag.
+    pub fn image_warning(&self, tag: &str) -> Option<String> {
         let catalog = self.builds.catalog();
-        let built = &catalog.tags.get(&familiar(name))?.build.architecture;
+        let built = &catalog.tags.get(tag)?.build.architecture;
+        let name = names::origin(tag);
         let node = &catalog.architecture;
         (built != node).then(|| {
             format!(

@@ -5,27 +5,29 @@ mod builds;
 mod catalog;
 mod collect;
 mod contents;
+mod enter;
 mod fetches;
 mod holds;
 mod layers;
 mod load;
 mod remove;
-mod untag;
+mod retag;
 
 pub(crate) use builds::Builds;
-pub(crate) use catalog::{Access, Arrival, Catalog, is_tracked};
+pub(crate) use catalog::{Arrival, Catalog, is_tracked, repository};
 pub use fetches::Asker;
 pub(crate) use fetches::Stage;
 pub use layers::LocalLayers;
 pub(crate) use layers::Surveys;
-pub(crate) use untag::without_names;
+pub use load::Audience;
+pub(crate) use remove::remove_tag;
+pub(crate) use retag::without_names;
 
-use crate::engine::{Engine, LACKS_BLOBS};
+use crate::engine::{Engine, ImageDetails, LACKS_BLOBS};
 use crate::planner::ImageIndex;
 use crate::{Agent, EngineError};
 use gaggle_base::pods::ByteStream;
-use gaggle_sched::images::{Build, architecture};
-use gaggle_sched::scheduler::familiar;
+use gaggle_sched::images::{Build, architecture, names};
 use layers::StoredImage;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -84,26 +86,21 @@ impl Agent {
     /// The image here is an older build, for another architecture or incomplete, or Docker does not answer.
     pub async fn offer_image(&self, request: &ImageRequest) -> Result<Option<ImageOffer>, String> {
         let engine = self.engine_now().map_err(|error| error.to_string())?;
-        for name in self.shared_names(&*engine, &request.name).await.map_err(|error| error.to_string())? {
-            let details = match engine.image_details(&name).await {
-                Err(EngineError::NotFound(_)) => continue,
-                details => details.map_err(|error| error.to_string())?,
-            };
-            check_architecture(&details.architecture, &request.architecture)?;
-            if StoredImage::find(&*engine, &details).await.is_some_and(|stored| !stored.is_whole()) {
-                return Err(LACKS_BLOBS.to_owned());
-            }
-            if is_tracked(&name) && self.builds.catalog().build(&name, &details.id).is_none() {
-                self.builds.sync(&*engine).await.map_err(|error| error.to_string())?;
-            }
-            let catalog = self.builds.catalog();
-            if request.build.as_ref().is_some_and(|wanted| !catalog.satisfies(&name, &details.id, wanted)) {
-                return Err("it has an older build".to_owned());
-            }
-            let build = catalog.build(&name, &details.id).cloned();
-            return Ok(Some(ImageOffer { name, build, bytes: details.bytes }));
+        let found = self.find_shared(&*engine, &request.name).await.map_err(|error| error.to_string())?;
+        let Some((name, details)) = found else { return Ok(None) };
+        check_architecture(&details.architecture, &request.architecture)?;
+        if StoredImage::find(&*engine, &details).await.is_some_and(|stored| !stored.is_whole()) {
+            return Err(LACKS_BLOBS.to_owned());
         }
-        Ok(None)
+        if is_tracked(&name) && self.builds.catalog().build(&name, &details.id).is_none() {
+            self.builds.sync(&*engine).await.map_err(|error| error.to_string())?;
+        }
+        let catalog = self.builds.catalog();
+        if request.build.as_ref().is_some_and(|wanted| !catalog.satisfies(&name, &details.id, wanted)) {
+            return Err("it has an older build".to_owned());
+        }
+        let build = catalog.build(&name, &details.id).cloned();
+        Ok(Some(ImageOffer { name, build, bytes: details.bytes }))
     }
 
     /// Whether a peer should wait for this node to get an image, instead of asking its registry too.
@@ -112,46 +109,50 @@ impl Agent {
             && self.builds.fetches().is_worth_waiting_for(&request.name, asker, std::time::Instant::now())
     }
 
-    /// What this node's Docker may call an image. A digest can also be the id of a build, which may have lost its tag.
-    fn local_names(&self, name: &str) -> Vec<String> {
-        let mut names = vec![name.to_owned()];
-        names.extend(digest_alias(name));
-        if let Some((_, build)) = name.split_once('@') {
-            let catalog = self.builds.catalog();
-            let copy = catalog.tags.values().find(|entry| entry.build.id == build);
-            names.push(copy.map_or(build, |entry| &entry.id).to_owned());
-        }
-        names
+    /// See [`names::resolve`].
+    pub fn resolve_image(&self, namespace: &str, image: &str) -> Option<String> {
+        self.builds.view.read(|store| self.builds.catalog().resolve(store, namespace, image))
     }
 
-    /// Those of the [local names](Self::local_names) that a peer may ask for.
-    async fn shared_names(&self, engine: &dyn Engine, name: &str) -> Result<Vec<String>, EngineError> {
-        let mut names = self.local_names(name);
-        if self.confinement.is_confined() {
-            // Only listed names pass, since Docker would also take the beginning of an id.
-            let images = ImageIndex::new(&self.builds.sync(engine).await?);
-            let catalog = self.builds.catalog();
-            names.retain(|name| {
-                images.find(name).is_some_and(|id| catalog.access(&familiar(name), id) != Access::Private)
-            });
+    /// The image of one of the cluster's tags, or of a digest in a namespace, and what this node's Docker calls it.
+    async fn find_shared(
+        &self,
+        engine: &dyn Engine,
+        name: &str,
+    ) -> Result<Option<(String, ImageDetails)>, EngineError> {
+        let catalog = self.builds.catalog();
+        let digest = names::digest_of(name);
+        let local = match digest {
+            Some(digest) => {
+                let mut images = ImageIndex::new(&engine.images().await?);
+                images.catalog = catalog.clone();
+                // A node of release 0.4.0 names no namespace, and keeps none apart.
+                let is_open =
+                    |tag: &str| names::namespace_of(name).is_none_or(|own| names::is_open_to(tag, own));
+                let Some(id) = images.find_build(digest, is_open) else { return Ok(None) };
+                id.to_owned()
+            }
+            None => name.to_owned(),
+        };
+        match engine.image_details(&local).await {
+            Ok(image) => {
+                Ok((digest.is_some() || catalog.is_shared(name, &image.id)).then_some((local, image)))
+            }
+            Err(EngineError::NotFound(_)) => Ok(None),
+            Err(error) => Err(error),
         }
-        Ok(names)
     }
 
     /// The entrypoint of an image; `None` if this node cannot tell.
     pub async fn image_entrypoint(&self, name: &str) -> Option<Vec<String>> {
         let engine = self.engine_now().ok()?;
-        for name in self.shared_names(&*engine, name).await.ok()? {
-            if let Ok(entrypoint) = engine.image_entrypoint(&name).await {
-                return Some(entrypoint);
-            }
-        }
-        None
+        let (_, image) = self.find_shared(&*engine, name).await.ok()??;
+        engine.image_entrypoint(&image.id).await.ok()
     }
 
     /// The id of a tag's build on this node, and its registry digests. Only a node that has pulled or pushed it knows any.
     pub async fn image_digests(&self, tag: &str) -> Option<(String, Vec<String>)> {
-        // A private tag is not among these.
+        // A desktop's own tag is not among these.
         self.image_builds().get(tag)?;
         let details = self.engine_now().ok()?.image_details(tag).await.ok()?;
         Some((self.builds.catalog().build(tag, &details.id)?.id.clone(), catalog::bare(&details.digests)))
@@ -159,14 +160,13 @@ impl Agent {
 
     /// Keeps the build of a tag on this node for some minutes, even if the tag moves, because a run is about to pin it.
     pub async fn expect_pin(&self, tag: &str) {
-        let name =
-            self.builds.catalog().tags.get(tag).and_then(|entry| holds::hold_name(tag, &entry.build.id));
+        let build = self.builds.catalog().tags.get(tag).map(|entry| entry.build.id.clone());
         if let Ok(engine) = self.engine_now() {
-            self.builds.hold(&*engine, &name.into_iter().collect()).await;
+            self.builds.hold(&*engine, &build.into_iter().collect()).await;
         }
     }
 
-    /// The build behind each tag on this node.
+    /// The build behind each of the cluster's tags on this node.
     pub fn image_builds(&self) -> BTreeMap<String, Build> {
         self.builds.catalog().shared().map(|(tag, build)| (tag.to_owned(), build.clone())).collect()
     }

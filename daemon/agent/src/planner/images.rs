@@ -3,9 +3,9 @@
 use super::backoff::{after, delay};
 use super::{Action, Draft, Input, PullState, Waiting};
 use crate::engine::Image;
-use crate::images::{Access, Catalog, digest_alias, is_tracked};
+use crate::images::{Catalog, digest_alias, is_tracked};
 use crate::spec::ImageWish;
-use gaggle_sched::images::{self, NO_BUILD, PINS, Pins, pinned_name};
+use gaggle_sched::images::{self, PINS, Pins, names, pinned_name};
 use gaggle_sched::scheduler::familiar;
 use k8s_openapi::api::core::v1::Container;
 use std::collections::BTreeMap;
@@ -41,47 +41,44 @@ impl ImageIndex {
         self.ids.get(&self.alias(image).unwrap_or_else(|| familiar(image))).map(String::as_str)
     }
 
-    /// The name to create containers with, if the engine does not know the image by its digest.
+    /// The tag that stands in for a digest which the engine does not know.
     fn alias(&self, image: &str) -> Option<String> {
         let name = familiar(image);
         digest_alias(&name).filter(|_| !self.ids.contains_key(&name))
     }
 
-    /// The id here of one build of an image. It differs from the build's own between Docker's two image stores.
-    fn find_build(&self, image: &str, build: &str) -> Option<&str> {
-        let tagged = self
-            .find(image)
-            .filter(|id| self.catalog.build(&familiar(image), id).is_some_and(|own| own.id == build));
-        let by_id = || self.find(build).filter(|_| build.starts_with("sha256:"));
-        tagged.or_else(by_id).or_else(|| self.find(&pinned_name(image, build)))
+    /// The id here of a build or a registry digest, if one of the cluster's tags that `is_open` accepts has that image, or
+    /// had it. The id differs from the build's own between Docker's two image stores.
+    pub(crate) fn find_build(&self, build: &str, is_open: impl Fn(&str) -> bool) -> Option<&str> {
+        let alias_end = format!(":{}", build.replace(':', "-"));
+        let with_digest = self.ids.iter().filter(|(name, _)| names::digest_of(name) == Some(build));
+        let with_digest: Vec<_> = with_digest.map(|(_, id)| id).collect();
+        let mut usable = self.ids.iter().filter(|(tag, id)| is_open(tag) && self.catalog.is_shared(tag, id));
+        let tagged = usable.find(|(tag, id)| {
+            with_digest.contains(id)
+                || tag.ends_with(&alias_end)
+                || self.catalog.build(tag, id).is_some_and(|own| own.id == build)
+        });
+        let untagged = || self.ids.get(build).filter(|_| self.catalog.had_build(build, &is_open));
+        tagged.map(|(_, id)| id).or_else(untagged).map(String::as_str)
     }
 
     /// An image as statuses name it, by its content id: what it can be pulled as, if a registry has it. (Kubernetes on
     /// Docker, `cri-dockerd`.)
     pub fn told(&self, id: &str) -> String {
         match self.digests.get(id) {
-            Some(digest) => format!("docker-pullable://{digest}"),
+            Some(digest) => format!("docker-pullable://{}", names::origin(digest)),
             None => format!("docker://{id}"),
         }
     }
 
-    /// Every name, sorted, without content ids.
-    pub fn names(&self) -> Vec<String> {
-        self.ids.keys().filter(|name| !name.starts_with("sha256:")).cloned().collect()
-    }
-
-    /// The [names](Self::names) that the cluster may know of. Whoever knows an image's digest can run it.
+    /// The cluster's tags, sorted.
     pub(crate) fn shared_names(&self) -> Vec<String> {
-        let mut names = self.names();
-        if self.catalog.confinement.is_confined() {
-            names.retain(|name| !name.contains('@') && self.access(name) != Access::Private);
-        }
-        names
-    }
-
-    /// A name that no image has here is free for the cluster's use.
-    fn access(&self, image: &str) -> Access {
-        self.find(image).map_or(Access::Full, |id| self.catalog.access(&familiar(image), id))
+        let shared = self
+            .ids
+            .iter()
+            .filter(|(name, id)| names::digest_of(name).is_none() && self.catalog.is_shared(name, id));
+        shared.map(|(name, _)| name.clone()).collect()
     }
 }
 
@@ -119,33 +116,30 @@ fn pinned_build(input: &Input, image: &str) -> Result<Option<String>, Waiting> {
     Ok(pins.get_mut(image).and_then(|builds| builds.remove(architecture)))
 }
 
-/// The build to run for a tag that is the owner's on a confined node. It is run by its id, so that the tag stays as it is.
-fn build_beside_owners(input: &Input, image: &str) -> Result<Option<String>, Waiting> {
-    let catalog = &input.images.catalog;
-    let access = input.images.access(image);
-    let Some(id) = input.images.find(image).filter(|_| access != Access::Full) else { return Ok(None) };
-    let tag = familiar(image);
-    if catalog.build(&tag, id).is_none() {
-        // It is about to be recorded.
+/// The tag under which this node keeps the pod's image.
+fn local_tag(input: &Input, image: &str) -> Result<String, Waiting> {
+    let (store, namespace, catalog) = (input.context.store, input.context.namespace(), &input.images.catalog);
+    let invalid =
+        |why| Waiting::new("InvalidImageName", format!("couldn't parse image name \"{image}\": {why}"));
+    if image.is_empty() || image.chars().any(|c| c.is_whitespace() || c.is_control()) {
+        return Err(invalid("invalid reference format"));
+    }
+    let tag = catalog
+        .resolve(store, namespace, image)
+        .ok_or_else(|| invalid("it names no image of this namespace"))?;
+    if names::is_internal(&tag) || catalog.has_source || catalog.is_personal {
+        return Ok(tag);
+    }
+    let id = input.images.find(&tag);
+    if id.is_some_and(|id| is_tracked(&tag) && catalog.build(&tag, id).is_none()) {
+        // Whose tag it is will be known once it is recorded.
         return Err(Waiting::new("ContainerCreating", ""));
     }
-    let foreign = catalog.foreign(&tag, id).filter(|_| access == Access::Lent);
-    if access == Access::Lent && foreign.is_none() {
-        let newer = catalog.missing(input.context.store, &tag, Some(id));
-        return Ok(Some(newer.map_or_else(|| id.to_owned(), |newer| newer.build.id)));
-    }
-    let current = images::current(input.context.store, &tag, &catalog.architecture).ok_or_else(|| {
-        if let Some(built) = foreign {
-            let message = format!("{NO_BUILD} ({}): its owner's image is built for {built}", catalog.architecture);
-            return Waiting::new("ErrImagePull", message);
-        }
-        let message = format!(
-            "the node is confined, and its image \"{image}\" is its owner's. Pull or load the image on another node, or \
-             have the owner share it with `docker save {image} | sudo gaggle image load -`"
-        );
-        Waiting::new("ImageNotShared", message)
-    })?;
-    Ok(Some(current.build.id))
+    // The plain tag is only for what a registry gives to anybody, and only if the desktop's users do not have it.
+    let is_public = id.map_or(is_tracked(&tag), |id| catalog.is_shared(&tag, id))
+        && ImageWish::of(&input.context, &tag).0.credentials.is_empty()
+        && images::current(store, &tag, &catalog.architecture).is_none_or(|current| !current.build.required);
+    Ok(if is_public { tag } else { names::private(namespace, &tag) })
 }
 
 /// The name to create the container with, if its image is there for this start; else why not, and a pull if one is due.
@@ -156,27 +150,26 @@ pub fn ready(
     draft: &mut Draft,
 ) -> Result<String, Waiting> {
     let image = container.image.as_deref().unwrap_or_default();
-    let build = match pinned_build(input, image) {
-        Ok(None) => build_beside_owners(input, image),
-        pinned => pinned,
+    let namespace = input.context.namespace();
+    let found = local_tag(input, image).and_then(|tag| Ok((pinned_build(input, image)?, tag)));
+    let (pinned, tag) = found.inspect_err(|_| draft.wake(after(input.now, LISTED_WITHIN)))?;
+    let Some(build) = pinned.as_deref().or_else(|| names::digest_of(&tag)) else {
+        return fetch(input, container, &tag, restart_count, draft).map(|()| tag);
     };
-    let Some(build) = build.inspect_err(|_| draft.wake(after(input.now, LISTED_WITHIN)))? else {
-        fetch(input, container, image, restart_count, draft)?;
-        return Ok(input.images.alias(image).unwrap_or_else(|| image.to_owned()));
-    };
-    if let Some(id) = input.images.find_build(image, &build) {
+    if let Some(id) = input.images.find_build(build, |tag| names::is_open_to(tag, namespace)) {
         // The tag could move before the container is created.
         return Ok(id.to_owned());
     }
     // While the build is current, it is fetched under its tag, like any other.
-    let tag = familiar(image);
-    let current = images::current(input.context.store, &tag, &input.images.catalog.architecture);
+    let missing = input.images.catalog.missing(input.context.store, &tag, input.images.find(&tag));
     let was_fetched = input.memory.pulls.get(&(container.name.clone(), restart_count));
-    let by_tag = current.is_some_and(|current| current.build.id == build)
-        && input.images.access(image) == Access::Full
-        && input.images.catalog.missing(input.context.store, &tag, input.images.find(image)).is_some()
+    let by_tag = missing.is_some_and(|current| current.build.id == build)
         && was_fetched.is_none_or(|pull| pull.state != PullState::Done);
-    let name = if by_tag { image.to_owned() } else { pinned_name(image, &build) };
+    let name = if by_tag || pinned.is_none() {
+        tag.clone()
+    } else {
+        input.images.catalog.private_tag(namespace, &pinned_name(&names::origin(&tag), build))
+    };
     fetch(input, container, &name, restart_count, draft)?;
     draft.wake(after(input.now, LISTED_WITHIN));
     Err(Waiting::new("ContainerCreating", ""))
@@ -191,10 +184,7 @@ fn fetch(
     draft: &mut Draft,
 ) -> Result<(), Waiting> {
     let creating = || Waiting::new("ContainerCreating", "");
-    if image.is_empty() || image.chars().any(|c| c.is_whitespace() || c.is_control()) {
-        let message = format!("couldn't parse image name \"{image}\": invalid reference format");
-        return Err(Waiting::new("InvalidImageName", message));
-    }
+    let shown = container.image.as_deref().unwrap_or_default();
     let id = input.images.find(image);
     let present = id.is_some_and(|id| input.images.catalog.foreign(&familiar(image), id).is_none());
     // A restart does not wait for a newer build.
@@ -210,9 +200,9 @@ fn fetch(
     let known = input.memory.pulls.get(&(container.name.clone(), restart_count));
     let Some(known) = known else {
         return match pull_policy(container) {
-            "Never" if id.is_none() => Err(Waiting::new(
+            "Never" if id.is_none() && input.images.find(shown).is_none() => Err(Waiting::new(
                 "ErrImageNeverPull",
-                format!("Container image \"{image}\" is not present with pull policy of Never"),
+                format!("Container image \"{shown}\" is not present with pull policy of Never"),
             )),
             "Never" if current => Ok(()),
             "IfNotPresent" if current && (restart_count > 0 || !follows_source()) => Ok(()),
@@ -256,7 +246,7 @@ fn fetch(
             } else {
                 Waiting::new(
                     "ImagePullBackOff",
-                    format!("Back-off pulling image \"{image}\": ErrImagePull: {}", failure.message),
+                    format!("Back-off pulling image \"{shown}\": ErrImagePull: {}", failure.message),
                 )
             })
         }

@@ -443,7 +443,7 @@ impl Shell {
     fn pull_progress(&mut self, wish: &ImageWish, current: u64, total: u64) {
         const MEGABYTE: f64 = 1e6;
         let (current, total) = (current as f64 / MEGABYTE, total as f64 / MEGABYTE);
-        let message = format!("Pulling image \"{}\": {current:.1} of {total:.1} MB", wish.image);
+        let message = format!("Pulling image \"{}\": {current:.1} of {total:.1} MB", wish.origin());
         self.note_waiters(wish, &[PodNote::normal("Pulling", message)]);
     }
 
@@ -458,7 +458,7 @@ impl Shell {
 
     /// `how`: the times and the size, as the kubelet words them.
     fn pull_ended(&mut self, wish: &ImageWish, result: &Result<Source, String>, how: &str) {
-        let image = &wish.image;
+        let image = wish.origin();
         let notes = match result {
             Ok(Source::Registry) => {
                 vec![PodNote::normal("Pulled", format!("Successfully pulled image \"{image}\" {how}"))]

@@ -15,6 +15,7 @@ use futures::FutureExt;
 use gaggle_common::panics::contain;
 use gaggle_sched::confinement::check_claims;
 use gaggle_sched::controller::{Note, deletion, unlist_disrupted};
+use gaggle_sched::images::names::origin;
 use gaggle_sched::state::{Key, Txn, Write};
 use k8s_openapi::api::core::v1::{LifecycleHandler, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -40,9 +41,10 @@ impl Shell {
         }
         let now = Timestamp::now();
         let before = std::mem::replace(&mut self.images.catalog, self.inputs.builds.catalog());
-        if self.gate.is_some() && !Arc::ptr_eq(&before, &self.images.catalog) {
-            // The catalog says which images the cluster may know of.
-            self.inputs.images.send_replace(self.images.shared_names());
+        if !Arc::ptr_eq(&before, &self.images.catalog) {
+            // The catalog says which tags are the cluster's.
+            let names = self.images.shared_names();
+            self.inputs.images.send_if_modified(|last| std::mem::replace(last, names) != *last);
         }
         for uid in std::mem::take(&mut self.dirty) {
             let Some(entry) = self.entries.get(&uid) else { continue };
@@ -316,7 +318,8 @@ impl Shell {
                 remember_start(entry, name, *restart_count);
                 entry.memory.set_hook(name, *restart_count, has_hook.then_some(Hook::Due));
                 if !entry.memory.pulls.contains_key(&(name.clone(), *restart_count)) {
-                    let message = format!("Container image \"{}\" already present on machine", spec.image);
+                    let message =
+                        format!("Container image \"{}\" already present on machine", origin(&spec.image));
                     notes.push(note_for(&entry.id, PodNote::normal("Pulled", message)));
                 }
             }
@@ -369,7 +372,7 @@ impl Shell {
         let policy = entry.pod().and_then(|pod| spec::find_container(pod.spec.as_ref()?, &container));
         let policy = policy.map(|container| planner::pull_policy(&container).to_owned()).unwrap_or_default();
         entry.memory.pull_begun(&container, restart_count);
-        let mut notes = vec![PodNote::normal("Pulling", format!("Pulling image \"{}\"", wish.image))];
+        let mut notes = vec![PodNote::normal("Pulling", format!("Pulling image \"{}\"", wish.origin()))];
         if !unusable_secrets.is_empty() {
             let message = format!(
                 "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not succeed.",

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
+use gaggle_sched::images::names;
 use k8s_openapi::api::core::v1::Secret;
 use regex::Regex;
 use serde::Deserialize;
@@ -24,12 +25,18 @@ const DOCKER_HUB_KEY: &str = "index.docker.io";
 /// An image that is wanted, and what its registry is shown for it: two that want the same share a pull.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ImageWish {
+    /// The [tag](names) to keep it under.
     pub image: String,
     /// One after the other until one is let in; with none it is asked as by anybody.
     pub credentials: Vec<Credentials>,
 }
 
 impl ImageWish {
+    /// What the pod and the registry call it.
+    pub fn origin(&self) -> String {
+        names::origin(&self.image)
+    }
+
     /// With the names of those of the pod's Secrets that are missing or cannot be read.
     pub fn of(context: &Context, image: &str) -> (Self, Vec<String>) {
         let (mut keyring, mut unusable) = (Keyring::default(), Vec::new());
@@ -41,7 +48,7 @@ impl ImageWish {
                 None => unusable.push(name.to_owned()),
             }
         }
-        (Self { image: image.to_owned(), credentials: keyring.fitting(image) }, unusable)
+        (Self { image: image.to_owned(), credentials: keyring.fitting(&names::origin(image)) }, unusable)
     }
 }
 

@@ -32,6 +32,7 @@ async fn bench(name: &str) -> Bench {
     let host = format!("unix://{}", machine.desktop(1).engine_socket().display());
     let docker = Docker::connect(Some(&host)).await.unwrap();
     docker.import(IMAGE, busybox(), "/bin/sh").await.unwrap();
+    docker.tag_image(IMAGE, &gaggle_sched::images::names::for_all(IMAGE)).await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     let cluster = format!("test-{name}-{}", std::process::id());
     let group = Group::default();
@@ -49,6 +50,7 @@ fn start(
     peers: Arc<dyn ImagePeers>,
 ) -> Agent {
     let config = AgentConfig {
+        is_personal: false,
         node: NODE.into(),
         cluster: cluster.into(),
         docker_host: Some(host.into()),
@@ -303,11 +305,12 @@ async fn an_image_comes_from_a_desktop_that_has_it() {
     }
     let (current, _) = watch::channel(true);
     bench.agent.stop().await;
-    let peer = Peer(bench.docker.clone(), "lab.invalid/skim:2".into());
+    let tag = gaggle_sched::images::names::private("default", "lab.invalid/skim:2");
+    let peer = Peer(bench.docker.clone(), tag.clone());
     let agent = start(&bench.group, &bench.cluster, &bench.host, bench.dir.path(), &current, Arc::new(peer));
     let mut notes = agent.take_notes().unwrap();
     let mut spec = one("true");
-    spec["containers"][0]["image"] = json!("lab.invalid/skim:2");
+    spec["containers"][0]["image"] = json!(tag);
     let pod = bench.group.pod("peers", spec);
     // The peer's archive has another name in it, so both ways fail, and the message says so.
     let failed = |status: &Value| {
@@ -331,8 +334,8 @@ async fn an_image_comes_from_a_desktop_that_has_it() {
     }
     assert!(reasons.contains(&"Pulling".to_owned()) && reasons.contains(&"Failed".to_owned()), "{reasons:?}");
     // Untagged and present: it runs with no registry at all.
-    let loaded = agent.load_image(bench.docker.export(IMAGE)).await.unwrap();
-    assert_eq!(loaded, [IMAGE]);
+    let loaded = agent.load_image(bench.docker.export(IMAGE), "default", crate::Audience::All).await.unwrap();
+    assert_eq!(loaded, [gaggle_sched::images::names::for_all(IMAGE)]);
     bench.group.delete("peers", 0);
     bench.group.until_gone("peers").await;
     agent.stop().await;

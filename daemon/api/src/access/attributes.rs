@@ -45,7 +45,7 @@ impl Attributes {
         // A role in one namespace cannot grant paths. Creating pods would reveal the same about images and nodes, and
         // pull images too.
         let within = path.strip_prefix("/gaggle/v1/namespaces/").and_then(|rest| rest.split_once('/'));
-        if let Some((namespace, "image-builds" | "image-pulls" | "capacity")) = within {
+        if let Some((namespace, "images" | "image-builds" | "image-pulls" | "capacity")) = within {
             return Self::object("create", "", "pods", namespace, "");
         }
         // These are a part of discovery, which every user has.

@@ -4,6 +4,7 @@ use super::attributes::Attributes;
 use super::policy::{Policy, Verdict};
 use super::{impersonation, privilege};
 use crate::http::auth::{User, open_to_all};
+use crate::http::serve::Visitor;
 use crate::http::target::segments;
 use crate::model::status::ApiError;
 use crate::state::ApiState;
@@ -11,11 +12,33 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+/// Where the sender of a request is. Only somebody on a node may give the cluster that node's images.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Location {
+    OnNode,
+    #[default]
+    Elsewhere,
+}
+
+impl Location {
+    fn of(state: &ApiState, user: &User, visitor: Option<&Visitor>) -> Self {
+        let is_administrator = || state.view.read(|store| Policy(store).is_administrator(user));
+        match visitor {
+            Some(visitor) if visitor.is_local() || visitor.is_own_address() && is_administrator() => {
+                Self::OnNode
+            }
+            _ => Self::Elsewhere,
+        }
+    }
+}
+
 /// For `axum::middleware::from_fn_with_state`, behind the one that finds out who asks: answers 403 where that one
 /// may not, and makes the user the one that it wants to be taken for. What the request is about goes along with it.
 pub async fn guard(State(state): State<ApiState>, mut request: Request, next: Next) -> Response {
     match admitted(&state, &request) {
         Ok((user, attributes)) => {
+            let location = Location::of(&state, &user, request.extensions().get());
+            request.extensions_mut().insert(location);
             request.extensions_mut().insert(user);
             request.extensions_mut().insert(attributes);
             next.run(request).await

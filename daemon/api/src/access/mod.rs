@@ -15,7 +15,7 @@ mod rules;
 
 pub use crate::tokens::{ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED};
 pub use attributes::{Asked, Attributes, verb_of};
-pub use gate::{authorize, guard};
+pub use gate::{Location, authorize, guard};
 pub use grants::{check as check_grants, is_judged};
 pub use policy::{Policy, Verdict, is_master, is_program};
 

@@ -24,6 +24,8 @@ pub struct Query {
     options: &'static str,
     /// Who asks.
     user: User,
+    /// Whether they are on this node.
+    pub is_on_node: bool,
 }
 
 /// What is done about fields that a kind does not have, and fields given twice.

@@ -47,7 +47,8 @@ async fn answer(state: &ApiState, request: Request) -> Result<Response, ApiError
     }
     let (parts, body) = request.into_parts();
     let user = parts.extensions.get::<User>().cloned().ok_or_else(ApiError::unauthorized)?;
-    let query = Query::of(&parts.uri)?.of_request(&parts.method, &parts.headers).asked_by(user);
+    let mut query = Query::of(&parts.uri)?.of_request(&parts.method, &parts.headers).asked_by(user);
+    query.is_on_node = parts.extensions.get() == Some(&crate::access::Location::OnNode);
     check_verb(&target, &query, &parts.method)?;
     if let Some(stand_in) = StandIn::of(state, &target, &query, &parts) {
         return stand_in.answer(state, &query, parts).await;

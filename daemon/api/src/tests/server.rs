@@ -124,6 +124,13 @@ impl PodStreams for Echo {
     }
 }
 
+#[async_trait::async_trait]
+impl gaggle_base::pods::LocalImages for Echo {
+    async fn enter(&self, _: &str, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+}
+
 /// What each of the desktop's pods takes; the desktop `away` does not say.
 #[async_trait::async_trait]
 impl Usages for Echo {
@@ -202,6 +209,7 @@ impl Server {
             propose: Arc::new(Direct { view: view.clone(), quorum: has_quorum.clone() }),
             documents: documents.clone(),
             pods: Arc::new(Echo),
+            images: Arc::new(Echo),
             usages: Arc::new(Echo),
             tokens: Arc::new(TokenKeeper::new(
                 Tokens::new(people.chain([(TOKEN.to_owned(), user)])),

@@ -4,6 +4,7 @@ use super::admission;
 use super::certificates;
 use super::commit::{CommitError, Done, Intent, Pending, commit};
 use super::contention::Patience;
+use super::images;
 use super::read;
 use super::service;
 use super::update;
@@ -86,7 +87,7 @@ async fn make(
     let generated = text(&object, "/metadata/name").is_empty();
     let (mut tries, patience) = (0, Patience::new());
     while tries < TRIES {
-        match attempt(state, query.user(), target, object.clone(), managed, run).await {
+        match attempt(state, query, target, object.clone(), managed, run).await {
             Err(CommitError::Refused(Refused::AlreadyExists(_))) if generated => tries += 1,
             // Another object was charged to the same quota, or the quota is another one now, or gone.
             Err(CommitError::Refused(refused @ (Refused::Conflict { .. } | Refused::NotFound(_)))) => {
@@ -105,13 +106,14 @@ async fn make(
 
 async fn attempt(
     state: &ApiState,
-    user: &User,
+    query: &Query,
     target: &Target,
     mut object: Value,
     managed: &Managed<'_>,
     run: Run,
 ) -> Result<Done, CommitError> {
     let kind = &*target.kind;
+    let user = query.user();
     let managers = begin(state, kind, &target.namespace, &mut object, managed)?;
     workflow::admit(state, kind, &mut object)?;
     certificates::note_requester(kind, user, &mut object);
@@ -127,6 +129,7 @@ async fn attempt(
     service::allocate(state, kind, &key, None, &mut object)?;
     let charges = admission::admit(state, kind, &object)?;
     access::privilege::check(state, user, kind, &Value::Null, &object)?;
+    images::enter(state, query, &target.namespace, &object).await?;
     let object = Some(kind.stored(object));
     let (expect, intent) = (Expect::Absent, Intent::Wish);
     // A program that makes what it does not find would make it again, or hold the same lock as another one elsewhere.

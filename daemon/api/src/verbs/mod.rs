@@ -6,6 +6,7 @@ pub mod commit;
 pub mod contention;
 pub mod create;
 pub mod delete;
+mod images;
 pub mod pod_warnings;
 pub mod read;
 pub mod service;

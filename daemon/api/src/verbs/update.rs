@@ -5,6 +5,7 @@ use super::certificates::{self, Answer};
 use super::commit::{CommitError, Done, Intent, Pending, commit};
 use super::contention::Patience;
 use super::create;
+use super::images;
 use super::read;
 use super::service;
 use super::workflow;
@@ -327,6 +328,9 @@ pub async fn change(
         admission::check_pod_change(state, kind, current.value(), &object)?;
         if matches!(part_of(target), Part::Main | Part::EphemeralContainers) {
             access::privilege::check(state, query.user(), kind, &before, &object)?;
+            if before["spec"] != object["spec"] {
+                images::enter(state, query, &target.namespace, &object).await?;
+            }
         }
         let terminating = current.is_terminating();
         let intent = match part_of(target) {

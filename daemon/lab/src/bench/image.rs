@@ -3,6 +3,7 @@
 use super::desktop::Desktop;
 use super::{Bench, machine, outcome};
 use anyhow::{Context, Result, ensure};
+use gaggle_sched::images::names;
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -135,11 +136,20 @@ impl Bench {
 }
 
 impl Desktop {
-    /// Loads an image file into this desktop's engine, past gaggle.
+    /// Loads an image file into this desktop's engine, for its users and for the whole cluster. It needs no daemon.
     pub fn load(&self, file: &Path) -> Result<()> {
+        let tag =
+            |name: &String| self.docker(&format!("tag '{name}' '{}'", names::for_all(name)))?.ok().map(drop);
+        self.load_own(file)?.iter().try_for_each(tag)
+    }
+
+    /// Loads an image file as the desktop's owner would, and returns the names in it.
+    pub fn load_own(&self, file: &Path) -> Result<Vec<String>> {
         let said = self.docker(&format!("load --input '{}'", file.display()))?.ok()?;
-        ensure!(said.contains("Loaded image"), "docker load said {said:?}");
-        Ok(())
+        let names: Vec<_> =
+            said.lines().filter_map(|line| line.strip_prefix("Loaded image: ")).map(str::to_owned).collect();
+        ensure!(!names.is_empty(), "docker load said {said:?}");
+        Ok(names)
     }
 }
 

@@ -74,6 +74,7 @@ impl Endpoint {
             kinds: api::kinds::Kinds::new(view.clone()),
             propose: Arc::new(MarkUsed::new(flock.propose.clone(), data_dir)),
             documents: Arc::new(cluster.start_documents()),
+            images: Arc::new(workloads.agent.clone()),
             usages: workloads.pods.clone(),
             pods: workloads.storage.logs.clone(),
             tokens: cluster.tokens.clone(),

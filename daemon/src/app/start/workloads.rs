@@ -123,6 +123,7 @@ impl Workloads {
 fn agent_config(setup: &Setup<'_>, api: &Endpoint) -> AgentConfig {
     let authority_pem = api.certificate.authority().certificate_pem().into();
     AgentConfig {
+        is_personal: setup.more.is_private,
         node: setup.node(),
         cluster: setup.label.to_owned(),
         docker_host: Some(setup.options.docker_host.to_string()),

@@ -30,7 +30,8 @@ impl<'a> Architectures<'a> {
         }
         let pins = pins(demand);
         let restrictions = demand.images.iter().filter_map(|image| {
-            let record = images::record(store, image).unwrap_or_default();
+            let tag = images::names::resolve(store, &demand.key.namespace, image)?;
+            let record = images::record(store, &tag).unwrap_or_default();
             let is_required = record.values().any(|published| published.build.required);
             let has_failed_on = |architecture| {
                 let mut failed = cluster.machines.iter().filter(|machine| machine.unusable.contains(image));

@@ -245,6 +245,7 @@ fn image(bench: &Bench, megabytes: u32) -> Result<()> {
     bench.each_of(&targets, |node| time(node, "docker rmi big:1; sync -f .").map(drop))?;
 
     let began = Instant::now();
+    gaggle_tests::layers::enter(source, "big:1")?;
     bench.each_of(&targets, |node| {
         node.apply(&pod_on(&node.name(), Some(&node.name()), "big:1", "exec sleep 3600"))?;
         time(node, &format!("kubectl wait --for=condition=Ready --timeout=900s pod/{}", node.name()))

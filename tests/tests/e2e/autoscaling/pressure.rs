@@ -30,7 +30,7 @@ fn a_node_whose_docker_disk_is_full_gives_its_work_to_others() {
         small.engine().wait_end(SOON)?;
         small.exec(&format!("mount -t tmpfs -o size=100m tmpfs '{}'", root.display()))?.ok()?;
         small.start_engine()?;
-        small.load(&bench.image(&Image::named(&["owners:1"]))?)?;
+        small.load_own(&bench.image(&Image::named(&["owners:1"]))?)?;
         bench.up()?;
         // It fetches busybox from its peer.
         small.apply(&pod_on("first", Some("d2"), "busybox", "true"))?;

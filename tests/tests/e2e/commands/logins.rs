@@ -34,7 +34,7 @@ ok user gaggle map --image logins:1 -o out in -- cat {input}; is text out/in
 ok user gaggle get workflows -o yaml; says 'gaggle.dev/user: nobody'
 exits 1 user gaggle get pods -n kube-system; says Forbidden "$command --role"
 truncate -s 1G large
-exits 1 user gaggle image load large; says 'sudo gaggle image load' 'gaggle map --packages FILE'
+exits 1 user gaggle image load large -n default; says 'sudo gaggle image load' 'gaggle map --packages FILE'
 exits 1 user gaggle pause; says 'use sudo'
 exits 2 user gaggle rollout status; says /var/lib/gaggle-logins/nobody.kubeconfig
 exits 1 as daemon cat /var/lib/gaggle-logins/nobody.kubeconfig

@@ -82,7 +82,7 @@ ok gaggle logs -l app=none; says 'No pod'
 
 const IMAGE_RM: &str = r#"
 ok gaggle image rm docker.io/library/spare:1; says 'from d1, d2'
-exits 1 gaggle image rm spare:1; says 'no node has'
+exits 1 gaggle image rm spare:1; says 'the cluster has no image'
 "#;
 
 const KUBECTL: &str = r#"
@@ -105,5 +105,8 @@ pub fn check(bench: &Bench) -> Result<()> {
         ("forward", PORT_FORWARD),
     ];
     scripts(node, &named)?;
-    bench.each(|node| node.docker("image inspect spare:1")?.refused().map(drop))
+    bench.each(|node| {
+        node.docker("image inspect gaggle.internal/all/spare:1")?.refused()?;
+        node.docker("image inspect spare:1")?.ok().map(drop)
+    })
 }

@@ -5,10 +5,12 @@ use crate::commands::script;
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
 use gaggle_tests::kube::SOON;
-use gaggle_tests::layers::{add_layer, bytes_to_run};
+use gaggle_tests::layers::{add_layer, bytes_to_run, enter};
 
-pub const IMAGE: &str = "big:1";
-pub const BASE_KILOBYTES: u32 = 10_000;
+const IMAGE: &str = "big:1";
+/// Where the cluster keeps it.
+const TAG: &str = "gaggle.internal/ns/default/big:1";
+const BASE_KILOBYTES: u32 = 10_000;
 const BASE_BYTES: u64 = 1000 * BASE_KILOBYTES as u64;
 const FELL_BACK: &str = "asking for the whole image";
 
@@ -22,23 +24,24 @@ fn build(node: &Desktop, name: &str) -> Result<()> {
             'COPY noise /' 'COPY {name} /' > Dockerfile
         build {IMAGE}"#
     );
-    script(node, "layers", &text).map(drop)
+    script(node, "layers", &text)?;
+    enter(node, IMAGE)
 }
 
-pub fn grow(node: &Desktop, name: &str) -> Result<()> {
-    add_layer(node, IMAGE, IMAGE, name, 100)
+fn grow(node: &Desktop, name: &str) -> Result<()> {
+    add_layer(node, TAG, IMAGE, name, 100)
 }
 
 /// Returns the bytes that the node has received, and checks that it can save the whole image.
 fn copy(node: &Desktop, name: &str) -> Result<u64> {
     let bytes = bytes_to_run(node, IMAGE, name)?;
     println!("{name}: {bytes} bytes to {}", node.name());
-    let saved: u64 = node.exec(&format!("docker save {IMAGE} | wc -c"))?.ok()?.trim().parse()?;
+    let saved: u64 = node.exec(&format!("docker save {TAG} | wc -c"))?.ok()?.trim().parse()?;
     ensure!(saved > BASE_BYTES, "{name}: {} saves only {saved} bytes", node.name());
     Ok(bytes)
 }
 
-pub fn copies_whole(node: &Desktop, name: &str) -> Result<()> {
+fn copies_whole(node: &Desktop, name: &str) -> Result<()> {
     let bytes = copy(node, name)?;
     ensure!(bytes > BASE_BYTES, "{name}: {} received only {bytes} bytes", node.name());
     Ok(())
@@ -74,7 +77,7 @@ fn full_a_partial_copy_is_passed_on_whole_and_in_part() -> Result<()> {
         copies_whole(classic, "first")?;
         build(one, "second")?;
         copies_little(two, "second")?;
-        let id = |node: &Desktop| node.docker(&format!("image inspect -f '{{{{.Id}}}}' {IMAGE}"))?.ok();
+        let id = |node: &Desktop| node.docker(&format!("image inspect -f '{{{{.Id}}}}' {TAG}"))?.ok();
         ensure!(id(one)? == id(two)?, "a copy within the containerd store has another id");
 
         grow(classic, "third")?;
@@ -97,13 +100,14 @@ fn full_confined_nodes_receive_only_missing_layers_of_shared_images() -> Result<
     on_bench(3, |bench| {
         let host = bench.desktop(1);
         switch_engine(bench.desktop(2), &new_docker)?;
+        host.start_daemon(&Up::default())?;
+        bench.assembled(&[1])?;
         add_layer(host, "busybox", IMAGE, "first", BASE_KILOBYTES)?;
         let private = host.dir().join("private.tar");
         host.docker(&format!("tag {IMAGE} private:1"))?.ok()?;
         host.docker(&format!("save -o '{}' private:1", private.display()))?.ok()?;
-        host.start_daemon(&Up::default())?;
         bench.each_of(&[2, 3], |node| {
-            node.load(&private)?;
+            node.load_own(&private)?;
             node.start_daemon(&Up::default().arg("--confine"))
         })?;
         bench.assembled(&[1, 2, 3])?;
@@ -129,7 +133,7 @@ fn full_a_failed_partial_copy_is_repeated_whole() {
             let copied = scope.spawn(|| copies_whole(node, "second"));
             let fetches = || node.daemon_log().matches("fetching an image from another node").count();
             poll(SOON, "the second transfer", || Ok((fetches() > 1).then_some(())))?;
-            node.docker(&format!("image rm {IMAGE}"))?.ok()?;
+            node.docker(&format!("image rm {TAG}"))?.ok()?;
             holder.exec("tc qdisc del dev eth0 root")?.ok()?;
             copied.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })?;

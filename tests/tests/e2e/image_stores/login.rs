@@ -5,14 +5,14 @@ use crate::images::publish;
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Bench, LOGIN};
 
-/// Both users have `edit` in one namespace. Only ann has logged in, first into a file and then through a helper.
+/// Each user has a namespace. Only ann has logged in, first into a file and then through a helper.
 const PRIVATE: &str = r#"
-for who in ann ben; do gaggle kubeconfig --user $who --role edit -n default > $who.kubeconfig; mkdir $who; done
+for who in ann ben; do gaggle kubeconfig --user $who --role edit > $who.kubeconfig; mkdir $who; done
 run() { DOCKER_CONFIG=$1 gaggle --kubeconfig $1.kubeconfig map --image $registry/$2 -o out-$2 --param n=1 -- sh -c 'wc -c < /noise # {n}'; }
 echo $password | docker --config ann login --username $user --password-stdin $registry
 ok run ann one:1; says 'with your Docker login' '1 done'
-exits 1 run ben two:1; says 'cannot get the image' "docker login $registry"
-[ -z "$(gaggle get secrets -o name)" ]
+exits 1 run ben one:1; says 'cannot get the image' "docker login $registry"
+[ -z "$(gaggle get secrets -n ann -o name)" ]
 
 echo '{"credsStore": "test"}' > ann/config.json
 printf '#!/bin/sh\n[ "$1 $(cat)" = "get %s" ] && cat %s/answer\n' $registry $PWD > docker-credential-test; chmod +x docker-credential-test

@@ -1,7 +1,7 @@
 //! One node with Docker's containerd image store beside nodes with its classic one. They give one image different IDs.
 
 mod builds;
-pub mod layers;
+mod layers;
 mod login;
 
 use crate::images::publish;

@@ -45,6 +45,12 @@ fn every_route_of_the_daemon_is_judged() -> Result<()> {
     Ok(())
 }
 
+/// Ben has built, run and loaded images of the same name.
+const ANN_AGAIN: &str = r#"
+ok ann gaggle map --image analysis:1 -o cuts in -- cat /notes '{input}'; says '0 done, 1 up to date'
+ok docker run --rm --network none analysis:1 cat /notes; says ann-marker
+"#;
+
 #[test]
 fn logins_are_not_root_and_are_kept_apart() {
     on_bench(2, |bench| {
@@ -59,9 +65,10 @@ fn logins_are_not_root_and_are_kept_apart() {
         }
         std::fs::write(two.dir().join("home/people/judged.txt"), read("judged.txt")?)?;
         run(one, &read("ann.sh")?)?;
-        for part in ["routes.sh", "apart.sh", "not_root.sh"] {
+        for part in ["routes.sh", "apart.sh", "images.sh", "not_root.sh"] {
             run(two, &read(part)?)?;
         }
+        run(one, ANN_AGAIN)?;
         run(one, &read("sharing.sh")?)
     });
 }
@@ -71,7 +78,8 @@ const BEFORE_UPGRADE: &str = r#"
 mkdir -p /run/site; echo site > /run/site/file
 echo dataset > f; $old volume create data; $old volume put f data:; kubectl annotate pvc data gaggle.dev/shared-with-
 ann sh -c 'echo ann-marker > in'; ann $old map --image busybox -o out in -- cat {input}
-ann $old run service --image busybox -- sleep 600
+build service:1 service; ann $old run service --image service:1 -- sleep 600
+build thesis:1 ann-marker
 gaggle wait pod/service --for=condition=Ready
 "#;
 

@@ -20,3 +20,9 @@ pod() {
         terminationGracePeriodSeconds: 0, containers: [{${4:-} name: c, image: busybox, command: [sh, -c, '$2']}]}}"
 }
 succeeds() { bens_kubectl wait "pod/$1" '--for=jsonpath={.status.phase}=Succeeded' --timeout=60s; }
+# build TAG TEXT makes an image whose file /notes has the text.
+build() {
+    docker run --name build --network none busybox sh -c "echo $2 > /notes"
+    docker commit build "$1"
+    docker rm build
+}

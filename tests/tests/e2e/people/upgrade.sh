@@ -19,3 +19,8 @@ exits 1 ben gaggle volume ls gaggle-map:
 ok ben gaggle volume get data:f -; says dataset
 ok ann gaggle map --image busybox -o out in -- cat '{input}'; says '0 done, 1 up to date'
 is ann-marker /var/lib/"$ann"/out/in
+
+# The image that a stored pod names stays with its namespace, and no other is listed.
+images() { gaggle image ls > ~/said; grep 'service:1 .* default$' ~/said; }
+soon images; never_says thesis
+ok ben gaggle image ls; never_says service:1

@@ -2,13 +2,11 @@
 //! data directories and in a running cluster. A running cluster of the [latest] release is upgraded in the same way.
 
 use super::{kill_and_pack, latest, reports_no_damage, require_released_binary, tar};
-use crate::image_stores::layers::{BASE_KILOBYTES, IMAGE, copies_whole, grow};
 use crate::secrets;
 use crate::skim::{finish, root};
 use anyhow::{Context, Result, ensure};
 use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
 use gaggle_tests::kube::{SOON, deployment};
-use gaggle_tests::layers::add_layer;
 use nix::sys::signal::Signal;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -327,20 +325,24 @@ fn full_a_guest_waits_until_the_leader_is_upgraded() -> Result<()> {
     Ok(())
 }
 
+/// `gaggle map` runs a new build of this node's on the node `$other`.
+const BUILT_HERE: &str = r#"
+docker commit -c "ENV BUILD=for-$other" $(docker create busybox) ana:1
+ok $program map --image ana:1 --on kubernetes.io/hostname=$other -o out --param n=1 -- sh -c 'echo $BUILD # {n}'
+is for-$other out/n-1
+"#;
+
 #[test]
-fn full_the_latest_release_sends_and_receives_whole_images() -> Result<()> {
-    let released = released_binary(latest::RELEASE, "GAGGLE_LATEST_BINARY")?;
+fn full_a_run_has_its_own_build_on_nodes_of_both_releases() -> Result<()> {
+    let released = released_binary("5dd21d6e", "GAGGLE_0_4_BINARY")?;
     on_bench(2, |bench| {
         let [old, new] = [1, 2].map(|index| bench.desktop(index));
         old.start_daemon_from(&released, &Up::default())?;
         new.start_daemon(&Up::default())?;
         bench.assembled(&[1, 2])?;
-        add_layer(old, "busybox", IMAGE, "first", BASE_KILOBYTES)?;
-        copies_whole(new, "first")?;
-        grow(old, "second")?;
-        copies_whole(new, "second")?;
-        grow(new, "third")?;
-        copies_whole(old, "third")
+        let on_old = format!("program='{}' other=d2{BUILT_HERE}", released.display());
+        crate::commands::script(old, "builds", &on_old)?;
+        crate::commands::script(new, "builds", &format!("program=gaggle other=d1{BUILT_HERE}")).map(drop)
     });
     Ok(())
 }

@@ -18,7 +18,7 @@ const ON_THE_HOST: &[Line] = &[
         "kubectl get pod bound -o jsonpath={.status}",
         &["Failed", "the node is confined", "Change the pod"],
     ),
-    line("kubectl get pod private -o jsonpath={.status}", &["ImageNotShared", "gaggle image load"]),
+    line("kubectl get pod private -o jsonpath={.status}", &["ErrImagePull", "gaggle image load"]),
     line("kubectl get pod shadowed web --no-headers | grep -c Running", &["2"]),
     line("kubectl expose pod web --type=NodePort --port=80", &[]),
     line("kubectl describe service web", &["confined nodes serve only its cluster IP"]),
@@ -34,7 +34,7 @@ const ON_THE_HOST: &[Line] = &[
         &[],
     ),
     without("gaggle image ls", &["shadowed:1"], &["private:1"]),
-    refused("gaggle image rm private:1", &["the image is its owner's"]),
+    refused("gaggle image rm private:1", &["the cluster has no image"]),
     refused("gaggle resume --kubeconfig guest.kubeconfig", &["only from its own machine"]),
     refused("gaggle down --kubeconfig guest.kubeconfig", &["only from its own machine"]),
     refused("echo | gaggle image load - --kubeconfig guest.kubeconfig", &["only from its own machine"]),
@@ -54,7 +54,7 @@ const OWNERS_SERVER: &[Line] = &[
 fn protects_its_machine(bench: &Bench) -> Result<()> {
     let [host, guest] = [1, 2].map(|index| bench.desktop(index));
     let image = |label: &str, names| bench.image(&Image { label: label.into(), ..Image::named(names) });
-    guest.load(&image("owner's", &["private:1", "shadowed:1"])?)?;
+    guest.load_own(&image("owner's", &["private:1", "shadowed:1"])?)?;
     host.load(&image("cluster's", &["web:1"])?)?;
     host.load(&image("newer", &["shadowed:1"])?)?;
     host.start_daemon(&Up::default())?;

@@ -70,7 +70,7 @@ fn invited(code: &str) -> Up {
 fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
     on_bench(3, |bench| {
         let [host, guest, third] = [1, 2, 3].map(|index| bench.desktop(index));
-        host.docker("tag busybox room:1")?.ok()?;
+        host.docker("tag busybox gaggle.internal/all/room:1")?.ok()?;
         host.start_daemon(&Up::default().arg("--cap-processes=false"))?;
         bench.assembled(&[1])?;
         let peer = format!("--peer={}", host.address());

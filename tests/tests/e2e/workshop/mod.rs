@@ -132,7 +132,7 @@ fn inputs(bench: &Bench) -> Result<PathBuf> {
 fn guests_behind_nat_work_together_and_vanish_at_once() {
     in_a_room(3, |bench| {
         let (host, laptop, dir) = (bench.desktop(1), bench.desktop(2), inputs(bench)?);
-        laptop.load(&bench.image(&Image { label: "built".into(), ..Image::named(&["laptop:1"]) })?)?;
+        laptop.load_own(&bench.image(&Image { label: "built".into(), ..Image::named(&["laptop:1"]) })?)?;
         for index in [3, 4] {
             let serve = "echo serving on $(hostname); exec httpd -f -h /etc";
             laptop.apply(&pod_on(&format!("web{index}"), Some(&format!("d{index}")), "laptop:1", serve))?;
@@ -147,7 +147,7 @@ fn guests_behind_nat_work_together_and_vanish_at_once() {
             )],
         )?;
         bench.wait_until(SOON, "the host to copy the image", || {
-            Ok(host.docker("inspect laptop:1")?.success().then_some(()))
+            Ok(host.docker("inspect gaggle.internal/ns/default/laptop:1")?.success().then_some(()))
         })?;
         map_without_the_guests(bench, &dir, &[2, 3, 4], &["d2", "d3", "d4"].map(String::from))?;
         play(host, &dir, &[AFTER_THE_GUESTS, INVITING].concat())?;

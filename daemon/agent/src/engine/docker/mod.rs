@@ -163,6 +163,17 @@ impl Docker {
         let host = self.host.clone();
         move |error| translate::error(&host, error)
     }
+
+    /// A client whose requests carry a registry's credentials.
+    fn client_with(&self, credentials: Option<&Credentials>) -> bollard::Docker {
+        let client = self.client.clone();
+        let Some(shown) = credentials.and_then(translate::registry_auth) else { return client };
+        let version = client.client_version();
+        client.with_request_modifier(move |mut request| {
+            request.headers_mut().insert(translate::REGISTRY_AUTH, shown.clone());
+            translate::versioned(request, version)
+        })
+    }
 }
 
 fn stuck(host: &str) -> EngineError {
@@ -477,6 +488,19 @@ impl Engine for Docker {
             .map_err(self.error_of())
     }
 
+    async fn registry_digest(
+        &self,
+        tag: &str,
+        credentials: Option<&Credentials>,
+    ) -> Result<String, EngineError> {
+        let found =
+            self.client_with(credentials).inspect_registry_image(tag, None).await.map_err(self.error_of())?;
+        found
+            .descriptor
+            .digest
+            .ok_or_else(|| EngineError::Refused(format!("the registry gives no digest of {tag}")))
+    }
+
     fn pull(
         &self,
         image: &str,
@@ -486,15 +510,7 @@ impl Engine for Docker {
             return copy;
         }
         let options = CreateImageOptions { from_image: Some(image.to_owned()), ..Default::default() };
-        let mut client = self.client.clone();
-        if let Some(shown) = credentials.and_then(translate::registry_auth) {
-            let version = client.client_version();
-            client = client.with_request_modifier(move |mut request| {
-                request.headers_mut().insert(translate::REGISTRY_AUTH, shown.clone());
-                translate::versioned(request, version)
-            });
-        }
-        let pull = client.create_image(Some(options), None, None);
+        let pull = self.client_with(credentials).create_image(Some(options), None, None);
         pull.map_ok(translate::progress).map_err(self.error_of()).boxed()
     }
 

@@ -3,8 +3,8 @@
 use super::layout::{Blob, survey};
 use super::{StoredImage, complete, shared_count};
 use crate::engine::{Engine, EngineError, Image, ImageDetails};
+use crate::images::Catalog;
 use crate::images::archive::filter;
-use crate::images::{Access, Catalog};
 use gaggle_base::pods::ByteStream;
 use gaggle_sched::scheduler::familiar;
 use std::cmp::Reverse;
@@ -122,7 +122,7 @@ impl LocalLayers {
 
     /// A confined node does not tell which layers its owner's images have.
     fn is_shared(&self, image: &Image) -> bool {
-        let is_shared = |name: &String| self.catalog.access(&familiar(name), &image.id) != Access::Private;
+        let is_shared = |name: &String| self.catalog.is_shared(&familiar(name), &image.id);
         !self.catalog.confinement.is_confined() || image.names.iter().any(is_shared)
     }
 }

@@ -101,7 +101,7 @@ fn a_pod_that_was_to_be_killed_and_was_not_ends_as_its_program_does() {
 fn a_pod_whose_engine_went_before_it_had_begun_begins_anew_in_place() {
     let mut world = World::new(containers(&["a"], "Never"));
     world.make_it_a_jobs();
-    world.images = ImageIndex::new(&[]);
+    world.images = ImageIndex::pulled(&[]);
     world.pulls_fail = true;
     world.rest();
     end_sandbox(&mut world);

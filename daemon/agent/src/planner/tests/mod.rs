@@ -65,7 +65,7 @@ impl World {
                 memory_bytes: 8 << 30,
                 ..Desktop::default()
             },
-            images: ImageIndex::new(&[image]),
+            images: ImageIndex::pulled(&[image]),
             observed: vec![],
             memory: Memory::new(at(0)),
             now: at(0),
@@ -225,4 +225,25 @@ fn waiting(status: &PodStatus, name: &str) -> String {
 fn condition<'s>(status: &'s PodStatus, type_: &str) -> &'s str {
     let conditions = status.conditions.as_ref().unwrap();
     &conditions.iter().find(|condition| condition.type_ == type_).unwrap().status
+}
+
+impl ImageIndex {
+    /// Images that the agent has pulled.
+    fn pulled(images: &[Image]) -> Self {
+        let mut index = Self::new(images);
+        let catalog = std::sync::Arc::make_mut(&mut index.catalog);
+        for (image, name) in images.iter().flat_map(|image| image.names.iter().map(move |name| (image, name)))
+        {
+            let details = crate::engine::ImageDetails { id: image.id.clone(), ..Default::default() };
+            let name = gaggle_sched::scheduler::familiar(name);
+            catalog.record(
+                &Default::default(),
+                &name,
+                &details,
+                crate::images::Arrival::Pulled,
+                Timestamp::UNIX_EPOCH,
+            );
+        }
+        index
+    }
 }

@@ -172,7 +172,7 @@ fn a_changed_image_restarts_its_container_only() {
         digests: vec![],
         bytes: 1,
     };
-    world.images = ImageIndex::new(&[image("1"), image("2")]);
+    world.images = ImageIndex::pulled(&[image("1"), image("2")]);
     world.rest();
     let names: Vec<_> = world.starts.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["a", "b", "a"]);

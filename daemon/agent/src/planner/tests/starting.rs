@@ -104,7 +104,7 @@ fn a_failed_pull_backs_off_and_recovers() {
     assert_eq!(plan.wake_at, Some(at(10)));
     world.pulls_fail = false;
     let image = Image { id: "sha256:o".into(), names: vec!["other:1".into()], digests: vec![], bytes: 1 };
-    world.images = ImageIndex::new(&[image]);
+    world.images = ImageIndex::pulled(&[image]);
     assert_eq!(world.rest().phase.as_deref(), Some("Running"));
 }
 
@@ -114,7 +114,7 @@ fn an_image_that_is_named_by_tag_and_digest_is_found_again() {
     spec["containers"][0]["image"] = json!("docker.io/library/nginx:1.25@sha256:00");
     let mut world = World::new(spec);
     let (names, digests) = (vec!["nginx:1.25".into()], vec!["nginx@sha256:00".into()]);
-    world.images = ImageIndex::new(&[Image { id: "sha256:n".into(), names, digests, bytes: 1 }]);
+    world.images = ImageIndex::pulled(&[Image { id: "sha256:n".into(), names, digests, bytes: 1 }]);
     let plan = world.plan();
     assert!(!plan.actions.iter().any(|action| matches!(action, Action::Pull { .. })), "{:?}", plan.actions);
     assert_eq!(world.rest().phase.as_deref(), Some("Running"));

@@ -81,7 +81,7 @@ fn an_image_is_told_as_what_it_can_be_pulled_as() {
     assert_eq!(container(&world.rest(), "main").image_id, "docker://sha256:app", "no registry has it");
     let digests = vec!["lab/app@sha256:01".into(), "app@sha256:00".into()];
     let image = Image { id: "sha256:app".into(), names: vec!["app:1".into()], digests, bytes: 1 };
-    world.images = ImageIndex::new(&[image]);
+    world.images = ImageIndex::pulled(&[image]);
     let told = "docker-pullable://app@sha256:00";
     assert_eq!(container(&world.rest(), "main").image_id, told);
     // What the engine has lost was told before.

@@ -7,12 +7,18 @@ use crate::spec::ImageWish;
 use tokio::sync::{mpsc, oneshot};
 
 impl Agent {
-    /// Gets an image as for a pod with these credentials and this `imagePullPolicy`.
+    /// Gets an image for a namespace alone, as for a pod with these credentials and this `imagePullPolicy`.
     ///
     /// # Errors
     /// What the registry and the other nodes answered, or that Docker does not answer.
-    pub async fn pull_image(&self, name: &str, credentials: Credentials, policy: &str) -> Result<(), String> {
-        self.get_image(name, vec![credentials], policy).await
+    pub async fn pull_image(
+        &self,
+        namespace: &str,
+        name: &str,
+        credentials: Credentials,
+        policy: &str,
+    ) -> Result<(), String> {
+        self.get_image(&self.builds.catalog().private_tag(namespace, name), vec![credentials], policy).await
     }
 
     /// In a lab, gets the machine's present build of a tag. Elsewhere, and if the machine has none, it does nothing.
@@ -33,7 +39,7 @@ impl Agent {
         let (reports, _) = mpsc::channel(1);
         let _permit = pulls.at_once.acquire().await.map_err(|error| error.to_string())?;
         pulls.find(&wish, policy, &reports).await?;
-        self.builds.publish().await;
+        self.builds.publish(&*pulls.engine).await;
         Ok(())
     }
 }

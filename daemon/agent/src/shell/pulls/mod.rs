@@ -1,13 +1,13 @@
 //! The order in which the sources of an image are tried.
 //!
-//! 1. Peers that have the current build or are fetching it, unless the policy is Always and the build is a user's.
+//! 1. Another tag on this node, or peers that have the current build or are fetching it, unless the policy is Always and the build is a user's.
 //! 2. The registry, briefly, unless the policy is Never. With Always also after a copy, whose layers it need not send.
 //! 3. The image on this node, if it is the current build.
 //! 4. Peers, if they were not asked.
 //! 5. Any build on this node or a peer, unless the current one is required.
 //! 6. The registry again, patiently, if it was only slow.
 //!
-//! A [`Seed`] is made on this node instead, and no registry is asked for an environment.
+//! A [`Seed`] is made on this node instead. No registry is asked for an environment, or for what the administrator has loaded.
 //!
 //! An image for another architecture counts as absent, unless the node has an emulator for it.
 
@@ -21,12 +21,12 @@ use crate::ImagePeers;
 use crate::engine::{Engine, EngineError, ImageDetails};
 use crate::environments::{Seed, Seeds};
 use crate::images::{
-    Access, Arrival, BUILT_FOR, Builds, Stage, check_architecture, digest_alias, is_tracked,
+    Arrival, BUILT_FOR, Builds, Stage, check_architecture, digest_alias, is_tracked, remove_tag,
 };
 use crate::planner::ImageIndex;
 use crate::spec::{ImageWish, place_of};
 use gaggle_sched::environments;
-use gaggle_sched::images::{NO_BUILD, Published};
+use gaggle_sched::images::{NO_BUILD, Published, names};
 use gaggle_sched::scheduler::familiar;
 use registry::{NO_ANSWER, REGISTRY_SILENCE, lacks_variant};
 use std::collections::BTreeMap;
@@ -118,7 +118,7 @@ impl Pulls {
         if !lacks_variant(&why) && !why.contains(BUILT_FOR) && !self.builds.is_only_for_others(name) {
             return why;
         }
-        self.builds.report_unusable(name).await;
+        self.builds.report_unusable(&*self.engine, &names::origin(name)).await;
         format!("{NO_BUILD} ({}): {why}", self.builds.catalog().architecture)
     }
 
@@ -206,9 +206,10 @@ impl Pull<'_> {
                  `gaggle image load FILE`",
                 build.id
             ),
-            None => "`gaggle image load FILE` adds an image without a registry".to_owned(),
+            None => "Without a registry, run the command on the desktop that has the image, or use `gaggle image load FILE`"
+                .to_owned(),
         };
-        let image = &self.wish.image;
+        let image = self.wish.origin();
         Err(format!(
             "failed to pull image \"{image}\": the registry: {refused}; the other nodes: {peers}. {remedy}"
         ))
@@ -230,11 +231,14 @@ impl Pull<'_> {
 
     /// Pulls the image from its registry.
     async fn download(&self, answer_within: Duration) -> Result<(), String> {
-        let (registry, _) = place_of(&self.wish.image);
+        let (registry, _) = place_of(&self.wish.origin());
         if self.policy == "Never" {
             return Err("not asked, since imagePullPolicy is Never".to_owned());
         }
-        if environments::is_saved(self.name) {
+        if names::is_for_all(self.name) {
+            return Err("not asked, since the administrator has loaded the image".to_owned());
+        }
+        if names::is_internal(&self.wish.origin()) {
             return Err("not asked, since the image was made in this cluster".to_owned());
         }
         if self.present && self.required().is_none() && self.pulls.is_silent(&registry) {
@@ -244,7 +248,10 @@ impl Pull<'_> {
         let before = self.pulls.engine.image_details(self.name).await.ok();
         self.reach(Stage::Asking);
         let pulled = self.pulls.ask_with_each(self.wish, &registry, answer_within, self.reports).await;
-        pulled.inspect_err(|_| self.reach(Stage::Searching))?;
+        let pulled = pulled.inspect_err(|_| self.reach(Stage::Searching))?;
+        if pulled != self.tag() {
+            self.pulls.engine.tag_image(&pulled, &self.tag()).await.map_err(|error| error.to_string())?;
+        }
         if let Some(before) = before {
             self.keep_equal(&before).await.map_err(|error| error.to_string())?;
         }
@@ -280,33 +287,32 @@ impl Pull<'_> {
     /// Docker pulls an image that has no variants whatever its architecture.
     async fn check_pulled(&self) -> Result<(), String> {
         let Pulls { builds, engine, .. } = self.pulls;
-        let image = engine.image_details(self.name).await.map_err(|error| error.to_string())?;
+        let image = engine.image_details(&self.tag()).await.map_err(|error| error.to_string())?;
         let checked = builds.catalog().check_runs(&image.architecture);
-        // The catalog keeps pods from starting a tag, but knows no image that is named by its digest. One that was here
-        // before may be the owner's.
-        if checked.is_err() && !is_tracked(self.name) && !self.present {
-            engine.remove_image(self.name).await.map_err(|error| error.to_string())?;
+        // The catalog keeps pods from starting a tag, but knows no image that is named by its digest.
+        if checked.is_err() && !is_tracked(self.name) {
+            remove_tag(&**engine, &self.tag()).await.map_err(|error| error.to_string())?;
         }
         checked
     }
 
-    /// Fails on a confined node if the name is one of the owner's tags. Docker is asked, since it has more spellings of a
-    /// name than [`familiar`] knows.
+    /// Fails if the desktop's users have the tag. Docker is asked, since it has more spellings of a name than [`familiar`]
+    /// knows.
     async fn check_tag_is_free(&self) -> Result<(), String> {
-        let catalog = self.pulls.builds.catalog();
-        if !catalog.confinement.is_confined() || digest_alias(self.name).is_some() {
+        if names::is_internal(self.name) {
             return Ok(());
         }
         match self.pulls.engine.image_details(self.name).await {
             Err(EngineError::NotFound(_)) => Ok(()),
             Err(error) => Err(error.to_string()),
-            Ok(image) if is_tracked(self.name) && catalog.access(self.name, &image.id) == Access::Full => {
-                Ok(())
-            }
-            Ok(_) => {
-                Err("the node is confined, and does not replace its owner's image of that name".to_owned())
-            }
+            Ok(image) if self.pulls.builds.catalog().is_shared(self.name, &image.id) => Ok(()),
+            Ok(_) => Err("the desktop has an image of its own under that name".to_owned()),
         }
+    }
+
+    /// The tag that the image gets.
+    fn tag(&self) -> String {
+        digest_alias(self.name).unwrap_or_else(|| self.name.to_owned())
     }
 
     fn reach(&self, stage: Stage) {
@@ -315,6 +321,6 @@ impl Pull<'_> {
 
     async fn record(&self, arrival: Arrival) -> Result<String, String> {
         let Pulls { builds, engine, .. } = self.pulls;
-        builds.record(&**engine, self.name, arrival).await.map_err(|error| error.to_string())
+        builds.record(&**engine, &self.tag(), arrival).await.map_err(|error| error.to_string())
     }
 }

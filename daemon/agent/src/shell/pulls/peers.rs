@@ -1,13 +1,13 @@
 //! Copies of images from other nodes: each holder is tried until one's archive loads and can run here. A holder whose partial
 //! archive fails is tried again for the whole image.
 
-use super::{PROGRESS_EVERY, Pull, Report};
+use super::{PROGRESS_EVERY, Pull, Pulls, Report};
 use crate::images::{
-    Arrival, ImageArchive, ImageRequest, LocalLayers, Stage, check_architecture, digest_alias, without_names,
+    Arrival, ImageArchive, ImageRequest, LocalLayers, Stage, check_architecture, without_names,
 };
 use futures::{StreamExt, TryStreamExt};
 use gaggle_base::pods::ByteStream;
-use gaggle_sched::images::Build;
+use gaggle_sched::images::{Build, names, pinned_name};
 use gaggle_sched::scheduler::familiar;
 use tokio::time::Instant;
 
@@ -16,8 +16,21 @@ const MAX_HOLDERS: usize = 3;
 
 impl Pull<'_> {
     pub(super) async fn copy(&self, build: Option<&Build>) -> Result<(), String> {
-        let architecture = self.pulls.builds.catalog().architecture.clone();
-        let request = ImageRequest { name: self.name.to_owned(), architecture, build: build.cloned() };
+        let Pulls { builds, engine, .. } = self.pulls;
+        self.check_tag_is_free().await?;
+        if let Some((build, id)) = build.zip(builds.find_current(self.name)) {
+            let tagged = builds.add_tag(&**engine, &id, self.name, Arrival::Copied(build.clone())).await;
+            return tagged.map_err(|error| error.to_string());
+        }
+        let architecture = builds.catalog().architecture.clone();
+        // Peers have a public build under its plain tag, which their archive must not move here.
+        let by_id = build.filter(|_| builds.source(self.name) != self.name);
+        let request = match by_id {
+            Some(build) => {
+                ImageRequest { name: pinned_name(self.name, &build.id), architecture, build: None }
+            }
+            None => ImageRequest { name: self.name.to_owned(), architecture, build: build.cloned() },
+        };
         let (mut tried, mut problems) = (Vec::new(), Vec::new());
         let mut local = LocalLayers::new(self.pulls.engine.clone(), self.pulls.builds.catalog());
         let mut fallbacks = 0;
@@ -30,8 +43,9 @@ impl Pull<'_> {
             let Ok(Some(mut archive)) = found.map_err(|why| problems.push(why)) else { break };
             let node = archive.node.clone();
             archive.bytes = local.complete(&node, archive.bytes);
+            archive.offer.build = by_id.cloned().or(archive.offer.build);
             self.reach(Stage::Receiving);
-            let Err(why) = self.load(archive, &request.architecture).await else { return Ok(()) };
+            let Err(why) = self.load(archive, &request).await else { return Ok(()) };
             self.reach(Stage::Searching);
             problems.push(format!("{node}: {why}"));
             if local.fall_back(&node) {
@@ -50,20 +64,22 @@ impl Pull<'_> {
         Err(if problems.is_empty() { "none has it".to_owned() } else { problems.join("; ") })
     }
 
-    async fn load(&self, archive: ImageArchive, architecture: &str) -> Result<(), String> {
+    async fn load(&self, archive: ImageArchive, request: &ImageRequest) -> Result<(), String> {
         let engine = &self.pulls.engine;
         let bytes = self.with_progress(archive.bytes, archive.offer.bytes);
-        let is_confined = self.pulls.builds.catalog().confinement.is_confined();
-        let bytes = if is_confined { without_names(bytes) } else { bytes };
+        // The desktop's users may take a plain tag during the transfer.
+        let keeps_name = names::is_internal(self.name)
+            && names::digest_of(&request.name).is_none()
+            && !self.pulls.builds.catalog().confinement.is_confined();
+        let bytes = if keeps_name { bytes } else { without_names(bytes) };
         let names = engine.load(bytes).await.map_err(|error| error.to_string())?;
-        let alias = digest_alias(self.name);
-        let loaded = names.iter().find(|name| is_confined || alias.is_some() || familiar(name) == self.name);
+        let loaded = names.iter().find(|name| !keeps_name || familiar(name) == self.name);
         let loaded = loaded.ok_or("its archive does not contain the image")?;
         let details = engine.image_details(loaded).await.map_err(|error| error.to_string())?;
         // Older nodes send an image of any architecture.
-        if let Err(why) = check_architecture(&details.architecture, architecture) {
-            // Without a name, it cannot be told from an equal image of the owner's.
-            if !is_confined {
+        if let Err(why) = check_architecture(&details.architecture, &request.architecture) {
+            // Without a name, it cannot be told from an equal image of the desktop's.
+            if keeps_name {
                 engine
                     .remove_image(loaded)
                     .await
@@ -71,17 +87,11 @@ impl Pull<'_> {
             }
             return Err(why);
         }
-        if is_confined && alias.is_none() && loaded != self.name {
+        if !keeps_name {
             self.check_tag_is_free().await?;
-            engine.tag_image(loaded, self.name).await.map_err(|error| error.to_string())?;
+            engine.tag_image(loaded, &self.tag()).await.map_err(|error| error.to_string())?;
         }
-        match alias {
-            Some(alias) => engine.tag_image(loaded, &alias).await.map_err(|error| error.to_string()),
-            None => self
-                .record(archive.offer.build.map_or(Arrival::CopiedUnversioned, Arrival::Copied))
-                .await
-                .map(drop),
-        }
+        self.record(archive.offer.build.map_or(Arrival::CopiedUnversioned, Arrival::Copied)).await.map(drop)
     }
 
     fn with_progress(&self, bytes: ByteStream, total: u64) -> ByteStream {

@@ -2,10 +2,10 @@
 
 use super::{PROGRESS_EVERY, Pulls, Report};
 use crate::engine::{Credentials, EngineError};
-use crate::images::Stage;
+use crate::images::{Stage, repository};
 use crate::spec::ImageWish;
 use futures::StreamExt;
-use gaggle_sched::scheduler::familiar;
+use gaggle_sched::images::names;
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -25,19 +25,19 @@ const REGISTRY_REST: Duration = Duration::from_secs(60);
 const REGISTRIES: usize = 64;
 
 impl Pulls {
-    /// Shows the registry one credential after the other until it gives the image.
+    /// Shows the registry one credential after the other until it gives the image. Returns what Docker calls that.
     pub(super) async fn ask_with_each(
         &self,
         wish: &ImageWish,
         registry: &str,
         answer_within: Duration,
         reports: &mpsc::Sender<Report>,
-    ) -> Result<(), String> {
+    ) -> Result<String, String> {
         let Some((first, others)) = wish.credentials.split_first() else {
             return self.ask_registry(wish, None, registry, answer_within, reports).await;
         };
         let mut refused = match self.ask_registry(wish, Some(first), registry, answer_within, reports).await {
-            Ok(()) => return Ok(()),
+            Ok(name) => return Ok(name),
             Err(why) => vec![why],
         };
         for credentials in others {
@@ -46,7 +46,7 @@ impl Pulls {
                 break;
             }
             match self.ask_registry(wish, Some(credentials), registry, answer_within, reports).await {
-                Ok(()) => return Ok(()),
+                Ok(name) => return Ok(name),
                 Err(why) if refused.contains(&why) => {}
                 Err(why) => refused.push(why),
             }
@@ -61,23 +61,32 @@ impl Pulls {
         registry: &str,
         answer_within: Duration,
         reports: &mpsc::Sender<Report>,
-    ) -> Result<(), String> {
-        let mut pull = self.engine.pull(&familiar(&wish.image), credentials);
+    ) -> Result<String, String> {
+        let mut name = wish.origin();
+        // A pull by tag would move that tag. A lab's nodes have no tags but gaggle's.
+        if name != wish.image && names::digest_of(&name).is_none() && !self.builds.catalog().has_source {
+            let digest =
+                tokio::time::timeout(answer_within, self.engine.registry_digest(&name, credentials)).await;
+            let digest = digest.map_err(|_| self.note_silence(registry, answer_within))?;
+            name = format!(
+                "{}@{}",
+                repository(&name),
+                digest.map_err(|error| self.note_failure(registry, &error))?
+            );
+        }
+        let mut pull = self.engine.pull(&name, credentials);
         let mut layers: BTreeMap<String, (u64, u64)> = BTreeMap::new();
         let (mut patience, mut noted) = (answer_within, Instant::now());
         loop {
             let line = match tokio::time::timeout(patience, pull.next()).await {
                 Ok(Some(line)) => line,
-                Ok(None) => return Ok(()),
-                Err(_) => {
-                    self.keep_silent(registry);
-                    return Err(format!("{registry} {NO_ANSWER} {} s", patience.as_secs()));
-                }
+                Ok(None) => return Ok(name),
+                Err(_) => return Err(self.note_silence(registry, patience)),
             };
             match line {
                 Ok(progress) => {
                     patience = REGISTRY_SILENCE;
-                    self.builds.fetches().reach(&familiar(&wish.image), Stage::Receiving);
+                    self.builds.fetches().reach(&wish.image, Stage::Receiving);
                     if let (Some(current), Some(total)) = (progress.current_bytes, progress.total_bytes)
                         && progress.status == "Downloading"
                     {
@@ -96,16 +105,25 @@ impl Pulls {
                         let _ = reports.send(Report::PullProgress { wish, current, total }).await;
                     }
                 }
-                Err(error) => {
-                    if is_network(&error) {
-                        self.keep_silent(registry);
-                    } else {
-                        self.has_spoken(registry);
-                    }
-                    return Err(error.to_string());
-                }
+                Err(error) => return Err(self.note_failure(registry, &error)),
             }
         }
+    }
+
+    /// Returns the message.
+    fn note_silence(&self, registry: &str, waited: Duration) -> String {
+        self.keep_silent(registry);
+        format!("{registry} {NO_ANSWER} {} s", waited.as_secs())
+    }
+
+    /// Returns the message.
+    fn note_failure(&self, registry: &str, error: &EngineError) -> String {
+        if is_network(error) {
+            self.keep_silent(registry);
+        } else {
+            self.has_spoken(registry);
+        }
+        error.to_string()
     }
 
     pub(super) fn is_silent(&self, registry: &str) -> bool {

@@ -1,18 +1,16 @@
 //! A confined node and objects that no API validated. Its Node has no label that says so.
 
+use super::images::Holders;
 use super::*;
 use crate::engine::{Found, RunState};
 use crate::identity::{Owner, Role, VOLUMES};
-use crate::{ImageArchive, ImageOffer, ImageRequest};
-use futures::StreamExt;
-use gaggle_base::pods::ByteStream;
-use gaggle_sched::images::{self, Build, PINS};
+use gaggle_sched::images::names;
 
 fn confined() -> Bench {
     confined_with(Arc::new(NoPeers))
 }
 
-/// The owner has had `app:1` since before the node started. Pods use `job:1`, which a registry has.
+/// Pods use `job:1`, which a registry has.
 fn confined_with(peers: Arc<dyn ImagePeers>) -> Bench {
     let bench = bench_as(Confinement::Confined, peers);
     bench.engine.state().registry.push("job:1".into());
@@ -37,13 +35,8 @@ impl Bench {
         assert!(self.engine.ids(pod, "main").is_empty(), "{pod} still has a container");
     }
 
-    fn id_of(&self, image: &str) -> String {
+    pub(super) fn id_of(&self, image: &str) -> String {
         self.engine.state().images[image].id.clone()
-    }
-
-    async fn offers(&self, name: &str) -> bool {
-        let request = ImageRequest { name: name.into(), architecture: String::new(), build: None };
-        self.agent.offer_image(&request).await.unwrap().is_some()
     }
 }
 
@@ -183,63 +176,10 @@ fn only_a_pods_own_docker_volumes_are_removed_with_it() {
 }
 
 #[tokio::test]
-async fn the_owners_earlier_images_are_private_until_loaded() {
-    let bench = confined();
-    bench.group.pod("named", one("app:1"));
-    bench.group.until("named", "refused", |status| reason(status) == "ImageNotShared").await;
-    bench.group.pod("by-alias", one("app@1"));
-    bench.group.pod("by-pin", one("job:1"));
-    let pins = json!({"job:1": {"amd64": "app:1"}}).to_string();
-    bench.group.change("by-pin", |pod| pod["metadata"]["annotations"] = json!({PINS: pins}));
-    for pod in ["by-alias", "by-pin"] {
-        bench.group.until(pod, "failing to pull", |status| reason(status) == "ErrImagePull").await;
-    }
-    for name in ["app:1", "x@app:1"] {
-        assert!(!bench.offers(name).await, "{name}");
-    }
-    assert!(
-        bench.agent.image_builds().is_empty() && !bench.agent.images().borrow().contains(&"app:1".into())
-    );
-    assert!(bench.group.view.read(|store| images::current(store, "app:1", "amd64")).is_none());
-
-    bench.agent.load_image(futures::stream::iter([Ok("app:1".into())]).boxed()).await.unwrap();
-    bench.group.until_phase("named", "Running").await;
-    bench.engine.add_image("built:1");
-    assert!(bench.offers("app:1").await && bench.offers("built:1").await);
-    assert!(bench.agent.remove_image("built:1").await.unwrap_err().contains("confined"));
-}
-
-/// A peer whose every archive names the owner's tag.
-struct Retagging;
-
-#[async_trait::async_trait]
-impl ImagePeers for Retagging {
-    async fn fetch(&self, _: &str) -> Result<Option<ByteStream>, String> {
-        unreachable!()
-    }
-
-    async fn fetch_build(&self, _: &ImageRequest, _: &[String]) -> Result<Option<ImageArchive>, String> {
-        let manifest = json!([{"Config": "new", "RepoTags": ["app:1"]}]).to_string();
-        let mut header = tar::Header::new_gnu();
-        header.set_size(manifest.len() as u64);
-        let mut archive = tar::Builder::new(Vec::new());
-        archive.append_data(&mut header, "manifest.json", manifest.as_bytes()).unwrap();
-        let bytes = futures::stream::iter([archive.into_inner()]).boxed();
-        Ok(Some(ImageArchive { node: "bob".into(), offer: ImageOffer::default(), bytes }))
-    }
-}
-
-#[tokio::test]
-async fn the_clusters_builds_run_without_moving_the_owners_tags() {
-    let bench = confined_with(Arc::new(Retagging));
-    let build = Build { id: "sha256:new".into(), architecture: "amd64".into(), version: 1, required: true };
-    let own = [("app:1", &build)].into();
-    bench.group.view.write(|store| store.apply(&images::publish(store, "bob", &own).into())).unwrap();
-    for (pod, image) in [("same-tag", "app:1"), ("other-tag", "tool:1")] {
-        bench.group.pod(pod, one(image));
-        assert_eq!(bench.image_id_of(pod).await, "sha256:new");
-    }
-    assert!(bench.agent.remove_image("app:1").await.unwrap_err().contains("confined"));
-    assert_eq!(bench.id_of("app:1"), "sha256:app:1");
-    assert_eq!(bench.agent.remove_image("tool:1").await, Ok(true));
+async fn a_peers_archive_moves_no_tag_of_the_owners() {
+    let bench = confined_with(Arc::new(Holders(&["own:1=new"])));
+    bench.engine.add_build("own:1", "own");
+    bench.group.pod("job", one(&names::for_all("tool:1")));
+    assert_eq!(bench.image_id_of("job").await, "sha256:new");
+    assert_eq!(bench.id_of("own:1"), "sha256:own");
 }

@@ -1,17 +1,27 @@
 //! Which build of a tag runs, and where it comes from.
 
 use super::*;
-use crate::{ImageArchive, ImageOffer, ImageRequest};
+use crate::{Audience, ImageArchive, ImageOffer, ImageRequest};
 use futures::StreamExt;
 use gaggle_base::pods::ByteStream;
-use gaggle_sched::images::{self, Build};
+use gaggle_sched::images::{self, Build, names};
 use std::time::Duration;
 
-/// Nodes that each send one archive, whatever they are asked for.
-struct Holders(&'static [&'static str]);
+/// The tag of the image that every bench has.
+pub(super) const APP: &str = "gaggle.internal/all/app:1";
 
-fn archive(text: &str) -> ByteStream {
-    futures::stream::iter([Ok(text.into())]).boxed()
+/// Nodes that each send one archive, whatever they are asked for.
+pub(super) struct Holders(pub &'static [&'static str]);
+
+/// `text` is `NAME=ID`.
+pub(super) fn archive(text: &str) -> ByteStream {
+    let (name, id) = text.split_once('=').unwrap();
+    let manifest = json!([{"Config": id, "RepoTags": [name]}]).to_string();
+    let mut header = tar::Header::new_gnu();
+    header.set_size(manifest.len() as u64);
+    let mut archive = tar::Builder::new(Vec::new());
+    archive.append_data(&mut header, "manifest.json", manifest.as_bytes()).unwrap();
+    futures::stream::iter([archive.into_inner()]).boxed()
 }
 
 #[async_trait::async_trait]
@@ -36,7 +46,7 @@ impl ImagePeers for Holders {
 
 impl Bench {
     async fn until_current(&self, id: &str, node: &str) {
-        let current = || self.group.view.read(|store| images::current(store, "app:1", "amd64"));
+        let current = || self.group.view.read(|store| images::current(store, APP, "amd64"));
         self.until_engine(id, |_| {
             current().is_some_and(|now| now.build.id.ends_with(id) && now.node == node)
         })
@@ -48,8 +58,13 @@ impl Bench {
         self.until_current("app:1", NODE).await;
         let build =
             Build { id: "sha256:new".into(), architecture: "amd64".into(), version: 1 << 60, required };
-        let own = [("app:1", &build)].into();
+        let own = [(APP, &build)].into();
         self.group.view.write(|store| store.apply(&images::publish(store, "bob", &own).into())).unwrap();
+    }
+
+    pub(super) async fn load(&self, text: &str) {
+        self.agent.engine().wait_for(|state| state.problem.is_none()).await.unwrap();
+        self.agent.load_image(archive(text), "default", Audience::All).await.unwrap();
     }
 
     pub(super) async fn image_id_of(&self, pod: &str) -> String {
@@ -58,7 +73,7 @@ impl Bench {
         self.engine.state().containers[&id].image_id.clone()
     }
 
-    async fn pull_error(&self, pod: &str) -> String {
+    pub(super) async fn pull_error(&self, pod: &str) -> String {
         self.group.until(pod, "failing to pull", |status| reason(status) == "ErrImagePull").await.to_string()
     }
 }
@@ -66,14 +81,14 @@ impl Bench {
 #[tokio::test]
 async fn a_tag_rebuilt_elsewhere_is_fetched_under_every_policy() {
     for policy in ["IfNotPresent", "Always", "Never"] {
-        let bench = bench_with(Arc::new(Holders(&["app:1=new"])));
+        let bench = bench_with(Arc::new(Holders(&["gaggle.internal/all/app:1=new"])));
         bench.rebuilt_elsewhere(true).await;
         let mut spec = one("app:1");
         spec["containers"][0]["imagePullPolicy"] = json!(policy);
         bench.group.pod("job", spec);
         assert_eq!(bench.image_id_of("job").await, "sha256:new", "{policy}");
         bench.until_current("new", "bob").await;
-        bench.engine.add_build("app:1", "newer");
+        bench.engine.add_build(APP, "newer");
         bench.until_current("newer", NODE).await;
     }
 }
@@ -87,8 +102,8 @@ async fn nothing_runs_in_place_of_a_required_build_until_another_is_loaded() {
     bench.restart();
     bench.group.pod("job", one("app:1"));
     let error = bench.pull_error("job").await;
-    assert!(error.contains("is on node bob") && error.contains("a different build"), "{error}");
-    bench.agent.load_image(archive("app:1")).await.unwrap();
+    assert!(error.contains("is on node bob") && error.contains("the administrator has loaded"), "{error}");
+    bench.load("app:1=app:1").await;
     assert_eq!(bench.image_id_of("job").await, "sha256:app:1");
 }
 
@@ -109,22 +124,22 @@ async fn an_unusable_copy_is_removed_and_the_next_holder_is_asked() {
     assert!(bench.pull_error("job").await.contains("built for arm64, not amd64"));
     assert!(!bench.engine.state().images.contains_key("tool:1"));
 
-    let bench = bench_with(Arc::new(Holders(&["tool:1=arm64", "other:1", "tool:1=good"])));
+    let bench = bench_with(Arc::new(Holders(&["tool:1=arm64", "tool:1=good"])));
     bench.group.pod("job", one("tool:1"));
     assert_eq!(bench.image_id_of("job").await, "sha256:good");
 }
 
 #[tokio::test]
 async fn an_image_pinned_by_digest_is_copied_and_passed_on() {
-    let bench = bench_with(Arc::new(Holders(&["sha256:nameless=nameless"])));
+    let bench = bench_with(Arc::new(Holders(&["x:1=nameless"])));
     bench.group.pod("job", one("tool:1@sha256:00"));
     assert_eq!(bench.image_id_of("job").await, "sha256:nameless");
     let request = |architecture: &str| ImageRequest {
-        name: "tool@sha256:00".into(),
+        name: names::private("default", "tool@sha256:00"),
         architecture: architecture.into(),
         build: None,
     };
-    assert_eq!(bench.agent.offer_image(&request("amd64")).await.unwrap().unwrap().name, "tool:sha256-00");
+    assert_eq!(bench.agent.offer_image(&request("amd64")).await.unwrap().unwrap().name, "sha256:nameless");
     assert!(bench.agent.offer_image(&request("arm64")).await.is_err());
 }
 
@@ -140,11 +155,6 @@ async fn a_slow_registry_is_waited_for_when_no_node_has_the_image() {
 impl Bench {
     fn add_node(&self) {
         self.group.put("nodes", "", NODE, json!({"metadata": {"name": NODE, "uid": "n"}}));
-    }
-
-    async fn load_foreign_tool(&self) {
-        self.agent.engine().wait_for(|state| state.problem.is_none()).await.unwrap();
-        self.agent.load_image(archive("tool:1=arm64")).await.unwrap();
     }
 
     fn lists_as_unusable(&self, names: &[&str]) -> bool {
@@ -187,13 +197,13 @@ async fn a_local_image_for_another_architecture_waits_for_a_native_build() {
     for policy in ["IfNotPresent", "Always", "Never"] {
         let bench = bench();
         bench.add_node();
-        bench.load_foreign_tool().await;
+        bench.load("tool:1=arm64").await;
         let mut spec = one("tool:1");
         spec["containers"][0]["imagePullPolicy"] = json!(policy);
         bench.group.pod("job", spec.clone());
         bench.waits_for_a_build("job").await;
         assert!(bench.lists_as_unusable(&["tool:1"]), "{policy}");
-        bench.agent.load_image(archive("tool:1=native")).await.unwrap();
+        bench.load("tool:1=native").await;
         bench.group.pod("next", spec);
         assert_eq!(bench.image_id_of("next").await, "sha256:native", "{policy}");
     }
@@ -205,9 +215,11 @@ async fn a_waiting_pod_starts_only_when_its_image_is_built_for_this_node() {
     bench.group.pod("job", one("tool:1"));
     bench.pull_error("job").await;
     bench.engine.add_build("tool:1", "arm64");
+    bench.agent.enter_image("default", "tool:1").await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(bench.engine.ids("job", "main").is_empty());
     bench.engine.add_build("tool:1", "native");
+    bench.agent.enter_image("default", "tool:1").await.unwrap();
     assert_eq!(bench.image_id_of("job").await, "sha256:native");
 }
 
@@ -216,7 +228,7 @@ async fn a_node_with_an_emulator_runs_local_and_pulled_images_of_that_architectu
     let bench = bench();
     bench.engine.state().emulated.insert("arm64".into());
     bench.engine.state().registry.push("pulled:arm64".into());
-    bench.load_foreign_tool().await;
+    bench.load("tool:1=arm64").await;
     for (pod, image) in [("local", "tool:1"), ("pulled", "pulled:arm64")] {
         bench.group.pod(pod, one(image));
         assert!(bench.image_id_of(pod).await.ends_with("arm64"));
@@ -226,15 +238,15 @@ async fn a_node_with_an_emulator_runs_local_and_pulled_images_of_that_architectu
 #[tokio::test]
 async fn a_confined_node_does_not_start_its_owners_image_of_another_architecture() {
     let bench = bench_as(Confinement::Confined, Arc::new(NoPeers));
-    bench.load_foreign_tool().await;
+    bench.load("tool:1=arm64").await;
     bench.group.pod("job", one("tool:1"));
     bench.waits_for_a_build("job").await;
 }
 
 #[tokio::test]
 async fn a_local_image_for_another_architecture_gives_way_to_a_peers() {
-    let bench = bench_with(Arc::new(Holders(&["tool:1=native"])));
-    bench.load_foreign_tool().await;
+    let bench = bench_with(Arc::new(Holders(&["gaggle.internal/all/tool:1=native"])));
+    bench.load("tool:1=arm64").await;
     bench.group.pod("job", one("tool:1"));
     assert_eq!(bench.image_id_of("job").await, "sha256:native");
 }
@@ -243,21 +255,19 @@ async fn a_local_image_for_another_architecture_gives_way_to_a_peers() {
 async fn a_pull_for_another_architecture_does_not_supersede_a_users_build() {
     let bench = bench();
     let build = Build { id: "theirs".into(), architecture: "arm64".into(), version: 1, required: true };
-    let own = [("tool:arm64", &build)].into();
+    let tag = names::private("default", "tool:arm64");
+    let own = [(tag.as_str(), &build)].into();
     bench.group.view.write(|store| store.apply(&images::publish(store, "bob", &own).into())).unwrap();
     bench.engine.state().registry.push("tool:arm64".into());
     bench.group.pod("job", one("tool:arm64"));
     bench.waits_for_a_build("job").await;
-    assert_eq!(
-        bench.group.view.read(|store| images::current(store, "tool:arm64", "arm64")).unwrap().build,
-        build
-    );
+    assert_eq!(bench.group.view.read(|store| images::current(store, &tag, "arm64")).unwrap().build, build);
 }
 
 #[tokio::test]
 async fn an_environment_expires_two_weeks_after_the_last_pod_that_names_it() {
     let bench = bench();
-    let [used, unused] = ["used", "unused"].map(|uid| gaggle_sched::environments::image_name("lab", uid));
+    let [used, unused] = ["used", "unused"].map(|uid| gaggle_sched::environments::image_name("default", uid));
     bench.engine.add_image(&used);
     bench.engine.add_image(&unused);
     bench.group.pod("task", one(&used));
@@ -268,7 +278,7 @@ async fn an_environment_expires_two_weeks_after_the_last_pod_that_names_it() {
         builds.sync(&bench.engine).await.unwrap();
         builds.expire(&bench.engine, today + Duration::from_secs(day * 86_400)).await;
         let images = crate::planner::ImageIndex::new(&bench.engine.images().await.unwrap());
-        ["app:1", &used, &unused].map(|name| images.find(name).is_some())
+        [APP, &used, &unused].map(|name| images.find(name).is_some())
     };
     assert_eq!([left_on(0).await, left_on(14).await], [[true; 3]; 2]);
     assert_eq!(left_on(15).await, [true, true, false]);

@@ -5,6 +5,7 @@ mod confinement;
 mod hooks;
 mod identities;
 mod images;
+mod ownership;
 mod pods;
 mod pressure;
 mod starts;
@@ -69,6 +70,7 @@ fn start(
         dns: vec![],
         dns_search: vec![],
         api: None,
+        is_personal: false,
     };
     let engine = engine.clone();
     let connector: Connector = Arc::new(move || {

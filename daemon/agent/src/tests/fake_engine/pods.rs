@@ -1,9 +1,9 @@
 //! Pods, and an engine that is slow, goes, or is stuck.
 
+use super::images::{APP, archive};
 use super::*;
 use crate::engine::ContainerSpec;
 use crate::tests::group::log_of;
-use futures::StreamExt;
 use gaggle_base::pods::{ByteStream, Ended, LogOptions, Output, PodRef, ProcessOptions, Stdio, StreamError};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -74,8 +74,7 @@ async fn an_image_of_no_registry_comes_from_a_peer_once() {
     impl ImagePeers for Peer {
         async fn fetch(&self, image: &str) -> Result<Option<ByteStream>, String> {
             self.0.fetch_add(1, Ordering::SeqCst);
-            let archive = image.as_bytes().to_vec();
-            Ok(Some(futures::stream::iter([Ok(archive)]).boxed()))
+            Ok(Some(archive(&format!("{image}=skim"))))
         }
     }
     let peer = Arc::new(Peer(AtomicUsize::new(0)));
@@ -167,13 +166,12 @@ async fn unexplained_containers_go_only_when_the_view_is_current_and_never_those
     bench.group.pod("goes", one("app:1"));
     bench.group.until_phase("stays", "Running").await;
     bench.group.until_phase("goes", "Running").await;
-    let foreign =
-        ContainerSpec { name: "somebody's".into(), image: "app:1".into(), ..ContainerSpec::default() };
+    let foreign = ContainerSpec { name: "somebody's".into(), image: APP.into(), ..ContainerSpec::default() };
     let foreign = bench.engine.create(&foreign).await.unwrap();
     let mut labels = bench.engine.inspect(&bench.engine.ids("goes", "main")[0]).await.unwrap().labels;
     labels.insert("gaggle.dev/cluster".into(), "another".into());
     let neighbour =
-        ContainerSpec { name: "neighbour".into(), image: "app:1".into(), labels, ..ContainerSpec::default() };
+        ContainerSpec { name: "neighbour".into(), image: APP.into(), labels, ..ContainerSpec::default() };
     let neighbour = bench.engine.create(&neighbour).await.unwrap();
     bench.agent.stop().await;
     bench.group.vanish("goes");
@@ -257,7 +255,7 @@ async fn a_container_left_half_made_is_made_again() {
     bench.engine.exit(&bench.engine.ids("web", "main")[0], 1);
     labels.insert("gaggle.dev/restart-count".into(), "1".into());
     let name = format!("gaggle_main_web_default_{}_1", &pod.uid.replace('-', "")[..8]);
-    let half = ContainerSpec { name, image: "app:1".into(), labels, ..ContainerSpec::default() };
+    let half = ContainerSpec { name, image: APP.into(), labels, ..ContainerSpec::default() };
     bench.engine.create(&half).await.unwrap();
     bench.restart();
     let again = |status: &Value| {

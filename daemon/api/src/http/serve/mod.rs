@@ -54,6 +54,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 pub struct Visitor {
     is_known: Arc<AtomicBool>,
     is_local: bool,
+    is_own_address: bool,
 }
 
 impl Visitor {
@@ -65,6 +66,11 @@ impl Visitor {
     /// Whether the connection came over the loopback, and so from a process on this machine.
     pub fn is_local(&self) -> bool {
         self.is_local
+    }
+
+    /// Whether it came from the address that it went to. That includes the requests that this daemon sends for workflows.
+    pub(crate) fn is_own_address(&self) -> bool {
+        self.is_own_address
     }
 
     fn is_known(&self) -> bool {
@@ -115,8 +121,11 @@ pub async fn serve(
                 if let Err(error) = keep_alive(&stream) {
                     tracing::debug!(%error, %from, "failed to enable TCP keepalive; a dead client may not be detected");
                 }
-                let visitor =
-                    Visitor { is_local: from.ip().to_canonical().is_loopback(), ..Visitor::default() };
+                let visitor = Visitor {
+                    is_local: from.ip().to_canonical().is_loopback(),
+                    is_own_address: stream.local_addr().is_ok_and(|to| to.ip() == from.ip()),
+                    ..Visitor::default()
+                };
                 let connection =
                     connection(stream, visitor, acceptor.clone(), router.clone(), shutdown.clone());
                 let abort = abort.clone();

@@ -121,7 +121,7 @@ impl Call<'_> {
             Vec::new(),
             TOKEN_SECONDS,
         );
-        Ok(Client { api: self.api.clone(), authorization: format!("Bearer {}", issued.token) })
+        Ok(Client { api: self.api.clone(), authorization: format!("Bearer {}", issued.token), visitor: None })
     }
 
     fn kind(&self, flags: &ResourceFlags, manifest: &Value) -> Result<Arc<Kind>, String> {

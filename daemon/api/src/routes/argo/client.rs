@@ -1,5 +1,6 @@
 //! Calls to this node's own API, which pass the same authentication and authorization as any other.
 
+use crate::http::serve::Visitor;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, header};
@@ -21,6 +22,8 @@ pub struct Client {
     pub api: Router,
     /// The value of the Authorization header.
     pub authorization: String,
+    /// The connection of the person for whom it acts.
+    pub visitor: Option<Visitor>,
 }
 
 /// An HTTP status code and a message.
@@ -69,6 +72,8 @@ impl Client {
     ) -> Result<Response, Refusal> {
         let request = Request::builder().method(method).uri(path).header(header::USER_AGENT, "argo");
         let request = request.header(header::AUTHORIZATION, &self.authorization).header(name, value);
+        let request =
+            self.visitor.clone().into_iter().fold(request, |request, visitor| request.extension(visitor));
         let request = request.body(if body.is_null() { Body::empty() } else { body.to_string().into() });
         let Ok(response) = self.api.clone().oneshot(request.map_err(|error| error.to_string())?).await;
         let status = response.status();

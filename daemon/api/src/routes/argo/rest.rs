@@ -31,6 +31,7 @@ pub fn rest_router(api: Router, tokens: Arc<dyn Authenticate>) -> Router {
 
 async fn answer(
     State(api): State<Router>,
+    visitor: Option<axum::Extension<crate::http::serve::Visitor>>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
@@ -38,7 +39,7 @@ async fn answer(
 ) -> Response {
     let authorization =
         headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default().into();
-    let client = Client { api, authorization };
+    let client = Client { api, authorization, visitor: visitor.map(|visitor| visitor.0) };
     route(&client, method.as_str(), &uri, &headers, &body).await.unwrap_or_else(wire::error)
 }
 

@@ -101,7 +101,7 @@ async fn follow_tag(api: Api<'_>, preflight: &Preflight<'_>, mut image: Image) -
                 .is_ok_and(|known| known.is_ok())
         {
             api.events.note(format!(
-                "using the cluster's build of {name}, which its registry does not have; `docker pull` on a node replaces it"
+                "using the cluster's build of {name}, which its registry does not have; `docker pull` on this node replaces it"
             ));
             continue;
         }

@@ -26,10 +26,11 @@ pub(super) async fn pull(api: Api<'_>, refusal: anyhow::Error) -> Result<()> {
     let login =
         login.with_context(|| format!("{failure} ({refusal:#}), nor use your login for {registry}"))?;
     let Some(login) = login else {
-        let advice = "build it on a node, use `gaggle image load`, or for a private image run";
+        let advice =
+            "run this on the node that has built it, use `gaggle image load`, or for a private image run";
         return Err(refusal.context(format!("{failure}: {advice} `docker login {registry}`")));
     };
-    let advice = "check its name and your `docker login`, or run `docker pull` on a node";
+    let advice = "check its name and your `docker login`, or run `docker pull` on this node";
     request(api, login, "IfNotPresent").await.with_context(|| format!("{failure} with your login: {advice}"))
 }
 

@@ -69,7 +69,7 @@ gaggle kubeconfig --user eve --role edit -n eve > eve.kubeconfig; chown nobody e
 who=eve; ok skim --first 1; says 'installing the packages'; [ "$(environments)" = "$hers" ]
 exits 1 user gaggle volume put -n default eve.lock gaggle-map:environments/; says Forbidden
 exits 1 user gaggle run -n default thief --image $first; says Forbidden
-exits 1 user gaggle image load eve.lock; says Forbidden
+exits 1 user gaggle image load eve.lock -n kube-system; says forbidden
 exits 1 user gaggle image rm ${hers%%[[:space:]]*}; says Forbidden
 who=ann; ok skim; says '3 up to date'; never_says installing
 

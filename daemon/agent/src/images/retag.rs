@@ -1,9 +1,10 @@
-//! A filter that takes the names out of a `docker save` archive and keeps only its first image.
+//! Filters that replace or remove the names in a `docker save` archive.
 //!
-//! `docker load` moves every tag that an archive names. A confined node therefore loads a peer's archive without names, and
-//! sets the one tag itself. The archive is written anew, so that Docker cannot read it differently from this filter.
+//! `docker load` moves every tag that an archive names. So a user's archive gets the cluster's tags first, and a confined node
+//! loads a peer's archive without names. The archive is written anew, so that Docker cannot read it differently from this filter.
 
 use super::archive::{MAX_LIST_BYTES, append_json, filter, header};
+use flate2::read::MultiGzDecoder;
 use gaggle_base::pods::ByteStream;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,12 +15,16 @@ use tar::EntryType;
 /// Docker links a layer that an image has twice. An archive with more links is refused.
 const MAX_LINKS: usize = 1024;
 
-/// An entry of `manifest.json`, without `RepoTags`.
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+/// An entry of `manifest.json`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Manifest {
     config: String,
     layers: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repo_tags: Option<Vec<String>>,
 }
 
 /// `index.json`.
@@ -30,20 +35,56 @@ struct Index {
     manifests: Option<Vec<Descriptor>>,
 }
 
-/// Without `annotations`, which hold the names.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Descriptor {
     media_type: String,
     digest: String,
     size: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    annotations: Option<Annotations>,
 }
 
+#[derive(Serialize, Deserialize)]
+struct Annotations {
+    #[serde(rename = "io.containerd.image.name")]
+    name: Option<String>,
+}
+
+/// Gives the new name for an old one. Without it, only the first image stays, with no name.
+type Rename<'a> = Option<&'a dyn Fn(&str) -> String>;
+
+/// Keeps only the first image.
 pub(crate) fn without_names(archive: ByteStream) -> ByteStream {
-    filter(archive, |from, to| rewrite(from, to))
+    filter(archive, |from, to| rewrite(from, to, None))
 }
 
-fn rewrite(from: impl Read, to: impl Write) -> io::Result<()> {
+/// Keeps only the images that have names. The archive may be gzipped.
+pub(super) fn with_names(
+    archive: ByteStream,
+    rename: impl Fn(&str) -> String + Send + 'static,
+) -> ByteStream {
+    filter(archive, move |from, to| {
+        let mut magic = [0; GZIP_MAGIC.len()];
+        from.read_exact(&mut magic)?;
+        let from = magic.as_slice().chain(from);
+        if magic == GZIP_MAGIC {
+            rewrite(MultiGzDecoder::new(from), to, Some(&rename))
+        } else {
+            rewrite(from, to, Some(&rename))
+        }
+    })
+}
+
+/// Applies `rename` to each image of a list. `names` replaces an image's names, and returns whether it has any.
+fn rename_all<T>(images: &mut Vec<T>, rename: Rename, names: impl Fn(&mut T, Rename) -> bool) {
+    images.retain_mut(|image| names(image, rename) || rename.is_none());
+    if rename.is_none() {
+        images.truncate(1);
+    }
+}
+
+fn rewrite(from: impl Read, to: impl Write, rename: Rename) -> io::Result<()> {
     let mut archive = tar::Archive::new(from);
     let mut out = tar::Builder::new(to);
     let mut links = BTreeMap::new();
@@ -59,12 +100,22 @@ fn rewrite(from: impl Read, to: impl Write) -> io::Result<()> {
             (EntryType::Directory, _) | (EntryType::Regular, "repositories") => {}
             (EntryType::Regular, "manifest.json") => {
                 let mut images: Vec<Manifest> = serde_json::from_reader(entry.take(MAX_LIST_BYTES))?;
-                images.truncate(1);
+                rename_all(&mut images, rename, |image, rename| {
+                    let old = image.repo_tags.take().filter(|tags| !tags.is_empty());
+                    image.repo_tags =
+                        old.zip(rename).map(|(old, rename)| old.iter().map(|name| rename(name)).collect());
+                    image.repo_tags.is_some()
+                });
                 append_json(&mut out, &path, &images)?;
             }
             (EntryType::Regular, "index.json") => {
                 let mut index: Index = serde_json::from_reader(entry.take(MAX_LIST_BYTES))?;
-                index.manifests.iter_mut().for_each(|images| images.truncate(1));
+                rename_all(index.manifests.get_or_insert_default(), rename, |image, rename| {
+                    let old = image.annotations.take().and_then(|annotations| annotations.name);
+                    image.annotations =
+                        old.zip(rename).map(|(old, rename)| Annotations { name: Some(rename(&old)) });
+                    image.annotations.is_some()
+                });
                 append_json(&mut out, &path, &index)?;
             }
             (EntryType::Regular, _) => {
@@ -91,11 +142,14 @@ mod tests {
     use serde_json::json;
 
     /// The entries of the filtered archive, each with its content or target.
-    fn filtered(fill: impl FnOnce(&mut tar::Builder<Vec<u8>>) -> io::Result<()>) -> io::Result<Vec<String>> {
+    fn filtered(
+        rename: Rename,
+        fill: impl FnOnce(&mut tar::Builder<Vec<u8>>) -> io::Result<()>,
+    ) -> io::Result<Vec<String>> {
         let mut archive = tar::Builder::new(Vec::new());
         fill(&mut archive).unwrap();
         let mut out = Vec::new();
-        rewrite(archive.into_inner().unwrap().as_slice(), &mut out)?;
+        rewrite(archive.into_inner().unwrap().as_slice(), &mut out, rename)?;
         let describe = |entry: io::Result<tar::Entry<&[u8]>>| {
             let entry = entry?;
             let head =
@@ -110,7 +164,7 @@ mod tests {
         let image =
             json!({"Config": "c", "Layers": ["a/layer.tar"], "RepoTags": ["own:1"], "repotags": ["own:2"]});
         let listed = json!({"mediaType": "m", "digest": "d", "size": 1, "annotations": {"io.containerd.image.name": "own:1"}});
-        let entries = filtered(|archive| {
+        let entries = filtered(None, |archive| {
             archive.append_link(&mut header(EntryType::Symlink, 0), "b/layer.tar", "../a/layer.tar")?;
             append_json(archive, "a/layer.tar".as_ref(), &7)?;
             append_json(archive, "repositories".as_ref(), &json!({"own": {"1": "a"}}))?;
@@ -133,10 +187,35 @@ mod tests {
     }
 
     #[test]
+    fn every_name_is_replaced_and_images_without_one_are_left_out() {
+        let images =
+            json!([{"Config": "a"}, {"Config": "b", "RepoTags": ["x:1", "y:1"], "repotags": ["own:2"]}]);
+        let described =
+            |annotations| json!({"mediaType": "m", "digest": "d", "size": 1, "annotations": annotations});
+        let manifests = [
+            described(json!({"org.opencontainers.image.ref.name": "own:2"})),
+            described(
+                json!({"io.containerd.image.name": "x:1", "org.opencontainers.image.ref.name": "own:2"}),
+            ),
+        ];
+        let entries = filtered(Some(&|name| format!("new/{name}")), |archive| {
+            append_json(archive, "manifest.json".as_ref(), &images)?;
+            append_json(archive, "index.json".as_ref(), &json!({"schemaVersion": 2, "manifests": manifests}))
+        });
+        assert_eq!(
+            entries.unwrap(),
+            [
+                r#"manifest.json [{"Config":"b","Layers":null,"RepoTags":["new/x:1","new/y:1"]}]"#,
+                r#"index.json {"schemaVersion":2,"manifests":[{"mediaType":"m","digest":"d","size":1,"annotations":{"io.containerd.image.name":"new/x:1"}}]}"#,
+            ]
+        );
+    }
+
+    #[test]
     fn a_link_cannot_stand_in_for_the_list_of_images() {
         for kind in [EntryType::Symlink, EntryType::Link] {
             let linked =
-                filtered(|archive| archive.append_link(&mut header(kind, 0), "manifest.json", "blob"));
+                filtered(None, |archive| archive.append_link(&mut header(kind, 0), "manifest.json", "blob"));
             assert!(linked.unwrap_err().to_string().contains("unexpected entry"));
         }
     }
@@ -145,9 +224,9 @@ mod tests {
     fn fuzz_image_archives() {
         gaggle_fuzz::run(gaggle_fuzz::archive::seeds(), |bytes| {
             let mut once = Vec::new();
-            if rewrite(&gaggle_fuzz::archive::with_checksums(bytes)[..], &mut once).is_ok() {
+            if rewrite(&gaggle_fuzz::archive::with_checksums(bytes)[..], &mut once, None).is_ok() {
                 let mut twice = Vec::new();
-                rewrite(&once[..], &mut twice).unwrap();
+                rewrite(&once[..], &mut twice, None).unwrap();
                 assert!(once == twice, "the filter reads its own output as another archive");
             }
         });

@@ -3,6 +3,8 @@
 //! Without a registry nothing else says which of two images with one tag is newer. Each node keeps its own
 //! builds on disk and publishes any that is newer than the record, so lost records are simply written again.
 
+pub mod names;
+
 use crate::controller::loaded::{edit_object, set, unset};
 use crate::controller::node::{is_guest, is_guest_named, is_ready};
 use crate::state::{Expect, Index, Key, Object, Resource, Store, Write};
@@ -99,6 +101,14 @@ pub fn current(store: &Store, tag: &str, architecture: &str) -> Option<Published
     record(store, tag)?.get(architecture).cloned()
 }
 
+/// The current builds that a node has published, by tag.
+pub fn published_by<'a>(store: &'a Store, node: &'a str) -> impl Iterator<Item = (String, Build)> + 'a {
+    store.list(&BUILDS, None).filter_map(move |(key, record)| {
+        let record = record.typed::<Record>()?;
+        Some((key.name, record.values().find(|published| published.node == node)?.build.clone()))
+    })
+}
+
 /// The writes that publish a node's newer builds, and withdraw those that it no longer has.
 pub fn publish(store: &Store, node: &str, own: &BTreeMap<&str, &Build>) -> Vec<Write> {
     let recorded = store.list(&BUILDS, None).map(|(key, _)| key.name);
@@ -156,8 +166,8 @@ pub fn publish_unusable(store: &Store, node: &str, images: &[&str]) -> Option<Wr
     })
 }
 
-/// The tags that a node should copy: a user built them on a guest, and a pod names them. The guest's other images are its
-/// owner's business. The first ready host of each architecture does this.
+/// The tags that a node should copy: a user built them on a guest, and a pod names them. The first ready host of each
+/// architecture does this.
 pub fn to_copy_from_guests(store: &Store, node: &str) -> BTreeSet<String> {
     let is_due = |published: &Published| {
         published.build.required
@@ -177,8 +187,9 @@ pub fn to_copy_from_guests(store: &Store, node: &str) -> BTreeSet<String> {
             .spec
             .iter()
             .flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let images =
-            containers.filter_map(|container| container.image.as_deref()).map(crate::scheduler::familiar);
+            containers.filter_map(|container| names::resolve(store, namespace, container.image.as_deref()?));
         named.extend(images.filter(|image| due.contains(image)));
     }
     named
