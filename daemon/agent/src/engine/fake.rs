@@ -45,6 +45,7 @@ pub struct State {
     pub unenforced_memory_cap: Option<u64>,
     /// Containers that neither stop nor can be removed for now.
     pub lingering: Vec<String>,
+    pub frozen: std::collections::BTreeSet<String>,
     /// Starts of containers whose name has this in it fail.
     pub start_fails: Option<String>,
     /// The engine goes when it has started a container whose name has this in it, before it says so.
@@ -302,6 +303,9 @@ impl Engine for FakeEngine {
         const PAUSE: Duration = Duration::from_millis(2);
         let command = command.join(" ");
         self.here()?.calls.push(format!("exec {id} {command}"));
+        if self.here()?.frozen.contains(id) {
+            return Err(EngineError::Conflict(format!("{id} is paused")));
+        }
         while self.here()?.lasting.contains(&command) {
             if !matches!(self.inspect(id).await?.state, RunState::Running { .. }) {
                 return Ok(ExecResult { code: 137, output: String::new() });
@@ -310,6 +314,17 @@ impl Engine for FakeEngine {
         }
         let fails = self.here()?.failing.contains(&command);
         Ok(ExecResult { code: i64::from(fails), output: format!("said by {command}") })
+    }
+
+    /// It takes effect at once, and answers when the container no longer lingers.
+    async fn freeze(&self, id: &str, frozen: bool) -> Result<(), EngineError> {
+        if frozen {
+            self.here()?.frozen.insert(id.to_owned());
+        } else {
+            self.here()?.frozen.remove(id);
+        }
+        self.linger(id).await;
+        Ok(())
     }
 
     async fn talk(&self, id: &str, command: &[String], stdio: Stdio) -> Result<Process, EngineError> {

@@ -39,8 +39,7 @@ impl Shell {
     }
 
     fn watch_health(&mut self, uid: &str) {
-        let is_thawed = |entry: &&super::Entry| !entry.control.is_held && entry.control.frozen.is_empty();
-        let Some(entry) = self.entries.get(uid).filter(is_thawed) else { return };
+        let Some(entry) = self.entries.get(uid).filter(|entry| entry.control.is_thawed()) else { return };
         let Some(spec) = entry.pod().and_then(|pod| pod.spec.as_ref()) else { return };
         let unwatched = entry.containers.values().filter_map(|observed| {
             let Role::Container(name) = &observed.role else { return None };

@@ -41,6 +41,11 @@ pub struct Control {
 }
 
 impl Control {
+    /// Whether probes can run. They would also fail while a freeze that is no longer wanted is under way.
+    pub fn is_thawed(&self) -> bool {
+        !self.is_held && self.frozen.is_empty() && self.changing.is_empty()
+    }
+
     pub fn may_change(&self, id: &str, now: Timestamp) -> bool {
         !self.changing.contains(id) && self.failure.as_ref().is_none_or(|(_, until)| *until <= now)
     }

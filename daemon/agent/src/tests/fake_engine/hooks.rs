@@ -196,3 +196,26 @@ async fn a_pre_stop_hook_is_over_before_the_container_is_asked_to_end() {
     }
     bench.agent.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_that_ends_before_docker_has_answered_fails_no_probe() {
+    let bench = bench();
+    let mut spec = one("app:1");
+    spec["containers"][0]["livenessProbe"] = exec("alive");
+    spec["containers"][0]["livenessProbe"]["failureThreshold"] = json!(1);
+    bench.group.pod("task", spec);
+    bench.group.until_phase("task", "Running").await;
+    let id = bench.engine.ids("task", "main").remove(0);
+    let settle = || tokio::time::sleep(Duration::from_secs(5));
+    bench.engine.state().lingering.push(id.clone());
+    bench.agent.freeze_pods(true);
+    settle().await;
+    assert!(bench.engine.state().frozen.contains(&id));
+    bench.agent.freeze_pods(false);
+    settle().await;
+    bench.engine.state().calls.clear();
+    bench.engine.state().lingering.clear();
+    settle().await;
+    assert_eq!(bench.engine.state().calls, [format!("exec {id} alive")]);
+    assert!(bench.runs("task") && bench.engine.state().frozen.is_empty());
+}
