@@ -42,7 +42,7 @@ pub fn take_phrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Phrase
     replace_process(place, args, &Phrase::new(&args.phrase.join(" "))?)
 }
 
-pub(super) fn from_environment() -> anyhow::Result<Option<Phrase>> {
+fn from_environment() -> anyhow::Result<Option<Phrase>> {
     let read = |variable| -> Result<_, OptionError> {
         let Some(text) = std::env::var_os(variable).filter(|text| !text.is_empty()) else { return Ok(None) };
         Phrase::new(text.to_str().ok_or(OptionError::UnprintablePhrase)?).map(Some)

@@ -409,7 +409,7 @@ pub fn tell(milestone: Milestone) {
     }
 }
 
-pub(super) fn ask_for_phrase() -> anyhow::Result<Phrase> {
+fn ask_for_phrase() -> anyhow::Result<Phrase> {
     let terminal = console::Term::stderr();
     anyhow::ensure!(
         terminal.is_term(),

@@ -4,11 +4,10 @@ mod codes;
 mod downloads;
 mod slide;
 
-use super::{Place, hand_over, saved_options, say, up};
-use crate::app::join::candidates;
+use super::{Place, saved_options, say};
 use crate::datadir::{peek_key, peek_remembered};
 use crate::invitation::AccountTerms;
-use crate::options::{DEFAULT_PEER_PORT, PeerAddress, Phrase, UpOptions, WeakPhrase};
+use crate::options::{DEFAULT_PEER_PORT, PeerAddress, UpOptions};
 use anyhow::{Context, ensure};
 use codes::Invitations;
 use downloads::Downloads;
@@ -20,7 +19,6 @@ use gaggle_sched::confinement::CONFINED_LABEL;
 use gaggle_sched::controller::node::GUEST_LABEL;
 use gaggle_sched::strings::quote;
 use serde_json::Value;
-use slide::Secret;
 use std::path::PathBuf;
 
 /// Invite guests or a host to join, or create accounts for attendees
@@ -30,9 +28,6 @@ use std::path::PathBuf;
 ///
 /// Every machine that joins gets the cluster's key. Its owner can then control the cluster until `gaggle rekey`,
 /// and has root access to every node that is not confined. Guests are confined by default, and hosts are not.
-///
-/// With --ask, --passphrase-file or GAGGLE_PASSPHRASE, the commands hold the passphrase instead. It then stays in each
-/// guest's shell history, so prefer an invitation.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
 pub struct InviteArgs {
@@ -46,19 +41,19 @@ pub struct InviteArgs {
     #[arg(long, value_name = "N", requires = "code", value_parser = clap::value_parser!(u16).range(1..=999))]
     uses: Option<u16>,
     /// List the invitations that have not ended
-    #[arg(long, conflicts_with_all = ["made", "address", "passphrase_file", "ask", "serve"])]
+    #[arg(long, conflicts_with_all = ["made", "address", "serve"])]
     list: bool,
     /// End the invitation whose code begins with these four digits
-    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["list", "made", "address", "passphrase_file", "ask", "serve"])]
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["list", "made", "address", "serve"])]
     revoke: Option<u16>,
     /// The name or address under which laptops reach this node [default: its first address]
     #[arg(long, value_name = "HOST")]
     address: Option<PeerAddress>,
-    /// Read the passphrase from FILE
-    #[arg(long, value_name = "FILE", conflicts_with = "made")]
+    /// Has no effect
+    #[arg(long, hide = true, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
-    /// Ask for the passphrase on the terminal
-    #[arg(long, conflicts_with_all = ["passphrase_file", "made"])]
+    /// Has no effect
+    #[arg(long, hide = true)]
     ask: bool,
     /// Also serve gaggle's packages and node image from DIR, until Ctrl-C
     #[arg(long, value_name = "DIR", conflicts_with = "users")]
@@ -122,17 +117,9 @@ pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
     let open = |dir: &PathBuf| Downloads::open(dir, options.listen.ip(), args.serve_port);
     let downloads = args.serve.as_ref().map(open).transpose()?;
     let urls = downloads.as_ref().map(|downloads| downloads.urls(&host)).transpose()?.unwrap_or_default();
-    let given = if args.guests { None } else { passphrase(&args, &options)? };
-    let secret = match given {
-        Some(phrase) => Secret::Passphrase(phrase.expose().to_owned()),
-        None => {
-            let account = AccountTerms { limits: args.attendees.limits(), seconds: lifetime.as_secs() };
-            Secret::Invitation(
-                invitations()?.create(lifetime, args.uses.unwrap_or(GUEST_USES), Some(account)).await?,
-            )
-        }
-    };
-    say(&slide::text(&peer, &secret, &urls));
+    let account = AccountTerms { limits: args.attendees.limits(), seconds: lifetime.as_secs() };
+    let code = invitations()?.create(lifetime, args.uses.unwrap_or(GUEST_USES), Some(account)).await?;
+    say(&slide::text(&peer, &code.expose(), &urls));
     warn_of_unconfined_hosts(&connection).await?;
     let Some(downloads) = downloads else { return Ok(()) };
     eprintln!("Serving the downloads until Ctrl-C. A firewall must allow TCP port {}.", args.serve_port);
@@ -157,20 +144,4 @@ fn own_key(options: &UpOptions) -> anyhow::Result<ClusterKey> {
 fn first_address(status: &Value, name: &str) -> Option<String> {
     let own = status["nodes"].as_array()?.iter().find(|node| node["name"] == name)?;
     Some(own["addresses"][0].as_str()?.to_owned())
-}
-
-/// The passphrase that was given, if it is this cluster's.
-fn passphrase(args: &InviteArgs, options: &UpOptions) -> anyhow::Result<Option<Phrase>> {
-    let phrase = match &args.passphrase_file {
-        Some(file) => Some(hand_over::read_phrase_file(file)?),
-        None if args.ask => Some(up::ask_for_phrase()?),
-        None => hand_over::from_environment()?,
-    };
-    if phrase.is_some() {
-        let own = own_key(options)?;
-        let given = UpOptions { phrase: phrase.clone(), weak_phrase: WeakPhrase::Allow, ..options.clone() };
-        let fits = candidates(&given)?.iter().any(|key| key.cluster_id() == own.cluster_id());
-        ensure!(fits, "that is not this cluster's passphrase");
-    }
-    Ok(phrase)
 }

@@ -1,25 +1,14 @@
 //! The text for the projector. Pure.
 
-use gaggle_gossip::identity::InvitationCode;
 use gaggle_sched::strings::quote;
 use std::collections::BTreeMap;
 
 const CONTAINER: &str =
     "docker run -d --name gaggle --privileged --cgroupns=private --restart unless-stopped --stop-timeout 60";
 
-/// What admits a laptop.
-pub enum Secret {
-    Passphrase(String),
-    Invitation(InvitationCode),
-}
-
-/// `urls`: where each served file is, by its name.
-pub fn text(peer: &str, secret: &Secret, urls: &BTreeMap<String, String>) -> String {
-    let secret = match secret {
-        Secret::Passphrase(text) => quote(text),
-        Secret::Invitation(code) => format!("--invitation {}", *code.expose()),
-    };
-    let join = format!("--peer {} {secret}", quote(peer));
+/// `code` is an invitation's. `urls`: where each served file is, by its name.
+pub fn text(peer: &str, code: &str, urls: &BTreeMap<String, String>) -> String {
+    let join = format!("--peer {} --invitation {code}", quote(peer));
     let fetch = |ending: &str, then: &str| {
         let files = urls.iter().filter(|(name, _)| name.ends_with(ending));
         files
@@ -49,10 +38,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_of_laptop_gets_its_downloads_and_a_passphrase_stays_one_word() {
+    fn each_kind_of_laptop_gets_its_downloads_and_the_code() {
         let urls = ["gaggle_1_amd64.deb", "gaggle-node-amd64.tgz"]
             .map(|name| (name.into(), format!("http://pc/t/{name}")));
-        let text = text("pc", &Secret::Passphrase("ann's $HOME; five words".into()), &urls.into());
+        let text = text("pc", "1234-code", &urls.into());
         let (native, container) = text.split_once("\n\n").unwrap();
         assert!(
             native.contains(
@@ -62,6 +51,6 @@ mod tests {
         assert!(
             container.contains("  docker load -i gaggle-node-amd64.tgz\n") && !container.contains(".deb")
         );
-        assert_eq!(text.matches(r"--peer pc 'ann'\''s $HOME; five words'").count(), 2, "{text}");
+        assert_eq!(text.matches("--peer pc --invitation 1234-code").count(), 2, "{text}");
     }
 }

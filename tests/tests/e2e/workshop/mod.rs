@@ -94,13 +94,10 @@ const AFTER_THE_GUESTS: &[Line] = &[
 
 /// Typed on the host.
 const INVITING: &[Line] = &[
-    line(
+    without(
         "gaggle invite --data-dir $HOME/../data --address pc7 --passphrase-file $HOME/../phrase",
-        &["sudo gaggle up --guest --peer pc7 walrus-", "docker run"],
-    ),
-    refused(
-        "GAGGLE_PASSPHRASE=other gaggle invite --data-dir $HOME/../data",
-        &["not this cluster's passphrase"],
+        &["sudo gaggle up --guest --peer pc7 --invitation ", "docker run"],
+        &["walrus-"],
     ),
     line("gaggle invite --data-dir $HOME/../data --users 2 --cpu 1 && stat -c %a attendees/*-02.*", &["600"]),
     line("gaggle invite --data-dir $HOME/../data --users 1 --cpu 2 && cp attendees/*-01.* ann", &[]),

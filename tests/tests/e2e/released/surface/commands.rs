@@ -88,6 +88,8 @@ fn surface() -> Result<Surface> {
     let is_accepted = |line: &str| help(&gaggle, line.split(' ')).map(|output| output.status.success());
     ensure!(!is_accepted("up --unknown")? && !is_accepted("top unknown")?, "-h hides wrong spellings");
     surface.add("gaggle invite", is_accepted("invite --users=1 --isolate")?.then_some("--isolate"));
+    surface.add("gaggle invite", is_accepted("invite --ask")?.then_some("--ask"));
+    surface.add("gaggle invite", is_accepted("invite --passphrase-file=f")?.then_some("--passphrase-file="));
     for line in HIDDEN {
         surface.add(&format!("gaggle {line}"), is_accepted(line)?.then_some("accepted"));
     }
