@@ -26,7 +26,7 @@ pub struct RunArgs {
     /// The image
     #[arg(long, value_name = "NAME")]
     image: String,
-    /// An environment variable (may be repeated)
+    /// An environment variable, whose value is kept in a Secret (may be repeated)
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
     env: Vec<(String, String)>,
     /// The pod's labels [default: run=NAME]
@@ -149,9 +149,14 @@ pub async fn run(place: &Place, args: RunArgs) -> Result<()> {
         eprintln!("Unable to use a TTY: standard input is not a terminal");
     }
     let connection = Connection::open(place).await?;
-    let pods = format!("/api/v1/namespaces/{}/pods", args.namespace.resolve(&connection)?);
-    let query = Query::default().with_some("dryRun", args.dry_run.as_ref().map(|_| "All"));
-    let pod = connection.write(Method::POST, &query.on(&pods), JSON, &args.pod()).await?;
+    let namespace = format!("/api/v1/namespaces/{}", args.namespace.resolve(&connection)?);
+    let pods = format!("{namespace}/pods");
+    let pod = if args.env.is_empty() || args.dry_run.is_some() {
+        let query = Query::default().with_some("dryRun", args.dry_run.as_ref().map(|_| "All"));
+        connection.write(Method::POST, &query.on(&pods), JSON, &args.pod()).await?
+    } else {
+        create_with_secret(&connection, &namespace, &args).await?
+    };
     if !args.is_attached() {
         return args.print(&pod);
     }
@@ -167,6 +172,35 @@ pub async fn run(place: &Place, args: RunArgs) -> Result<()> {
         }
     }
     ended
+}
+
+/// Creates the pod, and a Secret with the values of `--env` that goes with it. More people may read a pod than a Secret.
+async fn create_with_secret(connection: &Connection, namespace: &str, args: &RunArgs) -> Result<Value> {
+    // Not every variable's name is a valid key.
+    let keys = || args.env.iter().enumerate().map(|(index, variable)| (index.to_string(), variable));
+    let values: Value = keys().map(|(key, (_, value))| (key, value.as_str())).collect();
+    let metadata = json!({"generateName": format!("{}-env-", args.container())});
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": values});
+    let secret = connection.write(Method::POST, &format!("{namespace}/secrets"), JSON, &secret).await?;
+    let secret = text(&secret["metadata"]["name"]);
+    let path = format!("{namespace}/secrets/{secret}");
+
+    let mut pod = args.pod();
+    let variable =
+        |name, key| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}});
+    pod["spec"]["containers"][0]["env"] = keys().map(|(key, (name, _))| variable(name, key)).collect();
+    let pod = match connection.write(Method::POST, &format!("{namespace}/pods"), JSON, &pod).await {
+        Ok(pod) => pod,
+        Err(error) => {
+            let deleted = connection.write(Method::DELETE, &path, JSON, &json!({})).await;
+            deleted.with_context(|| format!("{error}, and the Secret {secret} is left"))?;
+            return Err(error.into());
+        }
+    };
+    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": args.name, "uid": pod["metadata"]["uid"]});
+    let patch = json!({"metadata": {"ownerReferences": [owner]}});
+    connection.write(Method::PATCH, &path, "application/merge-patch+json", &patch).await?;
+    Ok(pod)
 }
 
 /// Shows the container's first run, and ends as it did.

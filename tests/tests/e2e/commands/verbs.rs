@@ -35,6 +35,10 @@ typed() { (sleep 3; echo 'test -t 0 && echo is-$((6 * 7)); exit 4') | script -qe
 exits 4 typed 'gaggle run shell --image busybox:1.36 -it --rm -- sh'; says is-42
 exits 1 gaggle run none --image absent:1 --image-pull-policy Never --rm; says ErrImageNeverPull
 ok gaggle logs plain; says '$(B) 1'
+ok gaggle get pod plain -o yaml; says secretKeyRef; [ "$(grep -cF '(B)' ~/said)" = 0 ]
+exits 1 gaggle run plain --image busybox:1.36 --env A=again; says 'already exists'
+has_secrets() { [ "$(gaggle get secrets -o name | grep -c plain-env-)" = $1 ]; }
+has_secrets 1; gaggle delete pod plain; soon has_secrets 0
 gaggle run dry --image busybox:1.36 --port 80 --dry-run=client -o yaml | ok gaggle apply --dry-run=server -f -
 "#;
 
