@@ -179,6 +179,13 @@ impl Daemon {
             tell(left.to_string());
         }
         if departure == Departure::Down {
+            if may_erase.is_ok()
+                && let Err(why) = self.agent.remove_cluster_images().await
+            {
+                tell(format!(
+                    "users' images may be left ({why}). List them: docker images | grep gaggle.internal"
+                ));
+            }
             let erased = match may_erase {
                 Ok(()) => self.erase().await,
                 Err(why) => Err(Remains::Everything(why)),

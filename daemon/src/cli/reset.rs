@@ -18,7 +18,7 @@ use std::path::Path;
 /// Erase this node's cluster state and start over
 ///
 /// A running node leaves its cluster first, as with `gaggle down`. Then its containers, keys, saved options, logins'
-/// kubeconfigs, and its copies of objects and shared volumes are deleted. Images stay. If no other node holds some
+/// kubeconfigs, and its copies of objects and shared volumes are deleted. Its own images stay. If no other node holds some
 /// volume data, reset says so and asks again.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = "Example:\n  gaggle reset && gaggle up --ask")]

@@ -269,6 +269,9 @@ fn write(kept: &mut Kept, method: &Method, path: &str, body: Value) -> Response 
     match path {
         // As a daemon that crashes, or one that does not erase itself.
         "/gaggle/v1/leave" => return "handing over\nleft\n".into_response(),
+        "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews" => {
+            return axum::Json(json!({"status": {"allowed": true}})).into_response();
+        }
         "/gaggle/v1/images" => return axum::Json(json!({"loaded": ["web:1"]})).into_response(),
         _ => {}
     }

@@ -36,6 +36,9 @@ fn another_machine_erases_a_node(bench: &Bench) -> Result<()> {
     three.daemon().wait_end(SOON)?;
     ensure!(files(three)? == "lock options.json", "{}", files(three)?);
     three.exec("! ls /var/lib/gaggle-logins/* && ! docker ps --all --quiet | grep .")?.ok()?;
+    three
+        .exec("docker image inspect busybox && ! docker images | grep -E 'gaggle.internal/(ns|all)/'")?
+        .ok()?;
     says(&three.gaggle("down")?.ok()?, "nothing to do")?;
 
     // Its service would start at the next boot, and then its next owner tries.

@@ -4,6 +4,7 @@ use super::catalog::{Arrival, Catalog, Entry, is_tracked, source};
 use super::contents;
 use super::fetches::Fetches;
 use super::holds::{HOLD_FOR, Holds};
+use super::remove::Orphans;
 use crate::engine::{Engine, EngineError, Image, ImageDetails, has_image_source};
 use crate::spec::all_containers;
 use gaggle_base::files::{self, Flush};
@@ -225,6 +226,8 @@ impl Builds {
         mut current: watch::Receiver<bool>,
     ) {
         let mut is_stale = true;
+        let mut images = Vec::new();
+        let mut orphans = Orphans::default();
         loop {
             tokio::select! {
                 () = self.stale.notified() => is_stale = true,
@@ -234,13 +237,16 @@ impl Builds {
             }
             is_stale |= self.view.read(|store| self.catalog().equal_builds(store).next().is_some());
             let Some(engine) = engine.borrow().clone() else { continue };
-            if is_stale && let Err(error) = self.sync(&*engine).await {
+            if is_stale && let Err(error) = self.sync(&*engine).await.map(|listed| images = listed) {
                 tracing::warn!(%error, "failed to list images; will retry");
                 continue;
             }
             is_stale = false;
             if *current.borrow() {
                 self.publish(&*engine).await;
+                self.remove_orphans(&*engine, &mut orphans, &images).await;
+            } else {
+                orphans = Orphans::default();
             }
             self.hold(&*engine, &self.pinned()).await;
             self.release(&*engine, |_, unneeded| unneeded > HOLD_FOR).await;

@@ -117,7 +117,11 @@ impl Builds {
         for (namespace, name) in self.view.read(|store| catalog.to_carry_over(store, &self.node)) {
             let entry = &catalog.tags[&name];
             let private = names::private(&namespace, &name);
-            self.add_tag(engine, &entry.id, &private, Arrival::Copied(entry.build.clone())).await?;
+            match self.add_tag(engine, &entry.id, &private, Arrival::Copied(entry.build.clone())).await {
+                Err(error) if error.is_unreachable() => return Err(error),
+                Err(error) => tracing::warn!(%error, namespace, name, "cannot keep a workload's image"),
+                Ok(()) => {}
+            }
         }
         Ok(())
     }

@@ -6,7 +6,8 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
 pub const NAMESPACE: &str = "default";
-pub const IMAGE: &str = "program:1";
+/// Named by the cluster's tag, which needs no record of its build.
+pub const IMAGE: &str = "gaggle.internal/all/program:1";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {

@@ -1,10 +1,11 @@
 //! Whose an image is: the desktop's, a namespace's, or everybody's.
 
-use super::images::{Holders, archive};
+use super::images::{APP, Holders, archive};
 use super::*;
 use crate::engine::Credentials;
 use crate::{Audience, ImageRequest};
 use gaggle_sched::images::{self, Build, PINS, names};
+use std::time::Duration;
 
 impl Bench {
     /// Builds an image with the desktop's Docker.
@@ -105,7 +106,7 @@ async fn a_rebuild_counts_once_it_is_named_and_a_load_until_the_next_rebuild() {
         assert_eq!(bench.id_of("own:1"), "sha256:second");
     }
     // Versions count milliseconds.
-    tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    tokio::time::sleep(Duration::from_millis(10)).await;
     bench.build("own:1", "third").await;
     name().await;
     assert_eq!(bench.runs_own("c").await, "sha256:third");
@@ -146,4 +147,22 @@ async fn an_image_of_the_last_release_stays_with_the_namespaces_whose_workloads_
     assert_eq!(current(&names::private("ann", "own:1")).unwrap().build.id, "sha256:own");
     assert_eq!(current("own:1"), None);
     bench.keeps_from_default("own").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn images_go_with_their_namespace_and_from_a_node_that_leaves() {
+    let bench = bench();
+    bench.build("own:1", "own").await;
+    bench.group.put("namespaces", "", "ann", json!({"metadata": {"name": "ann"}}));
+    let [anns, bens] = ["ann", "ben"].map(|namespace| names::private(namespace, "own:1"));
+    for namespace in ["ann", "ben"] {
+        bench.agent.enter_image(namespace, "own:1").await.unwrap();
+    }
+    let left = || [&anns, &bens, APP, "own:1"].map(|tag| bench.engine.state().images.contains_key(tag));
+    tokio::time::sleep(Duration::from_secs(50)).await;
+    assert_eq!(left(), [true; 4]);
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert_eq!(left(), [true, false, true, true]);
+    bench.agent.remove_cluster_images().await.unwrap();
+    assert_eq!(left(), [false, false, false, true]);
 }

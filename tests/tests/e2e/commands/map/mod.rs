@@ -60,7 +60,7 @@ mkdir own; chown nobody own
 for place in own/new/out other; do SUDO_UID=$(id -u nobody) ok gaggle --kubeconfig ann map --image tool:1 -o $place extra -- cat {input}; done
 [ "$(stat -c %U own/new own/new/out own/new/out/extra other other/extra | xargs)" = 'nobody nobody nobody root root' ]
 exits 1 gaggle --kubeconfig ann map -n default --image tool:1 -o out extra -- cat {input}; says Forbidden
-exits 1 gaggle --kubeconfig ann image rm tool:1; says Forbidden
+exits 1 gaggle --kubeconfig ann image rm tool:1; says 'no image tool:1 that you may remove'
 "#;
 
 const FAILURES: &str = r#"

@@ -70,7 +70,7 @@ who=eve; ok skim --first 1; says 'installing the packages'; [ "$(environments)" 
 exits 1 user gaggle volume put -n default eve.lock gaggle-map:environments/; says Forbidden
 exits 1 user gaggle run -n default thief --image $first; says Forbidden
 exits 1 user gaggle image load eve.lock -n kube-system; says forbidden
-exits 1 user gaggle image rm ${hers%%[[:space:]]*}; says Forbidden
+exits 1 user gaggle image rm ${hers%%[[:space:]]*}; says 'that you may remove'
 who=ann; ok skim; says '3 up to date'; never_says installing
 
 printf 'greeting\r\nno-such-package==1\r\n' > bad.txt; before=$(pods)
