@@ -76,7 +76,12 @@ fn image(store: &Store, tag: &str, holders: &Holders) -> Value {
         }
         None => json!({"nodes": nodes}),
     });
-    json!({"name": names::origin(tag), "namespace": names::namespace_of(tag), "nodes": holders.keys().collect::<Vec<_>>(), "builds": builds.collect::<Vec<_>>()})
+    json!({
+        "name": names::origin(tag),
+        "namespace": names::namespace_of(tag),
+        "nodes": Vec::from_iter(holders.keys()),
+        "builds": Vec::from_iter(builds),
+    })
 }
 
 #[derive(serde::Deserialize)]
@@ -84,8 +89,8 @@ pub(super) struct Named {
     name: String,
 }
 
-/// The id of an image's build for each architecture: the caller's desktop's, or else the newest. Also its entrypoint and registry digests, if a node that has them answers.
-/// `pulled` has the architectures whose builds came from the registry and have a digest.
+/// The id of an image's build for each architecture: the caller's desktop's, or else the newest. Also its entrypoint and registry
+/// digests, if a node that has them answers. `pulled` has the architectures whose builds came from the registry and have a digest.
 pub(super) async fn current(
     State(state): State<ControlState>,
     peers: Option<Extension<ClusterImages>>,
@@ -159,8 +164,8 @@ pub(super) struct Pull {
     policy: Option<String>,
 }
 
-/// Pulls an image to this node with the caller's login, for their namespace. Answers `{"error": ...}` at the end, with `null` for success. The pull
-/// ends with the connection.
+/// Pulls an image to this node with the caller's login, for their namespace. Answers `{"error": ...}` at the end, with `null` for
+/// success. The pull ends with the connection.
 pub(super) async fn pull(
     State(state): State<ControlState>,
     Path(namespace): Path<String>,

@@ -200,7 +200,12 @@ impl Catalog {
             entry.build.id == current.id
                 || is_current(store, &source, &current, &entry.digests, entry.content.as_deref())
         };
-        self.tags.values().find(is_equal).map(|entry| entry.id.as_str())
+        // A confined node does not reveal which images its owner has.
+        let known = self
+            .tags
+            .iter()
+            .filter(|(tag, entry)| !self.confinement.is_confined() || self.is_shared(tag, &entry.id));
+        known.map(|(_, entry)| entry).find(is_equal).map(|entry| entry.id.as_str())
     }
 
     /// Removes a tag. If it was the cluster's, its build becomes one of the earlier ones.
@@ -287,8 +292,12 @@ impl Catalog {
 
 /// The tag whose record names the build for `tag`. A namespace that has no build of its own takes the public one.
 pub fn source(store: &Store, tag: &str, architecture: &str) -> String {
-    let has_none = names::namespace_of(tag).is_some() && images::current(store, tag, architecture).is_none();
-    if has_none { names::origin(tag) } else { tag.to_owned() }
+    let public = names::origin(tag);
+    // A pod can spell a tag of its namespace whose origin is another namespace's tag.
+    let takes_public = names::namespace_of(tag).is_some()
+        && !names::is_internal(&public)
+        && images::current(store, tag, architecture).is_none();
+    if takes_public { public } else { tag.to_owned() }
 }
 
 /// Whether an image with these digests and this content is the tag's `current` build.

@@ -134,8 +134,8 @@ impl Catalog {
         let Some((own, tag)) = own.zip(self.resolve(store, namespace, name)) else { return false };
         let here = self.tags.get(&tag).filter(|_| tag != name);
         let current = images::current(store, &tag, &own.build.architecture).map(|current| current.build);
-        if let Some(here) = here.filter(|here| here.id == own.id) {
-            return current.is_some_and(|current| current.supersedes(&here.build));
+        if here.is_some_and(|here| here.id == own.id) && self.missing(store, &tag, Some(&own.id)).is_none() {
+            return false;
         }
         // A user's own build gives way only to a later load. A mere copy gives way to any later build.
         let is_loaded = names::is_for_all(&tag) || here.is_some_and(|here| here.loaded);

@@ -9,6 +9,7 @@ use crate::skim::{finish, root};
 use anyhow::{Result, ensure};
 use gaggle_tests::bench::{Desktop, on_bench, poll};
 use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_tests::layers::enter;
 use nix::sys::signal::Signal;
 use std::process::Command;
 use std::time::Duration;
@@ -61,10 +62,11 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
         let [both, copied, left, later, again] = ["both", "copied", "left", "later", "again"]
             .map(|name| format!("{}/{name}:1", registry.address()));
         [&both, &copied, &left, &later, &again].into_iter().try_for_each(|name| publish(client, name, 1))?;
+        bench.up()?;
         for (node, name) in [(classic, &both), (new, &both), (new, &left)] {
             node.docker(&format!("pull {name}"))?.ok()?;
+            enter(node, name)?;
         }
-        bench.up()?;
         let run = |pod: &str, node: &str, image: &str| {
             client.apply(&pod_on(pod, Some(node), image, "test -s /noise"))?;
             client.pod_in(pod, &["Succeeded"]).map(drop)

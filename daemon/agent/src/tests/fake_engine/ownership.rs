@@ -44,7 +44,8 @@ impl Bench {
             pod["metadata"]["annotations"] = json!({PINS: pins});
             pod["spec"]["containers"][0]["image"] = json!("app:1");
         });
-        for pod in ["by-name", "by-id", "by-digest", "by-pin"] {
+        self.group.pod("by-nesting", one(&names::private("default", &names::private("ann", "own:1"))));
+        for pod in ["by-name", "by-id", "by-digest", "by-pin", "by-nesting"] {
             self.pull_error(pod).await;
         }
         self.group.pod("by-tag", one(&names::private("ann", "own:1")));
@@ -110,6 +111,20 @@ async fn a_rebuild_counts_once_it_is_named_and_a_load_until_the_next_rebuild() {
     bench.build("own:1", "third").await;
     name().await;
     assert_eq!(bench.runs_own("c").await, "sha256:third");
+}
+
+#[tokio::test]
+async fn the_administrators_later_load_on_another_node_wins_over_a_build_that_was_loaded_here() {
+    let bench = bench();
+    bench.build("own:1", "first").await;
+    bench.load("own:1=first").await;
+    let build =
+        Build { id: "sha256:second".into(), architecture: "amd64".into(), version: 1 << 60, required: true };
+    let loaded = names::for_all("own:1");
+    let own = [(loaded.as_str(), &build)].into();
+    bench.group.view.write(|store| store.apply(&images::publish(store, "bob", &own).into())).unwrap();
+    assert_eq!(bench.agent.enter_image("ann", "own:1").await, Ok(None));
+    assert_eq!(bench.agent.resolve_image("ann", "own:1"), Some(loaded));
 }
 
 #[tokio::test]
