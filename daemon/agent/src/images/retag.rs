@@ -88,8 +88,10 @@ fn rewrite(from: impl Read, to: impl Write, rename: Rename) -> io::Result<()> {
     let mut archive = tar::Archive::new(from);
     let mut out = tar::Builder::new(to);
     let mut links = BTreeMap::new();
-    for entry in archive.entries()? {
-        let entry = entry?;
+    for (index, entry) in archive.entries()?.enumerate() {
+        // The error would quote the bytes of another format.
+        let entry = entry
+            .map_err(|error| if index == 0 { io::Error::other("it has no tar header") } else { error })?;
         let path = entry.path()?.into_owned();
         let unexpected = || io::Error::other(format!("it has the unexpected entry {path:?}"));
         if !path.components().all(|step| matches!(step, Component::Normal(_) | Component::CurDir)) {
@@ -209,6 +211,12 @@ mod tests {
                 r#"index.json {"schemaVersion":2,"manifests":[{"mediaType":"m","digest":"d","size":1,"annotations":{"io.containerd.image.name":"new/x:1"}}]}"#,
             ]
         );
+    }
+
+    #[test]
+    fn another_format_is_refused_without_its_bytes() {
+        let error = rewrite(&[0xfd; 1024][..], io::sink(), None).unwrap_err();
+        assert_eq!(error.to_string(), "it has no tar header");
     }
 
     #[test]
