@@ -8,17 +8,18 @@ pub fn familiar(image: &str) -> String {
         return name.to_owned();
     }
     match name.split_once('@') {
-        // Who names the content has no use for the tag beside it.
-        Some((named, digest)) => format!("{}@{digest}", untagged(named).unwrap_or(named)),
-        None if untagged(name).is_some() => name.to_owned(),
+        // A digest makes the tag irrelevant.
+        Some((_, digest)) => format!("{}@{digest}", repository(name)),
+        None if repository(name) != name => name.to_owned(),
         None => format!("{name}:latest"),
     }
 }
 
-/// The name before its tag, if it has one: a colon before a slash is that of a registry's port.
-fn untagged(name: &str) -> Option<&str> {
-    let (untagged, tag) = name.rsplit_once(':')?;
-    (!tag.contains('/')).then_some(untagged)
+/// An image's name without its tag and digest.
+pub fn repository(image: &str) -> &str {
+    let name = image.split_once('@').map_or(image, |(name, _)| name);
+    // A colon before a slash is that of a registry's port.
+    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
 }
 
 #[cfg(test)]
@@ -41,6 +42,13 @@ mod tests {
         ] {
             assert_eq!(familiar(written), listed, "{written}");
             assert_eq!(familiar(listed), listed);
+        }
+    }
+
+    #[test]
+    fn a_port_is_no_tag() {
+        for image in ["r:5000/a", "r:5000/a:1", "r:5000/a:1@sha256:2", "r:5000/a@sha256:2"] {
+            assert_eq!(repository(image), "r:5000/a");
         }
     }
 }

@@ -28,7 +28,7 @@ mod vacancies;
 pub use avoid::AVOID_NODES;
 pub(crate) use filter::tolerates;
 pub use filter::volume_allows_node;
-pub use image::familiar;
+pub use image::{familiar, repository};
 pub use inputs::{AWAIT_READS, NOT_THERE_YET, READS, unescape};
 pub use round::Round;
 pub use shares::USER;

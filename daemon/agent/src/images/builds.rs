@@ -12,7 +12,7 @@ use gaggle_common::ticks;
 use gaggle_sched::environments;
 use gaggle_sched::images::{self, Pinned, Published, architecture, names};
 use gaggle_sched::scheduler::familiar;
-use gaggle_sched::state::{Propose, Resource, Tracked, View};
+use gaggle_sched::state::{Propose, Resource, Tracked, Unavailable, View};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,8 @@ const PUBLISH_EVERY: Duration = Duration::from_secs(2);
 const MAX_WRITES: usize = 256;
 /// Transactions per attempt to publish; conflicts with other nodes use them up.
 const MAX_ROUNDS: usize = 8;
+const PUBLISH_ATTEMPTS: u32 = 3;
+const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long an image stays listed as unusable. Its registry may have a variant for this architecture by then.
 const UNUSABLE_FOR: Duration = Duration::from_secs(600);
 /// Further images are listed once others have expired.
@@ -341,6 +343,24 @@ impl Builds {
         if let Err(error) = self.carry_over(engine).await {
             return tracing::warn!(%error, "cannot keep the images of stored workloads; will retry");
         }
+        self.write_records().await.ok();
+    }
+
+    /// Publishes for a user whose next pods must get the new build. Without quorum it succeeds, since no pod is scheduled then.
+    pub(crate) async fn publish_now(&self, engine: &dyn Engine) -> Result<(), EngineError> {
+        self.carry_over(engine).await?;
+        let mut attempt = 1;
+        while let Err(error @ (Unavailable::Unknown(_) | Unavailable::Busy(_))) = self.write_records().await {
+            if attempt == PUBLISH_ATTEMPTS {
+                return Err(EngineError::Refused(format!("{error}; try again")));
+            }
+            attempt += 1;
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        Ok(())
+    }
+
+    async fn write_records(&self) -> Result<(), Unavailable> {
         for _ in 0..MAX_ROUNDS {
             let mut writes = self.view.read(|store| {
                 let catalog = self.catalog();
@@ -355,10 +375,13 @@ impl Builds {
                 writes
             });
             writes.truncate(MAX_WRITES);
-            if writes.is_empty() || self.propose.propose(writes.into()).await.is_err() {
-                return;
+            if writes.is_empty() {
+                break;
             }
+            // After a conflict, the next round reads the records again.
+            self.propose.propose(writes.into()).await?.ok();
         }
+        Ok(())
     }
 
     async fn replace(&self, catalog: Catalog) {

@@ -5,7 +5,7 @@ use crate::engine::{Image, ImageDetails, PAUSE_IMAGE};
 use gaggle_sched::confinement::Confinement;
 use gaggle_sched::environments::{BASE_IMAGE, INSTALLERS_IMAGE};
 use gaggle_sched::images::{self, Build, Published, architecture, names};
-use gaggle_sched::scheduler::familiar;
+use gaggle_sched::scheduler::{familiar, repository};
 use gaggle_sched::state::Store;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -304,11 +304,6 @@ pub fn source(store: &Store, tag: &str, architecture: &str) -> String {
 fn is_current(store: &Store, tag: &str, current: &Build, digests: &[String], content: Option<&str>) -> bool {
     digests.contains(&current.id)
         || content.is_some() && content == contents::current(store, tag, &current.architecture).as_deref()
-}
-
-/// A name without its tag or digest.
-pub fn repository(name: &str) -> &str {
-    name.split_once('@').or_else(|| name.rsplit_once(':')).map_or(name, |(repository, _)| repository)
 }
 
 /// Digests without their repositories.

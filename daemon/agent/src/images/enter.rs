@@ -38,24 +38,34 @@ impl LocalImages for Agent {
 
 impl Agent {
     /// Makes this desktop's build of an image that of the namespace, and returns it. With a quorum, all nodes know that when
-    /// this returns. `None` if Docker is not running or has no such image, or if the cluster's build stays.
+    /// this returns. `None` if Docker has no such image, or if the cluster's build stays.
     ///
     /// # Errors
-    /// Docker hangs, or has the image and fails to tag it.
+    /// Docker hangs, or fails although it has a new build; or the leader does not record the build.
     pub async fn enter_image(&self, namespace: &str, image: &str) -> Result<Option<Build>, String> {
         let name = familiar(image);
-        let Some(engine) = self
-            .engine_now()
-            .ok()
-            .filter(|_| !names::is_internal(&name) && !self.builds.catalog().is_personal)
-        else {
+        if names::is_internal(&name) || self.builds.catalog().is_personal {
             return Ok(None);
+        }
+        // Neither a stopped Docker nor an invalid name must fail every write.
+        let unless_rebuilt = |error: String| {
+            if self.builds.view.read(|store| self.builds.catalog().has_new_build(store, namespace, &name)) {
+                return Err(format!("cannot give the cluster this node's new build of {name}: {error}"));
+            }
+            Ok(None)
         };
-        let local = tokio::time::timeout(INSPECT_WITHIN, engine.image_details(&name)).await;
-        let local =
-            local.map_err(|_| format!("this node's Docker does not say whether it has {name}; try again"))?;
-        // Docker also refuses a name that is not valid.
-        let Ok(local) = local else { return Ok(None) };
+        let engine = match self.engine_now() {
+            Ok(engine) => engine,
+            Err(error) => return unless_rebuilt(error.to_string()),
+        };
+        let local = match tokio::time::timeout(INSPECT_WITHIN, engine.image_details(&name)).await {
+            Ok(Ok(local)) => local,
+            Ok(Err(EngineError::NotFound(_))) => return Ok(None),
+            Ok(Err(error)) => return unless_rebuilt(error.to_string()),
+            Err(_) => {
+                return Err(format!("this node's Docker does not say whether it has {name}; try again"));
+            }
+        };
         let entered = match names::digest_of(&name) {
             Some(_) => enter_digest(&*engine, namespace, &name).await.map(|()| None),
             None => self.builds.enter(&*engine, namespace, &name, &local).await,
@@ -105,7 +115,7 @@ impl Builds {
             })
         };
         if is_unpublished(&private) || is_unpublished(&names::for_all(name)) {
-            self.publish(engine).await;
+            self.publish_now(engine).await?;
         }
         Ok(catalog.build(&private, &local.id).filter(|build| build.required).cloned())
     }
@@ -142,6 +152,14 @@ impl Catalog {
         let is_copy = own.fetched.is_some() || is_from_registry(name, local);
         let is_later = |other: &Build| other.version > own.build.version && other.id != own.build.id;
         !((is_loaded || is_copy) && current.as_ref().or(here.map(|here| &here.build)).is_some_and(is_later))
+    }
+
+    /// Whether the desktop had a build of `name` that the namespace lacks, when its images were last listed.
+    fn has_new_build(&self, store: &Store, namespace: &str, name: &str) -> bool {
+        self.tags.get(name).filter(|own| own.build.required).is_some_and(|own| {
+            let local = ImageDetails { id: own.id.clone(), ..ImageDetails::default() };
+            self.takes_precedence(store, namespace, name, &local)
+        })
     }
 
     /// Namespaces, each with a tag of the desktop that its workloads name and that `node` has published.

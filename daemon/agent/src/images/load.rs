@@ -53,7 +53,7 @@ impl Agent {
                     self.builds.add_tag(&*engine, tag, &private, Arrival::Loaded).await?;
                 }
             }
-            self.builds.publish(&*engine).await;
+            self.builds.publish_now(&*engine).await?;
             Ok::<_, EngineError>((tags, refusals))
         };
         match loaded.await {

@@ -14,7 +14,7 @@ mod remove;
 mod retag;
 
 pub(crate) use builds::Builds;
-pub(crate) use catalog::{Arrival, Catalog, is_tracked, repository};
+pub(crate) use catalog::{Arrival, Catalog, is_tracked};
 pub use fetches::Asker;
 pub(crate) use fetches::Stage;
 pub use layers::LocalLayers;

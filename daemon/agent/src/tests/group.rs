@@ -19,6 +19,8 @@ pub const NODE: &str = "ada";
 pub struct Group {
     pub view: View,
     away: Arc<AtomicBool>,
+    /// While set, the leader takes no transaction.
+    pub busy: Arc<AtomicBool>,
     uids: Arc<AtomicU64>,
     /// While set, it counts statuses and refuses them, as a leader that is ahead of the view does.
     pub refused: Arc<Mutex<Option<u32>>>,
@@ -29,6 +31,9 @@ impl Propose for Group {
     async fn propose(&self, txn: Txn) -> Result<Result<Applied, Refused>, Unavailable> {
         if self.away.load(Ordering::SeqCst) {
             return Err(Unavailable::NoQuorum("cut off".into()));
+        }
+        if self.busy.load(Ordering::SeqCst) {
+            return Err(Unavailable::Busy(1000));
         }
         if let Some(Write::Status { key, .. }) = txn.writes.first()
             && let Some(count) = self.refused.lock().unwrap().as_mut()

@@ -140,12 +140,6 @@ pub(crate) fn pinned(image_id: &str) -> Option<(&str, &str)> {
     Some((reference, reference.rsplit_once('@')?.1))
 }
 
-/// An image's name without its tag and digest.
-pub(crate) fn repository(image: &str) -> &str {
-    let name = image.split('@').next().unwrap_or(image);
-    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
-}
-
 pub(crate) fn lifecycle(job: &Job) -> Lifecycle {
     let mut conditions = job.status.iter().flat_map(|status| status.conditions.iter().flatten());
     if conditions.any(|it| matches!(it.type_.as_str(), "Complete" | "Failed") && it.status == "True") {
@@ -242,13 +236,6 @@ mod tests {
             (r#"Back-off pulling image "a:1""#, false),
         ] {
             assert_eq!(is_final(error), expected, "{error}");
-        }
-    }
-
-    #[test]
-    fn a_port_is_no_tag() {
-        for image in ["r:5000/a", "r:5000/a:1", "r:5000/a:1@sha256:2", "r:5000/a@sha256:2"] {
-            assert_eq!(repository(image), "r:5000/a");
         }
     }
 

@@ -1,13 +1,13 @@
 //! An image's entrypoint, which Kubernetes does not report. It is read by the digest that the cluster runs.
 
 use super::trial::{Memo, Trials};
-use crate::cluster::status::repository;
 use crate::inputs::registry::Registry;
 use crate::local_docker::{self, Config};
 use crate::manifest::job::Profile;
 use crate::plan::Image;
 use crate::spec::Spec;
 use anyhow::{Context, Result, bail};
+use gaggle_sched::scheduler::repository;
 use serde::Deserialize;
 use std::time::Duration;
 use tokio::time::timeout;

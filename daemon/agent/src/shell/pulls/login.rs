@@ -39,7 +39,6 @@ impl Agent {
         let (reports, _) = mpsc::channel(1);
         let _permit = pulls.at_once.acquire().await.map_err(|error| error.to_string())?;
         pulls.find(&wish, policy, &reports).await?;
-        self.builds.publish(&*pulls.engine).await;
-        Ok(())
+        self.builds.publish_now(&*pulls.engine).await.map_err(|error| error.to_string())
     }
 }

@@ -2,10 +2,11 @@
 
 use super::{PROGRESS_EVERY, Pulls, Report};
 use crate::engine::{Credentials, EngineError};
-use crate::images::{Stage, repository};
+use crate::images::Stage;
 use crate::spec::ImageWish;
 use futures::StreamExt;
 use gaggle_sched::images::names;
+use gaggle_sched::scheduler::repository;
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 use std::time::Duration;

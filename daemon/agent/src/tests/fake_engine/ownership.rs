@@ -5,6 +5,7 @@ use super::*;
 use crate::engine::Credentials;
 use crate::{Audience, ImageRequest};
 use gaggle_sched::images::{self, Build, PINS, names};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 impl Bench {
@@ -111,6 +112,31 @@ async fn a_rebuild_counts_once_it_is_named_and_a_load_until_the_next_rebuild() {
     bench.build("own:1", "third").await;
     name().await;
     assert_eq!(bench.runs_own("c").await, "sha256:third");
+}
+
+#[tokio::test]
+async fn naming_fails_only_if_an_earlier_build_could_run() {
+    let bench = bench();
+    let name = async |image| bench.agent.enter_image("default", image).await;
+    for image in ["own:1", "same:1"] {
+        bench.build(image, "first").await;
+        name(image).await.unwrap();
+    }
+    bench.build("own:1", "second").await;
+
+    bench.engine.take_away();
+    assert!(name("own:1").await.unwrap_err().contains("new build of own:1"));
+    assert_eq!([name("same:1").await, name("absent:1").await], [Ok(None), Ok(None)]);
+
+    bench.engine.bring_back();
+    bench.agent.engine().wait_for(|state| state.problem.is_none()).await.unwrap();
+    bench.group.busy.store(true, Ordering::SeqCst);
+    assert!(name("own:1").await.unwrap_err().contains("try again"));
+    name("same:1").await.unwrap();
+
+    bench.group.busy.store(false, Ordering::SeqCst);
+    name("own:1").await.unwrap();
+    assert_eq!(bench.runs_own("a").await, "sha256:second");
 }
 
 #[tokio::test]

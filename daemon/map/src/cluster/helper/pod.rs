@@ -9,7 +9,7 @@ use crate::manifest::job::{self, Profile, SUBSTITUTE_ID, User};
 use crate::plan::{Identity, Image, architecture_advice};
 use anyhow::{Context, Result, anyhow};
 use gaggle_client_base::text::printable;
-use gaggle_sched::scheduler::familiar;
+use gaggle_sched::scheduler::{familiar, repository};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -180,7 +180,7 @@ impl<'a> Helper<'a> {
         let (reported, digest) = status::pinned(image_id).with_context(|| {
             format!("the cluster reports no digest of {name}, only \"{}\"", printable(image_id))
         })?;
-        let own = format!("{}@{digest}", status::repository(name));
+        let own = format!("{}@{digest}", repository(name));
         if familiar(reported) == familiar(&own) {
             self.profile.borrow_mut().image = reported.into();
             return Ok((pod, digest.into()));

@@ -3,13 +3,13 @@
 use super::preflight::Preflight;
 use super::private_image;
 use crate::cluster::Api;
-use crate::cluster::status::repository;
 use crate::inputs::registry::{NeedsLogin, Registry};
 use crate::plan::{Identity, Image};
 use crate::runner::trial::Memo;
 use anyhow::{Context, Result, anyhow, ensure};
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::query::Query;
+use gaggle_sched::scheduler::repository;
 use std::time::Duration;
 use tokio::time::timeout;
 
