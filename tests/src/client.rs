@@ -1,7 +1,7 @@
 //! The Rust client `kube`, run inside a desktop's network as a program on that desktop would.
 
-use crate::bench::{Bench, Desktop};
 use anyhow::{Context, Result};
+use gaggle_lab::bench::{Bench, Desktop};
 use kube::Config;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use nix::sched::{CloneFlags, setns};

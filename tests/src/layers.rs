@@ -1,8 +1,8 @@
 //! Images that grow by a layer, and the bytes that a node receives for them.
 
-use crate::bench::{Desktop, poll};
-use crate::kube::{SOON, pod_on};
 use anyhow::{Context, Result, ensure};
+use gaggle_lab::bench::{Desktop, poll};
+use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_sched::images::names;
 use std::time::Duration;
 

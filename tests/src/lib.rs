@@ -15,6 +15,3 @@ pub mod network;
 pub mod package_proxy;
 pub mod script;
 pub mod year;
-
-pub use gaggle_lab::testing::{http, kube, runs, shared_volume};
-pub use gaggle_lab::{bench, nemesis, seed, usage};

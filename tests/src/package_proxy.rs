@@ -1,8 +1,8 @@
 //! An HTTPS proxy through which the nodes of a test cluster, which have no other way out, reach the package indexes.
 
-use crate::bench::{Bench, Running};
-use crate::kube::SOON;
 use anyhow::Result;
+use gaggle_lab::bench::{Bench, Running};
+use gaggle_lab::testing::kube::SOON;
 
 const PROGRAM: &str = include_str!("package_proxy.py");
 const PORT: u16 = 3128;

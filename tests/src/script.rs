@@ -1,8 +1,8 @@
 //! Commands as people type them one after the other, and what each must show.
 
-use crate::bench::{Desktop, poll};
-use crate::kube::SOON;
 use anyhow::{Context, Result, ensure};
+use gaggle_lab::bench::{Desktop, poll};
+use gaggle_lab::testing::kube::SOON;
 use std::path::Path;
 
 /// One command.

@@ -3,9 +3,9 @@
 //! Three users analyse a dataset that grows by a file for each run. They edit their scripts, some of which fail, and two of
 //! the three nodes are off in turn. The first node stays on, so that no restart hides a growth of its memory.
 
-use crate::bench::{Bench, Desktop, Image, Up};
-use crate::seed::Seed;
 use anyhow::{Context, Result, ensure};
+use gaggle_lab::bench::{Bench, Desktop, Image, Up};
+use gaggle_lab::seed::Seed;
 use std::time::{Duration, Instant};
 
 /// The nodes that [`run`] needs.

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Parser, Subcommand};
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Up, live, sweep};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, Up, live, sweep};
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, killpg, sigaction};
 use nix::unistd::Pid;
 use std::io::{Read, Write};

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
-use gaggle_tests::bench::{Bench, BenchConfig, Image};
+use gaggle_lab::bench::{Bench, BenchConfig, Image};
 use gaggle_tests::history::check::{describe, judge};
 use gaggle_tests::history::record::History;
 use gaggle_tests::history::run::{Tally, Trial, run};

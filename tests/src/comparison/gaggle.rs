@@ -1,9 +1,9 @@
 //! gaggle, as it is timed.
 
 use super::Contender;
-use crate::bench::{Bench, Desktop, Engines};
-use crate::kube::deployment;
 use anyhow::{Context, Result, ensure};
+use gaggle_lab::bench::{Bench, Desktop, Engines};
+use gaggle_lab::testing::kube::deployment;
 use serde_json::{Value, json};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -8,9 +8,9 @@ mod swarm;
 pub use gaggle::Gaggle;
 pub use swarm::Swarm;
 
-use crate::bench::{Bench, BenchConfig, Desktop, Engines, Image, poll_timed};
 use crate::engine::Engine;
 use anyhow::{Context, Result, ensure};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Engines, Image, poll_timed};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -1,8 +1,8 @@
 //! Docker Swarm, as it is timed: every desktop a manager.
 
 use super::{Contender, IMAGE};
-use crate::bench::{Bench, Desktop, Engines};
 use anyhow::{Context, Result, ensure};
+use gaggle_lab::bench::{Bench, Desktop, Engines};
 
 /// Driven through Docker's command line.
 pub struct Swarm;

@@ -2,8 +2,8 @@
 
 use super::Row;
 use super::run::Cluster;
-use crate::bench::{Desktop, Outcome, poll};
 use anyhow::{Context, Result, ensure};
+use gaggle_lab::bench::{Desktop, Outcome, poll};
 use serde_json::Value;
 use std::time::Duration;
 

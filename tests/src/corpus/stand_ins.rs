@@ -4,8 +4,8 @@
 //! A program serves the port that the real one serves, or uses what the real one uses; Python and bash are the machine's
 //! own.
 
-use crate::bench::{Bench, Image};
 use anyhow::{Context, Result};
+use gaggle_lab::bench::{Bench, Image};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -2,12 +2,12 @@
 
 use super::clients::Stop;
 use super::record::History;
-use crate::bench::Bench;
-use crate::nemesis::act::fit;
-use crate::nemesis::plan::plan;
-use crate::seed::Seed;
 use anyhow::{Result, ensure};
+use gaggle_lab::bench::Bench;
 use gaggle_lab::chaos::{Run, WorkloadName};
+use gaggle_lab::nemesis::act::fit;
+use gaggle_lab::nemesis::plan::plan;
+use gaggle_lab::seed::Seed;
 use std::path::PathBuf;
 use std::time::Duration;
 

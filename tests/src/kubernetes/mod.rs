@@ -1,7 +1,7 @@
 //! A real Kubernetes inside test nodes.
 
-use crate::bench::{Bench, Desktop, Registry, Running};
 use anyhow::Result;
+use gaggle_lab::bench::{Bench, Desktop, Registry, Running};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

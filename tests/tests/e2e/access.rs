@@ -1,9 +1,9 @@
 //! Who may: users with roles by kubeconfigs of their own, taken back everywhere; programs in pods by their tokens.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Outcome, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, Outcome, on_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use gaggle_tests::client::Credentials;
-use gaggle_tests::kube::{RECOVERS, SOON};
 use std::path::{Path, PathBuf};
 
 /// A kubeconfig that `gaggle` makes on a desktop, for the machine at `server`.

@@ -1,8 +1,8 @@
 //! Desktops become a flock: at once, one by one, apart and together again, and only those who know the phrase.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Flock, Up, on_bench};
-use gaggle_tests::kube::pod_on;
+use gaggle_lab::bench::{Bench, Desktop, Flock, Up, on_bench};
+use gaggle_lab::testing::kube::pod_on;
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);

@@ -2,8 +2,8 @@
 
 use crate::scenario::{self, Scenario, scenarios};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, on_bench};
-use gaggle_tests::kube::{as_yaml, pod};
+use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::testing::kube::{as_yaml, pod};
 
 /// A flock of two; afterwards the same daemons must still be one, without a panic and without swollen memory.
 fn unharmed(scenarios: &[Scenario]) {
@@ -180,7 +180,7 @@ fn bodies_that_are_no_objects_are_refused(bench: &Bench) -> Result<()> {
 fn a_stale_write_conflicts(bench: &Bench) -> Result<()> {
     let (one, two) = (bench.desktop(1), bench.desktop(2));
     one.kubectl("create configmap shared --from-literal=a=1")?.ok()?;
-    let read = bench.wait_until(gaggle_tests::kube::SOON, "the other desktop to see it", || {
+    let read = bench.wait_until(gaggle_lab::testing::kube::SOON, "the other desktop to see it", || {
         two.kubectl("get configmap shared -o json")?.ok().map(Some)
     })?;
     two.kubectl_with("replace -f -", &read.replace("\"1\"", "\"2\""))?.ok()?;
@@ -189,7 +189,7 @@ fn a_stale_write_conflicts(bench: &Bench) -> Result<()> {
     ensure!(stale.stderr.contains("shared"), "the conflict must name the object: {stale}");
     let again = one.kubectl("create configmap shared --from-literal=a=4")?;
     ensure!(again.code == 1 && again.stderr.contains("configmaps \"shared\" already exists"), "{again}");
-    let now = bench.wait_until(gaggle_tests::kube::SOON, "the write that was first", || {
+    let now = bench.wait_until(gaggle_lab::testing::kube::SOON, "the write that was first", || {
         let now = one.get("configmap", "shared")?;
         Ok((now["data"]["a"] == "2").then_some(now))
     });

@@ -1,7 +1,7 @@
 //! The bench itself, without gaggle: what the other suites take for granted.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, BenchConfig, Image, poll, with_bench};
+use gaggle_lab::bench::{Bench, BenchConfig, Image, poll, with_bench};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ fn full_containers_live_and_die_with_their_desktop() {
         ensure!(!one.is_on() && two.is_on(), "only the one that crashed");
         two.power_cut()?;
         ensure!(!two.is_on(), "off");
-        bench.each(gaggle_tests::bench::Desktop::on)?;
+        bench.each(gaggle_lab::bench::Desktop::on)?;
         ensure!(one.docker("inspect -f '{{.State.Running}}' gone")?.ok()?.trim() == "false", "it died");
         bench.wait_until(Duration::from_secs(30), "the container to come back by itself", || {
             let state = two.docker("inspect -f '{{.State.Running}}' stays")?.ok()?;

@@ -1,8 +1,8 @@
 //! Claims on volumes that live on one node or outside the cluster: `local`, `hostPath` and `nfs`.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, poll};
-use gaggle_tests::kube::{SOON, node_of, pod_on};
+use gaggle_lab::bench::{Bench, Desktop, poll};
+use gaggle_lab::testing::kube::{SOON, node_of, pod_on};
 use serde_json::{Value, json};
 
 pub fn claims_are_bound_mounted_and_reclaimed(bench: &Bench) -> Result<()> {

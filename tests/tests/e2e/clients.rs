@@ -1,8 +1,8 @@
 //! Other projects' clients against a cluster: Argo's Python SDK, Hera and Snakemake.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, on_bench, poll};
-use gaggle_tests::kube::node_of;
+use gaggle_lab::bench::{Desktop, on_bench, poll};
+use gaggle_lab::testing::kube::node_of;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! The manifests of the Kubernetes documentation, applied as they are: what comes of each is what is expected of it.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{BenchConfig, Up, with_bench};
+use gaggle_lab::bench::{BenchConfig, Up, with_bench};
 use gaggle_tests::corpus::{self, Outcome, Row};
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use crate::skim;
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Running, on_bench, poll};
+use gaggle_lab::bench::{Bench, Running, on_bench, poll};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(400);

@@ -1,8 +1,8 @@
 //! Kinds that people define, as kubectl uses them from any desktop.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, on_bench};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Desktop, on_bench};
+use gaggle_lab::testing::kube::SOON;
 
 /// Shaped like the example of Kubernetes' documentation.
 const CRONTABS: &str = r"apiVersion: apiextensions.k8s.io/v1

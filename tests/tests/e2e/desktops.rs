@@ -1,8 +1,8 @@
 //! What happens to desktops besides dying: damaged files, full disks, stuck engines, other addresses, closed lids.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Damage, Desktop, Up, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, deployment, is_ready, patient_deployment};
+use gaggle_lab::bench::{Bench, Damage, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, patient_deployment};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! `gaggle doctor` on healthy and broken machines, and the API's certificate under strict verification.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, Outcome, Up, on_bench};
+use gaggle_lab::bench::{Desktop, Outcome, Up, on_bench};
 use gaggle_tests::client::Credentials;
 
 /// Each pattern is a verdict, a subject and a text, all on one line of the output.

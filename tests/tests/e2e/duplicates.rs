@@ -1,9 +1,9 @@
 //! Machines that share a host name or a cloned data directory.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
-use gaggle_tests::kube::{SOON, pod};
-use gaggle_tests::runs::counted_job;
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::{SOON, pod};
+use gaggle_lab::testing::runs::counted_job;
 use std::process::Command;
 
 /// Starts a node whose host name is `d1`, and returns the name under which it becomes ready.

@@ -1,9 +1,9 @@
 //! Who votes takes care of itself, whoever dies, joins, leaves or is restarted meanwhile.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, Up, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, deployment};
-use gaggle_tests::seed::Seed;
+use gaggle_lab::bench::{Desktop, Up, on_bench};
+use gaggle_lab::seed::Seed;
+use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment};
 
 #[test]
 fn a_dead_voter_is_replaced_one_joins_meanwhile_and_the_leader_leaves() {

@@ -1,8 +1,8 @@
 //! What goes on when desktops, daemons and engines die.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Flock, Image, Up, on_bench, poll, with_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, deployment, is_ready, node_of, pod_on, summary};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Flock, Image, Up, on_bench, poll, with_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, node_of, pod_on, summary};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -34,8 +34,10 @@ fn replicas_are_replaced(
         kill(bench.desktop(victim))?;
         bench.wait_until(RECOVERS, "six replicas on the two that are left", || {
             let pods = survivor.list("pods", "-l app=web")?;
-            let ready =
-                pods.iter().filter(|pod| gaggle_tests::kube::is_ready(pod) && node_of(pod) != name).count();
+            let ready = pods
+                .iter()
+                .filter(|pod| gaggle_lab::testing::kube::is_ready(pod) && node_of(pod) != name)
+                .count();
             ensure!(ready == 6, "{ready}: {}", summary(&pods));
             Ok(Some(()))
         })?;

@@ -1,8 +1,8 @@
 //! A flock acts when more than half of it is there, whoever votes; and with less when people say so.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Flock, Up, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, deployment, is_ready, node_of, summary};
+use gaggle_lab::bench::{Bench, Desktop, Flock, Up, on_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, node_of, summary};
 use std::time::{Duration, Instant};
 
 /// Three voters of five desktops: two of them can be lost while more than half is there.

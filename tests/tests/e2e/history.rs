@@ -2,7 +2,7 @@
 //! `gaggle lab chaos`.
 
 use anyhow::ensure;
-use gaggle_tests::bench::on_bench;
+use gaggle_lab::bench::on_bench;
 use gaggle_tests::history::run::{Trial, run};
 use std::path::Path;
 use std::time::Duration;

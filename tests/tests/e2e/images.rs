@@ -1,8 +1,8 @@
 //! Images: loaded on one desktop or pulled from a registry, run on any.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Image, LOGIN, on_bench, poll};
-use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_lab::bench::{Bench, Desktop, Image, LOGIN, on_bench, poll};
+use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::layers::enter;
 use serde_json::Value;
 

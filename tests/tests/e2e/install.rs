@@ -2,8 +2,8 @@
 
 use crate::skim;
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Running, Up, on_bench, with_bench};
-use gaggle_tests::kube::{SOON, deployment, is_ready};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Running, Up, on_bench, with_bench};
+use gaggle_lab::testing::kube::{SOON, deployment, is_ready};
 use nix::sys::signal::Signal;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -214,7 +214,7 @@ fn full_the_service_survives_restart_upgrade_and_reboot() -> Result<()> {
             Ok((searched.code < 2).then_some(()))
         })?;
         ensure!(found.is_empty(), "the passphrase is in {found}");
-        two.load(&bench.image(&gaggle_tests::bench::Image::busybox())?)?;
+        two.load(&bench.image(&gaggle_lab::bench::Image::busybox())?)?;
 
         let before = start_work(bench)?;
         ensure!(up("marble-tunnel-orchard-velvet-harbor-quiz")?.refused()?.contains("another cluster"));

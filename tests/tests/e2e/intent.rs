@@ -1,8 +1,8 @@
 //! What people wish for while they are cut off from each other.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::on_bench;
-use gaggle_tests::kube::{SOON, deployment};
+use gaggle_lab::bench::on_bench;
+use gaggle_lab::testing::kube::{SOON, deployment};
 use serde_json::Value;
 
 #[test]

@@ -1,8 +1,8 @@
 //! Two groups that were founded apart, each with running pods, become one.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, deployment, is_ready, node_of, pod_on, summary};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, node_of, pod_on, summary};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The containers of pods with this in their name, with the moments of their starts.

@@ -1,8 +1,8 @@
 //! Joining as people do it: retyped and mistyped passphrases, firewalls, extra interfaces, and starting over.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
-use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::{SOON, pod_on};
 
 const GENERATED: &str = "marble-tunnel-orchard-velvet-harbor-quiz";
 const SPACED: &str = "marble tunnel orchard velvet harbor quiz";

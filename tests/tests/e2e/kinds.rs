@@ -2,8 +2,8 @@
 //! and budgets that a drain respects.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::{SOON, deployment, is_ready, node_of, summary};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::{SOON, deployment, is_ready, node_of, summary};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use crate::commands::script;
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::SOON;
 
 const FILL: &str = r#"
 gaggle apply -f - <<< '{apiVersion: v1, kind: Secret, metadata: {name: dummy}, stringData: {key: confidential}}'
@@ -67,7 +67,7 @@ fn a_local_volume_stays_without_the_key(bench: &Bench) -> Result<()> {
     let (passphrase, _) = crate::rekey::rekey(one)?;
     two.start_daemon(&Up::phrase(&passphrase))?;
     bench.assembled(&[1, 2])?;
-    one.apply(&gaggle_tests::shared_volume::volume_pod("again", two, "db", "cat rows")?.to_string())?;
+    one.apply(&gaggle_lab::testing::shared_volume::volume_pod("again", two, "db", "cat rows")?.to_string())?;
     says(&one.log_of_succeeded("again")?, "precious")
 }
 

@@ -2,7 +2,7 @@
 //! manifests, which are read where they lie.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{BenchConfig, Desktop, with_bench};
+use gaggle_lab::bench::{BenchConfig, Desktop, with_bench};
 use gaggle_tests::corpus::{self, stand_ins};
 use gaggle_tests::script::{self, Line};
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! Who belongs, who is alive, and who is removed for good.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Flock, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, deployment, node_of, summary};
+use gaggle_lab::bench::{Bench, Desktop, Flock, on_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, node_of, summary};
 use std::time::{Duration, Instant};
 
 /// What a daemon logs when it takes another one for dead.
@@ -102,7 +102,7 @@ fn full_a_dead_desktop_and_a_living_one_are_evicted_for_good() {
         // With a new key it is a new node.
         std::fs::remove_dir_all(living.data_dir())?;
         std::fs::create_dir_all(living.data_dir())?;
-        living.start_daemon(&gaggle_tests::bench::Up::default())?;
+        living.start_daemon(&gaggle_lab::bench::Up::default())?;
         bench.assembled(&[leader, living.index(), witness.index()])?;
         Ok(())
     });
@@ -114,8 +114,10 @@ fn runs_without(bench: &Bench, witness: &Desktop, name: &str) -> Result<()> {
     ensure!(!nodes.contains(name), "{name} is still on the roster: {nodes}");
     bench.wait_until(RECOVERS, "six replicas on the others", || {
         let pods = witness.list("pods", "-l app=web")?;
-        let ready =
-            pods.iter().filter(|pod| gaggle_tests::kube::is_ready(pod) && node_of(pod) != name).count();
+        let ready = pods
+            .iter()
+            .filter(|pod| gaggle_lab::testing::kube::is_ready(pod) && node_of(pod) != name)
+            .count();
         ensure!(ready == 6, "{ready}: {}", summary(&pods));
         Ok(Some(()))
     })

@@ -3,8 +3,8 @@
 
 use crate::autoscaling::job;
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, is_ready, node_of, pod, summary};
+use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, is_ready, node_of, pod, summary};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;

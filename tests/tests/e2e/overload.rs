@@ -2,8 +2,8 @@
 
 use crate::founding::{again, five_with_three_voters};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Flock, Image, Outcome, Running, on_bench, poll};
-use gaggle_tests::kube::{RECOVERS, SOON};
+use gaggle_lab::bench::{Bench, Desktop, Flock, Image, Outcome, Running, on_bench, poll};
+use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use nix::libc;
 use std::fs;
 use std::time::Duration;

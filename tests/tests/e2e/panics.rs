@@ -1,8 +1,8 @@
 //! Panics, injected with `GAGGLE_INJECT_PANIC`.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::{SOON, deployment, pod};
+use gaggle_lab::bench::{Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::{SOON, deployment, pod};
 use serde_json::json;
 
 fn panicking(names: &str) -> Up {

@@ -1,8 +1,8 @@
 //! Five desktops, cut apart in every way that matters, and healed.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, as_yaml, deployment, is_ready, node_of, summary};
+use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, as_yaml, deployment, is_ready, node_of, summary};
 use std::collections::BTreeSet;
 
 const REPLICAS: usize = 5;

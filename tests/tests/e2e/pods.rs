@@ -3,8 +3,8 @@
 use crate::scenario::{self, scenarios};
 use crate::storage;
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, poll};
-use gaggle_tests::kube::{RECOVERS, SOON, deployment, node_of, pod, pod_on};
+use gaggle_lab::bench::{Bench, poll};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, node_of, pod, pod_on};
 use std::time::Duration;
 
 #[test]

@@ -1,9 +1,9 @@
 //! Suspend and shutdown, with stand-ins for logind. `vm::desktop` has the same with the real one.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::{SOON, node_of};
-use gaggle_tests::shared_volume::volume_pod;
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::{SOON, node_of};
+use gaggle_lab::testing::shared_volume::volume_pod;
 use serde_json::{Value, json};
 
 /// It exits with 0 when it is asked to stop.

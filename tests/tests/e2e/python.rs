@@ -1,7 +1,7 @@
 //! The Python client `kubernetes` against a desktop: what programs that nobody here wrote rely on.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Running, on_bench};
+use gaggle_lab::bench::{Running, on_bench};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;

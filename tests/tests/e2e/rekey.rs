@@ -3,13 +3,13 @@
 use crate::commands::script;
 use crate::guide::wait_for_line;
 use anyhow::{Context, Result, ensure};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
 use gaggle_lab::chaos::{Run, WorkloadName};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::nemesis::act::fit;
+use gaggle_lab::nemesis::fault::{Fault, Who};
+use gaggle_lab::nemesis::plan::{Fitting, Step};
+use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::history::clients::Stop;
-use gaggle_tests::kube::{SOON, pod_on};
-use gaggle_tests::nemesis::act::fit;
-use gaggle_tests::nemesis::fault::{Fault, Who};
-use gaggle_tests::nemesis::plan::{Fitting, Step};
 use serde_json::json;
 use std::cell::Cell;
 use std::path::Path;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::{Stream, StreamExt, TryStreamExt, pin_mut};
-use gaggle_tests::bench::Bench;
+use gaggle_lab::bench::Bench;
 use gaggle_tests::client::inside;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};

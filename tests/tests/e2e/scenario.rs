@@ -1,7 +1,7 @@
 //! Scenarios: checks that inject no fault and so can share one cluster.
 
 use anyhow::{Context, Result};
-use gaggle_tests::bench::{Bench, on_bench};
+use gaggle_lab::bench::{Bench, on_bench};
 use std::time::Instant;
 
 pub type Scenario = (&'static str, fn(&Bench) -> Result<()>);

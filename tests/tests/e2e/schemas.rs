@@ -1,7 +1,7 @@
 //! What the schemas are for: apply in both ways, explain, diff, and mistakes that are named.
 
 use anyhow::{Result, bail, ensure};
-use gaggle_tests::bench::{Desktop, on_bench};
+use gaggle_lab::bench::{Desktop, on_bench};
 
 const DEPLOYMENT: &str = "apiVersion: apps/v1
 kind: Deployment

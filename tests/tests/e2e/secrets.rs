@@ -2,8 +2,8 @@
 
 use crate::commands::script;
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Image, Up, on_bench};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Desktop, Image, Up, on_bench};
+use gaggle_lab::testing::kube::SOON;
 use std::time::Duration;
 
 const ERASED_WITHIN: Duration = Duration::from_secs(150);

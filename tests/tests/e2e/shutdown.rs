@@ -1,9 +1,9 @@
 //! Finished work stays finished, and a node that is switched off is remembered.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::{SOON, pod, pod_on};
-use gaggle_tests::runs::{counted_job, counted_pod};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::{SOON, pod, pod_on};
+use gaggle_lab::testing::runs::{counted_job, counted_pod};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -1,9 +1,9 @@
 //! The analysis that gaggle is for: the same counts as run directly, also when a desktop is lost with its disk half-way.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Running, Up, on_bench, poll};
-use gaggle_tests::kube::SOON;
-use gaggle_tests::shared_volume::volume_pod;
+use gaggle_lab::bench::{Bench, Running, Up, on_bench, poll};
+use gaggle_lab::testing::kube::SOON;
+use gaggle_lab::testing::shared_volume::volume_pod;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;

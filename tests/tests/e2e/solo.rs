@@ -1,8 +1,8 @@
 //! Pods whose only container runs without a sandbox container.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Engines, Image, poll, with_bench};
-use gaggle_tests::kube::{SOON, pod};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Engines, Image, poll, with_bench};
+use gaggle_lab::testing::kube::{SOON, pod};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! Streams into pods: exec, attach, cp and port-forward, with kubectl and gaggle, to pods on any desktop.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Image, on_bench, poll};
-use gaggle_tests::kube::{RECOVERS, SOON, pod_on};
+use gaggle_lab::bench::{Bench, Desktop, Image, on_bench, poll};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, pod_on};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! What desktops and pods take, as `kubectl top` shows it from any desktop.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, on_bench, poll};
-use gaggle_tests::kube::{RECOVERS, SOON};
+use gaggle_lab::bench::{Desktop, on_bench, poll};
+use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use serde_json::json;
 
 /// The columns of a line that `kubectl top` prints about `name`: its name, thousandths of a processor, MiB.

@@ -4,8 +4,8 @@
 //! form, the one after it writes the new one.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, patient_deployment};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, patient_deployment};
 
 const THIS: &str = "1-1/1";
 const NEXT: &str = "1-2/1";

@@ -1,8 +1,8 @@
 //! kubectl's verbs, each as its help describes it, against desktops that work.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, on_bench};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Desktop, on_bench};
+use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::script::{Line, line, play, refused, without};
 use std::path::{Path, PathBuf};
 

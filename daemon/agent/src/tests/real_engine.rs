@@ -5,7 +5,7 @@ use crate::engine::{Docker, Engine};
 use crate::{Agent, AgentConfig, ImagePeers};
 use futures::StreamExt;
 use gaggle_base::pods::{ByteStream, LogOptions};
-use gaggle_tests::bench::{Bench as TestCluster, BenchConfig};
+use gaggle_lab::bench::{Bench as TestCluster, BenchConfig};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use futures::{StreamExt, TryStreamExt};
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, poll};
 use gaggle_tests::client::inside;
 use gaggle_tests::engine::Engine;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};

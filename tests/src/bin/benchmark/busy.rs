@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Args;
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Flock, Image, Up, poll};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Flock, Image, Up, poll};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::path::PathBuf;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Up};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Up};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 

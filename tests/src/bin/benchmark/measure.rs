@@ -2,9 +2,9 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, poll};
+use gaggle_lab::testing::kube::{SOON, pod};
 use gaggle_tests::engine::Engine;
-use gaggle_tests::kube::{SOON, pod};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 use clap::Args;
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
-use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, poll};
+use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::network::{client, service, tool_pod};
 use serde_json::{Value, json};
 use std::io::{Read, Write};

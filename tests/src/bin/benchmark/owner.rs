@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll_timed};
-use gaggle_tests::kube::{RECOVERS, SOON, deployment};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, poll_timed};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

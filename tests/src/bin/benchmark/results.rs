@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Args;
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Up};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, Up};
 use gaggle_tests::figures::spread;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

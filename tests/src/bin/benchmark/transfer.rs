@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 use clap::Args;
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Running, Up, poll};
-use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, Running, Up, poll};
+use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::layers::{add_layer, bytes_to_run};
 use nix::sys::signal::Signal;
 use std::path::PathBuf;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
-use gaggle_tests::bench::{Bench, BenchConfig};
+use gaggle_lab::bench::{Bench, BenchConfig};
 use gaggle_tests::year::{self, MEASURES, Sample};
 use plotters::prelude::*;
 use std::path::{Path, PathBuf};

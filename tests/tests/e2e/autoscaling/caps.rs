@@ -2,7 +2,7 @@
 
 use crate::commands::script;
 use anyhow::Result;
-use gaggle_tests::bench::Bench;
+use gaggle_lab::bench::Bench;
 
 const CAPS: &str = r#"
 of_pods() { for file; do cat /sys/fs/cgroup/{memory/,pids/,}gaggle_*/$file 2> /dev/null || true; done; }

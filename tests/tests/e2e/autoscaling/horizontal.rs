@@ -1,8 +1,8 @@
 //! Autoscalers follow real load.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::Bench;
-use gaggle_tests::kube::{RECOVERS, SOON};
+use gaggle_lab::bench::Bench;
+use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use std::time::Instant;
 
 pub fn load_through_a_service_scales_a_deployment_up_and_down(bench: &Bench) -> Result<()> {

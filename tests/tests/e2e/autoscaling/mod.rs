@@ -8,8 +8,8 @@ mod sleep;
 mod vertical;
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, poll};
-use gaggle_tests::kube::{RECOVERS, deployment, pod};
+use gaggle_lab::bench::{Desktop, poll};
+use gaggle_lab::testing::kube::{RECOVERS, deployment, pod};
 use serde_json::{Value, json};
 use std::time::Duration;
 

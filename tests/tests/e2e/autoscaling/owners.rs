@@ -2,8 +2,8 @@
 
 use super::{job, shows, sized_deployment, sized_pod};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::{RECOVERS, SOON, node_of};
+use gaggle_lab::bench::{Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, node_of};
 use serde_json::json;
 use std::time::Duration;
 

@@ -2,8 +2,8 @@
 
 use super::{hold, job, shows, sized_pod};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, Image, Up, on_bench, poll};
-use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_lab::bench::{Desktop, Image, Up, on_bench, poll};
+use gaggle_lab::testing::kube::{SOON, pod_on};
 use serde_json::{Value, json};
 
 fn with_scratch(mut pod: Value, empty_dir: Value) -> String {

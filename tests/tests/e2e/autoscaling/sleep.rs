@@ -3,8 +3,8 @@
 
 use super::{shows, sized_deployment};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Running, Up, on_bench, poll};
-use gaggle_tests::kube::{RECOVERS, SOON};
+use gaggle_lab::bench::{Bench, Running, Up, on_bench, poll};
+use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -3,8 +3,8 @@
 use super::{hold, job, shows, sized_deployment, sized_pod};
 use crate::scenario::{self, Scenario, scenarios};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::SOON;
 use serde_json::{Value, json};
 
 #[test]
@@ -30,7 +30,7 @@ fn pods_are_capped_resized_preempted_and_accounted() {
     });
 }
 
-fn resize(node: &Desktop, pod: &str, resources: Value) -> Result<gaggle_tests::bench::Outcome> {
+fn resize(node: &Desktop, pod: &str, resources: Value) -> Result<gaggle_lab::bench::Outcome> {
     let patch = json!({"spec": {"containers": [{"name": "main", "resources": resources}]}});
     node.kubectl(&format!("patch pod {pod} --subresource resize -p '{patch}'"))
 }

@@ -2,7 +2,7 @@
 
 use super::script;
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, Image};
+use gaggle_lab::bench::{Bench, Image};
 
 /// The script has a mount namespace with a `/var/lib` of its own, where the node is root's default one.
 ///

@@ -4,7 +4,7 @@ use super::{all, script, scripts};
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use gaggle_tests::bench::Desktop;
+use gaggle_lab::bench::Desktop;
 use serde_json::Value;
 
 /// A kind that keeps whatever it is given.

@@ -7,7 +7,7 @@ mod verbs;
 mod which_cluster;
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop};
+use gaggle_lab::bench::{Bench, Desktop};
 use std::time::{Duration, Instant};
 
 const SCRIPT_SECONDS: u64 = 480;

@@ -2,7 +2,7 @@
 
 use super::{script, scripts};
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, Image};
+use gaggle_lab::bench::{Bench, Image};
 
 const WEB: &str = r#"
 gaggle apply -f - <<'END'

@@ -1,7 +1,7 @@
 //! Commands on a node of one cluster, while `KUBECONFIG` or a flag names another.
 
 use super::script;
-use gaggle_tests::bench::{Up, on_bench};
+use gaggle_lab::bench::{Up, on_bench};
 
 /// The node is root's default one, as in the tests of logins.
 const CHOICES: &str = r#"

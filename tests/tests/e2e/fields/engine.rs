@@ -2,8 +2,8 @@
 
 use super::{all, status_says, succeeds};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::{SOON, pod};
+use gaggle_lab::bench::{Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::{SOON, pod};
 use serde_json::{Value, json};
 
 /// On this node only: stand-ins for NVIDIA's programs, and a runtime that fails while `/run/broken` exists. While

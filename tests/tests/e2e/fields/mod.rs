@@ -4,8 +4,8 @@ mod engine;
 mod security;
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Desktop, poll};
+use gaggle_lab::testing::kube::SOON;
 use serde_json::Value;
 
 const PODS: &str = include_str!("../../../pods/fields.yaml");

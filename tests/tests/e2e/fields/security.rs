@@ -2,8 +2,8 @@
 
 use super::status_says;
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Desktop, poll};
-use gaggle_tests::kube::{SOON, deployment, pod};
+use gaggle_lab::bench::{Desktop, poll};
+use gaggle_lab::testing::kube::{SOON, deployment, pod};
 
 const CONFINED: &str = include_str!("../../../pods/restricted.yaml");
 

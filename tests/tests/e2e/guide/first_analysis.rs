@@ -4,7 +4,7 @@ use super::page::{blocks, check_shown};
 use super::{read_page, script};
 use crate::commands::map::packages::set_up;
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::on_bench;
+use gaggle_lab::bench::on_bench;
 use gaggle_tests::package_proxy::PackageProxy;
 use std::time::Duration;
 

@@ -5,8 +5,8 @@ mod page;
 mod troubleshooting;
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, on_bench};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::testing::kube::SOON;
 use page::{blocks, check_shown};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;

@@ -3,8 +3,8 @@
 use super::page::{blocks, check_shown};
 use super::{read_page, run_block};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::Bench;
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::Bench;
+use gaggle_lab::testing::kube::SOON;
 
 /// The mistake behind each text block of the page, in their order.
 const MISTAKES: [&str; 8] = [

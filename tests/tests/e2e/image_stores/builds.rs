@@ -3,7 +3,7 @@
 use super::BUILD;
 use crate::commands::script;
 use anyhow::Result;
-use gaggle_tests::bench::Bench;
+use gaggle_lab::bench::Bench;
 
 const CACHED: &str = r#"
 mkdir context; cp "$(command -v busybox)" context; echo 1 > context/version

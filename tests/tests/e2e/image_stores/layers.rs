@@ -3,8 +3,8 @@
 use super::{BUILD, install_new_docker, switch_engine};
 use crate::commands::script;
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::layers::{add_layer, bytes_to_run, enter};
 
 const IMAGE: &str = "big:1";

@@ -3,7 +3,7 @@
 use crate::commands::script;
 use crate::images::publish;
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, LOGIN};
+use gaggle_lab::bench::{Bench, LOGIN};
 
 /// Each user has a namespace. Only ann has logged in, first into a file and then through a helper.
 const PRIVATE: &str = r#"

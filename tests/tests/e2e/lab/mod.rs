@@ -5,8 +5,8 @@ mod faults;
 mod workloads;
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Outcome, Running, on_bench, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Outcome, Running, on_bench, poll};
+use gaggle_lab::testing::kube::SOON;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -2,8 +2,8 @@
 
 use super::{CURL, pod_shows, shows};
 use anyhow::ensure;
-use gaggle_tests::bench::{on_bench, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{on_bench, poll};
+use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::network::{client, server, service};
 use serde_json::json;
 

@@ -2,9 +2,9 @@
 
 use super::{CURL, lan_shows, pod_shows, shows};
 use anyhow::ensure;
-use gaggle_tests::bench::{Image, on_bench};
+use gaggle_lab::bench::{Image, on_bench};
+use gaggle_lab::testing::kube::{SOON, node_of};
 use gaggle_tests::corpus;
-use gaggle_tests::kube::{SOON, node_of};
 use std::collections::BTreeSet;
 use std::path::Path;
 

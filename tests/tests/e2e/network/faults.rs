@@ -2,8 +2,8 @@
 
 use super::{CURL, pod_shows};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, on_bench, poll};
-use gaggle_tests::kube::{RECOVERS, SOON};
+use gaggle_lab::bench::{Bench, Desktop, on_bench, poll};
+use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use gaggle_tests::network::{client, server, service};
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use super::{CURL, lan_shows, shows};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::Bench;
+use gaggle_lab::bench::Bench;
 use gaggle_tests::network::{server, service};
 use serde_json::json;
 use std::time::Duration;

@@ -12,8 +12,8 @@ mod vpn;
 
 use crate::scenario::{Scenario, scenarios};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Running, on_bench, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Running, on_bench, poll};
+use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::network::{client, server, service};
 use serde_json::json;
 use std::time::{Duration, Instant};

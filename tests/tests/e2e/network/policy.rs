@@ -2,7 +2,7 @@
 
 use super::{CURL, pod_shows};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::Bench;
+use gaggle_lab::bench::Bench;
 use gaggle_tests::network::tool_pod;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use super::{CURL, events, lan_shows, pod_shows, shows};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::Bench;
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::Bench;
+use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::network::{server, service, tool_pod};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -36,12 +36,12 @@ pub fn pods_and_nodes_reach_pods(bench: &Bench) -> Result<()> {
 }
 
 /// A web server on port 8088 of the LAN host.
-fn lan_server(bench: &Bench) -> Result<(std::net::Ipv4Addr, gaggle_tests::bench::Running)> {
+fn lan_server(bench: &Bench) -> Result<(std::net::Ipv4Addr, gaggle_lab::bench::Running)> {
     let dir = bench.layout().dir.join("lan");
     std::fs::create_dir_all(&dir)?;
     std::fs::write(dir.join("index.html"), "from the LAN")?;
     let command = bench.visitor(&format!("exec busybox httpd -f -p 8088 -h {}", dir.display()))?;
-    Ok((bench.layout().gateway(), gaggle_tests::bench::Running::start(command)?))
+    Ok((bench.layout().gateway(), gaggle_lab::bench::Running::start(command)?))
 }
 
 pub fn cluster_ips_balance_and_refuse(bench: &Bench) -> Result<()> {

@@ -3,8 +3,8 @@
 use super::{CURL, events, lan_shows, pod_shows, shows};
 use crate::power::is_interrupted;
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, poll};
-use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_lab::bench::{Bench, poll};
+use gaggle_lab::testing::kube::{SOON, pod_on};
 
 const DEVICE: &str = "ip tuntap add vpn0 mode tun && ip link set vpn0 up";
 

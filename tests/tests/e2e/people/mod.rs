@@ -3,7 +3,7 @@
 use crate::commands::script;
 use crate::guide::read_page;
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, on_bench};
 use std::collections::BTreeSet;
 use std::process::Command;
 
@@ -116,7 +116,7 @@ fn full_logins_of_a_cluster_of_the_last_release_are_moved_apart() -> Result<()> 
         );
         run(node, &[&grants, BEFORE_UPGRADE, MOUNTED_RUN].concat())?;
         node.daemon().signal(nix::sys::signal::Signal::SIGUSR1)?;
-        node.daemon().wait_end(gaggle_tests::kube::SOON)?;
+        node.daemon().wait_end(gaggle_lab::testing::kube::SOON)?;
         node.restart_daemon()?;
         bench.assembled(&[1])?;
         run(node, &read("upgrade.sh")?)

@@ -5,8 +5,8 @@ use super::previous::{finish_work, start_work};
 use super::surface::api;
 use super::{kill_and_pack, require_released_binary, tar};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::SOON;
 use std::path::Path;
 
 pub const RELEASE: &str = "b063d6f6";

@@ -14,9 +14,9 @@ mod restored;
 mod surface;
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, deployment};
-use gaggle_tests::runs::{counted_job, counted_pod};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment};
+use gaggle_lab::testing::runs::{counted_job, counted_pod};
 use std::process::Command;
 
 const RELEASE: &str = "e7928d8";

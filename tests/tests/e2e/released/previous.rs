@@ -5,8 +5,8 @@ use super::{kill_and_pack, latest, reports_no_damage, require_released_binary, t
 use crate::secrets;
 use crate::skim::{finish, root};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
-use gaggle_tests::kube::{SOON, deployment};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::{SOON, deployment};
 use nix::sys::signal::Signal;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,8 +1,8 @@
 //! Behaviour of 47b1b39 that b063d6f6 lacked.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench};
-use gaggle_tests::kube::{SOON, pod};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::{SOON, pod};
 use gaggle_tests::script::{Line, line, play};
 use std::path::Path;
 

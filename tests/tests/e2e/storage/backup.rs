@@ -2,8 +2,8 @@
 
 use super::{at_home, contains};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Image, Outcome, Up, on_bench, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Desktop, Image, Outcome, Up, on_bench, poll};
+use gaggle_lab::testing::kube::SOON;
 
 const OBJECTS: &str = r#"
     kubectl create namespace lab; kubectl -n lab create secret generic key --from-literal=word=goose

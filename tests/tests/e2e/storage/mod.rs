@@ -11,8 +11,8 @@ mod transfer;
 mod undo;
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Outcome, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Desktop, Outcome, poll};
+use gaggle_lab::testing::kube::SOON;
 use std::fs;
 use std::path::PathBuf;
 

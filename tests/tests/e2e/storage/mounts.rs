@@ -2,9 +2,9 @@
 
 use super::{at_home, contains, eventually_says};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, on_bench};
-use gaggle_tests::kube::SOON;
-use gaggle_tests::shared_volume::volume_pod;
+use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::testing::kube::SOON;
+use gaggle_lab::testing::shared_volume::volume_pod;
 use serde_json::json;
 
 const FIO: &str = "fio --verify=crc32c --verify_fatal=1 --verify_state_save=0 --thread --minimal --size=10m";

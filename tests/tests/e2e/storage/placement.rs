@@ -2,9 +2,9 @@
 
 use super::{at_home, contains, eventually_says, has_direct_reads};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::SOON;
-use gaggle_tests::shared_volume::volume_pod;
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::SOON;
+use gaggle_lab::testing::shared_volume::volume_pod;
 use std::collections::BTreeSet;
 
 /// For each file in a directory, the nodes that have its pieces. All its pieces must be on the same ones.

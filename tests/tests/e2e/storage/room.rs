@@ -1,7 +1,7 @@
 //! Full disks: who is refused, who is warned, and when deleted data gives way.
 
 use crate::commands::script;
-use gaggle_tests::bench::{Up, on_bench};
+use gaggle_lab::bench::{Up, on_bench};
 use gaggle_tests::year;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::{eventually_says, pieces};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop};
+use gaggle_lab::bench::{Bench, Desktop};
 use std::path::PathBuf;
 use std::sync::{Mutex, OnceLock};
 

@@ -2,8 +2,8 @@
 
 use super::{at_home, contains};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, poll};
+use gaggle_lab::testing::kube::SOON;
 
 const MAKE_TREE: &str = r#"
     mkdir -p in/sub/empty; head -c 20000000 /dev/urandom > in/big; : > in/nothing; ln -s /etc/passwd in/link

@@ -2,8 +2,8 @@
 
 use super::{at_home, contains, eventually_says};
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::Bench;
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::Bench;
+use gaggle_lab::testing::kube::SOON;
 
 pub fn snapshots_and_deleted_volumes_are_restored(bench: &Bench) -> Result<()> {
     let node = bench.desktop(1);

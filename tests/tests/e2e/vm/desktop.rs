@@ -3,10 +3,10 @@
 use super::guest::{Guest, SLOW, build_image_and_package};
 use crate::power::{is_interrupted, job_of};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Up, on_bench, poll};
-use gaggle_tests::kube::{is_ready, pod_on};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::testing::kube::{is_ready, pod_on};
+use gaggle_lab::testing::shared_volume::volume_pod;
 use gaggle_tests::network::{client, service};
-use gaggle_tests::shared_volume::volume_pod;
 use serde_json::{Value, json};
 use std::path::Path;
 

@@ -3,7 +3,7 @@
 use super::guest::{Guest, build_image_and_package};
 use crate::guide::{first_analysis::follow, read_page};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::on_bench;
+use gaggle_lab::bench::on_bench;
 use gaggle_tests::package_proxy::PackageProxy;
 use std::path::Path;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::skim::{finish, root};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Outcome, Running, poll};
+use gaggle_lab::bench::{Bench, Outcome, Running, poll};
 use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;

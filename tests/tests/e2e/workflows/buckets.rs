@@ -3,7 +3,7 @@
 use super::cloud::Cloud;
 use super::{files, play_all};
 use anyhow::Context;
-use gaggle_tests::bench::{Desktop, on_bench};
+use gaggle_lab::bench::{Desktop, on_bench};
 use gaggle_tests::script::{Line, line, refused, without};
 
 const STEPS: &[Line] = &[

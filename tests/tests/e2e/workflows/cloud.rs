@@ -3,7 +3,7 @@
 //! The nodes' `/etc/hosts` gives them the host names that the lessons use.
 
 use anyhow::{Context, Result};
-use gaggle_tests::bench::{Bench, Running, Up, poll};
+use gaggle_lab::bench::{Bench, Running, Up, poll};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::Command;

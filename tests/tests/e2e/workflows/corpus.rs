@@ -3,7 +3,7 @@
 use super::cloud::Cloud;
 use super::{files, prepare, stand_ins};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, on_bench};
+use gaggle_lab::bench::{Desktop, on_bench};
 use gaggle_tests::corpus;
 use std::path::Path;
 use std::sync::Mutex;

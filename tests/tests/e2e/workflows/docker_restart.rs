@@ -2,8 +2,8 @@
 
 use super::PATIENCE;
 use anyhow::ensure;
-use gaggle_tests::bench::{Desktop, on_bench, poll};
-use gaggle_tests::kube::pod;
+use gaggle_lab::bench::{Desktop, on_bench, poll};
+use gaggle_lab::testing::kube::pod;
 use serde_json::{Value, json};
 
 /// Its step prints the result once the file `gates/NAME` exists.

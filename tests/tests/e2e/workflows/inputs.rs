@@ -1,7 +1,7 @@
 //! Where inputs come from and where they end up: volumes, keys, logs, results and Git.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Image};
+use gaggle_lab::bench::{Bench, Image};
 use gaggle_tests::script::{Line, line, play, refused};
 use std::path::Path;
 use std::process::Command;

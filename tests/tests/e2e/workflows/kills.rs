@@ -2,8 +2,8 @@
 
 use super::PATIENCE;
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, on_bench};
-use gaggle_tests::seed::Seed;
+use gaggle_lab::bench::{Desktop, on_bench};
+use gaggle_lab::seed::Seed;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 use super::cloud::Cloud;
 use super::{PATIENCE, files, play_all, stand_ins};
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Outcome, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, Outcome, on_bench};
 use gaggle_tests::corpus;
 use gaggle_tests::script::{Line, line, play, without};
 use std::collections::BTreeMap;

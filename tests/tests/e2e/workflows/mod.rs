@@ -11,7 +11,7 @@ mod options;
 mod stand_ins;
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Desktop, Running, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, Running, on_bench};
 use gaggle_tests::script::{Line, line, play, refused, without};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

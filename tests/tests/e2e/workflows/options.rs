@@ -1,7 +1,7 @@
 //! Options that involve the API, the scheduler or the agent: warnings, budgets, retries and resubmission.
 
 use anyhow::Result;
-use gaggle_tests::bench::Bench;
+use gaggle_lab::bench::Bench;
 use gaggle_tests::script::{Line, line, refused, without};
 
 /// Starts a workflow that takes as long as a container's back-off. [`END`] waits for it.

@@ -1,7 +1,7 @@
 //! One image that stands in for all that the corpora name. Its programs write the files that the real ones do.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Image};
+use gaggle_lab::bench::{Bench, Image};
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;

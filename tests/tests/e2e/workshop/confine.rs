@@ -3,8 +3,8 @@
 use super::{shows, through};
 use crate::image_stores::{install_new_docker, switch_engine};
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, Image, Up, on_bench};
-use gaggle_tests::kube::{SOON, pod_on};
+use gaggle_lab::bench::{Bench, Image, Up, on_bench};
+use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::script::{Line, line, play, refused, without};
 use serde_json::{Value, json};
 

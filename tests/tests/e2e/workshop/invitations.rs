@@ -4,8 +4,8 @@ use super::shows;
 use crate::commands::script;
 use crate::guide::wait_for_line;
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Desktop, Up, on_bench};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Desktop, Up, on_bench};
+use gaggle_lab::testing::kube::SOON;
 use serde_json::json;
 
 /// On a guest. `$OTHER` is the kubeconfig of another isolated account.

@@ -5,8 +5,8 @@ mod invitations;
 mod page;
 
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, Up, on_bench, with_bench};
-use gaggle_tests::kube::{RECOVERS, SOON, node_of, pod_on};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, Up, on_bench, with_bench};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, node_of, pod_on};
 use gaggle_tests::script::{Line, line, play, refused, without};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};

@@ -5,9 +5,9 @@ use super::{
     peak_kib, run, sent_mib, taskvine,
 };
 use anyhow::{Context, Result, ensure};
-use gaggle_tests::bench::{Bench, Up, poll};
+use gaggle_lab::bench::{Bench, Up, poll};
+use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::figures::Figures;
-use gaggle_tests::kube::SOON;
 use std::path::Path;
 use std::time::{Duration, Instant};
 

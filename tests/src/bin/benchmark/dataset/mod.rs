@@ -5,7 +5,7 @@ mod packages;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop, Image, poll};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, poll};
 use gaggle_tests::figures::{Figures, spread};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

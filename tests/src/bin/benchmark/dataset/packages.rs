@@ -3,7 +3,7 @@
 use super::in_place::{timed, until_first_result};
 use super::{Arguments, run};
 use anyhow::Result;
-use gaggle_tests::bench::Bench;
+use gaggle_lab::bench::Bench;
 use gaggle_tests::figures::Figures;
 use gaggle_tests::package_proxy::PackageProxy;
 

@@ -3,7 +3,7 @@
 use super::etcd::Etcd;
 use super::writes::{Side, processes, when_up};
 use anyhow::{Context, Result};
-use gaggle_tests::bench::{Bench, Desktop, Running};
+use gaggle_lab::bench::{Bench, Desktop, Running};
 use kube::{Client, Config};
 use std::path::Path;
 

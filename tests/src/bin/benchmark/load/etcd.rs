@@ -3,7 +3,7 @@
 use super::writes::{Side, object, post, processes, when_up};
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
-use gaggle_tests::bench::{Bench, Desktop, Running};
+use gaggle_lab::bench::{Bench, Desktop, Running};
 use http::Request;
 use hyper::body::Body as _;
 use hyper::client::conn::http2::{self, SendRequest};

@@ -8,7 +8,7 @@ mod writes;
 use anyhow::{Context, Result};
 use clap::Args;
 use etcd::{ETCDS, Etcd};
-use gaggle_tests::bench::{Bench, BenchConfig, Desktop};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop};
 use gaggle_tests::client::inside;
 use kube::Client;
 use std::path::PathBuf;

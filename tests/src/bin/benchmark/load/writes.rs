@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use futures::future::{LocalBoxFuture, try_join_all};
-use gaggle_tests::bench::{Bench, Desktop};
+use gaggle_lab::bench::{Bench, Desktop};
 use http::Request;
 use kube::Client;
 use serde_json::{Value, json};

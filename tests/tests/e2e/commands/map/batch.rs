@@ -2,7 +2,7 @@
 
 use super::cases::run;
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, on_bench};
 
 /// Small and large inputs, and results that are packed and stored, with names that a shell could misread.
 const SAME_RESULTS: &str = r#"

@@ -2,7 +2,7 @@
 
 use super::super::scripts;
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, Desktop};
+use gaggle_lab::bench::{Bench, Desktop};
 
 /// `map` is quick to type and lets many tasks run at once. `start` and `interrupt` are for a run in the background.
 pub const FUNCTIONS: &str = r#"
@@ -199,7 +199,7 @@ pub fn results_are_what_their_keys_say(bench: &Bench) -> Result<()> {
 
 pub fn runs_have_an_environment_and_can_be_controlled(bench: &Bench) -> Result<()> {
     let site = bench.desktop(2).start(SITE)?;
-    site.wait_for("ready", gaggle_tests::kube::SOON)?;
+    site.wait_for("ready", gaggle_lab::testing::kube::SOON)?;
     run(
         bench.desktop(1),
         &[

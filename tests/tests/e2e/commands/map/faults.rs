@@ -3,8 +3,8 @@
 use super::cases::run;
 use crate::skim::root;
 use anyhow::Context;
-use gaggle_tests::bench::on_bench;
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::on_bench;
+use gaggle_lab::testing::kube::SOON;
 
 /// Starts the command of the example's README in the background.
 const SWEEP: &str = r#"

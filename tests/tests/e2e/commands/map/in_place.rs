@@ -4,8 +4,8 @@ use super::super::all;
 use super::cases::run;
 use crate::storage::has_direct_reads;
 use anyhow::{Result, ensure};
-use gaggle_tests::bench::{Bench, Up, on_bench, poll};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Bench, Up, on_bench, poll};
+use gaggle_lab::testing::kube::SOON;
 
 /// `gated NAME` waits in a task until `open NAME`. `forge` changes a byte, and keeps the size and the modification time.
 const FUNCTIONS: &str = r#"

@@ -1,7 +1,7 @@
 //! Companions, columns of files, directories and references. The scripts also run in place and on Kubernetes.
 
 use super::cases::run;
-use gaggle_tests::bench::on_bench;
+use gaggle_lab::bench::on_bench;
 
 /// `$how` has further options.
 pub const LOCAL: &str = r#"

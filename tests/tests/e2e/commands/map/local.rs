@@ -2,7 +2,7 @@
 
 use super::cases::run;
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, on_bench};
+use gaggle_lab::bench::{Bench, on_bench};
 
 /// `$private` is the private node's directory. A task of `slow` waits if its number is 2, until `gate/open` exists.
 const FUNCTIONS: &str = r#"

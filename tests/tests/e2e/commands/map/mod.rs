@@ -18,7 +18,7 @@ mod storage;
 
 use super::{script, scripts};
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, Image, on_bench};
+use gaggle_lab::bench::{Bench, Image, on_bench};
 
 /// The command records the name that it sees, its other arguments and the content.
 const NAMES: &str = r#"

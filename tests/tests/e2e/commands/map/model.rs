@@ -3,7 +3,7 @@
 
 use super::cases::run;
 use anyhow::{Context, Result};
-use gaggle_tests::bench::{Bench, on_bench};
+use gaggle_lab::bench::{Bench, on_bench};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};

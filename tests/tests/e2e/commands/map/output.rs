@@ -1,7 +1,7 @@
 //! What `--output` holds after a run, and what a run refuses to replace.
 
 use super::cases::run;
-use gaggle_tests::bench::on_bench;
+use gaggle_lab::bench::on_bench;
 
 pub const CLASHES: &str = r#"
 mkdir 2011 2012 raw; seq 3 > 2011/a; seq 5 > 2012/a; echo 'the only copy' > raw/a

@@ -2,7 +2,7 @@
 
 use super::cases::run;
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, on_bench};
+use gaggle_lab::bench::{Bench, on_bench};
 use std::time::Duration;
 
 /// Runs a script in two directories, with `$batch` empty and set. It is in the keys, so the two share no result.

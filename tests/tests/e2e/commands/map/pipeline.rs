@@ -1,7 +1,7 @@
 //! Runs whose tasks start while their inputs are still being uploaded.
 
 use super::cases::run;
-use gaggle_tests::bench::on_bench;
+use gaggle_lab::bench::on_bench;
 
 /// On the slow link, the large file would take minutes.
 const BEGIN: &str = r#"

@@ -3,7 +3,7 @@
 use super::cases::run;
 use crate::skim::{finish, real_data, root};
 use anyhow::Result;
-use gaggle_tests::bench::{Running, on_bench};
+use gaggle_lab::bench::{Running, on_bench};
 use std::process::Command;
 use std::time::Duration;
 

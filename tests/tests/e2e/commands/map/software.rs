@@ -1,7 +1,7 @@
 //! What a task gets from its image and from the user's terminal.
 
 use super::cases::run;
-use gaggle_tests::bench::{Image, LOGIN, on_bench};
+use gaggle_lab::bench::{Image, LOGIN, on_bench};
 
 /// busybox has no zone files. Zurich had no summer time in 1975.
 pub const ZONE: &str = r#"

@@ -1,7 +1,7 @@
 //! What `gaggle map` stores: inputs as a cache, and results that are pruned.
 
 use super::cases::run;
-use gaggle_tests::bench::on_bench;
+use gaggle_lab::bench::on_bench;
 
 /// Every input has a copy on d1, whose owner then fills its disk up to the reserve. The others have plenty of room.
 const ONE_FULL_DISK: &str = r#"

@@ -2,7 +2,7 @@
 
 use super::Surface;
 use anyhow::{Context, Result};
-use gaggle_tests::bench::Desktop;
+use gaggle_lab::bench::Desktop;
 use serde_json::Value;
 
 const API_PORT: u16 = 6443;

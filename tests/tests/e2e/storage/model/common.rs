@@ -1,7 +1,7 @@
 //! Operations of several pods on the same files, each with a result that no interleaving may change.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::seed::Seed;
+use gaggle_lab::seed::Seed;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use std::fs::{self, File};

@@ -1,7 +1,7 @@
 //! The same seeded random operations on a directory of a volume and on a local one.
 
 use anyhow::{Result, ensure};
-use gaggle_tests::seed::Seed;
+use gaggle_lab::seed::Seed;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};

@@ -6,7 +6,7 @@ mod institute;
 use super::{inputs, model, overnight};
 use crate::skim::{self, finish, root};
 use anyhow::Result;
-use gaggle_tests::bench::{Bench, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Up, on_bench, poll};
 use gaggle_tests::kubernetes::Kubernetes;
 use std::process::Command;
 use std::time::Duration;

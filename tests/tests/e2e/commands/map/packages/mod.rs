@@ -4,8 +4,8 @@ use super::cases::{prelude, run};
 use crate::commands::script_within;
 use crate::skim::{finish, real_data, root};
 use anyhow::Result;
-use gaggle_tests::bench::{Running, on_bench};
-use gaggle_tests::kube::SOON;
+use gaggle_lab::bench::{Running, on_bench};
+use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::package_proxy::PackageProxy;
 use std::process::Command;
 use std::time::Duration;
@@ -184,7 +184,7 @@ fn with_index(desktops: usize, script: &str) -> Result<()> {
             format!("exec /usr/bin/python3 '{}' '{}' {gateway} 8080", program.display(), index.display());
         let server = Running::start(bench.visitor(&serve)?)?;
         bench.up()?;
-        bench.desktop(1).load(&bench.image(&gaggle_tests::bench::Image::busybox())?)?;
+        bench.desktop(1).load(&bench.image(&gaggle_lab::bench::Image::busybox())?)?;
         server.wait_for("ready", SOON)?;
         let variables =
             format!("server={gateway}:8080 index='{}' installers='{installers}'", index.display());
