@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod fake_api;
-mod public_paths;
 
 use fake_api::FakeApi;
 use serde_json::json;
@@ -124,25 +123,19 @@ fn a_phrase_goes_through_the_new_process_and_into_no_message() {
     let secret = "ivory canal seven lantern otter";
     let ran = run(dir.path(), &[&["up", secret][..], &refused].concat());
     assert!(ran.code == 2 && !ran.err.contains("lantern"), "{ran:?}");
-    let variables = ["GAGGLE_PASSPHRASE", "GAGGLE_PHRASE"];
-    let with = |given: &[(&str, &str)]| {
-        Ran::from(gaggle(dir.path()).envs(given.iter().copied()).arg("up").args(refused).output().unwrap())
+    let with = |value: &str| {
+        Ran::from(
+            gaggle(dir.path()).env("GAGGLE_PASSPHRASE", value).arg("up").args(refused).output().unwrap(),
+        )
     };
-    for variable in variables {
-        let ran = with(&[(variable, secret)]);
-        assert!(ran.code == 2 && !ran.err.contains("lantern"), "{ran:?}");
-        with(&[(variable, "a\u{7}b")]).says(&["control character"]);
-    }
-    let ran = with(&[(variables[0], secret), (variables[1], "another lantern")]);
+    let ran = with(secret);
     assert!(ran.code == 2 && !ran.err.contains("lantern"), "{ran:?}");
-    ran.says(&["different passphrases"]);
+    with("a\u{7}b").says(&["control character"]);
 
     let file = dir.path().join("phrase");
     std::fs::write(&file, " \n").unwrap();
-    for flag in ["--passphrase-file", "--phrase-file"] {
-        run(dir.path(), &["up", flag, file.to_str().unwrap()]).says(&["phrase", "empty"]);
-    }
-    let missing = run(dir.path(), &["up", "--phrase-file", "/nonexistent/phrase"]);
+    run(dir.path(), &["up", "--passphrase-file", file.to_str().unwrap()]).says(&["phrase", "empty"]);
+    let missing = run(dir.path(), &["up", "--passphrase-file", "/nonexistent/phrase"]);
     missing.expect(1, "").says(&["/nonexistent/phrase"]);
     for number in ["2", "x", "99"] {
         let ran = Ran::from(gaggle(dir.path()).env("GAGGLE_PHRASE_FD", number).arg("up").output().unwrap());
@@ -288,6 +281,7 @@ fn a_misspelt_workflow_kind_is_named() {
 #[test]
 fn the_daemons_own_endpoints() {
     let api = FakeApi::start();
+    api.put("/gaggle/v1/storage", json!({}));
     api.put("/gaggle/v1/status", json!({"cluster": "c", "group": "g", "leader": "pc1", "quorum": true,
         "nodes": [{"name": "pc1", "ready": true, "role": "leader", "addresses": ["10.0.0.1"], "revision": 9}]}));
     let status = run(api.data_dir(), &["status", "-v"]);
@@ -340,6 +334,7 @@ fn scale_goes_through_the_subresource() {
 #[test]
 fn the_daemon_must_prove_to_be_the_clusters() {
     let api = FakeApi::start_with_tls();
+    api.put("/gaggle/v1/storage", json!({}));
     api.put("/gaggle/v1/status", json!({"cluster": "c", "leader": "pc1"}));
     let status = run(api.data_dir(), &["status", "-o", "json"]);
     assert!(status.code == 0 && status.out.contains("pc1"), "{status:?}");

@@ -21,5 +21,3 @@ pub mod scheduler;
 pub mod state;
 pub mod storage;
 pub mod strings;
-
-pub use gaggle_common::Formats;

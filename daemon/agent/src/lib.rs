@@ -28,7 +28,7 @@ pub mod workflow;
 
 pub use engine::EngineError;
 use engine::{Caps, Docker, Engine, Facts, PodCgroup, Processes};
-pub use gaggle_base::accounts::PodTokens;
+use gaggle_base::accounts::PodTokens;
 use gaggle_common::tasks;
 pub use hold::noted;
 pub use identities::Identities;
@@ -90,6 +90,12 @@ pub struct AgentConfig {
     pub api: Option<ApiPlace>,
     /// Whether it is one user's own cluster, as for `gaggle map --local`. Pods then use the engine's tags directly.
     pub is_personal: bool,
+    /// With these, all pods share a cgroup of low priority.
+    pub caps: Option<Caps>,
+    /// A cap on processes needs `caps`.
+    pub processes: Processes,
+    /// A confined agent refuses what would touch its machine or its owner's images.
+    pub confinement: Confinement,
 }
 
 /// The [problem](EngineState::problem) until the engine has been tried.
@@ -137,37 +143,35 @@ impl EngineState {
 /// Where images come from when no registry can be reached.
 #[async_trait::async_trait]
 pub trait ImagePeers: Send + Sync + 'static {
-    /// A `docker save` archive of `image` (with its tag) from a desktop that has it; `None` if none has.
-    async fn fetch(&self, image: &str) -> Result<Option<ByteStream>, String>;
-
-    /// An archive that satisfies `request`, from a node that is not among `tried`; `None` if no such node has
-    /// an image of that name. The default knows no builds and asks [`Self::fetch`] once.
-    async fn fetch_build(
+    /// An archive that satisfies `request`, from a node that is not among `tried`; `None` if no such node has an image of
+    /// that name. With `local`, it may lack the layers that [`LocalLayers::present`] has named for its sender.
+    async fn fetch(
         &self,
         request: &ImageRequest,
         tried: &[String],
-    ) -> Result<Option<ImageArchive>, String> {
-        if !tried.is_empty() {
-            return Ok(None);
-        }
-        let archive = |bytes| ImageArchive { node: "a peer".to_owned(), offer: ImageOffer::default(), bytes };
-        Ok(self.fetch(&request.name).await?.map(archive))
-    }
-
-    /// As [`Self::fetch_build`], but the archive may lack the layers that [`LocalLayers::present`] has named for its sender.
-    /// The default fetches the whole image.
-    async fn fetch_missing_layers(
-        &self,
-        request: &ImageRequest,
-        tried: &[String],
-        _local: &LocalLayers,
-    ) -> Result<Option<ImageArchive>, String> {
-        self.fetch_build(request, tried).await
-    }
+        local: Option<&LocalLayers>,
+    ) -> Result<Option<ImageArchive>, String>;
 }
 
-/// Shared volumes and the pod network, where the node has them.
-pub type Facilities = (Option<Arc<dyn PodStorage>>, Option<Arc<dyn PodNetwork>>);
+/// The other parts of the node, as the agent uses them.
+pub struct Dependencies {
+    /// The local replica.
+    pub view: View,
+    /// Whether the replica follows a group. Only then are containers removed that belong to no pod.
+    pub current: watch::Receiver<bool>,
+    /// When a leader with quorum was last heard, in [boot time](gaggle_base::boottime::boottime_ms); 0 for never.
+    pub heard: watch::Receiver<u64>,
+    /// Commits statuses and image records.
+    pub propose: Arc<dyn Propose>,
+    /// The other nodes' images.
+    pub peers: Arc<dyn ImagePeers>,
+    /// Issues service account tokens.
+    pub tokens: Arc<dyn PodTokens>,
+    /// Mounts shared volumes.
+    pub storage: Option<Arc<dyn PodStorage>>,
+    /// Without it, pods are on Docker's bridge.
+    pub network: Option<Arc<dyn PodNetwork>>,
+}
 
 /// The handle on the agent; its loop runs until `stop`.
 #[derive(Clone)]
@@ -194,59 +198,9 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// `current`: the view follows a group. Only then are containers removed that no pod explains. `heard`: the moment
-    /// ([`gaggle_base::boottime::boottime_ms`]) at which an acting leader was last heard, 0 for never.
-    pub fn start(
-        config: AgentConfig,
-        view: View,
-        current: watch::Receiver<bool>,
-        heard: watch::Receiver<u64>,
-        propose: Arc<dyn Propose>,
-        peers: Arc<dyn ImagePeers>,
-        tokens: Arc<dyn PodTokens>,
-    ) -> Self {
-        Self::start_with_network((config, None), view, (current, heard), propose, peers, tokens, (None, None))
-    }
-
-    /// As [`Agent::start`], with shared volumes and the pod network. Without a pod network, pods are on Docker's bridge.
-    /// With `caps`, all pods share a cgroup of low priority.
-    pub fn start_with_network(
-        (config, caps): (AgentConfig, Option<Caps>),
-        view: View,
-        contact: (watch::Receiver<bool>, watch::Receiver<u64>),
-        propose: Arc<dyn Propose>,
-        peers: Arc<dyn ImagePeers>,
-        tokens: Arc<dyn PodTokens>,
-        facilities: Facilities,
-    ) -> Self {
-        let config = (config, caps, Confinement::Unconfined);
-        Self::start_with_confinement(config, view, contact, propose, peers, tokens, facilities)
-    }
-
-    /// As [`Agent::start_with_network`]. A confined agent refuses what would touch its machine or its owner's images.
-    pub fn start_with_confinement(
-        (config, caps, confinement): (AgentConfig, Option<Caps>, Confinement),
-        view: View,
-        contact: (watch::Receiver<bool>, watch::Receiver<u64>),
-        propose: Arc<dyn Propose>,
-        peers: Arc<dyn ImagePeers>,
-        tokens: Arc<dyn PodTokens>,
-        facilities: Facilities,
-    ) -> Self {
-        let config = (config, caps, confinement, Processes::Unlimited);
-        Self::start_with_limits(config, view, contact, propose, peers, tokens, facilities)
-    }
-
-    /// As [`Agent::start_with_confinement`]. A cap on processes needs `caps`.
-    pub fn start_with_limits(
-        (config, caps, confinement, processes): (AgentConfig, Option<Caps>, Confinement, Processes),
-        view: View,
-        (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
-        propose: Arc<dyn Propose>,
-        peers: Arc<dyn ImagePeers>,
-        tokens: Arc<dyn PodTokens>,
-        facilities: Facilities,
-    ) -> Self {
+    /// Connects to Docker in the background, and runs the pods of this node.
+    pub fn start(config: AgentConfig, dependencies: Dependencies) -> Self {
+        let AgentConfig { caps, processes, .. } = config.clone();
         // The previous daemon may have ended during a suspend.
         if let Some(Err(error)) = caps.as_ref().map(|caps| PodCgroup::of(&caps.cluster).thaw()) {
             tracing::warn!(%error, "cannot thaw the cgroup of pods");
@@ -263,26 +217,12 @@ impl Agent {
             }
             .boxed()
         });
-        Self::start_with(
-            (config, confinement),
-            view,
-            (current, heard),
-            propose,
-            (peers, tokens),
-            facilities,
-            connector,
-        )
+        Self::start_with(config, dependencies, connector)
     }
 
-    fn start_with(
-        (config, confinement): (AgentConfig, Confinement),
-        view: View,
-        (current, heard): (watch::Receiver<bool>, watch::Receiver<u64>),
-        propose: Arc<dyn Propose>,
-        (peers, tokens): (Arc<dyn ImagePeers>, Arc<dyn PodTokens>),
-        (storage, network): Facilities,
-        connector: Connector,
-    ) -> Self {
+    fn start_with(config: AgentConfig, dependencies: Dependencies, connector: Connector) -> Self {
+        let Dependencies { view, current, heard, propose, peers, tokens, storage, network } = dependencies;
+        let confinement = config.confinement;
         let looking = EngineState { problem: Some(LOOKING.to_owned()), ..EngineState::default() };
         let (engine_state_sender, engine_state) = watch::channel(looking);
         let (images_sender, images) = watch::channel(Vec::new());

@@ -4,9 +4,9 @@
 //! It reads the desktop's own view and writes through `Propose`; it must never know who orders writes, how
 //! desktops talk to one another, or what runs containers.
 //!
-//! What is particular to a kind stands in [`kinds`], one entry each.
+//! What is particular to a kind stands in [`gaggle_model::kinds`], one entry each.
 //!
-//! Each layer imports only earlier ones: `model` (a crate), `tokens`, `http`, `state`, `access`, `verbs`, `routes`,
+//! Each layer imports only earlier ones: `tokens`, `http`, `state`, `access`, `verbs`, `routes`,
 //! `leader`.
 
 pub mod access;
@@ -17,20 +17,17 @@ mod state;
 pub mod tokens;
 mod verbs;
 
-use gaggle_model as model;
-pub use gaggle_model::format;
 pub use http::auth::{self, Authenticate, Tokens, User, require_token};
 pub use http::serve::{self, serve};
 pub use http::version;
 pub use leader::autoscale;
-pub use model::{apply, definition, kinds, patch, schema, status};
 pub use routes::lag::MajorityConnected;
-pub use routes::{router, router_with};
+pub use routes::router;
 pub use state::ApiState;
 
 /// What the daemon needs to run Argo Workflows.
 pub mod argo {
-    pub use crate::leader::argo::{Executor, execute_forever};
+    pub use crate::leader::argo::Executor;
     pub use crate::routes::argo::artifacts::artifact_routes;
     pub use crate::routes::argo::rest::{REST_PORT, rest_router};
     pub use crate::routes::argo::stand_in::ArgoServer;

@@ -1,10 +1,10 @@
 //! Shared state of the request handlers.
 
-use crate::model::kinds;
 use crate::tokens::TokenKeeper;
 use gaggle_base::documents::Documents;
 use gaggle_base::pods::{LocalImages, PodStreams};
 use gaggle_base::usage::Usages;
+use gaggle_model::kinds;
 use gaggle_sched::state::{Propose, View};
 use std::sync::Arc;
 use tokio::sync::watch::Receiver;

@@ -39,7 +39,6 @@ pub struct Bucket(Arc<dyn ObjectStore>);
 
 /// What a listing says of an object.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Object {
     pub key: String,
     pub size: u64,

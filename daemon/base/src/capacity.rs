@@ -16,7 +16,7 @@ pub struct NodeCapacity {
     pub gpus: i64,
     /// Its unfinished pods, of all namespaces.
     pub pods: usize,
-    /// As a leader, it would keep pods waiting for files that they ask to await.
+    /// Always true. Without it, a client of release 0.4.0 starts no task during its upload.
     pub awaits_reads: bool,
     /// Its `kubeletVersion`.
     pub version: String,

@@ -19,6 +19,8 @@ pub struct Health {
     pub logs: VolumeHealth,
     /// The artifacts of workflows.
     pub artifacts: VolumeHealth,
+    /// How much room is left.
+    pub fullness: Fullness,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -66,7 +68,6 @@ impl Gauge {
 /// How close shared volumes are to the cluster's limits.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Fullness {
     /// The disks of the nodes that are on, in bytes of files. `None` if one of them did not say.
     pub bytes: Option<Gauge>,
@@ -79,14 +80,4 @@ pub struct Fullness {
     pub is_task_waiting: bool,
     /// For each limit that is near: how near, the largest users, and the remedy.
     pub warnings: Vec<String>,
-}
-
-/// The answer of `/gaggle/v1/storage`.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct StorageReport {
-    #[serde(flatten)]
-    pub health: Health,
-    /// Empty from release 0.3.0.
-    #[serde(default)]
-    pub fullness: Fullness,
 }

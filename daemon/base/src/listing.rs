@@ -25,16 +25,15 @@ pub struct Entry {
     pub parts: Vec<(u64, Option<String>)>,
 }
 
-/// An [`Entry`] with what release 0.2.0 does not send.
+/// An [`Entry`] with its owner and its copies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Listed {
     #[serde(flatten)]
     pub entry: Entry,
-    pub details: Option<Details>,
+    pub details: Details,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Details {
     pub uid: u32,
     pub gid: u32,

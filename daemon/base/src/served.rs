@@ -70,7 +70,6 @@ impl std::fmt::Debug for Mailbox {
 
 /// Paths are relative to the volume's root, which has the empty path.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Request {
     /// Answered with [`Reply::Attributes`].
     Stat { path: ByteBuf },
@@ -84,7 +83,6 @@ pub enum Request {
 
 /// What a request asked for.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Reply {
     Attributes(Attributes),
     Entries(Vec<(ByteBuf, Attributes)>),

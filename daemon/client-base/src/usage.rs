@@ -12,7 +12,7 @@ pub async fn fetch(connection: &Connection, namespace: Option<&str>, query: Quer
     Ok(serde_json::from_value(connection.get(&query.on(&format!("{ROOT}{scope}/totals")), JSON).await?)?)
 }
 
-/// The use of a Job's or Workflow's containers. It is empty if there is none, or none to be had: an older daemon or a
+/// The use of a Job's or Workflow's containers. It is empty if there is none, or none to be had: a
 /// narrow role must not spoil the rest of the output.
 pub async fn of_owner(connection: &Connection, object: &Value) -> Totals {
     let field = |name: &str| object["metadata"][name].as_str();

@@ -1,10 +1,11 @@
 //! `gaggle allow-mount`: the directories and NFS exports that users who are not administrators may mount.
 
-use crate::connection::{Connection, JSON};
-use crate::failure::Usage;
-use crate::{Place, say};
+use crate::say;
 use anyhow::{Result, ensure};
 use axum::http::Method;
+use gaggle_client_base::Place;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::Usage;
 use gaggle_sched::admission::unprivileged::{ALLOWED_MOUNTS, AllowedMounts, Mount};
 use k8s_openapi::api::core::v1::Namespace;
 use serde_json::json;

@@ -1,11 +1,12 @@
 //! The accounts of `gaggle invite`: for each attendee a namespace under Pod Security, a quota and a kubeconfig that expires.
 
-use crate::connection::{Connection, JSON};
-use crate::{Place, duration, kubeconfig, platform, say};
+use crate::{kubeconfig, say};
 use anyhow::{Context, bail};
 use axum::http::Method;
 use gaggle_base::files::{self, Flush};
+use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::flags::{parse_cpu, parse_memory};
+use gaggle_client_base::{Place, duration, platform};
 use gaggle_sched::storage::{MAX_VOLUME_BYTES, MAX_VOLUME_FILES};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

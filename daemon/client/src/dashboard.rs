@@ -1,12 +1,13 @@
 //! `gaggle dashboard`: serves the dashboard on loopback with the kubeconfig's credentials, and opens a browser.
 
-use super::connection::{Connection, JSON, RequestError};
-use super::{Place, platform, say};
+use super::{Place, say};
 use anyhow::Context;
 use axum::extract::Request;
 use axum::http::{StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
+use gaggle_client_base::platform;
 use gaggle_dashboard::loopback::{Server, User, refusal};
 use std::env::var_os;
 

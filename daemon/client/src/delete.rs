@@ -1,15 +1,15 @@
 //! `gaggle delete`: take objects away, and wait until they are gone.
 
 use super::Place;
-use super::connection::{Connection, JSON, RequestError};
 use super::discovery::{Catalogue, ResourceType};
-use super::failure::{Tally, Usage};
-use super::follow::{self, follow_one};
 use super::manifests::{ManifestArgs, resolve};
 use super::target::{NamespaceArgs, Query, parse_targets};
-use crate::duration;
 use axum::http::Method;
 use clap::ValueEnum;
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
+use gaggle_client_base::duration;
+use gaggle_client_base::failure::{Tally, Usage};
+use gaggle_client_base::follow::{self, follow_one};
 use serde_json::json;
 use std::ops::ControlFlow;
 use std::time::Duration;

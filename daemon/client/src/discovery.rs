@@ -1,8 +1,8 @@
 //! What the API serves: from the names that people type to the resource they mean.
 
-use super::connection::{Connection, JSON, RequestError};
 use anyhow::anyhow;
 use futures::future::join_all;
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroupList, APIResourceList};
 use serde::de::DeserializeOwned;
 

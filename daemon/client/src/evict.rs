@@ -1,10 +1,10 @@
 //! `gaggle evict`: removes a desktop for good, also one that is dead.
 
 use super::Place;
-use super::connection::{Connection, JSON};
-use super::failure::{AlreadyReported, Usage};
 use super::target::Query;
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::{AlreadyReported, Usage};
 use serde_json::Value;
 use std::io::{BufRead, IsTerminal, Write};
 

@@ -1,12 +1,12 @@
 //! `gaggle exec`: a command in a container, on whichever desktop it runs.
 
 use super::Place;
-use super::connection::Connection;
-use super::failure::{Killed, Terminated};
 use super::logs::{choose_pod, default_container};
-use super::platform::{self, RawMode};
 use super::target::{NamespaceArgs, Query, check_name};
 use anyhow::{Context, bail};
+use gaggle_client_base::connection::Connection;
+use gaggle_client_base::failure::{Killed, Terminated};
+use gaggle_client_base::platform::{self, RawMode};
 pub use gaggle_client_base::terminal::{PROTOCOL, talk};
 use serde_json::Value;
 use std::io::IsTerminal;

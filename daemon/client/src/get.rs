@@ -1,13 +1,13 @@
 //! `gaggle get`: show objects, as a table of the server's making or as they are.
 
 use super::Place;
-use super::connection::{Connection, JSON};
 use super::discovery::Catalogue;
-use super::failure::{Tally, Usage};
-use super::follow::{Seen, follow, list};
 use super::output::{OutputFormat, take_items, write_object, write_watched};
 use super::table::{Detail, Headers, Labels, Namespaces, TablePrinter, TableStyle};
 use super::target::{NamespaceArgs, Query, Target, parse_targets};
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::{Tally, Usage};
+use gaggle_client_base::follow::{Seen, follow, list};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::ops::ControlFlow;

@@ -1,8 +1,6 @@
 //! `gaggle image`: the container images of the cluster's desktops, without a registry.
 
 use super::Place;
-use super::connection::{JSON, RequestError};
-use super::failure::Tally;
 use super::output::{OutputFormat, write_object};
 use super::table::{Columns, text};
 use super::target::Query;
@@ -11,6 +9,8 @@ use axum::body::Body;
 use axum::http::{Method, Request, header};
 use clap::Subcommand;
 use futures::TryStreamExt;
+use gaggle_client_base::connection::{JSON, RequestError};
+use gaggle_client_base::failure::Tally;
 use gaggle_client_base::workflow::Client;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::{Value, json};
@@ -224,11 +224,11 @@ async fn list(client: &Client, output: Option<ListFormat>) -> anyhow::Result<()>
     Ok(())
 }
 
-/// One row per build of an image. An older daemon lists no builds.
+/// One row per build of an image.
 fn image_rows(image: &Value) -> impl Iterator<Item = Vec<String>> {
     const SHORT_ID: usize = 12;
-    let builds = image["builds"].as_array().map_or(std::slice::from_ref(image), Vec::as_slice);
-    builds.iter().map(|build| {
+    let builds = image["builds"].as_array().into_iter().flatten();
+    builds.map(|build| {
         let nodes: Vec<String> = build["nodes"].as_array().into_iter().flatten().map(text).collect();
         let field = |name: &str| build[name].as_str().unwrap_or("-");
         let id = field("id").trim_start_matches("sha256:").chars().take(SHORT_ID).collect();

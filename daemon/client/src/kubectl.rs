@@ -1,10 +1,10 @@
 //! The kubectl line for the verbs that gaggle leaves to kubectl.
 
 use super::Place;
-use super::connection::kubeconfig_file;
-use super::failure::Usage;
 use clap::error::{ContextKind, ErrorKind};
 use gaggle_client_base::choice;
+use gaggle_client_base::connection::kubeconfig_file;
+use gaggle_client_base::failure::Usage;
 use gaggle_sched::strings::quote;
 use std::path::PathBuf;
 

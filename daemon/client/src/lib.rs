@@ -37,16 +37,8 @@ mod volume;
 mod wait;
 mod workflow;
 
-pub use follow::lines;
-pub use gaggle_client_base::choice::{account_kubeconfig, check_for_node};
-pub use gaggle_client_base::logins::Logins;
-pub use gaggle_client_base::{Place, connection, duration, failure};
-pub use gaggle_map::{Janitor, MapArgs, Runs};
-pub use platform::{as_process_user, create_dir_all, give_to_invoker, make_stdout_private};
-
 use clap::Subcommand;
-use gaggle_client_base::choice;
-use gaggle_client_base::{follow, platform};
+use gaggle_client_base::{Place, choice, failure};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -1,7 +1,7 @@
 //! The local paths on a command line, which decide as whom a command under `sudo` uses files.
 
-use crate::platform::Need;
 use clap::{ArgMatches, ValueHint};
+use gaggle_client_base::platform::Need;
 use std::path::PathBuf;
 
 /// The arguments that name where a command writes: the command's last word, and the argument's ID.
@@ -51,7 +51,7 @@ mod tests {
     use clap::{Args, Subcommand};
 
     fn paths(line: &str) -> String {
-        let cli = crate::Place::augment_args(clap::Command::new("gaggle"));
+        let cli = gaggle_client_base::Place::augment_args(clap::Command::new("gaggle"));
         let mut cli = crate::Command::augment_subcommands(cli);
         let matches = cli.try_get_matches_from_mut(["gaggle"].into_iter().chain(line.split(' '))).unwrap();
         let paths = of(&cli, &matches).into_iter().map(|(path, need)| format!("{need:?} {}", path.display()));

@@ -1,17 +1,17 @@
 //! `gaggle logs`: what a container has written, from whichever desktop it runs on.
 
 use super::Place;
-use super::connection::{Connection, JSON};
 use super::discovery::{Catalogue, ResourceType};
-use super::failure::{Tally, Usage};
-use super::follow::list;
 use super::output::take_items;
 use super::target::{NamespaceArgs, Query, check_name, parse_single};
 use super::workflow::text;
-use crate::duration;
 use anyhow::{Context, bail, ensure};
 use axum::http::Method;
 use futures::StreamExt;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::duration;
+use gaggle_client_base::failure::{Tally, Usage};
+use gaggle_client_base::follow::list;
 use gaggle_sched::state::is_final_phase;
 use serde_json::Value;
 use std::io::{ErrorKind, Write};

@@ -1,7 +1,8 @@
 //! The `gaggle-client` binary: the commands of `gaggle` that need only a kubeconfig, for computers that are not nodes.
 
 use clap::{CommandFactory, Parser};
-use gaggle_client::{Command, Place, failure, program};
+use gaggle_client::{Command, program};
+use gaggle_client_base::{Place, failure};
 use std::process::ExitCode;
 
 /// As much as Linux gives the main thread. Windows gives it 1 MiB.

@@ -2,11 +2,11 @@
 //!
 //! Everything is read and checked before anything is sent, so that a malformed document changes nothing.
 
-use super::connection::{Connection, JSON};
 use super::discovery::{Catalogue, ResourceType};
-use super::failure::Usage;
 use super::target::{NamespaceArgs, check_name};
 use anyhow::{Context, anyhow, bail, ensure};
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::Usage;
 use gaggle_model::format::document::{self, Words};
 use gaggle_model::schema::Model;
 use gaggle_model::structure;

@@ -1,9 +1,9 @@
 //! `gaggle pause` and `gaggle resume`.
 
 use super::Place;
-use super::connection::{Connection, JSON};
-use crate::duration;
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::duration;
 use serde_json::json;
 use std::io::Write;
 use std::time::Duration;

@@ -1,16 +1,16 @@
 //! `gaggle port-forward`: local ports that lead to a pod's.
 
 use super::Place;
-use super::connection::{Connection, JSON, explain};
 use super::discovery::Catalogue;
-use super::failure::Usage;
-use super::follow::follow_one;
 use super::logs::choose_pod;
 use super::target::{NamespaceArgs, parse_single};
 use super::workflow::{items, text};
 use anyhow::{Context, Result, bail, ensure};
 use futures::StreamExt;
 use futures::stream::{self, FuturesUnordered};
+use gaggle_client_base::connection::{Connection, JSON, explain};
+use gaggle_client_base::failure::Usage;
+use gaggle_client_base::follow::follow_one;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use serde_json::Value;
@@ -150,7 +150,7 @@ async fn serve(api: &Api<Pod>, pod: &str, listeners: &[(TcpListener, u16)]) -> R
     loop {
         tokio::select! {
             Some((client, remote)) = accepted.next() => open.push(forward(api, pod, remote, client?.0)),
-            Some(ended) = open.next() => ended.unwrap_or_else(|error| super::failure::print(&error)),
+            Some(ended) = open.next() => ended.unwrap_or_else(|error| gaggle_client_base::failure::print(&error)),
         }
     }
 }

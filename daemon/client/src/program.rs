@@ -1,9 +1,10 @@
 //! What the programs `gaggle` and `gaggle-client` share: parsing the command line, logging, and the runtime.
 
-use crate::{Command, Place, kubectl, local_paths, platform, workflow};
+use crate::{Command, kubectl, local_paths, workflow};
 use anyhow::Context;
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 use gaggle_base::LOG_VARIABLE;
+use gaggle_client_base::{Place, platform};
 use std::io::IsTerminal;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;

@@ -1,8 +1,8 @@
 //! `gaggle recover`: go on with less than half of the desktops, because a person takes the risk.
 
 use super::Place;
-use super::connection::{Connection, JSON};
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, JSON};
 use serde_json::{Value, json};
 use std::io::{BufRead, IsTerminal, Write};
 

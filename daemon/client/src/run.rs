@@ -1,15 +1,15 @@
 //! `gaggle run`: one pod from an image, without a manifest.
 
 use super::Place;
-use super::connection::{Connection, JSON};
-use super::failure::{Killed, Signal, Terminated, Usage};
-use super::follow::follow_one;
 use super::output::{OutputFormat, write_object};
 use super::target::{NamespaceArgs, Query, check_name};
 use super::workflow::text;
 use super::{exec, logs};
 use anyhow::{Context, Result};
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::{Killed, Signal, Terminated, Usage};
+use gaggle_client_base::follow::follow_one;
 use gaggle_client_base::pod::{end_of, started};
 use serde_json::{Value, json};
 use std::io::{IsTerminal, Write};
@@ -163,7 +163,7 @@ pub async fn run(place: &Place, args: RunArgs) -> Result<()> {
     let ended = tokio::select! {
         ended = attend(&connection, &pods, &args) => ended,
         _ = tokio::signal::ctrl_c() => Err(Killed(Signal::Interrupt).into()),
-        signal = super::platform::termination() => Err(Killed(signal?).into()),
+        signal = gaggle_client_base::platform::termination() => Err(Killed(signal?).into()),
     };
     if args.rm {
         match connection.write(Method::DELETE, &format!("{pods}/{}", args.name), JSON, &json!({})).await {
@@ -218,7 +218,7 @@ async fn attend(connection: &Connection, pods: &str, args: &RunArgs) -> Result<(
     match socket {
         Some(Ok(socket)) if args.has_tty() => {
             eprintln!("If you don't see a command prompt, press Enter.");
-            let _raw = super::platform::RawMode::enter()?;
+            let _raw = gaggle_client_base::platform::RawMode::enter()?;
             exec::talk(socket, true, true).await?;
         }
         // The log also has what was printed before the attachment.

@@ -1,12 +1,12 @@
 //! `gaggle scale`: how many pods a Deployment or ReplicaSet keeps.
 
 use super::Place;
-use super::connection::{Connection, FIELD_MANAGER, JSON};
 use super::discovery::Catalogue;
-use super::failure::{Tally, Usage};
 use super::target::{NamespaceArgs, Query, parse_targets};
 use anyhow::ensure;
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, FIELD_MANAGER, JSON};
+use gaggle_client_base::failure::{Tally, Usage};
 use serde_json::json;
 use std::io::Write;
 

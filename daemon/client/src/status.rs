@@ -1,11 +1,11 @@
 //! `gaggle status`: whether the cluster works, and what its nodes offer.
 
 use super::Place;
-use super::connection::{Connection, JSON};
 use super::output::{OutputFormat, write_object};
 use super::table::Columns;
 use super::volume::{fetch_health, storage_problems};
 use clap::ValueEnum;
+use gaggle_client_base::connection::{Connection, JSON};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -61,7 +61,7 @@ struct ClusterStatus {
     capacity: BTreeMap<String, Capacity>,
     /// Sentences of the daemon about what is wrong.
     problems: Vec<String>,
-    storage: gaggle_base::health::StorageReport,
+    storage: gaggle_base::health::Health,
     guests: Vec<String>,
     /// For each node that reaches some others only through relays, how many.
     relayed: BTreeMap<String, u64>,

@@ -1,7 +1,7 @@
 //! Which objects a command line names: `TYPE NAME...`, `TYPE/NAME ...`, selectors and namespaces.
 
 use super::discovery::{Catalogue, ResourceType};
-use super::failure::Usage;
+use gaggle_client_base::failure::Usage;
 
 pub use gaggle_client_base::flags::NamespaceArgs;
 pub use gaggle_client_base::query::{Query, check_name};

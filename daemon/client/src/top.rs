@@ -1,10 +1,10 @@
 //! `gaggle top`: the CPU and memory in use.
 
 use super::Place;
-use super::connection::{Connection, JSON};
 use super::output::take_items;
 use super::table::{Columns, text};
 use super::target::{NamespaceArgs, Query};
+use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_sched::scheduler::quantity;
 use serde_json::Value;
 

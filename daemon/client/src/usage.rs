@@ -1,11 +1,11 @@
 //! `gaggle usage`, and the peak use that `describe job` and `workflow get` show.
 
 use super::Place;
-use super::connection::{Connection, JSON, RequestError};
 use super::table::Columns;
 use super::target::Query;
-use crate::duration;
 use gaggle_base::totals::{BY_NAMESPACE, Item, Total, Totals};
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
+use gaggle_client_base::duration;
 use gaggle_client_base::usage::{fetch, of_owner};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};

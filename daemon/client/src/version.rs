@@ -1,7 +1,7 @@
 //! `gaggle version`: this program's, and the daemon's where one answers.
 
 use super::Place;
-use super::connection::{Connection, JSON};
+use gaggle_client_base::connection::{Connection, JSON};
 use std::io::Write;
 
 /// Show the versions of this program and of the daemon

@@ -1,13 +1,13 @@
 //! `gaggle wait`: until objects are as a script needs them.
 
 use super::Place;
-use super::connection::{Connection, JSON, RequestError};
 use super::discovery::{Catalogue, ResourceType};
-use super::failure::{Tally, Usage};
-use super::follow::{self, follow_one};
 use super::table::text;
 use super::target::{NamespaceArgs, Query, parse_targets};
-use crate::duration;
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
+use gaggle_client_base::duration;
+use gaggle_client_base::failure::{Tally, Usage};
+use gaggle_client_base::follow::{self, follow_one};
 use gaggle_client_base::outage::ride_out;
 use gaggle_model::format::jsonpath::JsonPath;
 use kube::core::Status;

@@ -2,9 +2,9 @@
 
 use super::addresses;
 use super::leave::Departure;
-use crate::agent::EngineState;
-use crate::options::UpOptions;
-use crate::owner::OwnerState;
+use crate::node::options::UpOptions;
+use crate::node::owner::OwnerState;
+use gaggle_agent::EngineState;
 use gaggle_base::network::API_SERVICE;
 use gaggle_gossip::membership::NodeFacts;
 use gaggle_sched::controller::node;

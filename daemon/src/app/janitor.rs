@@ -1,8 +1,9 @@
 //! The leader's upkeep of the volumes of `gaggle map`. It is a client of the API, as `gaggle volume results` is.
 
 use crate::flock::Flock;
-use gaggle_client::connection::Connection;
-use gaggle_client::{Janitor, Place};
+use gaggle_client_base::Place;
+use gaggle_client_base::connection::Connection;
+use gaggle_map::Janitor;
 use gaggle_sched::state::{Object, Resource, View};
 use gaggle_sched::storage::{Clock, FAIL_WHEN_FULL, Records};
 use std::collections::HashSet;

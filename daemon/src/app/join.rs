@@ -7,11 +7,11 @@
 //! 4. Until the node meets a peer or stores an object, its cluster is unused. It then gives way to another passphrase, and
 //!    to a node that turns up with another candidate, for which the candidates stay in `spellings.key`.
 
-use super::{Milestone, MoreOptions, new_key, unused};
-use crate::datadir::{DataDir, write_atomically};
+use super::{Milestone, new_key, unused};
 use crate::invitation::invitee;
+use crate::node::datadir::{DataDir, write_atomically};
+use crate::node::options::{UpOptions, WeakPhrase};
 use crate::node::{erase, firewall};
-use crate::options::{UpOptions, WeakPhrase};
 use crate::remote::data_port::DEFAULT_DATA_PORT;
 use futures::StreamExt;
 use gaggle_gossip::PeerId;
@@ -49,11 +49,10 @@ pub(crate) fn candidates(options: &UpOptions) -> anyhow::Result<Vec<ClusterKey>>
 /// Opens the data directory and makes it belong to the cluster that `options` mean.
 pub(crate) async fn enrol(
     options: &UpOptions,
-    more: MoreOptions,
     report: &(impl Fn(Milestone) + Sync),
 ) -> anyhow::Result<(DataDir, ClusterKey)> {
     // A passphrase that is refused leaves nothing behind.
-    let code = invitee::given(options, more.has_invitation)?;
+    let code = invitee::given(options)?;
     let mut keys = if code.is_some() { Vec::new() } else { candidates(options)? };
     let dir = DataDir::open(&options.data_dir)?;
     unused::mark_if_new(&dir)?;
@@ -64,11 +63,11 @@ pub(crate) async fn enrol(
         let waiting = |why: &str| {
             report(Milestone::Problem(format!("waiting for a host to take the invitation: {why}")))
         };
-        let (key, granted) = invitee::fetch_key(options, more.kind, code, waiting).await?;
+        let (key, granted) = invitee::fetch_key(options, code, waiting).await?;
         keys.push(key);
         receipt = Some(granted);
     }
-    new_key::catch_up(options, more, &dir, &mut keys, report).await?;
+    new_key::catch_up(options, &dir, &mut keys, report).await?;
     if keys.is_empty() {
         keys.push(match dir.cluster_key()? {
             Some(key) => key,
@@ -86,7 +85,7 @@ pub(crate) async fn enrol(
         .as_ref()
         .and_then(|phrase| typo(phrase.expose()))
         .filter(|_| own.is_none() && code.is_none());
-    let is_code = |phrase: &crate::options::Phrase| InvitationCode::parse(phrase.expose()).is_ok();
+    let is_code = |phrase: &crate::node::options::Phrase| InvitationCode::parse(phrase.expose()).is_ok();
     if own.is_none() && code.is_none() && options.phrase.as_ref().is_some_and(is_code) {
         report(Milestone::Problem(LIKE_AN_INVITATION.into()));
     }

@@ -1,8 +1,9 @@
 //! Leaving properly: out of the electorate, out of the roster, and no container left behind.
 
 use super::eventually;
-use crate::agent::Agent;
-use crate::flock::{Flock, LeaveProgress, NodeKind, uncommitted};
+use crate::flock::{Flock, LeaveProgress, uncommitted};
+use crate::node::options::NodeKind;
+use gaggle_agent::Agent;
 use gaggle_gossip::intent::Intent;
 use gaggle_sched::state::View;
 use std::fmt;

@@ -30,25 +30,23 @@ pub use name::Renamed;
 pub use sleep::Resumed;
 pub(crate) use stop::Excluded;
 
-use crate::agent::Agent;
 use crate::control;
-use crate::datadir::{DataDir, Remembered};
 use crate::flock::{self, Flock, FlockStatus};
 use crate::guard::{Guard, GuardConfig};
+use crate::node::datadir::{DataDir, Remembered};
 use crate::node::keys;
-use crate::options::UpOptions;
-use crate::owner::{self, OwnerState};
-use crate::pki::ServerCertificate;
+use crate::node::options::UpOptions;
+use crate::node::owner::OwnerState;
+use crate::node::pki::ServerCertificate;
 use crate::rekey::{Rekey, missed};
 use anyhow::Context;
 use facts::Offer;
+use gaggle_agent::Agent;
 pub use gaggle_base::now;
-use gaggle_base::web::Loopback;
 use gaggle_common::tasks::{self, Supervisor};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::Membership;
 use gaggle_gossip::transport::Transport;
-use gaggle_sched::confinement::Confinement;
 use gaggle_sched::scheduler::sleep::WakeAddress;
 use gaggle_sched::state::View;
 use std::path::PathBuf;
@@ -86,27 +84,6 @@ pub enum Milestone {
     Stopped,
 }
 
-/// The options that [`UpOptions`] does not have.
-#[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
-pub struct MoreOptions {
-    pub data_port: Option<u16>,
-    pub share: owner::Share,
-    pub sleep_after: Option<Duration>,
-    pub kind: flock::NodeKind,
-    pub confinement: Confinement,
-    pub workflow_loopback: Loopback,
-    /// The given passphrase replaces the node's own, even if no known node has it.
-    pub replaces_passphrase: bool,
-    /// What is given as the passphrase is the code of an invitation.
-    pub has_invitation: bool,
-    /// Whether pods' processes are capped. By default they are.
-    pub caps_processes: Option<bool>,
-    /// The node of `map --local`. It looks for no peers, takes no fixed port, has no pod network, and leaves no container.
-    /// So it can run beside a cluster's node.
-    pub(crate) is_private: bool,
-}
-
 /// Runs the daemon until it is told to leave (`gaggle down`) or switched off (SIGINT, SIGTERM, SIGHUP).
 /// SIGUSR1 ends it for a restart, with its pods running.
 ///
@@ -116,27 +93,17 @@ pub async fn run(
     options: UpOptions,
     report: impl Fn(Milestone) + Send + Sync + 'static,
 ) -> anyhow::Result<()> {
-    run_with(options, MoreOptions::default(), report).await
-}
-
-/// As [`run`], with the options of later releases.
-pub async fn run_with(
-    options: UpOptions,
-    more: MoreOptions,
-    report: impl Fn(Milestone) + Send + Sync + 'static,
-) -> anyhow::Result<()> {
     let supervisor = Supervisor::default();
-    supervisor.scope(run_supervised(options, more, Arc::new(report), &supervisor)).await
+    supervisor.scope(run_supervised(options, Arc::new(report), &supervisor)).await
 }
 
 async fn run_supervised(
     mut options: UpOptions,
-    more: MoreOptions,
     report: Arc<impl Fn(Milestone) + Send + Sync + 'static>,
     supervisor: &Supervisor,
 ) -> anyhow::Result<()> {
     descriptors::take_all();
-    let (dir, key) = join::enrol(&options, more, &*report).await?;
+    let (dir, key) = join::enrol(&options, &*report).await?;
     options.name = name::substitute(&options)?.unwrap_or(options.name);
     // Before anything that takes its time: containers of the daemon before this one may run on.
     let guard = Guard::start(GuardConfig {
@@ -150,7 +117,7 @@ async fn run_supervised(
         !missed::is_left_out(&options.data_dir, &key, named).await,
         Excluded(missed::ADVICE.into())
     );
-    let daemon = Daemon::start(options, more, dir, key, guard, &*report).await?;
+    let daemon = Daemon::start(options, dir, key, guard, &*report).await?;
     let outcome = daemon.run(report.clone(), supervisor).await;
     report(Milestone::Stopped);
     outcome
@@ -175,8 +142,6 @@ struct Daemon {
     network: network::Service,
     owner: watch::Receiver<OwnerState>,
     power: power::Power,
-    sleep_after: Option<Duration>,
-    is_private: bool,
     availability: watch::Receiver<sharing::Availability>,
     sleep_request: watch::Sender<Option<WakeAddress>>,
     offer: watch::Sender<Offer>,
@@ -314,7 +279,8 @@ impl Daemon {
             // Not marked as seen: that is for the branch above, which tells the others.
             let problem = engine.borrow().problem.clone().unwrap_or_default();
             // A command waits for this node, so it does not wait for Docker.
-            let failure = engine.borrow().failure().filter(|_| self.is_private && !ready).map(str::to_owned);
+            let failure =
+                engine.borrow().failure().filter(|_| self.options.is_private && !ready).map(str::to_owned);
             if let Some(failure) = failure {
                 return self.stop_without_engine(failure).await;
             }
@@ -358,7 +324,7 @@ impl Daemon {
     fn is_ready(&self, status: &FlockStatus) -> bool {
         status.current
             && status.quorum
-            && (!self.is_private || self.agent.engine().borrow().problem.is_none())
+            && (!self.options.is_private || self.agent.engine().borrow().problem.is_none())
             && self.view.read(|store| {
                 let (name, peer) = (self.options.name.as_str(), self.transport.local().to_string());
                 facts::holds_name(store, name, &peer) && facts::node_is_ready(store, name)

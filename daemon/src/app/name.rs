@@ -3,9 +3,9 @@
 //! The leader gives a name to one node. Another node that wants it stores a name with a suffix from its
 //! key, and restarts under that.
 
-use crate::datadir::write_atomically;
 use crate::flock::FlockStatus;
-use crate::options::{NodeName, UpOptions};
+use crate::node::datadir::write_atomically;
+use crate::node::options::{NodeName, UpOptions};
 use anyhow::Context;
 use gaggle_common::ticks;
 use gaggle_gossip::PeerId;

@@ -1,14 +1,13 @@
 //! Wiring of the pod network to gossip and the data port.
 
-use crate::options::UpOptions;
-use crate::pods::Connection;
+use crate::node::options::UpOptions;
 use crate::remote::data_port::{DataPort, Incoming};
+use gaggle_base::pods::Connection;
 use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::{Member, Membership};
 use gaggle_network::{Carrier, Config, Network, PROTOCOL, Peer};
-use gaggle_sched::confinement::Confinement;
 use gaggle_sched::controller::Note;
 use gaggle_sched::state::View;
 use std::collections::BTreeMap;
@@ -42,7 +41,6 @@ impl Carrier for Tunnel {
 impl Service {
     pub async fn start(
         options: &UpOptions,
-        confinement: Confinement,
         (me, api): (PeerId, SocketAddr),
         view: &View,
         membership: &Membership,
@@ -63,7 +61,7 @@ impl Service {
             problems: problems.clone(),
         };
         let started = match options.docker_host.as_str().starts_with("unix://") {
-            true => Network::start_with(config, confinement).await,
+            true => Network::start(config, options.confinement).await,
             false => Err("Docker is reached over TCP; give --docker-host its socket".to_owned()),
         };
         if let Err(why) = &started {

@@ -1,18 +1,18 @@
 //! What a rekey means for a node's start: it takes the key that it has committed or has missed, and no former one.
 
 use super::join::{PROBES_AT_ONCE, SEARCH_FOR, forget_spellings};
-use super::{Excluded, Milestone, MoreOptions};
-use crate::datadir::{DataDir, peek_key, peek_remembered};
+use super::{Excluded, Milestone};
 use crate::invitation::invitee::Receipt;
+use crate::node::datadir::{DataDir, peek_key, peek_remembered};
 use crate::node::keys;
-use crate::options::UpOptions;
+use crate::node::options::UpOptions;
 use crate::rekey::missed::{self, notices_at};
 use crate::rekey::notices::Notices;
 use crate::rekey::set_aside;
-use crate::tokens::SigningKey;
 use anyhow::{Result, ensure};
 use futures::StreamExt;
-use gaggle_client::failure::Usage;
+use gaggle_api::tokens::SigningKey;
+use gaggle_client_base::failure::Usage;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_gossip::transport::{Target, find_nodes, holds_key, peer_at};
 use std::collections::HashSet;
@@ -25,7 +25,6 @@ const UNCONFIRMED: &str = "no node with this passphrase confirms the rekey that 
 /// Brings the directory's key up to date. Empties `given`, the candidates of the passphrase, if that is a former one.
 pub(super) async fn catch_up(
     options: &UpOptions,
-    more: MoreOptions,
     dir: &DataDir,
     given: &mut Vec<ClusterKey>,
     report: &(impl Fn(Milestone) + Sync),
@@ -40,7 +39,7 @@ pub(super) async fn catch_up(
         Ok(())
     };
     apply()?;
-    let replaces = more.replaces_passphrase;
+    let replaces = options.replaces_passphrase;
     ensure!(!(replaces && given.is_empty()), Usage("--replace-passphrase needs the new passphrase".into()));
     let has_joined = peek_key(path).is_some() || dir.path("cluster.json").exists();
     if given.is_empty() || !has_joined || given.iter().any(|key| dir.holds(key)) {
@@ -112,8 +111,8 @@ fn renew_account(dir: &Path, new: &ClusterKey) -> Result<()> {
 }
 
 /// Whether [`catch_up`] would accept these keys for the node's own cluster.
-pub(crate) async fn concerns(options: &UpOptions, more: MoreOptions, given: &[ClusterKey]) -> Result<bool> {
-    Ok(more.replaces_passphrase
+pub(crate) async fn concerns(options: &UpOptions, given: &[ClusterKey]) -> Result<bool> {
+    Ok(options.replaces_passphrase
         || is_former(options, given)?
         || held_by_a_peer(options, given).await.is_some())
 }

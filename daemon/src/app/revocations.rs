@@ -1,7 +1,7 @@
 //! What this desktop's own document says of revoked tokens, heeded before it is ordered.
 
 use crate::flock::adoption::doc_key;
-use crate::tokens::Revocations;
+use gaggle_api::tokens::Revocations;
 use gaggle_gossip::intent::Intent;
 
 /// Reads the document once; whether it could be read.

@@ -1,7 +1,7 @@
 //! Follows the owner's wishes and the node's pressure: it freezes pods, and tells the cluster through labels.
 
-use crate::agent::{Agent, Pressure};
-use crate::owner::{Pause, Presence, Share, local_minute};
+use crate::node::owner::{Pause, Presence, Share, local_minute};
+use gaggle_agent::{Agent, Pressure};
 use gaggle_common::tasks;
 use gaggle_common::ticks;
 use gaggle_sched::controller::node::{DISK_PRESSURE_LABEL, MEMORY_PRESSURE_LABEL, SHARING_LABEL, Sharing};

@@ -6,9 +6,9 @@
 use super::sharing::Availability;
 use super::signals::StopSignals;
 use super::{Milestone, facts};
-use crate::boottime::boottime_ms;
 use crate::flock::Flock;
 use anyhow::{Context, ensure};
+use gaggle_base::boottime::boottime_ms;
 use gaggle_common::ticks;
 use gaggle_sched::controller::notes;
 use gaggle_sched::scheduler::sleep::{self, Sleep, WakeAddress};
@@ -49,7 +49,7 @@ pub struct Sleeper {
 impl super::Daemon {
     pub(super) fn sleeper(&self) -> Sleeper {
         Sleeper {
-            after: self.sleep_after,
+            after: self.options.sleep_after,
             node: self.options.name.to_string(),
             view: self.view.clone(),
             storage: self.storage.store.clone(),

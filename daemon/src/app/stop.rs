@@ -142,7 +142,7 @@ impl Daemon {
                 self.flock.kind,
                 has_no_own_writes && !self.flock.has_unmerged_results(),
             );
-            if self.is_private || (verdict.is_ok() && !matches!(left, leave::Left::Gone(_))) {
+            if self.options.is_private || (verdict.is_ok() && !matches!(left, leave::Left::Gone(_))) {
                 leave::clear(&self.agent, &tell).await;
             }
             // Nodes that gossip takes for dead may only be behind a saturated link.
@@ -172,7 +172,7 @@ impl Daemon {
         if departure == Departure::Down || matches!(left, leave::Left::Gone(_)) {
             self.network.remove(&tell).await;
         }
-        if departure == Departure::Down || self.is_private {
+        if departure == Departure::Down || self.options.is_private {
             self.remove_cgroup(&tell).await;
         }
         if may_erase.is_err() || matches!(left, leave::Left::Gone(_)) {

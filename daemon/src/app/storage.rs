@@ -1,11 +1,12 @@
 //! Wiring of the storage service to membership, Raft and the data port.
 
 use super::leave::Departure;
-use crate::datadir::DataDir;
-use crate::flock::{Flock, NodeKind};
-use crate::pods::{Connection, PodStreams};
+use crate::flock::Flock;
+use crate::node::datadir::DataDir;
+use crate::node::options::NodeKind;
 use crate::remote::data_port::DataPort;
 use anyhow::Context;
+use gaggle_base::pods::{Connection, PodStreams};
 use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Members, Membership};
@@ -13,7 +14,7 @@ use gaggle_sched::claims::SHARED_VOLUMES_LABEL;
 use gaggle_sched::controller::Note;
 use gaggle_sched::controller::node::{PEER, has_guest_label, is_guest};
 use gaggle_sched::state::View;
-use gaggle_sched::storage::{FEATURES, FEATURES_LABEL, NodeId};
+use gaggle_sched::storage::NodeId;
 use gaggle_storage::mount::PodMounts;
 use gaggle_storage::{Cluster, Config, DEFAULT_GRACE, MIN_SAFE_GRACE, Peer, PodLogs, Storage};
 use std::collections::HashMap;
@@ -107,9 +108,6 @@ impl Service {
     }
 
     pub async fn stop(&self) {
-        if let Err(error) = self.store.unpack_pieces().await {
-            tracing::warn!(%error, "some pieces stay in their packs until the next start");
-        }
         let released = tokio::time::timeout(AT_SHUTDOWN, self.mounts.release_unused()).await;
         if released != Ok(Ok(())) {
             tracing::warn!(?released, "some volumes stay mounted until the next start");
@@ -138,7 +136,8 @@ pub fn labels(report: impl Fn(String)) -> [(String, String); 2] {
     }
     [
         (SHARED_VOLUMES_LABEL.into(), supported.is_ok().to_string()),
-        (FEATURES_LABEL.into(), FEATURES.to_string()),
+        // Release 0.4.0 turns features of volumes off while a node lacks this, and its stored pods require it.
+        ("gaggle.dev/volume-features".into(), "3".into()),
     ]
 }
 
@@ -231,15 +230,12 @@ impl Cluster for Nodes {
         })
     }
 
-    /// A leader of an older release cannot commit file operations, and counts as none.
     fn leader(&self) -> Option<NodeId> {
         let leader = {
             let status = self.flock.status.borrow();
             status.leader.filter(|_| status.quorum && status.current)?
         };
-        let members = self.members.borrow();
-        let facts = members.iter().find(|member| member.peer == leader)?.node.as_ref()?;
-        facts.labels.contains_key(SHARED_VOLUMES_LABEL).then(|| self.id_of(leader).1)
+        Some(self.id_of(leader).1)
     }
 
     fn voters(&self) -> usize {

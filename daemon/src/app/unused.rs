@@ -3,7 +3,7 @@
 //! A new data directory gets a marker file, which is removed before the first write of a client is proposed. The stored
 //! documents cannot tell, because they get a committed write only some time after it was acknowledged.
 
-use crate::datadir::{DataDir, Remembered, write_atomically};
+use crate::node::datadir::{DataDir, Remembered, write_atomically};
 use gaggle_gossip::intent::{Intent, KubernetesLists};
 use gaggle_sched::state::{Applied, Propose, Refused, Txn, Unavailable};
 use std::io::ErrorKind;

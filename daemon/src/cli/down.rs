@@ -1,16 +1,16 @@
 //! `gaggle down`: this node leaves its cluster, and keeps neither key nor data.
 
 use super::{Place, say, service};
-use crate::agent::engine::PodCgroup;
 use crate::control::{ERASED, LEAVE_FAILED};
 use crate::node::keys::peek_label;
 use crate::node::left;
-use crate::options::admin_kubeconfig;
+use crate::node::options::admin_kubeconfig;
 use anyhow::{Context, Result, bail};
 use axum::http::Method;
 use futures::StreamExt;
-use gaggle_client::connection::{Connection, RequestError};
-use gaggle_client::lines;
+use gaggle_agent::engine::PodCgroup;
+use gaggle_client_base::connection::{Connection, RequestError};
+use gaggle_client_base::follow::lines;
 use std::path::Path;
 
 /// Leave the cluster, and erase this node's keys and data

@@ -6,9 +6,8 @@
 
 use super::Place;
 use super::up::UpArgs;
-use crate::options::{MAX_PHRASE_BYTES, OptionError, Phrase};
+use crate::node::options::{MAX_PHRASE_BYTES, OptionError, Phrase};
 use anyhow::Context;
-use gaggle_client::failure::Usage;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -17,8 +16,8 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 
-/// Each gives the passphrase where an argument is not wanted. The second is the older name.
-const VARIABLES: [&str; 2] = ["GAGGLE_PASSPHRASE", "GAGGLE_PHRASE"];
+/// Gives the passphrase where an argument is not wanted.
+const VARIABLE: &str = "GAGGLE_PASSPHRASE";
 /// The number of the inherited pipe's reading end.
 const PIPE_VARIABLE: &str = "GAGGLE_PHRASE_FD";
 /// Permission bits of the group and of everybody.
@@ -29,12 +28,12 @@ const READABLE_BY_OTHERS: u32 = 0o044;
 pub fn take_phrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Phrase>> {
     if let Some(number) = std::env::var_os(PIPE_VARIABLE) {
         forget(PIPE_VARIABLE);
-        VARIABLES.into_iter().for_each(forget);
+        forget(VARIABLE);
         return receive(&number).map(Some);
     }
     if args.phrase.is_empty() {
         if let Some(file) = &args.phrase_file {
-            VARIABLES.into_iter().for_each(forget);
+            forget(VARIABLE);
             return read_phrase_file(file).map(Some);
         }
         return from_environment()?.map_or(Ok(None), |phrase| replace_process(place, args, &phrase));
@@ -43,17 +42,8 @@ pub fn take_phrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Phrase
 }
 
 fn from_environment() -> anyhow::Result<Option<Phrase>> {
-    let read = |variable| -> Result<_, OptionError> {
-        let Some(text) = std::env::var_os(variable).filter(|text| !text.is_empty()) else { return Ok(None) };
-        Phrase::new(text.to_str().ok_or(OptionError::UnprintablePhrase)?).map(Some)
-    };
-    let [current, older] = VARIABLES;
-    match (read(current)?, read(older)?) {
-        (Some(one), Some(other)) if one != other => {
-            Err(Usage(format!("{current} and {older} hold different passphrases: unset one")).into())
-        }
-        (one, other) => Ok(one.or(other)),
-    }
+    let Some(text) = std::env::var_os(VARIABLE).filter(|text| !text.is_empty()) else { return Ok(None) };
+    Ok(Some(Phrase::new(text.to_str().ok_or(OptionError::UnprintablePhrase)?)?))
 }
 
 pub(super) fn read_phrase_file(file: &PathBuf) -> anyhow::Result<Phrase> {
@@ -103,9 +93,7 @@ pub fn own_command(place: &Place, args: &UpArgs) -> std::process::Command {
     command
         .arg0(own_arguments.next().unwrap_or_else(|| OsString::from("gaggle")))
         .args(args.without_phrase(place));
-    for variable in VARIABLES {
-        command.env_remove(variable);
-    }
+    command.env_remove(VARIABLE);
     command
 }
 

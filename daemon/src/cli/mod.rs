@@ -22,11 +22,11 @@ mod service;
 mod up;
 
 use crate::node::left;
-use crate::options::OptionError;
+use crate::node::options::OptionError;
 use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
 use gaggle_client::program::{self, log_to, run_client};
-use gaggle_client::{Place, failure};
+use gaggle_client_base::{Place, failure};
 use log::Lines;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -162,7 +162,7 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
 fn run_on_node(place: &Place, command: NodeCommand) -> anyhow::Result<()> {
     // It changes nothing, and is needed most where the set-up is in doubt.
     if !matches!(command, NodeCommand::Doctor(_)) {
-        gaggle_client::check_for_node(place)?;
+        gaggle_client_base::choice::check_for_node(place)?;
     }
     match command {
         NodeCommand::Down(args) => run_client(down::run(place, args)),
@@ -171,7 +171,7 @@ fn run_on_node(place: &Place, command: NodeCommand) -> anyhow::Result<()> {
         NodeCommand::Invite(args) => run_client(invite::run(place, args)),
         NodeCommand::Rekey(args) => {
             // It prints the new passphrase.
-            gaggle_client::make_stdout_private()?;
+            gaggle_client_base::platform::make_stdout_private()?;
             run_client(rekey::run(place, args))
         }
     }

@@ -2,17 +2,17 @@
 
 use super::prompt::confirm;
 use super::{Place, down, saved_options, say, service};
-use crate::agent::engine::{Docker, Engine, PodCgroup};
-use crate::agent::identity::{CLUSTER, NODE, VOLUMES};
-use crate::datadir::DataDir;
+use crate::node::datadir::DataDir;
 use crate::node::erase::erase;
 use crate::node::keys::peek_label;
 use crate::node::left::LastData;
-use crate::options::DEFAULT_DOCKER_HOST;
+use crate::node::options::DEFAULT_DOCKER_HOST;
 use anyhow::{Context, ensure};
-use gaggle_client::Logins;
-use gaggle_client::connection::{Connection, JSON};
-use gaggle_client::failure::Usage;
+use gaggle_agent::engine::{Docker, Engine, PodCgroup};
+use gaggle_agent::identity::{CLUSTER, NODE, VOLUMES};
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::Usage;
+use gaggle_client_base::logins::Logins;
 use std::path::Path;
 
 /// Erase this node's cluster state and start over

@@ -3,8 +3,8 @@
 use super::up::UpArgs;
 use super::{Cli, Command, Place};
 use crate::app::NAME_FILE;
-use crate::datadir::{remove_if_present, write_atomically};
-use crate::options::UpOptions;
+use crate::node::datadir::{remove_if_present, write_atomically};
+use crate::node::options::UpOptions;
 use anyhow::{Context, bail};
 use clap::Parser;
 use std::ffi::OsString;

@@ -5,12 +5,12 @@
 
 use super::up::{UpArgs, tell};
 use super::{Place, saved_options, say};
-use crate::app::{Excluded, Milestone, MoreOptions, join, new_key};
-use crate::datadir::{peek_key, peek_remembered};
+use crate::app::{Excluded, Milestone, join, new_key};
 use crate::invitation::invitee;
-use crate::options::UpOptions;
+use crate::node::datadir::{peek_key, peek_remembered};
+use crate::node::options::UpOptions;
 use anyhow::{Context, bail, ensure};
-use gaggle_client::connection::{Connection, JSON};
+use gaggle_client_base::connection::{Connection, JSON};
 use serde_json::Value;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -54,7 +54,7 @@ pub fn leave_unit(helper: &str) {
 }
 
 /// Joins the cluster, starts or restarts the service, and waits until the node is ready.
-pub async fn install(options: &UpOptions, more: MoreOptions, args: &UpArgs) -> anyhow::Result<()> {
+pub async fn install(options: &UpOptions, args: &UpArgs) -> anyhow::Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "--service needs root: run `sudo gaggle up --service`");
     ensure!(
         Path::new("/run/systemd/system").is_dir(),
@@ -75,7 +75,7 @@ pub async fn install(options: &UpOptions, more: MoreOptions, args: &UpArgs) -> a
              /usr/local/bin/, and run this again from there"
         )));
     }
-    enrol(options, more).await?;
+    enrol(options).await?;
     saved_options::save(args, dir)?;
     std::fs::write(UNIT_FILE, unit).with_context(|| format!("cannot write {UNIT_FILE}"))?;
     systemctl(&["daemon-reload"])?;
@@ -87,12 +87,12 @@ pub async fn install(options: &UpOptions, more: MoreOptions, args: &UpArgs) -> a
 }
 
 /// Puts the cluster's key into the data directory, which a running service has locked.
-async fn enrol(options: &UpOptions, more: MoreOptions) -> anyhow::Result<()> {
+async fn enrol(options: &UpOptions) -> anyhow::Result<()> {
     let dir = &options.data_dir;
     if !is_installed_for(dir) || matches!(property("ActiveState")?.as_str(), "inactive" | "failed") {
-        return join::enrol(options, more, &tell).await.map(drop);
+        return join::enrol(options, &tell).await.map(drop);
     }
-    if let Some(code) = invitee::given(options, more.has_invitation)? {
+    if let Some(code) = invitee::given(options)? {
         if invitee::is_redeemed(dir, &code)? {
             return Ok(());
         }
@@ -102,12 +102,12 @@ async fn enrol(options: &UpOptions, more: MoreOptions) -> anyhow::Result<()> {
             return Ok(());
         }
         ensure!(
-            peek_remembered(dir).peers.is_empty() || new_key::concerns(options, more, &keys).await?,
+            peek_remembered(dir).peers.is_empty() || new_key::concerns(options, &keys).await?,
             "the service belongs to another cluster. Leave the passphrase out to stay in it, or run `gaggle reset` first"
         );
     }
     systemctl(&["stop", UNIT])?;
-    let enrolled = join::enrol(options, more, &tell).await.map(drop);
+    let enrolled = join::enrol(options, &tell).await.map(drop);
     if enrolled.is_err() {
         systemctl(&["start", UNIT])?;
     }

@@ -2,20 +2,20 @@
 
 use super::{Place, hand_over, saved_options, say, service};
 use crate::app::join::Respelled;
-use crate::app::{Milestone, MoreOptions, Rekeyed, Renamed, Resumed};
-use crate::datadir::peek_key;
-use crate::flock::NodeKind;
+use crate::app::{Milestone, Rekeyed, Renamed, Resumed};
+use crate::node::datadir::peek_key;
 use crate::node::left;
-use crate::options::{
+use crate::node::options::NodeKind;
+use crate::node::options::{
     Autonomy, CpuMillis, DEFAULT_API_PORT, DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, DEFAULT_PEER_PORT,
     DockerHost, Label, MOST_VOTERS, MemoryBytes, NodeName, PeerAddress, Phrase, Surroundings, UpOptions,
     Voters, WeakPhrase, collect_labels, parse_api_listen, parse_listen,
 };
-use crate::owner::Share;
+use crate::node::owner::Share;
 use anyhow::Context;
 use gaggle_base::web::Loopback;
-use gaggle_client::duration;
-use gaggle_client::failure::Usage;
+use gaggle_client_base::duration;
+use gaggle_client_base::failure::Usage;
 use gaggle_sched::confinement::{CONFINED_LABEL, Confinement};
 use gaggle_sched::controller::node::GUEST_LABEL;
 use std::ffi::OsString;
@@ -45,7 +45,7 @@ pub struct UpArgs {
     #[arg(value_name = "PASSPHRASE", hide_possible_values = true)]
     pub phrase: Vec<String>,
     /// Read the passphrase from FILE, which should be readable by you alone
-    #[arg(long = "passphrase-file", alias = "phrase-file", value_name = "FILE")]
+    #[arg(long = "passphrase-file", value_name = "FILE")]
     pub phrase_file: Option<PathBuf>,
     /// Ask for the passphrase on the terminal, without showing it
     #[arg(long, conflicts_with_all = ["phrase", "phrase_file"])]
@@ -57,7 +57,7 @@ pub struct UpArgs {
     #[arg(long)]
     pub service: bool,
     /// Accept a guessable passphrase: for local experiments only
-    #[arg(long = "force-weak-passphrase", alias = "force-weak-phrase")]
+    #[arg(long = "force-weak-passphrase")]
     pub force_weak_phrase: bool,
     /// Keep this node's data under the given passphrase, even if none of its peers has it: to overrule a hostile rekey
     #[arg(long)]
@@ -187,6 +187,22 @@ impl UpArgs {
             max_pods: self.max_pods.unwrap_or(DEFAULT_MAX_PODS),
             voters: self.voters.unwrap_or(Voters(MOST_VOTERS)),
             autonomy: self.autonomy,
+            data_port: self.data_port,
+            share: self.owner.share.unwrap_or_default(),
+            sleep_after: self.owner.sleep_after,
+            kind: if self.owner.guest == Some(true) { NodeKind::Guest } else { NodeKind::Host },
+            confinement: match self.owner.confine.or(self.owner.guest) {
+                Some(true) => Confinement::Confined,
+                Some(false) | None => Confinement::Unconfined,
+            },
+            workflow_loopback: match self.owner.workflow_loopback {
+                Some(true) => Loopback::Allowed,
+                Some(false) | None => Loopback::Refused,
+            },
+            replaces_passphrase: self.replace_passphrase,
+            has_invitation: self.invitation,
+            caps_processes: self.owner.cap_processes != Some(false),
+            is_private: false,
         };
         options.check()?;
         Ok(options)
@@ -290,23 +306,9 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
         )));
     }
     let (options, saved) = (args.clone().into_options(place, phrase)?, Once::new());
-    let more = MoreOptions {
-        data_port: args.data_port,
-        share: args.owner.share.unwrap_or_default(),
-        sleep_after: args.owner.sleep_after,
-        kind: kind_of(&args, &options)?,
-        confinement: confinement_of(&args)?,
-        workflow_loopback: match args.owner.workflow_loopback {
-            Some(true) => Loopback::Allowed,
-            Some(false) | None => Loopback::Refused,
-        },
-        replaces_passphrase: args.replace_passphrase,
-        has_invitation: args.invitation,
-        caps_processes: args.owner.cap_processes,
-        is_private: false,
-    };
+    check_role(&options)?;
     if args.service {
-        return service::install(&options, more, &args).await;
+        return service::install(&options, &args).await;
     }
     service::require_cluster(&options)?;
     let report = move |milestone| {
@@ -322,35 +324,24 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
         }
         tell(milestone);
     };
-    crate::app::run_with(options, more, report).await
+    crate::app::run(options, report).await
 }
 
 /// Refuses the options that contradict `--guest`.
-fn kind_of(args: &UpArgs, options: &UpOptions) -> Result<NodeKind, Usage> {
-    let refuse = |why: &str| Err(Usage(why.into()));
-    match args.owner.guest {
-        _ if options.labels.contains_key(GUEST_LABEL) => {
-            refuse("gaggle.dev/guest is set by --guest, not by --label")
-        }
-        Some(false) | None => Ok(NodeKind::Host),
-        Some(true) if options.autonomy.is_some() => refuse(
-            "a guest never recovers a cluster: leave --autonomy out, with --reset-options if it was saved",
-        ),
-        Some(true) if options.phrase.is_none() && peek_key(&options.data_dir).is_none() => {
-            refuse("a guest cannot create a cluster: give --invitation CODE, or the passphrase of its hosts")
-        }
-        Some(true) => Ok(NodeKind::Guest),
-    }
-}
-
-fn confinement_of(args: &UpArgs) -> Result<Confinement, Usage> {
-    if collect_labels(args.labels.clone()).is_ok_and(|labels| labels.contains_key(CONFINED_LABEL)) {
-        return Err(Usage("gaggle.dev/confined is set by --confine, not by --label".into()));
-    }
-    Ok(match args.owner.confine.or(args.owner.guest) {
-        Some(true) => Confinement::Confined,
-        Some(false) | None => Confinement::Unconfined,
-    })
+fn check_role(options: &UpOptions) -> Result<(), Usage> {
+    let is_guest = options.kind == NodeKind::Guest;
+    let why = if options.labels.contains_key(GUEST_LABEL) {
+        "gaggle.dev/guest is set by --guest, not by --label"
+    } else if is_guest && options.autonomy.is_some() {
+        "a guest never recovers a cluster: leave --autonomy out, with --reset-options if it was saved"
+    } else if is_guest && options.phrase.is_none() && peek_key(&options.data_dir).is_none() {
+        "a guest cannot create a cluster: give --invitation CODE, or the passphrase of its hosts"
+    } else if options.labels.contains_key(CONFINED_LABEL) {
+        "gaggle.dev/confined is set by --confine, not by --label"
+    } else {
+        return Ok(());
+    };
+    Err(Usage(why.into()))
 }
 
 /// Replaces this process if the daemon stopped to take another name or key, or to suspend. Otherwise returns the error.
@@ -384,7 +375,7 @@ pub fn tell(milestone: Milestone) {
     match milestone {
         Milestone::MadePhrase { phrase } => {
             // The cluster exists by now, and its passphrase is stored nowhere.
-            if let Err(error) = gaggle_client::make_stdout_private() {
+            if let Err(error) = gaggle_client_base::platform::make_stdout_private() {
                 aside(&format!("! {error}"));
             }
             say(
@@ -437,7 +428,7 @@ mod tests {
             &["up", "a", "b c"][..],
             &["--data-dir", "/d", "up", "goose", "--name", "goose", "--peer", "goose", "-vv"],
             &["up", "--peer=a:1", "x", "--peer", "[::1]:2", "--label", "a=b", "--label", "c=", "y"],
-            &["up", "x", "--cpu", "1.5", "--memory", "8Gi", "--max-pods", "7", "--force-weak-phrase"],
+            &["up", "x", "--cpu", "1.5", "--memory", "8Gi", "--max-pods", "7", "--force-weak-passphrase"],
             &[
                 "up",
                 "x",
@@ -457,7 +448,7 @@ mod tests {
             &["up", "--guest", "x"],
             &["up", "--confine", "x"],
             &["up", "x", "--passphrase-file", "/p", "--force-weak-passphrase"],
-            &["up", "x", "--phrase-file", "/p", "--data-port", "7500", "--service"],
+            &["up", "x", "--passphrase-file", "/p", "--data-port", "7500", "--service"],
         ] {
             let (place, args) = parse(line);
             assert!(!args.phrase.is_empty());
@@ -479,7 +470,9 @@ mod tests {
             (&["up", "--guest", "--confine=false"], Some(Confinement::Unconfined)),
             (&["up", "--label", "gaggle.dev/confined=true"], None),
         ] {
-            assert_eq!(confinement_of(&parse(line).1).ok(), wanted, "{line:?}");
+            let (place, args) = parse(line);
+            let options = args.into_options(&place, Phrase::new("a b c d e").ok()).unwrap();
+            assert_eq!(check_role(&options).ok().map(|()| options.confinement), wanted, "{line:?}");
         }
     }
 

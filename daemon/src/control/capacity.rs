@@ -6,7 +6,6 @@ use axum::extract::{Query, State};
 use gaggle_base::capacity::NodeCapacity;
 use gaggle_sched::scheduler::quantity;
 use gaggle_sched::state::Store;
-use gaggle_sched::storage::FEATURES_LABEL;
 use k8s_openapi::api::core::v1::Node;
 
 #[derive(serde::Deserialize)]
@@ -43,7 +42,7 @@ fn capacity(store: &Store, node: &Node, labels: &str) -> NodeCapacity {
         memory_bytes: offer("memory"),
         gpus: offer("nvidia.com/gpu"),
         pods: pods.filter(|pod| !pod.is_finished()).count(),
-        awaits_reads: node.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(FEATURES_LABEL)),
+        awaits_reads: true,
         version: status
             .and_then(|status| Some(status.node_info.as_ref()?.kubelet_version.clone()))
             .unwrap_or_default(),

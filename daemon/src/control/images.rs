@@ -1,10 +1,6 @@
 //! Routes for images: which nodes hold which build, which build is current, loads, pulls, and removal.
 
 use super::ControlState;
-use crate::agent::engine::Credentials;
-use crate::agent::{Audience, ImageRequest};
-use crate::api::User;
-use crate::api::access::{Attributes, Location, Policy};
 use crate::flock::images_by_node;
 use crate::remote::ClusterImages;
 use axum::body::Body;
@@ -13,6 +9,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use futures::{StreamExt, TryStreamExt};
+use gaggle_agent::engine::Credentials;
+use gaggle_agent::{Audience, ImageRequest};
+use gaggle_api::User;
+use gaggle_api::access::{Attributes, Location, Policy};
 use gaggle_sched::images::{self, Build, names};
 use gaggle_sched::scheduler::familiar;
 use gaggle_sched::state::{Resource, Store};

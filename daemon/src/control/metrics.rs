@@ -1,7 +1,7 @@
 //! Where the group stands, as this desktop's part of `/metrics`.
 
-use crate::exposition::Page;
 use crate::flock::{FlockStatus, Part};
+use gaggle_model::format::exposition::Page;
 
 pub fn measure(flock: &FlockStatus, page: &mut Page) {
     for (name, help, value) in [

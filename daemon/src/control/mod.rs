@@ -6,6 +6,7 @@ mod images;
 mod leaving;
 mod links;
 mod metrics;
+mod outdated;
 mod owner_only;
 pub(crate) mod path_check;
 pub(crate) mod pause;
@@ -19,7 +20,6 @@ pub(crate) use owner_only::owner_only;
 pub(crate) use peers::peer_routes;
 pub use status::{NodeStatus, StatusReport};
 
-use crate::agent::Agent;
 use crate::flock::{Flock, FlockStatus};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -28,6 +28,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures::StreamExt;
+use gaggle_agent::Agent;
 use gaggle_gossip::membership::Member;
 use gaggle_sched::state::{Key, Propose, View};
 use k8s_openapi::api::core::v1::Namespace;
@@ -88,6 +89,7 @@ pub fn routes(state: ControlState) -> Router {
 #[derive(Clone)]
 pub(crate) struct NetworkStatus {
     pub tcp_ports: Vec<u16>,
+    pub transport: gaggle_gossip::transport::Transport,
     pub problems: Vec<watch::Receiver<Vec<String>>>,
 }
 
@@ -117,13 +119,14 @@ async fn status(
     let report = state.view.read(|store| status::report(&state.cluster, &flock, &members, store));
     let capacity = state.view.read(status::capacities);
     let sources = network.iter().flat_map(|network| &network.problems);
+    let outdated = state.view.read(|store| outdated::problem(&network.as_ref()?.transport, store));
     Json(StatusAnswer {
         may_fail: status::may_fail(&flock),
         majority_connected: flock.gathered,
         report,
         capacity,
         links: state.view.read(|store| links::Links::of(store, &members, &state.recover.topology())),
-        problems: sources.flat_map(|source| source.borrow().clone()).collect(),
+        problems: sources.flat_map(|source| source.borrow().clone()).chain(outdated).collect(),
         tcp_ports: network.map(|network| network.0.tcp_ports).unwrap_or_default(),
     })
 }

@@ -1,10 +1,10 @@
 //! The requests that a confined node takes only from its own machine.
 
-use crate::api::serve::Visitor;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use gaggle_api::serve::Visitor;
 
 /// They stop the daemon, override the owner's pause, or fill the owner's disk.
 const POSTS: [&str; 3] = [super::LEAVE, super::pause::PATH, super::IMAGES];

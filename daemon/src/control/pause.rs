@@ -1,6 +1,6 @@
 //! `/gaggle/v1/pause`: pauses or resumes the node that answers.
 
-use crate::owner::Pause;
+use crate::node::owner::Pause;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;

@@ -1,11 +1,11 @@
 //! What pods have used, gathered from the nodes' ledgers. The paths are those of a resource, so RBAC applies by namespace.
 
-use crate::agent::{Total, TotalsQuery, UsageOwner};
 use crate::remote::FlockPods;
 use axum::extract::{Path, Query, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use futures::StreamExt;
+use gaggle_agent::{Total, TotalsQuery, UsageOwner};
 use gaggle_base::totals::{BY_NAMESPACE, Item, ROOT, Totals};
 use gaggle_sched::state::{Resource, View};
 use std::collections::BTreeMap;

@@ -9,7 +9,7 @@ use super::adoption::{
     Ahead, Burial, CARRIED_BYTES, RUNNER_SPEAKS_WITHIN, Said, adoption, adopts, agree, beginning, burial,
     conflict_notes, differing, doc_key, may_run_already, noted, object_key, outlives,
 };
-use crate::documents::{DocumentError, Documents, Trouble, wish_of};
+use gaggle_base::documents::{DocumentError, Documents, Trouble, wish_of};
 use gaggle_common::panics::contain_async;
 use gaggle_gossip::intent::{Beyond, Change, Heads, Intent, IntentError, Keeper, PrepareError};
 use gaggle_sched::controller::{Note, notes};
@@ -220,18 +220,8 @@ pub async fn compact_forever(intent: Intent) {
     }
 }
 
-/// Adopts edits that were kept without a quorum, while this node leads.
+/// Commits the writes that were stored without quorum, while this node leads. Unknown pods wait while `paused` is true: they may have finished elsewhere.
 pub async fn adopt_forever(
-    view: View,
-    intent: Intent,
-    propose: Arc<dyn Propose>,
-    lead: watch::Receiver<Option<Lead>>,
-) {
-    adopt_pausable(view, intent, propose, lead, watch::channel(false).1).await;
-}
-
-/// As [`adopt_forever`], but unknown pods wait while `paused` is true: they may have finished elsewhere.
-pub(crate) async fn adopt_pausable(
     view: View,
     intent: Intent,
     propose: Arc<dyn Propose>,

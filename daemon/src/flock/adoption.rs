@@ -2,8 +2,8 @@
 //!
 //! [`super::adopt`] looks, waits and proposes; here is what it goes by.
 
-use crate::api::apply::note_adoption;
 use gaggle_gossip::intent::{Beyond, Conflict, Heads, Noted};
+use gaggle_model::apply::note_adoption;
 use gaggle_sched::allocator::{Held, SERVICES, keep_node_ports, needs_cluster_ip, needs_node_ports};
 use gaggle_sched::controller::Note;
 use gaggle_sched::controller::definition::definition_of;

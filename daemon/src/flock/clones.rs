@@ -7,7 +7,7 @@
 //! 2. A daemon dials the addresses at which its data directory ran before. This needs no third node.
 
 use super::rpc::{Rpc, serve};
-use crate::datadir::write_atomically;
+use crate::node::datadir::write_atomically;
 use gaggle_common::ticks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Members;
@@ -113,7 +113,6 @@ pub(crate) async fn until_cloned(
         let witnesses: Vec<PeerId> = transport.connected().borrow().keys().take(WITNESSES).copied().collect();
         rpc.forget_all_but(|peer| witnesses.contains(peer));
         for witness in witnesses {
-            // A peer of an older version does not answer.
             let answer =
                 rpc.call(witness, rmp_serde::to_vec(&started_ms).unwrap_or_default(), ANSWER_WITHIN).await;
             if let Ok(Ok(Some(addresses))) =

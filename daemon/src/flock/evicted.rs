@@ -3,7 +3,7 @@
 
 use super::FlockStatus;
 use super::eviction::{self, Eviction};
-use crate::datadir::write_atomically;
+use crate::node::datadir::write_atomically;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Member;
 use gaggle_gossip::transport::Transport;

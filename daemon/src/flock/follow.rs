@@ -58,7 +58,7 @@ pub(super) async fn follow_peer(
         // A full channel only delays: the newest status comes with the next heartbeat.
         let _ = heard.try_send(Heard { from, status });
     };
-    match raft::follow::follow_while_alive(view, expected, stream, told, is_alive).await {
+    match raft::follow::follow(view, expected, stream, told, is_alive).await {
         Ok(never) => match never {},
         // With its causes, which say what the other side said.
         Err(error) => format!("{:#}", anyhow::Error::from(error)),
@@ -107,7 +107,7 @@ async fn serve<P: Send + Sync + 'static>(
                 pause(change, FOLLOWERS - places.available_permits(), || node().map(String::as_str))
             };
             tokio::select! {
-                result = raft::follow::serve_paced(view, status, stream, pause) => {
+                result = raft::follow::serve(view, status, stream, pause) => {
                     tracing::debug!(%peer, error = ?result.err(), "a non-voting replica disconnected");
                 }
                 _ = ends.wait_for(Option::is_none) => {}

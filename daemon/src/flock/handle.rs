@@ -39,7 +39,7 @@ pub struct FlockConfig {
     pub view: PathBuf,
     /// Where this node writes down what it promised.
     pub word: PathBuf,
-    pub started_ms: u64,
+    pub kind: NodeKind,
     /// After this long with less than half of the desktops those that are here go on by themselves, if the owner said so.
     pub autonomy: Option<Duration>,
     /// The largest electorate; the leader's counts.
@@ -102,26 +102,16 @@ pub(super) struct Stop {
 
 impl Flock {
     /// Takes up what the disk remembers and begins to look for the others.
-    pub async fn start(
-        config: FlockConfig,
-        transport: Transport,
-        membership: Membership,
-        view: View,
-        intent: Intent,
-    ) -> anyhow::Result<Self> {
-        Self::start_as((NodeKind::Host, Runtimes::current()), config, transport, membership, view, intent)
-            .await
-    }
-
     /// To be run on the consensus runtime.
-    pub(crate) async fn start_as(
-        (kind, runtimes): (NodeKind, Runtimes),
+    pub async fn start(
+        runtimes: Runtimes,
         config: FlockConfig,
         transport: Transport,
         membership: Membership,
         view: View,
         intent: Intent,
     ) -> anyhow::Result<Self> {
+        let kind = config.kind;
         let network = Arc::new(RaftNetwork::new(transport.clone(), runtimes.clone()));
         match raft::load_view(&config.view) {
             Ok(Some(saved)) => view.write(|store| *store = saved),

@@ -30,8 +30,8 @@ mod sync;
 mod tell;
 mod threads;
 
+pub(crate) use adopt::uncommitted;
 pub use adopt::{FlockDocuments, adopt_forever, apply_forever, compact_forever};
-pub(crate) use adopt::{adopt_pausable, uncommitted};
 pub(crate) use clones::until_cloned;
 pub(crate) use erasure::{restate_forever, rewrite_forever};
 pub use evicted::{bring_forever, refuse_forever, until_evicted};
@@ -44,6 +44,7 @@ pub(crate) use shell::is_guest;
 pub use sync::exchange;
 pub(crate) use threads::{Runtimes, Threads};
 
+use crate::node::options::NodeKind;
 use gaggle_gossip::PeerId;
 use serde::Serialize;
 
@@ -51,16 +52,6 @@ const RAFT: &str = "/gaggle/raft/1";
 const FOLLOW: &str = "/gaggle/follow/1";
 const PROPOSE: &str = "/gaggle/propose/1";
 const INTENT: &str = "/gaggle/intent/1";
-
-/// What a node gives to its cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum NodeKind {
-    /// It counts toward quorum, may vote, and holds copies.
-    #[default]
-    Host,
-    /// It only runs pods.
-    Guest,
-}
 
 /// What part a node has in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]

@@ -1,7 +1,7 @@
 //! What gossip says of the members, in the scheduler's terms.
 
 use super::returning;
-use crate::api::version::{self, kubernetes_arch};
+use gaggle_api::version::{self, kubernetes_arch};
 use gaggle_gossip::identity::peer_text;
 use gaggle_gossip::membership::Member;
 use gaggle_sched::controller::node::NodeReport;

@@ -1,6 +1,6 @@
 //! Requests and answers between daemons, over streams that are kept and used again.
 
-use crate::wire::{other_version, read_bytes, write_bytes};
+use gaggle_base::wire::{other_version, read_bytes, write_bytes};
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::{Acceptor, Stream, Transport};
 use std::collections::HashMap;

@@ -34,20 +34,6 @@ pub(crate) struct Threads {
     _stop: [oneshot::Sender<()>; 3],
 }
 
-impl Runtimes {
-    /// Everything on the caller's runtime.
-    pub fn current() -> Self {
-        let main = Handle::current();
-        Self {
-            gossip: main.clone(),
-            raft: main.clone(),
-            consensus: main.clone(),
-            main,
-            progress: Progress::default(),
-        }
-    }
-}
-
 impl Threads {
     /// The caller's runtime is the main one.
     pub fn start() -> io::Result<Self> {

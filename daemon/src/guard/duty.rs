@@ -1,6 +1,6 @@
 //! Which guard is on duty: the newest one of a desktop says so in a file, and those of dead daemons stand down.
 
-use crate::boottime::boottime_ms;
+use gaggle_base::boottime::boottime_ms;
 use sha2::{Digest, Sha256};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};

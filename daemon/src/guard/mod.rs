@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GuardConfig {
     pub data_dir: PathBuf,
-    /// As [`crate::agent::AgentConfig::docker_host`].
+    /// As [`gaggle_agent::AgentConfig::docker_host`].
     pub docker_host: String,
     pub cluster: String,
     pub node: String,
@@ -33,7 +33,7 @@ pub struct GuardConfig {
 impl GuardConfig {
     /// Where the agent notes when the flock was heard.
     fn heard_file(&self) -> PathBuf {
-        crate::agent::heard_file(&agent_dir(&self.data_dir))
+        gaggle_agent::heard_file(&agent_dir(&self.data_dir))
     }
 
     fn duty_file(&self) -> PathBuf {

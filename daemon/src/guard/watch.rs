@@ -1,6 +1,6 @@
 //! When a guard looks at the engine, when it kills, and when it is no longer needed: pure, times as arguments.
 //!
-//! All moments are of [`crate::boottime`].
+//! All moments are of [`gaggle_base::boottime`].
 
 use gaggle_sched::controller::identity::IDENTITY_HOLD;
 

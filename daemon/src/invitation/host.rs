@@ -2,10 +2,12 @@
 
 use super::record::{Invitation, Unusable};
 use super::{Account, Answer, Request};
-use crate::flock::{Flock, NodeKind};
+use crate::flock::Flock;
+use crate::node::options::NodeKind;
 use anyhow::{Context, Result, bail};
 use futures::StreamExt;
-use gaggle_client::{Place, attendees};
+use gaggle_client::attendees;
+use gaggle_client_base::Place;
 use gaggle_gossip::identity::{ClusterKey, InvitationCode};
 use gaggle_gossip::transport::{Invitee, RedeemError};
 use gaggle_sched::state::{Expect, Propose, View, Write};

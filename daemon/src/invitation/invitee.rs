@@ -1,12 +1,12 @@
 //! Redeeming an invitation, and the receipt that lets the same command line start the node again.
 
 use super::{Account, Answer, Request};
-use crate::datadir::{peek_key, peek_remembered, read_if_present, write_atomically};
-use crate::flock::NodeKind;
-use crate::options::UpOptions;
+use crate::node::datadir::{peek_key, peek_remembered, read_if_present, write_atomically};
+use crate::node::options::NodeKind;
+use crate::node::options::UpOptions;
 use anyhow::{Context, Result, bail};
 use futures::StreamExt;
-use gaggle_client::failure::Usage;
+use gaggle_client_base::failure::Usage;
 use gaggle_gossip::identity::{ClusterKey, InvitationCode};
 use gaggle_gossip::transport::{RedeemError, find_nodes, redeem};
 use serde::{Deserialize, Serialize};
@@ -48,8 +48,8 @@ fn hash(code: &InvitationCode) -> String {
 }
 
 /// The code that `--invitation` announces, which was given like a passphrase.
-pub fn given(options: &UpOptions, has_invitation: bool) -> Result<Option<InvitationCode>, Usage> {
-    if !has_invitation {
+pub fn given(options: &UpOptions) -> Result<Option<InvitationCode>, Usage> {
+    if !options.has_invitation {
         return Ok(None);
     }
     let missing = || Usage("--invitation needs the code that `gaggle invite` printed".into());
@@ -67,10 +67,10 @@ pub fn is_redeemed(dir: &Path, code: &InvitationCode) -> Result<bool> {
 /// Waits until a host answers, and says why to `waiting`. The caller writes the receipt once it has stored the key.
 pub async fn fetch_key(
     options: &UpOptions,
-    kind: NodeKind,
     code: &InvitationCode,
     waiting: impl Fn(&str),
 ) -> Result<(ClusterKey, Receipt)> {
+    let kind = options.kind;
     let earlier = Receipt::read(&options.data_dir)?;
     // The ticket outlasts a crash, so that a repeated attempt counts as one use.
     let receipt = Receipt {

@@ -8,11 +8,11 @@
 
 use super::datadir::{DataDir, peek_key, read_if_present, remove_if_present, write_atomically};
 use super::pki::Authority;
-use crate::tokens::SigningKey;
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use gaggle_client::Logins;
+use gaggle_api::tokens::SigningKey;
+use gaggle_client_base::logins::Logins;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_model::strict;
 use std::path::Path;

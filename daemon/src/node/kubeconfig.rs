@@ -1,10 +1,10 @@
 //! What kubectl and its relatives need to reach the cluster through one desktop.
 
 use crate::invitation::Account;
-use crate::pki::{SERVER_NAME, ServerCertificate};
-use crate::tokens::AdminToken;
+use crate::node::pki::{SERVER_NAME, ServerCertificate};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use gaggle_api::tokens::AdminToken;
 
 /// A kubeconfig for `server` (`https://ADDRESS:PORT`). It holds the administrator's token: keep it as the phrase.
 pub fn render(certificate: &ServerCertificate, admin: &AdminToken, server: &str, cluster: &str) -> String {

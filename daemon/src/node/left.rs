@@ -4,10 +4,10 @@
 
 use super::datadir::{DataDir, read_if_present, remove_if_present, write_atomically};
 use super::erase::{erase_except, erase_parts};
-use crate::agent::local_volumes;
 use crate::guard::agent_dir;
 use anyhow::{Context, Result};
-use gaggle_client::Logins;
+use gaggle_agent::local_volumes;
+use gaggle_client_base::logins::Logins;
 use gaggle_storage::LastCopies;
 use std::path::{Path, PathBuf};
 

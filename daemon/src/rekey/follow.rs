@@ -1,8 +1,8 @@
 //! What a node does when others have another key: it takes the key that it has prepared, or says how to get theirs.
 
 use super::{Rekey, Request};
-use crate::datadir::peek_remembered;
 use crate::flock::FlockStatus;
+use crate::node::datadir::peek_remembered;
 use crate::node::keys;
 use futures::{FutureExt, StreamExt};
 use gaggle_gossip::transport::{Target, find_nodes, holds_key};

@@ -1,7 +1,7 @@
 //! How a node learns that a rekey has left it out. It stores the notice, and does not run again with its key.
 
 use super::notices::Notices;
-use crate::datadir::{peek_key, peek_remembered};
+use crate::node::datadir::{peek_key, peek_remembered};
 use crate::node::keys;
 use futures::StreamExt;
 use gaggle_gossip::identity::ClusterKey;

@@ -16,15 +16,15 @@ pub(crate) mod set_aside;
 pub use follow::watch_other_keys;
 pub use plan::{Plan, Recipient};
 
-use crate::datadir::peek_key;
+use crate::node::datadir::peek_key;
 use crate::node::keys;
 use crate::remote;
-use crate::wire::{read_frame, write_frame};
 use anyhow::{Context, anyhow, bail, ensure};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::post;
 use futures::future::join_all;
+use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_common::tasks;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_gossip::transport::{OpenError, Transport};

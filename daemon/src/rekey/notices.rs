@@ -1,6 +1,6 @@
 //! Notices that a key was replaced. Only a holder of that key can make or check one, so anyone may read and pass them on.
 
-use crate::datadir::{read_if_present, write_atomically};
+use crate::node::datadir::{read_if_present, write_atomically};
 use gaggle_gossip::identity::ClusterKey;
 use std::collections::BTreeSet;
 use std::path::Path;

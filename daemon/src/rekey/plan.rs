@@ -1,6 +1,6 @@
 //! The file in which `gaggle rekey` tells its node what to do. It stays until the command has finished.
 
-use crate::datadir::{read_if_present, remove_if_present, write_atomically};
+use crate::node::datadir::{read_if_present, remove_if_present, write_atomically};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use std::path::Path;

@@ -3,9 +3,9 @@
 //! Nodes that missed a rekey may even have had quorum among themselves. So such a node gives up its whole replica, and
 //! fetches the cluster's. Its old documents stay until it has listed those with writes that the cluster lacks.
 
-use crate::datadir::{DataDir, remove_if_present, write_atomically};
 use crate::flock::FlockStatus;
 use crate::flock::adoption::object_key;
+use crate::node::datadir::{DataDir, remove_if_present, write_atomically};
 use crate::node::erase::erase_parts;
 use anyhow::{Context, Result};
 use gaggle_gossip::intent::{Heads, Intent, KubernetesLists};

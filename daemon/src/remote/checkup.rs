@@ -1,6 +1,6 @@
 //! The ports and clocks of the other nodes, for `gaggle doctor`.
 
-use crate::wire::{read_frame, write_frame};
+use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Members};
@@ -22,7 +22,7 @@ struct Answer {
     data_port: u16,
 }
 
-/// Another node. The optional fields are empty if it is unreachable or runs an older release.
+/// Another node. The optional fields are empty if it is unreachable.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Peer {

@@ -2,10 +2,10 @@
 
 use super::pods::Peer;
 use super::{LOGS, request, rest, serve};
-use crate::agent::Agent;
-use crate::pods::{ByteStream, LogOptions, PodRef, StreamError};
-use crate::wire::write_frame;
 use futures::StreamExt;
+use gaggle_agent::Agent;
+use gaggle_base::pods::{ByteStream, LogOptions, PodRef, StreamError};
+use gaggle_base::wire::write_frame;
 use gaggle_gossip::transport::{Stream, Transport};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;

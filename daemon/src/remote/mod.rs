@@ -9,16 +9,15 @@ mod streams;
 mod usage;
 
 pub(crate) use images::ClusterImages;
-pub use images::{FlockImages, serve_images};
 pub use logs::serve_logs;
 pub use pods::FlockPods;
 pub use streams::serve_streams;
 pub(crate) use usage::serve_totals;
 pub use usage::serve_usage;
 
-use crate::pods::{ByteStream, Connection};
-use crate::wire::read_frame;
 use futures::StreamExt;
+use gaggle_base::pods::{ByteStream, Connection};
+use gaggle_base::wire::read_frame;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Member;
 use gaggle_gossip::transport::{Acceptor, Stream, Transport};
@@ -30,7 +29,6 @@ use tokio::sync::Semaphore;
 use tokio_util::io::ReaderStream;
 
 const LOGS: &str = "/gaggle/logs/1";
-const IMAGES: &str = "/gaggle/images/1";
 const STREAMS: &str = "/gaggle/streams/1";
 const USAGE: &str = "/gaggle/usage/1";
 const TOTALS: &str = "/gaggle/totals/1";

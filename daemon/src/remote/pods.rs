@@ -1,11 +1,11 @@
 //! The streams of pods, here or on the desktop that they are bound to.
 
 use super::{HEAD_LIMIT, logs, peer_of, streams};
-use crate::agent::Agent;
-use crate::pods::{
+use gaggle_agent::Agent;
+use gaggle_base::pods::{
     ByteStream, Connection, LogOptions, PodRef, PodStreams, Process, ProcessOptions, Reach, StreamError,
 };
-use crate::wire::{read_frame, write_frame};
+use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Membership;
 use gaggle_gossip::transport::{Stream, Transport};

@@ -2,12 +2,12 @@
 
 use super::pods::Peer;
 use super::{STREAMS, request, serve};
-use crate::agent::Agent;
-use crate::moves::{IDLE, IDLE_AFTER_END, Moves};
-use crate::pods::{
+use gaggle_agent::Agent;
+use gaggle_base::idle::{IDLE, IDLE_AFTER_END, Moves};
+use gaggle_base::pods::{
     Ended, Input, Output, PIECE_BYTES, PodRef, Process, ProcessOptions, Reach, StreamError, TerminalSize,
 };
-use crate::wire::{read_bytes, write_bytes, write_frame};
+use gaggle_base::wire::{read_bytes, write_bytes, write_frame};
 use gaggle_gossip::transport::{Stream, Transport};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -268,7 +268,7 @@ async fn serve_process(stream: Stream, process: Process) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pods::{PIECES_WAITING, Stdio, fake};
+    use gaggle_base::pods::{PIECES_WAITING, Stdio, fake};
     use gaggle_gossip::PeerId;
     use gaggle_gossip::transport::MemoryHub;
     use proptest::prelude::*;

@@ -2,10 +2,10 @@
 
 use super::pods::FlockPods;
 use super::{TOTALS, USAGE, request, serve};
-use crate::agent::{Agent, Total, TotalsQuery, UsageOwner};
-use crate::pods::StreamError;
-use crate::usage::{Measured, Usages};
-use crate::wire::{read_frame, write_frame};
+use gaggle_agent::{Agent, Total, TotalsQuery, UsageOwner};
+use gaggle_base::pods::StreamError;
+use gaggle_base::usage::{Measured, Usages};
+use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_gossip::transport::{Stream, Transport};
 use std::time::Duration;
 

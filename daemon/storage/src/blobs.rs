@@ -232,7 +232,7 @@ impl Storage {
         to: NodeId,
         reserve: Reserve,
     ) -> Option<Result<(), Error>> {
-        Some(self.pull_to(to, hash, source.filter(|_| self.is_upgraded())?, reserve).await)
+        Some(self.pull_to(to, hash, source?, reserve).await)
     }
 
     async fn keep(&self, hash: Hash, path: &Path, room: Room) -> Result<(), Error> {
@@ -320,8 +320,7 @@ impl Storage {
     pub(crate) async fn confirm_copies(&self, mut hashes: Vec<Hash>, peers: &[Peer]) -> Result<(), Error> {
         if !self.is_guest() {
             hashes.retain(|hash| self.transfers.age(*hash).is_some_and(|age| !self.is_recent(age)));
-            // Until all nodes can be asked, a host keeps one of the copies itself.
-            if hashes.is_empty() || !self.is_upgraded() {
+            if hashes.is_empty() {
                 return Ok(());
             }
         }
@@ -342,9 +341,6 @@ impl Storage {
     /// Keeps the unrecorded pieces of a long upload from being collected.
     pub(crate) async fn renew_copies(&self, hashes: Vec<Hash>) {
         self.disk.protect(hashes.iter().copied());
-        if !self.is_upgraded() {
-            return;
-        }
         let mut by_node: HashMap<NodeId, Vec<Hash>> = HashMap::new();
         for hash in &hashes {
             for node in self.transfers.stored_on(*hash) {

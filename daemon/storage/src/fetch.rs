@@ -76,7 +76,6 @@ impl Storage {
         }
         let is_most = size as usize - range.len() <= SMALL_BYTES.max(size as usize / 4);
         let partial = match self.disk.partials.get(hash) {
-            _ if !self.is_upgraded() => return self.download(hash).await.map(whole),
             Some(partial) => partial,
             None if is_most => return self.download(hash).await.map(whole),
             None => self.ask_holders(hash, |node| self.begin_partial(node, hash, size)).await?,

@@ -143,12 +143,8 @@ impl Storage {
     async fn order_for(&self, destination: Destination, first: Hash) -> Vec<NodeId> {
         let holders = |hash| self.read(|records| records.holders(hash)).unwrap_or_default();
         let mut preferred = holders(if let Destination::Beside(hash) = destination { hash } else { first });
-        // Without `renew_copies`, only a local copy outlasts a long upload.
-        let needs_local_copy = !self.is_upgraded();
         preferred.extend(matches!(destination, Destination::Here).then_some(self.config.id));
-        let mut order = self.order_nodes(seed_of(new_ino()), &preferred).await;
-        order.sort_by_key(|node| !needs_local_copy || *node != self.config.id);
-        order
+        self.order_nodes(seed_of(new_ino()), &preferred).await
     }
 
     async fn store_chunk(
@@ -168,9 +164,8 @@ impl Storage {
         };
         let payload = Payload::Piece(piece.hash, &piece.path);
         // Pods can write only while their own node has room, so the last of a disk is used last.
-        let preferred = if self.can_spare() { Reserve::OwnerAndOthers } else { reserve };
-        let holders = match self.store(&payload, &order, Room::Check(preferred)).await {
-            Err(Error::NoSpace(_)) if preferred != reserve => {
+        let holders = match self.store(&payload, &order, Room::Check(Reserve::OwnerAndOthers)).await {
+            Err(Error::NoSpace(_)) if reserve != Reserve::OwnerAndOthers => {
                 self.store(&payload, &order, Room::Check(reserve)).await
             }
             stored => stored,

@@ -89,14 +89,16 @@ fn in_bytes(gauge: Gauge) -> String {
 }
 
 fn assess(records: Records, disks: &[NodeDisk], claim: Option<&Key>) -> Fullness {
-    let mut fullness = Fullness::default();
-    fullness.bytes = disks.iter().any(|disk| disk.takes_copies).then(|| total(disks));
-    // Removing files cannot relieve a disk that stores none.
-    fullness.is_task_waiting = disks.iter().any(|disk| disk.is_short && disk.bytes.used > 0);
     let limits = records.limits();
     let raising = limits.remedy.map(|remedy| format!(". {remedy}")).unwrap_or_default();
-    fullness.files = Gauge { used: records.file_count() as u64, limit: limits.files as u64 };
-    fullness.pieces = Gauge { used: records.piece_count() as u64, limit: limits.pieces as u64 };
+    let mut fullness = Fullness {
+        bytes: disks.iter().any(|disk| disk.takes_copies).then(|| total(disks)),
+        files: Gauge { used: records.file_count() as u64, limit: limits.files as u64 },
+        pieces: Gauge { used: records.piece_count() as u64, limit: limits.pieces as u64 },
+        // Removing files cannot relieve a disk that stores none.
+        is_task_waiting: disks.iter().any(|disk| disk.is_short && disk.bytes.used > 0),
+        ..Fullness::default()
+    };
     let users = |measure| largest_users(records, measure, claim.map(|claim| claim.namespace.as_str()));
     if let Some(share) = fullness.bytes.filter(|bytes| bytes.is_crowded()).map(in_bytes) {
         let users = users(Measure::Bytes);
@@ -164,7 +166,7 @@ impl Storage {
         let peers = self.config.cluster.peers();
         let asked = peers.into_iter().filter(|peer| peer.is_reachable()).map(async |peer| {
             let status = self.recent_status(peer.id, ANSWER_WITHIN).await?;
-            let used = status.stored_bytes?;
+            let used = status.stored_bytes;
             let capacity = used + status.free_bytes;
             // Cached inputs are evicted by this gauge, which must happen before the volume's writes are refused.
             let limit = if spares { (capacity - for_others(capacity)).max(used) } else { capacity };

@@ -83,9 +83,8 @@ impl Storage {
         peers.retain(|peer| peer.id != self.config.id && peer.is_reachable());
         peers.retain(|peer| peer.takes_copies || relied_on.contains(&peer.id));
         let statuses = join_all(peers.iter().map(|peer| self.status_of(peer.id, STATUS_WITHIN))).await;
-        let can_answer = self.is_upgraded();
         let staying = peers.iter().zip(statuses).filter(|(peer, status)| {
-            status.map_or(!can_answer, |status| !status.is_leaving || relied_on.contains(&peer.id))
+            status.is_some_and(|status| !status.is_leaving || relied_on.contains(&peer.id))
         });
         staying.map(|(peer, _)| peer.id).collect()
     }

@@ -77,7 +77,7 @@ impl Storage {
                 of(volume.handle, claim.unwrap_or_default())
             });
             let [logs, artifacts] = [LOGS, ARTIFACTS].map(|volume| of(volume.into(), String::new()));
-            Ok(Health { volumes: volumes.collect(), logs, artifacts })
+            Ok(Health { volumes: volumes.collect(), logs, artifacts, ..Health::default() })
         })
         .await
     }

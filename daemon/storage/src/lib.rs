@@ -38,8 +38,6 @@ mod upkeep;
 
 pub use cluster::{Cluster, Peer};
 pub use commit::MIN_SAFE_GRACE;
-pub use gaggle_base::health::{Health, VolumeHealth};
-pub use gaggle_base::listing;
 pub use handover::LastCopies;
 pub use logs::PodLogs;
 pub use routes::routes;

@@ -50,7 +50,6 @@ enum Call {
     Get(Hash),
     Commit(Arc<Request>),
     Revision,
-    // Release 0.2.0 lacks the following.
     Batch(Arc<Batch>),
     /// Answered once the pieces are durable.
     PutSmall(Vec<ByteBuf>),
@@ -63,7 +62,6 @@ enum Call {
     Outline(Hash),
     /// Answered with these bytes of the piece.
     GetRange(Hash, Range<u32>),
-    // Release 0.3.0 lacks the following.
     /// Answered with whether the source of the served volume is connected to the node.
     IsAttached(String),
     /// Answered with the source's answer, or with none if it is not connected to the node.
@@ -191,17 +189,6 @@ impl Storage {
         reserve: Reserve,
     ) -> Result<(), Error> {
         let (file, size) = open(path).await?;
-        self.put_bytes_to(node, hash, file, size, reserve).await
-    }
-
-    async fn put_bytes_to(
-        &self,
-        node: NodeId,
-        hash: Hash,
-        file: impl AsyncRead + Unpin,
-        size: u32,
-        reserve: Reserve,
-    ) -> Result<(), Error> {
         self.converse(node, async {
             let turn = self.pool.turn_to_send(node).await;
             let (mut link, needed) =
@@ -248,18 +235,8 @@ impl Storage {
         pieces: &SmallPieces,
         reserve: Reserve,
     ) -> Result<(), Error> {
-        if self.is_upgraded() {
-            return self
-                .call(
-                    node,
-                    Store::PutSmall(pieces.iter().map(|(_, bytes)| bytes.clone()).collect()).leaving(reserve),
-                )
-                .await?;
-        }
-        for (hash, bytes) in pieces.iter() {
-            self.put_bytes_to(node, *hash, &bytes[..], bytes.len() as u32, reserve).await?;
-        }
-        Ok(())
+        let pieces = pieces.iter().map(|(_, bytes)| bytes.clone()).collect();
+        self.call(node, Store::PutSmall(pieces).leaving(reserve)).await?
     }
 
     pub(crate) async fn pull_to(

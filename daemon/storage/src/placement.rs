@@ -19,13 +19,10 @@ pub struct Status {
     /// It is handing over its copies, and will stop.
     pub is_leaving: bool,
     /// It is storing new data for an upload or a pod.
-    #[serde(default)]
     pub is_writing: bool,
-    /// What its copies take. Release 0.3.0 does not say.
-    #[serde(default)]
-    pub stored_bytes: Option<u64>,
+    /// What its copies take.
+    pub stored_bytes: u64,
     /// A task on it waits for room on the disks.
-    #[serde(default)]
     pub is_short: bool,
 }
 
@@ -102,7 +99,7 @@ mod tests {
                 uptime,
                 is_leaving: false,
                 is_writing: false,
-                stored_bytes: None,
+                stored_bytes: 0,
                 is_short: false,
             }),
             on_battery: false,

@@ -29,9 +29,7 @@ impl Storage {
         let state = self.snapshot();
         let records = Records(&state);
         let usage = records.tree(volume).usage();
-        if !records.is_upgraded() {
-            return Err(Error::Invalid(format!("cannot take a snapshot: {}", Rejection::NeedsUpgrade)));
-        } else if records.snapshot(volume, name).is_some() {
+        if records.snapshot(volume, name).is_some() {
             return Err(Error::Invalid(format!("the snapshot {name} exists already; choose another name")));
         } else if let Err(Error::NoSpace(why)) = records.check_files(volume, usage.files.max(0) as usize) {
             return Err(Error::NoSpace(format!("a snapshot's {} files count too, and {why}", usage.files)));

@@ -75,7 +75,7 @@ impl Storage {
             records.0.get(&node).is_some_and(|node| node.label(ALWAYS_ON_LABEL) == Some("true"))
         });
         let free_bytes = self.disk.run(Disk::free_bytes).await?;
-        let stored_bytes = Some(self.disk.stored_bytes());
+        let stored_bytes = self.disk.stored_bytes();
         let uptime = if is_always_on { 1.0 } else { locked(&self.statuses.uptime).0.share };
         let recent = WRITING_FOR.min(self.config.grace / 8);
         let is_writing = locked(&self.statuses.last_write).is_some_and(|at| at.elapsed() < recent);
@@ -113,14 +113,11 @@ impl Storage {
         Ok(blocking(move || save_json(&file, &uptime)).await?)
     }
 
-    /// Asks a node. Release 0.2.0 cannot answer.
+    /// Asks a node.
     pub(crate) async fn status_of(&self, node: NodeId, within: Duration) -> Option<Status> {
         match node == self.config.id {
             true => self.status().await.ok(),
-            false if self.is_upgraded() => {
-                tokio::time::timeout(within, self.ask_status(node)).await.ok()?.ok()
-            }
-            false => None,
+            false => tokio::time::timeout(within, self.ask_status(node)).await.ok()?.ok(),
         }
     }
 

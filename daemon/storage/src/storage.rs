@@ -110,16 +110,6 @@ impl Storage {
         self.config.cluster.is_guest(self.config.id)
     }
 
-    /// Whether all nodes know the records and calls that release 0.2.0 lacks.
-    pub(crate) fn is_upgraded(&self) -> bool {
-        self.read(|records| records.is_upgraded())
-    }
-
-    /// A node of release 0.3.0 cannot be asked to keep room for others.
-    pub(crate) fn can_spare(&self) -> bool {
-        self.read(|records| records.nodes_without_served_volumes().is_empty())
-    }
-
     pub(crate) fn has_fair_disks(&self) -> bool {
         let key = Key::new(Resource::fixed("namespaces"), "", "kube-system");
         self.read(|records| records.0.get(&key).is_none_or(|it| it.annotation(FAIR_DISKS) != Some("false")))
@@ -127,9 +117,7 @@ impl Storage {
 
     /// What a write to this volume must leave free.
     pub(crate) fn reserve_for(&self, volume: &str) -> Reserve {
-        let spares = self.has_fair_disks()
-            && self.read(|records| records.must_spare_disks(volume))
-            && self.can_spare();
+        let spares = self.has_fair_disks() && self.read(|records| records.must_spare_disks(volume));
         if spares { Reserve::OwnerAndOthers } else { Reserve::Owner }
     }
 

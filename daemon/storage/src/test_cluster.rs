@@ -4,7 +4,7 @@ use crate::{Cluster, Config, Peer, Storage};
 use gaggle_base::pods::Connection;
 use gaggle_sched::claims::SHARED_DRIVER;
 use gaggle_sched::state::{self, Expect, Key, Propose, Refused, Resource, Txn, Unavailable, View, Write};
-use gaggle_sched::storage::{DURABILITY_ANNOTATION, FEATURES_LABEL, NodeId};
+use gaggle_sched::storage::{DURABILITY_ANNOTATION, NodeId};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::io;
@@ -46,7 +46,7 @@ impl Network {
             unapplied: Mutex::default(),
             refusals: AtomicUsize::new(0),
         });
-        network.put("nodes", "", "writer", json!({"metadata": {"labels": {FEATURES_LABEL: "2"}}}));
+        network.put("nodes", "", "writer", json!({}));
         let start = |name: &str| {
             let config = Config {
                 id: NodeId::of(name),

@@ -18,12 +18,10 @@ use tokio::time::timeout;
 use super::diff::{History, MAX_ENCODED};
 use super::frame::{self, Frame};
 use super::pace::Pace;
-use crate::transport::{OpenError, Stream, Transport, read_frame, write_frame};
+use crate::transport::{Stream, Transport, read_frame, write_frame};
 
 /// Gossip with delta encoding.
 pub(super) const PROTOCOL: &str = "/gaggle/gossip/2";
-/// Gossip of releases up to 0.2.0.
-pub(super) const PLAIN_PROTOCOL: &str = "/gaggle/gossip/1";
 /// Messages that wait for one peer: a few rounds. Older news is no news.
 const OUTBOUND: usize = 16;
 /// Messages that wait for chitchat from all peers.
@@ -100,13 +98,12 @@ async fn write(
     told: watch::Sender<u64>,
 ) {
     loop {
-        match open(&transport, peer).await {
-            Ok((mut stream, mut history)) => loop {
-                let Some(Frame { mut bytes, tells, is_empty }) = queue.recv().await else { return };
+        let mut history = History::default();
+        match transport.open(peer, PROTOCOL).await {
+            Ok(mut stream) => loop {
+                let Some(Frame { bytes, tells, is_empty }) = queue.recv().await else { return };
                 if !is_empty {
-                    if let Some(history) = &mut history {
-                        bytes = history.encode(&bytes);
-                    }
+                    let bytes = history.encode(&bytes);
                     let Ok(Ok(())) = timeout(WRITE_DEADLINE, write_frame(&mut stream, &bytes)).await else {
                         break;
                     };
@@ -121,31 +118,20 @@ async fn write(
     }
 }
 
-/// A stream to the peer, and its history if the peer understands delta encoding.
-async fn open(transport: &Transport, peer: PeerId) -> Result<(Stream, Option<History>), OpenError> {
-    match transport.open(peer, PROTOCOL).await {
-        Err(OpenError::Unsupported { .. }) => Ok((transport.open(peer, PLAIN_PROTOCOL).await?, None)),
-        opened => Ok((opened?, Some(History::default()))),
-    }
-}
-
 /// Hands on what a peer sends until its stream ends. Waits while chitchat is behind: the peer's queue then fills.
 ///
 /// Sets `has_greeted` whenever the peer begins an exchange.
 pub(super) async fn read(
     mut stream: Stream,
-    mut history: Option<History>,
     from: SocketAddr,
     arrivals: mpsc::Sender<Arrival>,
     has_greeted: Arc<AtomicBool>,
 ) {
-    while let Ok(Some(mut bytes)) = read_frame(&mut stream, MAX_ENCODED).await {
-        if let Some(history) = &mut history {
-            let Some(decoded) = history.decode(&bytes) else {
-                return tracing::debug!(%from, "closing a malformed gossip stream");
-            };
-            bytes = decoded;
-        }
+    let mut history = History::default();
+    while let Ok(Some(bytes)) = read_frame(&mut stream, MAX_ENCODED).await {
+        let Some(bytes) = history.decode(&bytes) else {
+            return tracing::debug!(%from, "closing a malformed gossip stream");
+        };
         let Some(message) = frame::decode(&bytes) else {
             tracing::trace!(%from, "received a malformed gossip message");
             continue;

@@ -51,6 +51,8 @@ pub(super) struct Look<'a> {
     pub(super) connected: &'a BTreeSet<PeerId>,
     /// Peers that were removed for good.
     pub(super) refused: &'a BTreeSet<PeerId>,
+    /// These count as dead, although other nodes may pass on their heartbeats.
+    pub(super) outdated: &'a BTreeMap<PeerId, semver::Version>,
 }
 
 /// What an update brought.
@@ -119,7 +121,7 @@ impl Roll {
             let beat = Beat { peer, generation, heartbeat, connected };
             // The detector halves its patience without a connection, which says nothing of a peer that never has one.
             let patience = if self.own_links.lacks(&peer) { look.patience * 2 } else { look.patience };
-            let alive = own || self.detector.judge(beat, patience);
+            let alive = own || self.detector.judge(beat, patience) && !look.outdated.contains_key(&peer);
             if let Some(line) = self.lines.get_mut(&peer) {
                 line.update(&sighting, alive, connected, look.now, &mut update);
             }
@@ -266,7 +268,15 @@ mod tests {
 
     fn look(connected: &BTreeSet<PeerId>, now: Instant) -> Look<'_> {
         let (step, patience) = (Duration::from_secs(3600), Duration::from_secs(2));
-        Look { now, step, patience, local: PeerId::random(), connected, refused: NOBODY }
+        Look {
+            now,
+            step,
+            patience,
+            local: PeerId::random(),
+            connected,
+            refused: NOBODY,
+            outdated: const { &BTreeMap::new() },
+        }
     }
 
     #[test]
@@ -304,6 +314,19 @@ mod tests {
         assert_eq!([1, 2, 3].map(|heartbeat| reported(&mut roll, heartbeat)), [1, 0, 0]);
         roll.repeat_unlinked_addresses();
         assert_eq!([4, 5].map(|heartbeat| reported(&mut roll, heartbeat)), [1, 0]);
+    }
+
+    #[test]
+    fn an_outdated_node_is_dead_whatever_its_heartbeat() {
+        let (peer, now, mut roll) = (PeerId::random(), Instant::now(), Roll::default());
+        let outdated = BTreeMap::from([(peer, semver::Version::new(0, 3, 0))]);
+        let mut is_alive = |heartbeat, look: Look| {
+            roll.update([sighting(peer, 1, heartbeat)].into_iter(), &look);
+            roll.members(&Routes::new())[0].alive
+        };
+        let connected = BTreeSet::from([peer]);
+        assert!(!is_alive(1, Look { outdated: &outdated, ..look(&connected, now) }));
+        assert!(is_alive(2, look(&connected, now)));
     }
 
     #[test]

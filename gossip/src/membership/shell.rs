@@ -19,7 +19,6 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, interval_at, sleep_until, timeout};
 
-use super::diff::History;
 use super::engine::TIDIES_EVERY;
 use super::facts::{
     self, ADDRESSES, GROUP, GroupFacts, IMAGES, MISSING_LINKS, MOST_ADDRESSES, NODE, NodeFacts,
@@ -68,7 +67,6 @@ type Ended = Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send>>;
 
 struct Acceptors {
     gossip: Acceptor,
-    plain_gossip: Acceptor,
     relay: Acceptor,
 }
 
@@ -116,7 +114,6 @@ pub(super) async fn start(
 ) -> Result<watch::Receiver<Members>, MembershipError> {
     let acceptors = Acceptors {
         gossip: transport.accept(link::PROTOCOL, ACCEPTING)?,
-        plain_gossip: transport.accept(link::PLAIN_PROTOCOL, ACCEPTING)?,
         relay: transport.accept(RELAY_PROTOCOL, ACCEPTING)?,
     };
     let (outboxes, outboxes_seen) = watch::channel(Outboxes::default());
@@ -158,7 +155,7 @@ pub(super) async fn start(
 
 impl Shell {
     async fn run(mut self, acceptors: Acceptors, mut requests: mpsc::Receiver<Command>) {
-        let Acceptors { mut gossip, mut plain_gossip, mut relay } = acceptors;
+        let Acceptors { mut gossip, mut relay } = acceptors;
         let mut connected = self.transport.connected();
         connected.mark_changed();
         let mut check = interval_at(ticks::next_tick(CHECK), CHECK);
@@ -186,9 +183,8 @@ impl Shell {
                 }
                 next = gossip.next() => match next {
                     None => break None,
-                    Some((peer, stream)) => self.read(peer, stream, Some(History::default())),
+                    Some((peer, stream)) => self.read(peer, stream),
                 },
-                Some((peer, stream)) = plain_gossip.next() => self.read(peer, stream, None),
                 Some((peer, stream)) = relay.next() => self.relay(peer, stream),
                 Some(_) = self.relayed.join_next() => {}
                 changed = self.own.changed() => {
@@ -253,7 +249,6 @@ impl Shell {
             }
         };
         gossip.close().await;
-        plain_gossip.close().await;
         relay.close().await;
         self.relayed.shutdown().await;
         self.transport.set_routes(Default::default());
@@ -267,10 +262,9 @@ impl Shell {
         }
     }
 
-    fn read(&mut self, peer: PeerId, stream: Stream, history: Option<History>) {
+    fn read(&mut self, peer: PeerId, stream: Stream) {
         let has_greeted = Arc::default();
-        let read =
-            link::read(stream, history, place::of(&peer), self.arrivals.clone(), Arc::clone(&has_greeted));
+        let read = link::read(stream, place::of(&peer), self.arrivals.clone(), Arc::clone(&has_greeted));
         // One stream a peer: a newer one means that the older is lost.
         if let Some(older) = self.readers.insert(peer, Reader { task: self.tasks.spawn(read), has_greeted }) {
             older.task.abort();
@@ -390,6 +384,7 @@ impl Shell {
     async fn call_roll(&mut self) {
         let local = self.transport.local();
         let refused = self.refused.borrow_and_update().clone();
+        let outdated = self.transport.outdated().borrow().clone();
         let look = Look {
             now: Instant::now(),
             step: self.rhythm.look * LATENESS,
@@ -397,6 +392,7 @@ impl Shell {
             local,
             connected: &self.connected,
             refused: &refused,
+            outdated: &outdated,
         };
         let roll = &mut self.roll;
         let checked = &mut self.checked_names;

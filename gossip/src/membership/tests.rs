@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use chitchat::ChitchatMessage;
 use tokio::time::timeout;
 
 use super::*;
 use crate::identity::{ClusterKey, NodeKey};
-use crate::transport::{MemoryHub, TransportConfig, read_frame, write_frame};
+use crate::transport::{MemoryHub, TransportConfig};
 
 /// Generous: the tests share their machine with a build.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -66,29 +65,6 @@ async fn everybody_comes_to_know_everybody_and_what_they_say() {
     .await;
     let told = find(&members, teller).unwrap();
     assert_eq!((told.group.as_ref().unwrap().role, told.images[0].as_str()), (Role::Leader, "image-0"));
-}
-
-#[tokio::test]
-async fn a_peer_without_delta_encoding_is_greeted_and_answered_in_plain_messages() {
-    let hub = MemoryHub::new();
-    let new = PeerId::random();
-    let old = hub.transport(PeerId::random());
-    let mut inbound = old.accept(link::PLAIN_PROTOCOL, 1).unwrap();
-    let _running = join(&hub, new, 1).await;
-    let exchange = async {
-        let (_, mut from_new) = inbound.next().await.unwrap();
-        let greeting = read_frame(&mut from_new, frame::LARGEST).await.unwrap().unwrap();
-        assert!(matches!(frame::decode(&greeting), Some(ChitchatMessage::Syn { .. })));
-        let mut to_new = old.open(new, link::PLAIN_PROTOCOL).await.unwrap();
-        write_frame(&mut to_new, &greeting).await.unwrap();
-        while let Some(bytes) = read_frame(&mut from_new, frame::LARGEST).await.unwrap() {
-            if let ChitchatMessage::SynAck { .. } = frame::decode(&bytes).unwrap() {
-                return;
-            }
-        }
-        panic!("the stream ended without an answer");
-    };
-    timeout(PATIENCE, exchange).await.unwrap();
 }
 
 #[tokio::test]

@@ -21,7 +21,8 @@ use super::relay::Relay;
 use super::stream::{ACKNOWLEDGE_DEADLINE, Acceptor, Stream};
 use super::swarm::{self, Command};
 use super::{
-    AcceptError, ConnectedPeers, DialError, OpenError, Refusal, Refused, TransportConfig, TransportError,
+    AcceptError, ConnectedPeers, DialError, OpenError, Outdated, Refusal, Refused, TransportConfig,
+    TransportError,
 };
 use crate::identity::{ClusterKey, NodeKey};
 
@@ -44,6 +45,7 @@ pub struct Transport {
     pub(super) own_key_at: watch::Receiver<BTreeSet<SocketAddr>>,
     pub(super) discovering: watch::Receiver<bool>,
     pub(super) refused: watch::Sender<Refused>,
+    pub(super) outdated: watch::Receiver<Outdated>,
     pub(super) evicted: watch::Receiver<Option<PeerId>>,
     pub(super) relay: Arc<Relay>,
     pub(super) invitees: Arc<std::sync::Mutex<Option<mpsc::Receiver<super::Invitee>>>>,
@@ -153,6 +155,12 @@ impl Transport {
         self.refused.subscribe()
     }
 
+    /// The peers that are too old. They stay connected, so that an upgrade is noticed, but exchange no stream with this node.
+    #[must_use]
+    pub fn outdated(&self) -> watch::Receiver<Outdated> {
+        self.outdated.clone()
+    }
+
     /// The last peer that said that this node was removed from its cluster for good.
     #[must_use]
     pub fn evicted(&self) -> watch::Receiver<Option<PeerId>> {
@@ -163,10 +171,13 @@ impl Transport {
     /// the stream into its queue.
     ///
     /// # Errors
-    /// Within five seconds. [`OpenError::Unknown`], [`OpenError::Refused`] and [`OpenError::Unsupported`] come at once.
+    /// Within five seconds. An unknown, refused or outdated peer fails at once, as does an unsupported protocol.
     pub async fn open(&self, peer: PeerId, protocol: &'static str) -> Result<Stream, OpenError> {
         if self.refused.borrow().contains(&peer) {
             return Err(OpenError::Refused { peer });
+        }
+        if self.outdated.borrow().contains_key(&peer) {
+            return Err(OpenError::Outdated { peer });
         }
         let deadline = Instant::now() + OPEN_DEADLINE;
         let mut pause = FIRST_PAUSE;
@@ -229,7 +240,10 @@ impl Transport {
         let mut connected = self.connected.clone();
         let ended = async move { while connected.changed().await.is_ok() {} };
         let refused = self.refused();
-        let admitted = inbound.filter(move |(peer, _)| std::future::ready(!refused.borrow().contains(peer)));
+        let outdated = self.outdated();
+        let admitted = inbound.filter(move |(peer, _)| {
+            std::future::ready(!refused.borrow().contains(peer) && !outdated.borrow().contains_key(peer))
+        });
         Ok(Acceptor::start(admitted.take_until(ended).boxed(), capacity))
     }
 

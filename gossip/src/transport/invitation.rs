@@ -41,7 +41,6 @@ const PENALTY: Duration = Duration::from_secs(1);
 
 /// Why a node gave no answer. Anyone on the network could claim these.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RedeemError {
     #[error("the cluster has no such invitation: check its first four digits, or ask whether it was revoked")]
     Unknown,
@@ -49,7 +48,7 @@ pub enum RedeemError {
     Wrong,
     #[error("the node is not a host with quorum")]
     Unavailable,
-    #[error("no node of release 0.4 or later answers ({0})")]
+    #[error("no node answers ({0})")]
     Io(#[from] io::Error),
 }
 

@@ -91,6 +91,7 @@ impl MemoryHub {
             discovering: watch::channel(false).1,
             own_key_at: watch::channel(Default::default()).1,
             refused: watch::Sender::new(Refused::default()),
+            outdated: watch::channel(Arc::default()).1,
             evicted,
             relay: Arc::default(),
             invitees: Arc::default(),

@@ -18,6 +18,7 @@ mod ping;
 mod probe;
 mod rekey_notices;
 mod relay;
+mod release;
 mod shell;
 mod silence;
 mod stream;
@@ -45,6 +46,7 @@ pub use probe::{find_nodes, holds_key, peer_at};
 pub use rekey_notices::fetch_rekey_notices;
 pub use relay::MAX_RELAYS;
 pub(crate) use relay::{PROTOCOL as RELAY_PROTOCOL, Routes};
+pub use release::{OLDEST_PEER, Outdated};
 pub use stream::{Acceptor, Stream, read_frame, write_frame};
 
 /// Refusals of one machine within this time are logged once.
@@ -143,12 +145,14 @@ pub enum OpenError {
     Unknown { peer: PeerId },
     #[error("{peer} cannot be reached ({why})")]
     Unreachable { peer: PeerId, why: String },
-    #[error("{peer} does not support {protocol}: does it run an older version, or is it still starting?")]
+    #[error("{peer} does not support {protocol}: is it still starting?")]
     Unsupported { peer: PeerId, protocol: &'static str },
     #[error("{peer} did not take a stream for {protocol} in time")]
     Deadline { peer: PeerId, protocol: &'static str },
     #[error("{peer} was evicted from the cluster")]
     Refused { peer: PeerId },
+    #[error("{peer} runs a release before {OLDEST_PEER}")]
+    Outdated { peer: PeerId },
     #[error("the transport is shut down")]
     Closed,
 }

@@ -26,7 +26,7 @@ use super::connections::{Connections, Remaining};
 use super::notice::Notices;
 use super::swarm::{self, Behaviour, BehaviourEvent, Command};
 use super::wanted::{Wanted, WishId};
-use super::{ConnectedPeers, OpenError, Refusal, Refused, wire};
+use super::{ConnectedPeers, OpenError, Outdated, Refusal, Refused, release, wire};
 
 /// Dials at a time, so that a large book does not flood the network after a power cut.
 const MOST_DIALS: usize = 64;
@@ -45,6 +45,7 @@ pub(super) struct Watches {
     pub(super) connected: watch::Sender<ConnectedPeers>,
     pub(super) known: watch::Sender<Arc<Vec<String>>>,
     pub(super) refusals: watch::Sender<Option<Refusal>>,
+    pub(super) outdated: watch::Sender<Outdated>,
     pub(super) discovering: watch::Sender<bool>,
     /// Named addresses that answered with this node's own key.
     pub(super) own_key_at: watch::Sender<BTreeSet<SocketAddr>>,
@@ -280,6 +281,7 @@ impl Shell {
                 let announced: Vec<SocketAddr> =
                     info.listen_addrs.iter().take(MOST_ANNOUNCED).filter_map(address::to_socket).collect();
                 self.learn(peer_id, announced);
+                self.note_release(peer_id, &info.agent_version);
             }
             SwarmEvent::IncomingConnectionError { connection_id, send_back_addr, error, .. } => {
                 self.callers.remove(&connection_id);
@@ -308,6 +310,19 @@ impl Shell {
             let _ = waiting.send(Ok(()));
         }
         self.tell_connected();
+    }
+
+    fn note_release(&mut self, peer: PeerId, agent: &str) {
+        let version = release::too_old(agent);
+        let has_changed = self.watches.outdated.send_if_modified(|outdated| match version.clone() {
+            Some(version) => Arc::make_mut(outdated).insert(peer, version).is_none(),
+            None => Arc::make_mut(outdated).remove(&peer).is_some(),
+        });
+        if has_changed && version.is_some() {
+            tracing::warn!(%peer, agent, "refusing a node of a release before {}", release::OLDEST_PEER);
+            // This ends the streams that were opened before the identification.
+            let _ = self.swarm.disconnect_peer_id(peer);
+        }
     }
 
     fn on_refused_changed(&mut self) {

@@ -132,7 +132,9 @@ pub(super) fn start(
     }
     let (own_key_sender, own_key_at) = watch::channel(Default::default());
     let (discovering_sender, discovering) = watch::channel(false);
+    let (outdated_sender, outdated) = watch::channel(Arc::default());
     let watches = Watches {
+        outdated: outdated_sender,
         discovering: discovering_sender,
         own_key_at: own_key_sender,
         listening: listening_sender,
@@ -156,6 +158,7 @@ pub(super) fn start(
         own_key_at,
         discovering,
         refused,
+        outdated,
         evicted,
         relay,
         invitees: Arc::new(Some(invitees).into()),
@@ -182,7 +185,7 @@ fn limits() -> ConnectionLimits {
 
 fn identification(keypair: &Keypair) -> identify::Config {
     identify::Config::new("/gaggle/1".to_owned(), keypair.public())
-        .with_agent_version(concat!("gaggle/", env!("CARGO_PKG_VERSION")).to_owned())
+        .with_agent_version(super::release::AGENT.to_owned())
         .with_push_listen_addr_updates(true)
         .with_cache_size(0)
 }

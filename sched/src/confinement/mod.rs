@@ -35,7 +35,6 @@ pub(crate) fn has_confined_label(labels: &BTreeMap<String, String>) -> bool {
 
 /// Why a confined node refuses a pod.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Violation {
     #[error("the pod violates PodSecurity baseline: {0}")]
     Baseline(String),

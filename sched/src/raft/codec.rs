@@ -1,6 +1,6 @@
 //! Bytes for disk and wire: a version byte at the head of everything, a checksum on everything that is stored.
 
-use crate::Formats;
+use gaggle_common::Formats;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};

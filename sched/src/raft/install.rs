@@ -12,7 +12,7 @@ use openraft::raft::{InstallSnapshotRequest, InstallSnapshotResponse};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// How long a request waits for the installation. A leader of 0.3.0 takes the refusal for a failure, and starts again after five.
+/// How long a request waits for the installation.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 type Response = Result<InstallSnapshotResponse<NodeId>, RaftError<NodeId, InstallSnapshotError>>;

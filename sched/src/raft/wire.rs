@@ -16,7 +16,7 @@ pub const MAX_FRAME_BYTES: usize = 16 << 20;
 /// How long a peer works on one request, and the longest that the caller waits.
 pub(super) const SERVE_LIMIT: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// Leaders recognise this text, so it is part of the wire format. It is a refusal because 0.3.0 could not decode a new [`Reply`].
+/// Leaders recognise this text, so it is part of the wire format.
 pub(super) const INSTALLING: &str = "the snapshot is still being installed";
 
 #[derive(Serialize, Deserialize)]

@@ -49,13 +49,8 @@ pub struct Inputs {
     pub settings: Settings,
 }
 
-/// Runs until the senders of its inputs are gone.
-pub async fn run(view: View, propose: Arc<dyn Propose>, inputs: Inputs) {
-    run_pausable(view, propose, inputs, watch::channel(false).1, Vec::new).await;
-}
-
-/// As [`run`], with `more` controllers. Only the node controller runs while `paused` is true.
-pub async fn run_pausable(
+/// Runs the built-in controllers and `more`, until the senders of its inputs are gone. Only the node controller runs while `paused` is true.
+pub async fn run(
     view: View,
     propose: Arc<dyn Propose>,
     mut inputs: Inputs,

@@ -19,7 +19,6 @@ pub fn is_preassigned(pod: &Pod) -> bool {
 
 /// Why a pod cannot run on its node. The reasons are the kubelet's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Misfit {
     pub reason: String,
     pub message: String,

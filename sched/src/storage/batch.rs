@@ -25,7 +25,6 @@ pub struct Batch {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Operation {
     File(FileOp),
     /// Sets a file's content if its present content has the fingerprint `base`.
@@ -79,7 +78,6 @@ impl Operation {
 
 /// Why an operation was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
 pub enum Rejection {
     #[error(transparent)]
     Failed(#[from] Error),
@@ -89,8 +87,6 @@ pub enum Rejection {
     Locked,
     #[error("another pod is creating a file of that name")]
     Reserved,
-    #[error("some nodes run a release before 0.3.0; upgrade or evict them, including those that are off")]
-    NeedsUpgrade,
 }
 
 impl From<Rejection> for Error {

@@ -1,7 +1,6 @@
 //! The cluster's limits on files and pieces. Every node holds all records, so they follow the smallest node's memory.
 
-use super::served::knows_served_volumes;
-use super::{FEATURES_LABEL, MAX_FILES, MAX_PIECES, Records};
+use super::{MAX_FILES, MAX_PIECES, Records};
 use crate::scheduler::quantity;
 use crate::state::{Object, Resource};
 
@@ -15,7 +14,6 @@ const MOST_GIB: usize = 16;
 
 /// How many files and pieces the cluster may have, for the namespace that has the most.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Limits {
     /// With directories and links.
     pub files: usize,
@@ -25,13 +23,13 @@ pub struct Limits {
     pub remedy: Option<String>,
 }
 
-/// Rounded up, since a kernel reports less than is installed. `None` if the node's release has fixed limits.
-fn memory_gib(node: &Object) -> Option<usize> {
+/// Rounded up, since a kernel reports less than is installed.
+fn memory_gib(node: &Object) -> usize {
     let bytes = node.value()["status"]["capacity"]["memory"].as_str().and_then(|it| quantity::units(it).ok());
     let bytes = bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or(0);
     let bytes =
         if node.label(DEFAULT_MEMORY_CAP_LABEL).is_some() { bytes.saturating_add(bytes / 3) } else { bytes };
-    knows_served_volumes(node.label(FEATURES_LABEL)).then_some(bytes.div_ceil(1 << 30) as usize)
+    bytes.div_ceil(1 << 30) as usize
 }
 
 impl Records<'_> {
@@ -39,10 +37,9 @@ impl Records<'_> {
     pub fn limits(self) -> Limits {
         let nodes = self.0.of(&Resource::fixed("nodes"), None);
         let smallest = nodes.map(|(key, node)| (memory_gib(node), key.name)).min();
-        let gib = smallest.and_then(|(gib, _)| gib).unwrap_or(0).clamp(LEAST_GIB, MOST_GIB);
-        let remedy = smallest.filter(|_| gib < MOST_GIB).map(|(memory, name)| match memory {
-            Some(memory) => format!("The limit follows the {memory} GiB of memory that node {name} offers"),
-            None => format!("The limit can rise once node {name} is upgraded"),
+        let gib = smallest.map_or(0, |(gib, _)| gib).clamp(LEAST_GIB, MOST_GIB);
+        let remedy = smallest.filter(|_| gib < MOST_GIB).map(|(memory, name)| {
+            format!("The limit follows the {memory} GiB of memory that node {name} offers")
         });
         Limits { files: MAX_FILES / LEAST_GIB * gib, pieces: MAX_PIECES / LEAST_GIB * gib, remedy }
     }

@@ -38,8 +38,6 @@ pub use record::{
 };
 pub use request::{Attributes, Error, FileOp, Request, Session};
 pub use reservations::Reservations;
-pub use served::FEATURES;
-pub(crate) use served::knows_served_volumes;
 pub use shares::Measure;
 pub use snapshots::VolumeSnapshot;
 pub use survey::{Demand, Garbage, Survey, log_name, rank};
@@ -54,10 +52,6 @@ pub const TASK_ANNOTATION: &str = "gaggle.dev/workflow-task";
 
 /// With `true`, a pod that was once refused space commits nothing more, and fails. Its program may have ignored the error.
 pub const FAIL_WHEN_FULL: &str = "gaggle.dev/fail-when-full";
-
-/// The label of nodes that know link counts, locks, snapshots and deleted volumes. Their records are written only while
-/// every node has it.
-pub const FEATURES_LABEL: &str = "gaggle.dev/volume-features";
 
 /// The largest piece of a file's content.
 pub const PIECE_BYTES: u32 = 8 << 20;

@@ -1,17 +1,8 @@
 //! Served volumes: read-only claims whose files stay with a client. Their PersistentVolume is their only record.
 
-use super::{FEATURES_LABEL, Records};
+use super::Records;
 use crate::claims::{SERVED_DRIVER, VOLUMES};
-use crate::state::{Key, Resource};
-
-/// This release's value of [`FEATURES_LABEL`]. From 3 on, a node knows served volumes, keeps room for small namespaces,
-/// and has [limits](super::Limits) that follow memory.
-pub const FEATURES: u32 = 3;
-
-/// Whether a node with this value of [`FEATURES_LABEL`] knows served volumes.
-pub(crate) fn knows_served_volumes(features: Option<&str>) -> bool {
-    features.and_then(|value| value.parse::<u32>().ok()).is_some_and(|value| value >= 3)
-}
+use crate::state::Key;
 
 impl<'a> Records<'a> {
     /// The claim of the served volume with this handle.
@@ -28,12 +19,5 @@ impl<'a> Records<'a> {
     pub fn served_handle(self, claim: &Key) -> Option<&'a str> {
         let handle = self.0.get(claim)?.value()["spec"]["volumeName"].as_str()?;
         (self.served_claim(handle)? == *claim).then_some(handle)
-    }
-
-    /// The names of the nodes, on or off, whose release lacks served volumes.
-    pub fn nodes_without_served_volumes(self) -> Vec<String> {
-        let nodes = self.0.of(&Resource::fixed("nodes"), None);
-        let older = nodes.filter(|(_, node)| !knows_served_volumes(node.label(FEATURES_LABEL)));
-        older.map(|(key, _)| key.name.to_owned()).collect()
     }
 }

@@ -9,7 +9,6 @@ const OTHERS_PART: usize = 10;
 
 /// What the cluster can run out of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Measure {
     Bytes,
     Files,

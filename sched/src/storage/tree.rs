@@ -4,8 +4,8 @@ use super::record::{
     CLOCKS, ENTRIES, INODES, PIECES, USAGE, decode, entry_key, inode_key, links_key, piece_key, scope,
 };
 use super::{
-    ARTIFACTS, Clock, Error, FEATURES_LABEL, FileOp, Hash, Ino, Inode, Kind, LOGS, MAX_NAME_BYTES, Measure,
-    Name, NodeId, Operation, ROOT, Usage, Version,
+    ARTIFACTS, Clock, Error, FileOp, Hash, Ino, Inode, Kind, LOGS, MAX_NAME_BYTES, Measure, Name, NodeId,
+    Operation, ROOT, Usage, Version,
 };
 use crate::claims::SHARED_DRIVER;
 use crate::scheduler::quantity;
@@ -104,12 +104,6 @@ impl<'a> Records<'a> {
     /// Counts each hard link and each file of a snapshot.
     pub fn file_count(self) -> usize {
         self.0.count(&INODES).max(self.0.count(&ENTRIES))
-    }
-
-    /// Whether every node, on or off, has the [`FEATURES_LABEL`].
-    pub fn is_upgraded(self) -> bool {
-        let mut nodes = self.0.of(&Resource::fixed("nodes"), None).peekable();
-        nodes.peek().is_some() && nodes.all(|(_, node)| node.label(FEATURES_LABEL).is_some())
     }
 
     pub fn piece_count(self) -> usize {

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The entry of [`Artifact::headers`] that holds a blob's key. Older releases read headers only with a URL.
+/// The entry of [`Artifact::headers`] that holds a blob's key.
 const KEY: &str = "key";
 
 /// A blob that holds some of an input.

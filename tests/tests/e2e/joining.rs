@@ -97,7 +97,7 @@ fn full_every_spelling_joins() {
         let wrapped = format!("sudo gaggle up {}", GENERATED.replacen('-', "-\n", 1));
         for typed in [SPACED.as_bytes(), padded.as_bytes(), wrapped.as_bytes(), &utf16] {
             std::fs::write(&file, typed)?;
-            two.start_daemon(&Up::bare().arg(format!("--phrase-file={}", file.display())))?;
+            two.start_daemon(&Up::bare().arg(format!("--passphrase-file={}", file.display())))?;
             bench.assembled(&[1, 2])?;
             two.gaggle("reset --yes")?.ok()?;
             two.daemon().wait_end(SOON)?;

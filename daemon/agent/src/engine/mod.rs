@@ -157,7 +157,6 @@ pub struct Image {
 
 /// The result of inspecting an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ImageDetails {
     pub id: String,
     /// As Go spells it: `amd64`. Empty if the image does not say.
@@ -179,7 +178,6 @@ pub(crate) const LACKS_BLOBS: &str = "Docker pulled the image without the layers
                                       it and those images on that node, and pull it again";
 
 /// Files and variables to add to an image.
-#[non_exhaustive]
 pub struct Extension {
     /// The image's id.
     pub base: String,

@@ -83,7 +83,7 @@ pub enum Arrival {
     Substituted,
     /// From a peer.
     Copied(Build),
-    /// From a peer that is too old to know builds.
+    /// From a peer, by its digest.
     CopiedUnversioned,
 }
 

@@ -47,7 +47,7 @@ pub struct ImageRequest {
 pub struct ImageOffer {
     /// The name under which its holder exports it.
     pub name: String,
-    /// `None` for an image named by digest, or held by an older node.
+    /// `None` for an image named by digest.
     pub build: Option<Build>,
     /// About the size of the archive; 0 if unknown.
     pub bytes: u64,

@@ -169,7 +169,7 @@ fn ending(key: &Key, object: &Object, refusal: Refusal) -> Option<Write> {
         return deletion::finish(key, object);
     }
     let pod = object.typed::<Pod>().filter(|pod| !is_finished(pod))?;
-    // An older leader may send the owner's replacement here again.
+    // The leader may send the owner's replacement here again.
     if object.owner_uids().next().is_some()
         && refusal.since.elapsed() < super::admit::OWNED_PATIENCE.unsigned_abs()
     {

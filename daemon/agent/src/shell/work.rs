@@ -3,7 +3,6 @@
 use super::solo::Placeholders;
 use super::subject::Subject;
 use super::{Limits, Report, hooks};
-use crate::PodTokens;
 use crate::engine::{ContainerSpec, Engine, EngineError, Exit, Found, Network, ROUTED_ADDRESS, RunState};
 use crate::files::{self, Upkeep};
 use crate::hold::Hold;
@@ -11,6 +10,7 @@ use crate::identity::{Observed, Owner, PodId, Role};
 use crate::mounts::PodMounts;
 use crate::planner::{Action, PodNote};
 use crate::spec::{MessageFile, VOLUMES};
+use gaggle_base::accounts::PodTokens;
 use gaggle_base::network::PodNetwork;
 use k8s_openapi::api::core::v1::LifecycleHandler;
 use std::path::PathBuf;

@@ -1,7 +1,9 @@
 //! A group of one: proposals are applied to the view at once.
 
-use crate::{Agent, ImagePeers, PodTokens, TokenWish};
+use crate::{Agent, ImagePeers, TokenWish};
+use crate::{AgentConfig, Dependencies, ImageArchive, ImageOffer, ImageRequest, LocalLayers};
 use futures::TryStreamExt;
+use gaggle_base::accounts::PodTokens;
 use gaggle_base::pods::{ByteStream, LogOptions, PodRef};
 use gaggle_sched::state::{Applied, Expect, Key, Object, Propose, Refused, Txn, Unavailable, View, Write};
 use k8s_openapi::api::core::v1::Pod;
@@ -46,6 +48,24 @@ impl Propose for Group {
 }
 
 impl Group {
+    pub fn dependencies(
+        &self,
+        current: tokio::sync::watch::Receiver<bool>,
+        heard: tokio::sync::watch::Receiver<u64>,
+        peers: Arc<dyn ImagePeers>,
+    ) -> Dependencies {
+        Dependencies {
+            view: self.view.clone(),
+            current,
+            heard,
+            propose: Arc::new(self.clone()),
+            peers,
+            tokens: Arc::new(NoTokens),
+            storage: None,
+            network: None,
+        }
+    }
+
     /// Without a quorum proposals fail.
     pub fn set_away(&self, away: bool) {
         self.away.store(away, Ordering::SeqCst);
@@ -141,8 +161,35 @@ pub struct NoPeers;
 
 #[async_trait::async_trait]
 impl ImagePeers for NoPeers {
-    async fn fetch(&self, _: &str) -> Result<Option<ByteStream>, String> {
+    async fn fetch(
+        &self,
+        _: &ImageRequest,
+        _: &[String],
+        _: Option<&LocalLayers>,
+    ) -> Result<Option<ImageArchive>, String> {
         Ok(None)
+    }
+}
+
+/// The archive of the only holder, unless that was tried.
+pub fn once(tried: &[String], bytes: ByteStream) -> Option<ImageArchive> {
+    tried.is_empty().then(|| ImageArchive { node: "bob".into(), offer: ImageOffer::default(), bytes })
+}
+
+/// An unconfined agent without caps.
+pub fn config(cluster: &str, dir: &std::path::Path) -> AgentConfig {
+    AgentConfig {
+        node: NODE.into(),
+        cluster: cluster.into(),
+        docker_host: None,
+        dir: dir.into(),
+        dns: vec![],
+        dns_search: vec![],
+        api: None,
+        is_personal: false,
+        caps: None,
+        processes: crate::engine::Processes::Unlimited,
+        confinement: Default::default(),
     }
 }
 

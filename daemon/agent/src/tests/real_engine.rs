@@ -1,10 +1,11 @@
 //! Pods on a real Docker engine, from a registry-less image of the static busybox.
 
-use super::group::{Group, NODE, NoPeers, NoTokens, log_of, within};
+use super::group::{Group, NoPeers, log_of, once, within};
 use crate::engine::{Docker, Engine};
 use crate::{Agent, AgentConfig, ImagePeers};
+use crate::{ImageArchive, ImageRequest, LocalLayers};
 use futures::StreamExt;
-use gaggle_base::pods::{ByteStream, LogOptions};
+use gaggle_base::pods::LogOptions;
 use gaggle_lab::bench::{Bench as TestCluster, BenchConfig};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -49,26 +50,9 @@ fn start(
     current: &watch::Sender<bool>,
     peers: Arc<dyn ImagePeers>,
 ) -> Agent {
-    let config = AgentConfig {
-        is_personal: false,
-        node: NODE.into(),
-        cluster: cluster.into(),
-        docker_host: Some(host.into()),
-        dir: dir.into(),
-        dns: vec![],
-        dns_search: vec![],
-        api: None,
-    };
+    let config = AgentConfig { docker_host: Some(host.into()), ..super::group::config(cluster, dir) };
     let heard = tokio::sync::watch::channel(gaggle_base::boottime::boottime_ms()).1;
-    Agent::start(
-        config,
-        group.view.clone(),
-        current.subscribe(),
-        heard,
-        Arc::new(group.clone()),
-        peers,
-        Arc::new(NoTokens),
-    )
+    Agent::start(config, group.dependencies(current.subscribe(), heard, peers))
 }
 
 impl Bench {
@@ -296,11 +280,15 @@ async fn an_image_comes_from_a_desktop_that_has_it() {
     struct Peer(Docker, String);
     #[async_trait::async_trait]
     impl ImagePeers for Peer {
-        async fn fetch(&self, image: &str) -> Result<Option<ByteStream>, String> {
+        async fn fetch(
+            &self,
+            request: &ImageRequest,
+            tried: &[String],
+            _: Option<&LocalLayers>,
+        ) -> Result<Option<ImageArchive>, String> {
             // The archive of an image that is not here: this one's, under the name that was asked for.
-            assert_eq!(image, self.1);
-            let copy = self.0.export(IMAGE);
-            Ok(Some(copy))
+            assert_eq!(request.name, self.1);
+            Ok(once(tried, self.0.export(IMAGE)))
         }
     }
     let (current, _) = watch::channel(true);

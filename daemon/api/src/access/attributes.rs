@@ -5,9 +5,9 @@
 
 use crate::http::query::Query;
 use crate::http::target::segments;
-use crate::model::status::ApiError;
-use crate::model::value::text;
 use axum::http::{Method, Uri};
+use gaggle_model::status::ApiError;
+use gaggle_model::value::text;
 use serde_json::Value;
 
 /// Parts of a namespace with a path of their own: anything else below a namespace is a collection in it.

@@ -6,11 +6,11 @@ use super::{impersonation, privilege};
 use crate::http::auth::{User, open_to_all};
 use crate::http::serve::Visitor;
 use crate::http::target::segments;
-use crate::model::status::ApiError;
 use crate::state::ApiState;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use gaggle_model::status::ApiError;
 
 /// Where the sender of a request is. Only somebody on a node may give the cluster that node's images.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,9 +5,9 @@ use super::gate::authorize;
 use super::policy::SERVICE_ACCOUNT;
 use super::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED};
 use crate::http::auth::User;
-use crate::model::status::ApiError;
 use crate::state::ApiState;
 use axum::http::HeaderMap;
+use gaggle_model::status::ApiError;
 
 const USER: &str = "impersonate-user";
 const GROUP: &str = "impersonate-group";

@@ -5,10 +5,10 @@
 use super::attributes::{Asked, Attributes};
 use super::policy::{Policy, account_of};
 use crate::http::auth::User;
-use crate::model::kinds::Kind;
-use crate::model::status::ApiError;
-use crate::model::value::{child, set, text};
 use crate::state::ApiState;
+use gaggle_model::kinds::Kind;
+use gaggle_model::status::ApiError;
+use gaggle_model::value::{child, set, text};
 use gaggle_sched::admission::security::LABEL;
 use gaggle_sched::admission::unprivileged::{self, MARK, Refusal, acts_beyond_namespace};
 use gaggle_sched::state::Store;

@@ -7,7 +7,6 @@
 pub use crate::tokens::{Authenticate, Tokens, User};
 
 use super::serve::Visitor;
-use crate::model::status::ApiError;
 use crate::tokens::{ANONYMOUS, UNAUTHENTICATED};
 use axum::extract::{Request, State};
 use axum::http::header::{self, SEC_WEBSOCKET_PROTOCOL};
@@ -16,6 +15,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use gaggle_model::status::ApiError;
 use std::sync::Arc;
 
 /// What stands before a token that is given as a subprotocol.

@@ -1,17 +1,17 @@
 //! Bodies: bytes to objects, with what the client should know about its mistakes.
 
-pub use crate::model::decode::{BODY_BYTES, Decoded, decode};
+pub use gaggle_model::decode::{BODY_BYTES, Decoded, decode};
 
 use super::query::FieldValidation;
-use crate::model::kinds::Kind;
-use crate::model::schema::Node;
-use crate::model::status::{ApiError, Cause};
-use crate::model::validate::QUANTITY_FORM;
-use crate::model::value::text;
-use crate::model::{canonical, strict};
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use futures::StreamExt;
+use gaggle_model::kinds::Kind;
+use gaggle_model::schema::Node;
+use gaggle_model::status::{ApiError, Cause};
+use gaggle_model::validate::QUANTITY_FORM;
+use gaggle_model::value::text;
+use gaggle_model::{canonical, strict};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -198,8 +198,8 @@ fn drop_nulls(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::kinds;
-    use crate::model::typing::Typing;
+    use gaggle_model::kinds;
+    use gaggle_model::typing::Typing;
 
     fn check_yaml(text: &str, validation: FieldValidation) -> Result<(Value, Vec<String>), String> {
         let kind = kinds::find("apps", "v1", "deployments").unwrap();

@@ -4,13 +4,13 @@
 
 use super::negotiate::Media;
 use super::query::Query;
-use crate::format::yaml;
-use crate::model::status::ApiError;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use gaggle_model::format::yaml;
+use gaggle_model::status::ApiError;
 use serde_json::Value;
 
 /// Programs with which people look at answers. Browsers are not among them, as they are for Kubernetes: what runs in them

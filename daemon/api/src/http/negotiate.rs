@@ -1,9 +1,9 @@
 //! In which form an answer is wanted: the `Accept` header.
 
-use crate::model::kinds::Kind;
-use crate::model::status::ApiError;
-use crate::model::table::{RowObject, partial};
 use axum::http::{HeaderMap, header};
+use gaggle_model::kinds::Kind;
+use gaggle_model::status::ApiError;
+use gaggle_model::table::{RowObject, partial};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 

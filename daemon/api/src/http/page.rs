@@ -1,8 +1,8 @@
 //! Continue tokens: where the next page of a list begins, and at which revision.
 
-use crate::model::status::ApiError;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use gaggle_model::status::ApiError;
 use gaggle_sched::state::Revision;
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -1,9 +1,9 @@
 //! Query parameters, as the Kubernetes API names them.
 
 use super::auth::User;
-use crate::model::status::ApiError;
 use axum::extract::Query as Pairs;
 use axum::http::{HeaderMap, Method, Uri, header};
+use gaggle_model::status::ApiError;
 use std::str::FromStr;
 
 /// More parameters than any client sends: the words of a command to run are one each.

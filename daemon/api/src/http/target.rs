@@ -1,7 +1,7 @@
 //! Which object or collection a path names.
 
-use crate::model::kinds::{Kind, Kinds, Subresource};
-use crate::model::status::ApiError;
+use gaggle_model::kinds::{Kind, Kinds, Subresource};
+use gaggle_model::status::ApiError;
 use std::sync::Arc;
 
 /// Longer segments name nothing that could exist.

@@ -1,7 +1,7 @@
 //! Versions.
 
-use crate::model::status::json_response;
 use axum::response::Response;
+use gaggle_model::status::json_response;
 use serde_json::json;
 
 /// The Kubernetes version whose behaviour is served, with ours behind it.

@@ -4,9 +4,9 @@ pub mod argo;
 pub mod autoscale;
 mod vertical;
 
-use crate::model::now;
 use crate::state::ApiState;
 use gaggle_common::panics::Panic;
+use gaggle_model::now;
 use gaggle_sched::controller::{Note, notes};
 use gaggle_sched::state::Key;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

@@ -3,12 +3,12 @@
 use super::autoscale::samples;
 use super::report_panic;
 use crate::http::query::Query;
-use crate::model::now;
-use crate::model::value::text;
 use crate::routes::{metrics, resize};
 use crate::state::ApiState;
 use axum::http::Uri;
 use gaggle_common::panics::{contain, contain_async};
+use gaggle_model::now;
+use gaggle_model::value::text;
 use gaggle_sched::autoscale::vertical::{self, AUTOSCALERS, Autoscaler, History, Recommendations, Update};
 use gaggle_sched::autoscale::{Sample, TargetPod};
 use gaggle_sched::controller::{Note, notes};
@@ -231,7 +231,7 @@ async fn resize_in_place(
     state: &ApiState,
     key: &Key,
     mut pod: Pod,
-) -> Result<(), crate::model::status::ApiError> {
+) -> Result<(), gaggle_model::status::ApiError> {
     // A status may have been written since it was read.
     pod.metadata.resource_version = None;
     let (target, query) =

@@ -2,12 +2,12 @@
 //! (Kubernetes, "TokenRequest" of `authentication.k8s.io/v1`.)
 
 use crate::http::target::Target;
-use crate::model::kinds;
-use crate::model::status::ApiError;
-use crate::model::value::{child, int, items, set, text};
 use crate::state::ApiState;
 use crate::tokens::{AUDIENCE, Account, BoundTo};
 use crate::verbs::read;
+use gaggle_model::kinds;
+use gaggle_model::status::ApiError;
+use gaggle_model::value::{child, int, items, set, text};
 use gaggle_sched::state::Object;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};

@@ -9,11 +9,6 @@ use crate::http::auth::User;
 use crate::http::body;
 use crate::http::query::Query;
 use crate::http::target::Target;
-use crate::model::kinds::{self, Kind, Scope, Subresource};
-use crate::model::status::{ApiError, json_response};
-use crate::model::typing::Typing;
-use crate::model::validate::Problems;
-use crate::model::value::{as_map, child, is_set, items, pairs, text};
 use crate::state::ApiState;
 use crate::verbs::commit::{CommitError, Intent, Pending, commit};
 use crate::verbs::read;
@@ -22,6 +17,11 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, Uri};
 use axum::response::{IntoResponse, Response};
+use gaggle_model::kinds::{self, Kind, Scope, Subresource};
+use gaggle_model::status::{ApiError, json_response};
+use gaggle_model::typing::Typing;
+use gaggle_model::validate::Problems;
+use gaggle_model::value::{as_map, child, is_set, items, pairs, text};
 use gaggle_sched::scheduler::{self, ATTEMPT, GROUP};
 use gaggle_sched::state::{Expect, Refused};
 use k8s_openapi::api::core::v1::Pod;
@@ -172,6 +172,6 @@ fn bound(kind: &Kind, current: &Value, pod: &Pod, binding: &Value) -> Result<Val
     if !causes.is_empty() {
         return Err(ApiError::invalid(kind, text(current, "/metadata/name"), &causes));
     }
-    scheduler::assign(&mut object, pod, text(binding, "/target/name"), &Time(crate::model::now()));
+    scheduler::assign(&mut object, pod, text(binding, "/target/name"), &Time(gaggle_model::now()));
     Ok(object)
 }

@@ -7,15 +7,15 @@ use super::discovery::Answered;
 use super::health;
 use crate::http::negotiate::Form;
 use crate::http::query::Query;
-use crate::model::kinds::Scope;
-use crate::model::status::{ApiError, json_response, warn};
-use crate::model::table::{of_components, partial};
 use crate::state::ApiState;
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
 use axum::routing::get;
+use gaggle_model::kinds::Scope;
+use gaggle_model::status::{ApiError, json_response, warn};
+use gaggle_model::table::{of_components, partial};
 use serde_json::{Value, json};
 
 const KIND: &str = "ComponentStatus";

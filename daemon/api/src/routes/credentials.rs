@@ -9,11 +9,6 @@ use crate::http::auth::User;
 use crate::http::body::{self, Decoded};
 use crate::http::query::Query;
 use crate::http::target::Target;
-use crate::model::apply::Operation;
-use crate::model::kinds;
-use crate::model::status::{ApiError, json_response, warn};
-use crate::model::typing::Typing;
-use crate::model::value::{set, text};
 use crate::state::ApiState;
 use crate::tokens::{REVOKED, last_issue, revocation_key, superseded};
 use crate::verbs::commit::Done;
@@ -24,6 +19,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
+use gaggle_model::apply::Operation;
+use gaggle_model::kinds;
+use gaggle_model::status::{ApiError, json_response, warn};
+use gaggle_model::typing::Typing;
+use gaggle_model::value::{set, text};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -150,7 +150,7 @@ async fn note(state: &ApiState, user: &User, name: &str, others: Others) -> Resu
         subresource: None,
     };
     let query = Query::default().asked_by(user.clone());
-    let (there, now) = (target(object), crate::model::now());
+    let (there, now) = (target(object), gaggle_model::now());
     let author = update::author(&there, &query, Operation::Update)?;
     let with_note = |list: &Value| {
         let before = list.get("data").and_then(Value::as_object).cloned().unwrap_or_default();

@@ -9,11 +9,6 @@ use crate::http::body::{self, Decoded};
 use crate::http::negotiate::Form;
 use crate::http::query::{Query, Run};
 use crate::http::target::Target;
-use crate::model::kinds::Subresource;
-use crate::model::patch::Patch;
-use crate::model::status::{ApiError, json_response, warn};
-use crate::model::typing::Typing;
-use crate::model::value::{int, text};
 use crate::state::ApiState;
 use crate::verbs::commit::Done;
 use crate::verbs::delete::{self, Deleted, Options};
@@ -23,6 +18,11 @@ use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
+use gaggle_model::kinds::Subresource;
+use gaggle_model::patch::Patch;
+use gaggle_model::status::{ApiError, json_response, warn};
+use gaggle_model::typing::Typing;
+use gaggle_model::value::{int, text};
 use serde_json::{Value, json};
 
 /// Everything below `/api/v1` and `/apis/GROUP/VERSION`.
@@ -69,7 +69,7 @@ async fn answer(state: &ApiState, request: Request) -> Result<Response, ApiError
     let form = Form::of(&headers, query.text("includeObject"))?;
     let is_deletion = parts.method == Method::DELETE;
     let show = |done: Done, code: u16, warnings: Vec<String>| {
-        let object = form.object(&target.kind, &done.object, crate::model::now());
+        let object = form.object(&target.kind, &done.object, gaggle_model::now());
         let mut told = target.kind.warnings(&done.object);
         told.extend(crate::verbs::pod_warnings::warnings(state, &target, &done.object));
         if target.subresource.is_none() && !is_deletion {
@@ -213,7 +213,7 @@ async fn delete_collection(
 ) -> Result<Response, ApiError> {
     let (objects, warning) = delete::delete_collection(state, target, query, options).await?;
     let metadata = json!({"resourceVersion": state.view.revision().to_string()});
-    let list = Form::Object.list(&target.kind, &objects, metadata, crate::model::now());
+    let list = Form::Object.list(&target.kind, &objects, metadata, gaggle_model::now());
     Ok(with_warnings(json_response(200, &list), warning))
 }
 

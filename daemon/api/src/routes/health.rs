@@ -3,7 +3,6 @@
 
 use super::lag::MajorityConnected;
 use crate::http::query::Query;
-use crate::model::status::ApiError;
 use crate::state::ApiState;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
@@ -11,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use gaggle_base::health::NO_LEADER;
+use gaggle_model::status::ApiError;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 

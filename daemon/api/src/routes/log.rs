@@ -3,8 +3,6 @@
 use super::stream::{Listener, request};
 use crate::http::query::Query;
 use crate::http::target::Target;
-use crate::model::status::ApiError;
-use crate::model::value::text;
 use crate::state::ApiState;
 use crate::verbs::read;
 use axum::body::Body;
@@ -12,6 +10,8 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use gaggle_base::pods::LogOptions;
+use gaggle_model::status::ApiError;
+use gaggle_model::value::text;
 use serde_json::Value;
 
 pub async fn log(

@@ -5,10 +5,6 @@
 
 use super::discovery::Answered;
 use crate::http::query::Query;
-use crate::model::kinds::{self, Scope};
-use crate::model::selector::Selector;
-use crate::model::status::{ApiError, json_response};
-use crate::model::value::text;
 use crate::state::ApiState;
 use crate::verbs::read::list_at;
 use axum::Router;
@@ -18,6 +14,10 @@ use axum::response::Response;
 use axum::routing::get;
 use futures::StreamExt;
 use gaggle_base::usage::{ContainerUsage, Measured, Usage};
+use gaggle_model::kinds::{self, Scope};
+use gaggle_model::selector::Selector;
+use gaggle_model::status::{ApiError, json_response};
+use gaggle_model::value::text;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

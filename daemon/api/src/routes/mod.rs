@@ -22,10 +22,8 @@ pub mod stream;
 pub mod watch;
 
 use crate::access;
-use crate::format::exposition::Page;
 use crate::http::auth::require_token;
 use crate::http::{encoding, version};
-use crate::model::{review_kinds, status};
 use crate::state::ApiState;
 use crate::tokens::{Authenticate, User};
 use axum::body::Body;
@@ -35,17 +33,14 @@ use axum::middleware::{from_fn, from_fn_with_state, map_request};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
+use gaggle_model::format::exposition::Page;
+use gaggle_model::{review_kinds, status};
 use monitoring::Requests;
 use std::sync::Arc;
 
-/// The whole API behind its tokens.
-pub fn router(state: ApiState) -> Router {
-    router_with(state, Router::new(), |_| ())
-}
-
 /// The API and `more` routes, such as the daemon's own, all behind the same tokens and the same rules. `measured` adds
 /// what the daemon has measured to `/metrics`.
-pub fn router_with<M>(mut state: ApiState, more: Router, measured: M) -> Router
+pub fn router<M>(mut state: ApiState, more: Router, measured: M) -> Router
 where
     M: Fn(&mut Page) + Clone + Send + Sync + 'static,
 {

@@ -5,12 +5,6 @@ use crate::http::body::{self, Decoded};
 use crate::http::negotiate::Form;
 use crate::http::query::Query;
 use crate::http::target::Target;
-use crate::model::kinds::{self, Kind};
-use crate::model::patch::Patch;
-use crate::model::status::{ApiError, json_response, warn};
-use crate::model::typing::Typing;
-use crate::model::validate::{self, Problems};
-use crate::model::value::{child, int, items, items_mut, remove, set, text};
 use crate::state::ApiState;
 use crate::verbs::commit::{CommitError, Done, Intent, Pending, commit};
 use crate::verbs::contention::Patience;
@@ -19,6 +13,12 @@ use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::http::Method;
 use axum::response::Response;
+use gaggle_model::kinds::{self, Kind};
+use gaggle_model::patch::Patch;
+use gaggle_model::status::{ApiError, json_response, warn};
+use gaggle_model::typing::Typing;
+use gaggle_model::validate::{self, Problems};
+use gaggle_model::value::{child, int, items, items_mut, remove, set, text};
 use gaggle_sched::admission::{self, Ledger};
 use gaggle_sched::scheduler::quantity;
 use gaggle_sched::state::{Expect, Store, Write};
@@ -39,7 +39,7 @@ pub async fn answer(
     let (parts, body) = request.into_parts();
     let query = Query::of(&parts.uri)?.of_request(&parts.method, &parts.headers).asked_by(user);
     let (target, form) = (target(namespace, name)?, Form::of(&parts.headers, query.text("includeObject"))?);
-    let show = |pod: &Value| json_response(200, &form.object(&target.kind, pod, crate::model::now()));
+    let show = |pod: &Value| json_response(200, &form.object(&target.kind, pod, gaggle_model::now()));
     if matches!(parts.method, Method::GET | Method::HEAD) {
         return Ok(show(read::current(&state, &target)?.value()));
     }

@@ -3,17 +3,17 @@
 use crate::http::negotiate::Form;
 use crate::http::query::Query;
 use crate::http::target::Target;
-use crate::model::apply::Operation;
-use crate::model::definition::Paths;
-use crate::model::kinds::Kind;
-use crate::model::patch::Patch;
-use crate::model::status::ApiError;
-use crate::model::table::{of_scale, partial};
-use crate::model::value::{child, int, items, pairs, set, text};
 use crate::state::ApiState;
 use crate::verbs::commit::Done;
 use crate::verbs::read;
 use crate::verbs::update;
+use gaggle_model::apply::Operation;
+use gaggle_model::definition::Paths;
+use gaggle_model::kinds::Kind;
+use gaggle_model::patch::Patch;
+use gaggle_model::status::ApiError;
+use gaggle_model::table::{of_scale, partial};
+use gaggle_model::value::{child, int, items, pairs, set, text};
 use serde_json::{Value, json};
 
 fn paths_of(kind: &Kind) -> Paths {
@@ -80,7 +80,7 @@ pub fn get(state: &ApiState, target: &Target, form: Form) -> Result<Value, ApiEr
     Ok(match form {
         Form::Object => scale,
         Form::Partial => partial(&scale),
-        Form::Table(with) => of_scale(&scale, with, crate::model::now()),
+        Form::Table(with) => of_scale(&scale, with, gaggle_model::now()),
     })
 }
 

@@ -3,12 +3,12 @@
 use super::argo_rest::{bytes, send};
 use super::server::TOKEN;
 use crate::argo::rest_router;
-use crate::model::status::json_response;
 use crate::tokens::{Tokens, User};
 use axum::Router;
 use axum::extract::Path;
 use axum::response::Response;
 use axum::routing::get;
+use gaggle_model::status::json_response;
 use serde_json::json;
 use std::io::Read;
 use std::sync::Arc;

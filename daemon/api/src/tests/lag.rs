@@ -48,7 +48,7 @@ impl Node {
             server,
             leader,
             majority,
-            api: router(state).layer(Extension(MajorityConnected(is_connected))),
+            api: router(state, Router::new(), |_| ()).layer(Extension(MajorityConnected(is_connected))),
         }
     }
 

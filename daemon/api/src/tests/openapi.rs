@@ -1,9 +1,9 @@
 //! OpenAPI as clients fetch it.
 
 use super::server::{Server, TOKEN};
-use crate::model::kinds;
 use axum::body::Body;
 use axum::http::Request;
+use gaggle_model::kinds;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

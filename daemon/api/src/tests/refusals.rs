@@ -12,7 +12,7 @@ struct Stored {
 }
 
 fn yaml(text: &str) -> Value {
-    crate::format::document::read_one(text.as_bytes()).unwrap().value
+    gaggle_model::format::document::read_one(text.as_bytes()).unwrap().value
 }
 
 impl Stored {
@@ -85,7 +85,7 @@ async fn an_autoscaler_says_what_it_measures_and_how_fast_it_scales() {
         spec.behavior.scaleUp.policies[0] = {type: Pods, value: 1} => periodSeconds: Invalid value: 0";
     scaler.refuses(cases).await;
     scaler.object["status"] = yaml("currentMetrics: [{resource: {current: {averageUtilization: 35}}}]");
-    let cells = crate::model::table::workload::autoscaler(&scaler.object, crate::model::now());
+    let cells = gaggle_model::table::workload::autoscaler(&scaler.object, gaggle_model::now());
     assert_eq!(cells[2], "cpu: 35%/50%, <unknown>/1k (avg) + 1 more...");
 }
 

@@ -1,7 +1,7 @@
 //! The real kubectl where it goes by schemas and field managers.
 
 use super::kubectl::Kubectl;
-use crate::model::kinds;
+use gaggle_model::kinds;
 use serde_json::Value;
 
 const DEPLOYMENT: &str = "apiVersion: apps/v1

@@ -183,7 +183,7 @@ impl Drop for Server {
 impl Server {
     pub async fn start() -> Self {
         let view = View::default();
-        let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(crate::model::now());
+        let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(gaggle_model::now());
         let controllers: [&dyn Controller; 2] = [&NamespaceController, &AccessController];
         // Roles are made of others that are made of others.
         for controller in std::iter::repeat_n(controllers, 4).flatten() {
@@ -205,7 +205,7 @@ impl Server {
         });
         let state = ApiState {
             view: view.clone(),
-            kinds: crate::model::kinds::Kinds::new(view.clone()),
+            kinds: gaggle_model::kinds::Kinds::new(view.clone()),
             propose: Arc::new(Direct { view: view.clone(), quorum: has_quorum.clone() }),
             documents: documents.clone(),
             pods: Arc::new(Echo),
@@ -224,7 +224,7 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let stop = CancellationToken::new();
-        let router = router(state.clone());
+        let router = router(state.clone(), axum::Router::new(), |_| ());
         tokio::spawn(serve::serve(listener, Arc::new(tls), router.clone(), stop.clone()));
         Self { address, ca_pem, view, documents, quorum, revoked, router, state, stop }
     }
@@ -262,7 +262,7 @@ impl Server {
             let mut bell = view.subscribe();
             loop {
                 bell.mark_unchanged();
-                let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(crate::model::now());
+                let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(gaggle_model::now());
                 for key in view.read(|store| DefinitionController.all(store)) {
                     let plan = view.read(|store| DefinitionController.reconcile(store, &key, &now));
                     for txn in plan.writes {

@@ -2,9 +2,9 @@
 
 use crate::http::body::{self, Decoded};
 use crate::http::query::FieldValidation;
-use crate::model::kinds::Kind;
-use crate::model::schema::{self, Definitions};
-use crate::model::validate::Problems;
+use gaggle_model::kinds::Kind;
+use gaggle_model::schema::{self, Definitions};
+use gaggle_model::validate::Problems;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};

@@ -1,11 +1,11 @@
 //! What a namespace's rules and a pod's class say about a new object: the rules are [`gaggle_sched::admission`]'s, this
 //! is their place in a request.
 
-use crate::model::definition;
-use crate::model::kinds::Kind;
-use crate::model::status::ApiError;
-use crate::model::value::{remove, set, text};
 use crate::state::ApiState;
+use gaggle_model::definition;
+use gaggle_model::kinds::Kind;
+use gaggle_model::status::ApiError;
+use gaggle_model::value::{remove, set, text};
 use gaggle_sched::admission::{self, Ledger};
 use gaggle_sched::state::{Resource, Write};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};

@@ -4,12 +4,12 @@
 
 use crate::access::{Attributes, Policy, Verdict};
 use crate::http::auth::User;
-use crate::model::kinds::Kind;
-use crate::model::kinds::certificates::{GROUP, KIND};
-use crate::model::status::ApiError;
-use crate::model::validate::{Problems, certificates};
-use crate::model::value::{child, default_to, items, items_mut, remove, set, text};
 use crate::state::ApiState;
+use gaggle_model::kinds::Kind;
+use gaggle_model::kinds::certificates::{GROUP, KIND};
+use gaggle_model::status::ApiError;
+use gaggle_model::validate::{Problems, certificates};
+use gaggle_model::value::{child, default_to, items, items_mut, remove, set, text};
 use serde_json::Value;
 
 /// Which part of a request's status somebody writes.
@@ -53,7 +53,7 @@ pub fn answered(answer: Answer, current: &Value, wished: &Value, problems: &mut 
             None => drop(remove(status, field)),
         }
     }
-    let now = crate::model::now().to_string();
+    let now = gaggle_model::now().to_string();
     for condition in items_mut(status, "conditions") {
         let conditions = items(current, "/status/conditions");
         let before = conditions.iter().find(|before| before.get("type") == condition.get("type"));

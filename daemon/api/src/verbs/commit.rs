@@ -3,11 +3,11 @@
 
 use crate::http::body::BODY_BYTES;
 use crate::http::query::Run;
-use crate::model::kinds::{Keeping, Kind};
-use crate::model::status::ApiError;
-use crate::model::value::{flag, items, set};
 use crate::state::ApiState;
 use gaggle_base::documents::wish_of;
+use gaggle_model::kinds::{Keeping, Kind};
+use gaggle_model::status::ApiError;
+use gaggle_model::value::{flag, items, set};
 use gaggle_sched::state::{Adopted, Expect, Key, Refused, Txn, Unavailable, Write};
 use serde_json::Value;
 use std::time::Duration;

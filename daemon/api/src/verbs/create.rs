@@ -14,12 +14,12 @@ use crate::http::auth::User;
 use crate::http::body::{self, Decoded};
 use crate::http::query::{FieldValidation, Query, Run};
 use crate::http::target::Target;
-use crate::model::apply::{self, Author, Force, Manager, Operation, Writing};
-use crate::model::kinds::{self, Kind};
-use crate::model::status::{ApiError, Cause};
-use crate::model::validate::{self, Problems, metadata};
-use crate::model::value::{as_map, child, remove, set, text};
 use crate::state::ApiState;
+use gaggle_model::apply::{self, Author, Force, Manager, Operation, Writing};
+use gaggle_model::kinds::{self, Kind};
+use gaggle_model::status::{ApiError, Cause};
+use gaggle_model::validate::{self, Problems, metadata};
+use gaggle_model::value::{as_map, child, remove, set, text};
 use gaggle_sched::controller::namespace;
 use gaggle_sched::state::{Expect, Refused};
 use serde_json::Value;
@@ -54,7 +54,7 @@ pub async fn apply(
     author: &Author,
 ) -> Result<Done, ApiError> {
     let kind = &*target.kind;
-    let now = crate::model::now().to_string();
+    let now = gaggle_model::now().to_string();
     let writing = Writing { author, of: kind.node(), now: &now };
     let applied = writing.applied(&Value::Null, &config.value, Vec::new(), Force::Yes);
     let (_, managers) = applied.map_err(ApiError::from_apply)?;
@@ -161,7 +161,7 @@ fn managers_of(kind: &Kind, object: &Value, managed: &Managed<'_>) -> Vec<Manage
     match managed {
         Managed::As(managers) => managers.clone(),
         Managed::By(author) => {
-            let now = crate::model::now().to_string();
+            let now = gaggle_model::now().to_string();
             let writing = Writing { author, of: kind.node(), now: &now };
             writing.made(object).unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot determine a new object's field managers");
@@ -201,7 +201,7 @@ fn begin(
     }
     as_map(metadata).retain(|_, value| !value.is_null());
     set(metadata, "uid", uid());
-    set(metadata, "creationTimestamp", crate::model::now().to_string());
+    set(metadata, "creationTimestamp", gaggle_model::now().to_string());
     if kind.is_namespaced() {
         set(metadata, "namespace", namespace);
         metadata::check_namespace(namespace, &mut problems);

@@ -6,13 +6,13 @@ use super::read;
 use super::update::may_go;
 use crate::http::query::{Query, Run};
 use crate::http::target::Target;
-use crate::model::kinds::{Kind, Propagation};
-use crate::model::selector::Selector;
-use crate::model::status::ApiError;
-use crate::model::value::{as_map, child, int, is_set, items, set, text};
 use crate::state::ApiState;
 use crate::tokens::Revocations;
 use futures::StreamExt;
+use gaggle_model::kinds::{Kind, Propagation};
+use gaggle_model::selector::Selector;
+use gaggle_model::status::ApiError;
+use gaggle_model::value::{as_map, child, int, is_set, items, set, text};
 use gaggle_sched::controller::deletion::{FOREGROUND, ORPHAN};
 use gaggle_sched::controller::{DISRUPTION_TARGET, disruption, namespace};
 use gaggle_sched::state::{Expect, Object, Write, is_final_phase};
@@ -236,9 +236,9 @@ fn marked(kind: &Kind, current: &Value, options: &Options) -> Value {
     }
     // A second request may hasten the end, never put it off.
     if !is_set(metadata, "/deletionTimestamp") || earlier.is_some_and(|earlier| grace_s < earlier) {
-        let by = crate::model::now()
+        let by = gaggle_model::now()
             .checked_add(SignedDuration::from_secs(grace_s))
-            .unwrap_or_else(|_| crate::model::now());
+            .unwrap_or_else(|_| gaggle_model::now());
         set(metadata, "deletionTimestamp", by.to_string());
         set(metadata, "deletionGracePeriodSeconds", grace_s);
     }
@@ -255,7 +255,7 @@ fn disrupt(pod: &mut Value) {
     conditions.retain(|condition| condition["type"] != DISRUPTION_TARGET);
     conditions.push(json!({
         "type": DISRUPTION_TARGET, "status": "True", "reason": "EvictionByEvictionAPI",
-        "message": "Eviction API: evicting", "lastProbeTime": null, "lastTransitionTime": crate::model::now().to_string(),
+        "message": "Eviction API: evicting", "lastProbeTime": null, "lastTransitionTime": gaggle_model::now().to_string(),
     }));
     set(status, "conditions", conditions);
 }

@@ -1,8 +1,8 @@
 //! The images that a write names enter the cluster from the writer's own desktop.
 
 use crate::http::query::{Query, Run};
-use crate::model::status::ApiError;
 use crate::state::ApiState;
+use gaggle_model::status::ApiError;
 use gaggle_sched::images::names;
 use serde_json::Value;
 

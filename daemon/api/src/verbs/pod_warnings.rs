@@ -2,9 +2,9 @@
 
 use crate::access::privilege::template_of;
 use crate::http::target::Target;
-use crate::model::kinds::{Kind, Subresource};
-use crate::model::value::text;
 use crate::state::ApiState;
+use gaggle_model::kinds::{Kind, Subresource};
+use gaggle_model::value::text;
 use gaggle_sched::admission::fields;
 use gaggle_sched::admission::security::{self, LABEL, Policy};
 use gaggle_sched::state::{Resource, Store};

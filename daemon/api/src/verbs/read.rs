@@ -5,13 +5,13 @@ use crate::http::negotiate::Form;
 use crate::http::page::Continue;
 use crate::http::query::Query;
 use crate::http::target::Target;
-use crate::model::aside::aside;
-use crate::model::kinds::Kind;
-use crate::model::selector::Selector;
-use crate::model::status::{ApiError, json_response};
 use crate::state::ApiState;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use gaggle_model::aside::aside;
+use gaggle_model::kinds::Kind;
+use gaggle_model::selector::Selector;
+use gaggle_model::status::{ApiError, json_response};
 use gaggle_sched::state::{Object, Revision, Store, View};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ pub async fn get(
     let key = target.kind.key(&target.namespace, &target.name);
     let found = state.view.read(|store| still_valid(store, asked).map(|()| store.get(&key).cloned()))?;
     let object = found.ok_or_else(|| ApiError::not_found(&target.kind, &target.name))?;
-    let shown = form.object(&target.kind, object.value(), crate::model::now());
+    let shown = form.object(&target.kind, object.value(), gaggle_model::now());
     Ok(json_response(200, &with_nodes(&state.view, &target.kind, form, shown)))
 }
 
@@ -127,7 +127,7 @@ pub async fn list(
         let shown = if matches!(form, Form::Partial) { Object::head } else { Object::decoded };
         let objects: Vec<_> = page.iter().map(|(_, object)| shown(object)).collect();
         let objects = objects.iter().map(|object| &**object);
-        let shown = form.list(&target.kind, objects, metadata, crate::model::now());
+        let shown = form.list(&target.kind, objects, metadata, gaggle_model::now());
         json_response(200, &with_nodes(&state.view, &target.kind, form, shown))
     };
     Ok(if page.len() > LONG { aside(written) } else { written() })
@@ -203,11 +203,11 @@ pub fn list_at(
 
 /// A namespace as the view has it.
 pub fn namespace(state: &ApiState, name: &str) -> Option<Arc<Object>> {
-    let kind = crate::model::kinds::find("", "v1", "namespaces")?;
+    let kind = gaggle_model::kinds::find("", "v1", "namespaces")?;
     state.view.read(|store| store.get(&kind.key("", name)).cloned())
 }
 
 /// The revision of an object as it stands in its JSON.
 pub fn revision_of(object: &Value) -> &str {
-    crate::model::value::text(object, "/metadata/resourceVersion")
+    gaggle_model::value::text(object, "/metadata/resourceVersion")
 }

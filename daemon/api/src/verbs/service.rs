@@ -3,11 +3,11 @@
 //! People write what they want of a Service and leave out what it was given, also when they replace it. So what is left out
 //! stays, and what belongs to another type than the new one goes. (Kubernetes: `pkg/registry/core/service/storage`.)
 
-use crate::model::kinds::Kind;
-use crate::model::status::{ApiError, Cause};
-use crate::model::validate::service::is_health_checked;
-use crate::model::value::{child, items_mut, remove, set, text};
 use crate::state::ApiState;
+use gaggle_model::kinds::Kind;
+use gaggle_model::status::{ApiError, Cause};
+use gaggle_model::validate::service::is_health_checked;
+use gaggle_model::value::{child, items_mut, remove, set, text};
 use gaggle_sched::allocator::{self, Held, Refusal, needs_cluster_ip, needs_node_ports, node_port};
 use gaggle_sched::state::Key;
 use serde_json::{Value, json};

@@ -13,15 +13,15 @@ use crate::access::{self, Attributes};
 use crate::http::body::{self, Decoded};
 use crate::http::query::{FieldValidation, Query};
 use crate::http::target::Target;
-use crate::model::apply::{self, Author, Force, Manager, Operation, Writing};
-use crate::model::canonical;
-use crate::model::kinds::{Kind, Subresource};
-use crate::model::patch::Patch;
-use crate::model::status::{ApiError, Cause};
-use crate::model::typing::Typing;
-use crate::model::validate::{self, Problems, metadata};
-use crate::model::value::{as_map, child, int, is_set, items, remove, set, text};
 use crate::state::ApiState;
+use gaggle_model::apply::{self, Author, Force, Manager, Operation, Writing};
+use gaggle_model::canonical;
+use gaggle_model::kinds::{Kind, Subresource};
+use gaggle_model::patch::Patch;
+use gaggle_model::status::{ApiError, Cause};
+use gaggle_model::typing::Typing;
+use gaggle_model::validate::{self, Problems, metadata};
+use gaggle_model::value::{as_map, child, int, is_set, items, remove, set, text};
 use gaggle_sched::controller::identity;
 use gaggle_sched::state::{Expect, is_final_phase};
 use serde_json::Value;
@@ -149,7 +149,7 @@ pub async fn patch(
         return Err(ApiError::options("PatchOptions", why));
     }
     if kind.definition().is_some() && matches!(patch, Patch::Strategic(_)) {
-        return Err(ApiError::unsupported_media_type(media, crate::model::patch::ACCEPTED_OF_DEFINED));
+        return Err(ApiError::unsupported_media_type(media, gaggle_model::patch::ACCEPTED_OF_DEFINED));
     }
     let validation = query.field_validation()?;
     let author = author(target, query, Operation::Update)?;
@@ -215,7 +215,7 @@ async fn apply(
     let compares = !read::revision_of(&config).is_empty();
     let force = if query.flag("force")? { Force::Yes } else { Force::No };
     let (done, _) = change(state, target, query, &author, |current| {
-        let now = crate::model::now().to_string();
+        let now = gaggle_model::now().to_string();
         let writing = Writing { author: &author, of: kind.node(), now: &now };
         let applied = writing.applied(current, &config, apply::read(current), force);
         let (object, managers) = applied.map_err(ApiError::from_apply)?;
@@ -308,8 +308,8 @@ pub async fn change(
         if part_of(target) == Part::Main && kind.keeps_status_apart() {
             // Also what the version of the request cannot say of it.
             match current.value().get("status") {
-                Some(status) => crate::model::value::set(&mut object, "status", status.clone()),
-                None => drop(crate::model::value::remove(&mut object, "status")),
+                Some(status) => gaggle_model::value::set(&mut object, "status", status.clone()),
+                None => drop(gaggle_model::value::remove(&mut object, "status")),
             }
         }
         if part_of(target) == Part::Main {
@@ -383,7 +383,7 @@ fn managers_after(
     if managers.is_empty() {
         return managers;
     }
-    let now = crate::model::now().to_string();
+    let now = gaggle_model::now().to_string();
     let writing = Writing { author, of: target.kind.node(), now: &now };
     writing.updated(before, object, managers.clone()).unwrap_or_else(|error| {
         tracing::debug!(%error, name = %target.name, "an object's managers stay as they were");

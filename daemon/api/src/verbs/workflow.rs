@@ -3,15 +3,15 @@
 use crate::http::body::{self, Decoded};
 use crate::http::negotiate::Form;
 use crate::http::query::FieldValidation;
-use crate::model::aside::aside;
-use crate::model::kinds::{self, Kind, argo};
-use crate::model::patch::Patch;
-use crate::model::status::{ApiError, Cause};
-use crate::model::typing::Typing;
-use crate::model::validate::{self, Problems};
-use crate::model::value::{items, remove, text};
-use crate::model::{schema, strict};
 use crate::state::ApiState;
+use gaggle_model::aside::aside;
+use gaggle_model::kinds::{self, Kind, argo};
+use gaggle_model::patch::Patch;
+use gaggle_model::status::{ApiError, Cause};
+use gaggle_model::typing::Typing;
+use gaggle_model::validate::{self, Problems};
+use gaggle_model::value::{items, remove, text};
+use gaggle_model::{schema, strict};
 use gaggle_sched::state::{Key, View, Write};
 use gaggle_workflow::names::{GROUP, RESUBMITTED_FROM};
 use gaggle_workflow::record::Records;
@@ -68,7 +68,7 @@ pub fn admit_change(
     if !is_workflow {
         return Ok(Vec::new());
     }
-    let now = crate::model::now().as_millisecond();
+    let now = gaggle_model::now().as_millisecond();
     aside(|| state.view.read(|store| action::update(store, key, object, now))).map_err(ApiError::bad_request)
 }
 

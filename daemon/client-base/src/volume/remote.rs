@@ -202,17 +202,13 @@ impl<'a> Remote<'a> {
     /// The nodes that store this file, if it exists.
     pub async fn holders(&self) -> anyhow::Result<BTreeSet<String>> {
         let listed = empty_if_absent(self.list_as::<Listed>(0).await)?.pop();
-        Ok(listed.and_then(|listed| listed.details).unwrap_or_default().holders)
+        Ok(listed.map(|listed| listed.details).unwrap_or_default().holders)
     }
 
     /// Everything at and below this path, with owners and missing copies. A served volume has neither, and is refused.
     pub async fn list_in_detail(&self) -> anyhow::Result<Vec<(Entry, Details)>> {
-        let detailed = |listed: Listed| Some((listed.entry, listed.details?));
-        let all: Option<Vec<_>> =
-            self.list_with(self.query(), u32::MAX).await?.into_iter().map(detailed).collect();
-        all.with_context(|| {
-            format!("the node at {} runs a release before 0.3.0; upgrade it", self.connection.address())
-        })
+        let all: Vec<Listed> = self.list_with(self.query(), u32::MAX).await?;
+        Ok(all.into_iter().map(|listed| (listed.entry, listed.details)).collect())
     }
 }
 

@@ -62,13 +62,7 @@ pub async fn list_uploads<'a>(
     while let Some((listing, (top, files))) = listings.next().await {
         let mut present: Vec<Listed> = empty_if_absent(listing)?;
         // A file whose copies are out of reach is sent again.
-        present.retain(|listed| {
-            listed
-                .details
-                .as_ref()
-                .and_then(|details| details.shortage.as_ref())
-                .is_none_or(|short| !short.upload_helps)
-        });
+        present.retain(|listed| listed.details.shortage.as_ref().is_none_or(|short| !short.upload_helps));
         let mut present: HashMap<_, _> =
             present.into_iter().map(|listed| (path_of(&listed.entry.path), listed.entry)).collect();
         for Local { relative, source, metadata } in files.iter().cloned() {

@@ -5,14 +5,14 @@
 mod patch;
 
 use super::Place;
-use super::connection::{Connection, FIELD_MANAGER, JSON};
 use super::discovery::{Catalogue, ResourceType};
-use super::failure::{Tally, Usage};
 use super::manifests::{Manifest, ManifestArgs, resolve};
 use super::output::{OutputFormat, write_object};
 use super::target::{NamespaceArgs, Query};
 use anyhow::{Context, ensure};
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, FIELD_MANAGER, JSON};
+use gaggle_client_base::failure::{Tally, Usage};
 use gaggle_model::schema;
 use patch::{three_way, without_nulls};
 use serde_json::{Value, json};
@@ -150,7 +150,7 @@ trait WithSource<T> {
     fn with_refusal_of(self, manifest: &Manifest) -> anyhow::Result<T>;
 }
 
-impl<T> WithSource<T> for Result<T, super::connection::RequestError> {
+impl<T> WithSource<T> for Result<T, gaggle_client_base::connection::RequestError> {
     fn with_refusal_of(self, manifest: &Manifest) -> anyhow::Result<T> {
         self.map_err(|error| {
             let refused = !error.reason().is_empty();

@@ -3,11 +3,11 @@
 use super::manifest::File;
 use super::pieces::Pieces;
 use super::repository::piece_key;
-use crate::connection::RequestError;
 use crate::volume::{PARALLEL, Progress, Remote, path_of, receive};
 use anyhow::{bail, ensure};
 use futures::{StreamExt, stream};
 use gaggle_base::listing::{Details, Kind};
+use gaggle_client_base::connection::RequestError;
 use std::collections::{HashMap, HashSet};
 
 /// A part that the repository lacks, and a file that has it.

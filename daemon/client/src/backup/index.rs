@@ -129,7 +129,7 @@ impl Index {
         };
         let listed: Vec<Listed> = serde_json::from_slice(&bytes)
             .with_context(|| format!("cannot understand the listing {first_key}; upgrade gaggle"))?;
-        let files = listed.into_iter().map(|listed| (listed.entry, listed.details.unwrap_or_default()));
+        let files = listed.into_iter().map(|listed| (listed.entry, listed.details));
         Ok(Ok(Stored { content: files.collect(), bytes, fault }))
     }
 

@@ -5,8 +5,8 @@
 //! gone. Elsewhere, and in a bucket, the file counts until it has not been renewed for [`EXPIRY`].
 
 use super::repository::{LOCKS, Repository};
-use crate::platform;
 use anyhow::{Context, ensure};
+use gaggle_client_base::platform;
 use std::cell::Cell;
 use std::fs::{File, TryLockError};
 use std::io::{self, Write};

@@ -3,10 +3,10 @@
 use super::gaps::Gap;
 use super::objects::{Saved, is_administrators};
 use super::secrets::{self, Protected};
-use crate::failure::Tally;
 use crate::volume::{path_of, printable};
 use anyhow::anyhow;
 use gaggle_base::listing::{Details, Entry, Kind, Listed};
+use gaggle_client_base::failure::Tally;
 use indicatif::HumanBytes;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -146,7 +146,7 @@ pub fn encode_listing(files: Vec<File>) -> serde_json::Result<Vec<u8>> {
         let next = numbers.len() as u64;
         details.linked = details.linked.map(|inode| *numbers.entry(inode).or_insert(next));
         details.shortage = None;
-        Listed { entry, details: Some(details) }
+        Listed { entry, details }
     });
     serde_json::to_vec(&listed.collect::<Vec<_>>())
 }

@@ -23,10 +23,11 @@ mod secrets;
 mod tests;
 mod verify;
 
-use crate::connection::{Connection, JSON, RequestError};
-use crate::failure::Tally;
-use crate::{Place, say};
+use crate::say;
 use anyhow::{Context, anyhow, ensure};
+use gaggle_client_base::Place;
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
+use gaggle_client_base::failure::Tally;
 use index::{Index, Stored, Unreadable};
 use manifest::{ClusterUid, Manifest};
 use prune::Selection;

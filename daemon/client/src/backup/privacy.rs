@@ -1,8 +1,8 @@
 //! The file of `--key-file`, and whether a directory keeps files from other users.
 
 use super::secrets::Key;
-use crate::platform;
 use anyhow::{Context, ensure};
+use gaggle_client_base::platform;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;

@@ -9,12 +9,12 @@ use super::lock::Lock;
 use super::manifest::{File, Volume, all_pieces, encode_listing, pieces_of};
 use super::pieces::{Pieces, Reading};
 use super::repository::Repository;
-use crate::connection::{Connection, JSON};
-use crate::failure;
 use crate::output::take_items;
 use crate::say;
 use crate::volume::{Remote, claims};
 use anyhow::{anyhow, ensure};
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure;
 use indicatif::HumanBytes;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,13 +1,13 @@
 //! The directory or bucket that holds backups. docs/backup.md describes its keys.
 
 use super::fault::{Fault, Outage, Unusable};
-use crate::failure::Usage;
-use crate::platform;
 use anyhow::{Context, bail, ensure};
 use futures::TryStreamExt;
 use gaggle_base::bucket::Bucket;
 use gaggle_base::files::{self, Flush};
 use gaggle_base::web::{self, Waiting, through_outages};
+use gaggle_client_base::failure::Usage;
+use gaggle_client_base::platform;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, HashMap};
 use std::ffi::OsStr;

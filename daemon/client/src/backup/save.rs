@@ -9,14 +9,14 @@ use super::objects::{self, Saved};
 use super::pieces::{Pieces, REREAD_BYTES, Reading};
 use super::repository::Repository;
 use super::secrets::{self, Key};
-use crate::connection::{Connection, JSON, RequestError};
 use crate::discovery::Catalogue;
-use crate::failure::Tally;
 use crate::output::take_items;
 use crate::say;
 use crate::volume::{Remote, claims, time_name};
 use anyhow::{Context, anyhow};
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
+use gaggle_client_base::failure::Tally;
 use indicatif::HumanBytes;
 use std::time::Duration;
 

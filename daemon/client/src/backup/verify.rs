@@ -5,9 +5,9 @@ use super::index::{Index, Stored};
 use super::manifest::{all_pieces, pieces_of};
 use super::pieces::{Pieces, Reading};
 use super::repository::Repository;
-use crate::failure::{self, Tally};
 use crate::say;
 use anyhow::{anyhow, ensure};
+use gaggle_client_base::failure::{self, Tally};
 
 pub async fn run(repository: &Repository, stored: &Stored<Index>) -> anyhow::Result<()> {
     let index = &stored.content;

@@ -3,12 +3,12 @@
 mod unpack;
 
 use super::Place;
-use super::connection::{Connection, explain};
-use super::failure::{Terminated, Usage};
 use super::logs::{choose_pod, default_container};
 use super::target::{NamespaceArgs, check_name};
 use anyhow::{Context, Result, anyhow, bail};
 use gaggle_base::platform::{to_bytes, to_path};
+use gaggle_client_base::connection::{Connection, explain};
+use gaggle_client_base::failure::{Terminated, Usage};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::AttachParams;

@@ -1,10 +1,10 @@
 //! Unpacking of a container's tar stream, which is not trusted. Nothing is written outside the destination.
 
-use crate::platform;
 use crate::volume::printable;
 use anyhow::{Context, Result, bail, ensure};
 use cap_std::fs::Dir;
 use gaggle_base::platform::{DistinctNames, to_path};
+use gaggle_client_base::platform;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 use tar::EntryType;

@@ -10,12 +10,12 @@ mod pod;
 mod workload;
 
 use super::Place;
-use super::connection::{Connection, JSON};
 use super::discovery::{Catalogue, ResourceType};
-use super::failure::{Tally, Usage};
-use super::follow::list;
 use super::output::take_items;
 use super::target::{NamespaceArgs, Query, parse_targets};
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::{Tally, Usage};
+use gaggle_client_base::follow::list;
 use k8s_openapi::jiff::Timestamp;
 use page::Page;
 use serde_json::Value;

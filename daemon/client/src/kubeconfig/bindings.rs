@@ -1,10 +1,10 @@
 //! The role bindings and namespaces behind users' grants.
 
 use super::access::{Grant, Held, own_namespace};
-use crate::connection::{Connection, JSON, RequestError};
 use anyhow::{Result, bail, ensure};
 use axum::http::Method;
 use gaggle_base::grants::USER_ANNOTATION;
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
 use gaggle_client_base::query::check_name;
 use gaggle_sched::admission::unprivileged::PRIVATE_LABEL;
 use k8s_openapi::api::core::v1::Namespace;

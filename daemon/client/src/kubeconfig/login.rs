@@ -1,11 +1,12 @@
 //! `gaggle kubeconfig --login`: a user's kubeconfig, installed where that login's commands find it.
 
 use super::{KubeconfigArgs, admit, render};
-use crate::failure::Usage;
-use crate::platform::Owner;
-use crate::{Place, say};
+use crate::say;
 use anyhow::{Context, Result, ensure};
+use gaggle_client_base::Place;
+use gaggle_client_base::failure::Usage;
 use gaggle_client_base::logins::Logins;
+use gaggle_client_base::platform::Owner;
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;
 

@@ -9,13 +9,13 @@ mod upgrade;
 pub(crate) use access::own_namespace;
 pub(crate) use upgrade::reminder;
 
-use super::connection::{Connection, JSON, kubeconfig_file, read_kubeconfig};
 use super::{Place, say};
-use crate::duration;
 use access::Grant;
 use anyhow::{Context, ensure};
 use axum::http::{Method, Uri};
 use bindings::Bindings;
+use gaggle_client_base::connection::{Connection, JSON, kubeconfig_file, read_kubeconfig};
+use gaggle_client_base::duration;
 use gaggle_client_base::logins::Logins;
 use gaggle_model::format::{document, yaml};
 use gaggle_sched::storage::sharing::COMMON_NAMESPACE;
@@ -83,7 +83,7 @@ pub async fn run(place: &Place, args: KubeconfigArgs) -> anyhow::Result<()> {
         return login::run(place, login, &args).await;
     }
     // Both can fail, so they come before anything is granted.
-    crate::platform::make_stdout_private()?;
+    gaggle_client_base::platform::make_stdout_private()?;
     render(place, args.server.as_deref(), None)?;
     let lifetime = args.lifetime.unwrap_or(DEFAULT_LIFETIME);
     let account = match (&args.user, &args.role) {

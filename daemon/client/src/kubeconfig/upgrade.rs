@@ -2,11 +2,11 @@
 
 use super::access::{self, Grant};
 use super::bindings::Bindings;
-use crate::connection::{Connection, JSON};
 use crate::output::take_items;
 use crate::volume::{claims, share};
 use crate::{allow_mount, say};
 use anyhow::Result;
+use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::text::printable;
 use gaggle_sched::admission::unprivileged::Mount;
 use gaggle_sched::claims::{SERVED_DRIVER, SHARED_CLASS};

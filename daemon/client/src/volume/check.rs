@@ -3,11 +3,11 @@
 use super::claims;
 use super::ls::Output;
 use super::{Remote, path_of};
-use crate::connection::{Connection, JSON};
-use crate::failure::AlreadyReported;
 use crate::output::take_items;
 use crate::say;
 use gaggle_base::listing::{Kind, Shortage};
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::AlreadyReported;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -1,7 +1,7 @@
 //! `gaggle volume put` and `gaggle volume get`.
 
-use crate::failure::Usage;
 use gaggle_base::listing::Kind;
+use gaggle_client_base::failure::Usage;
 use gaggle_client_base::volume::{
     Progress, Remote, Source, Sources, Upload, below, download_into, list_uploads, own_name, path_of,
     send_all, walk,

@@ -1,26 +1,26 @@
 //! Usage, limits and missing copies of volumes, for `gaggle status` and `gaggle volume ls`.
 
-use crate::connection::{Connection, JSON, RequestError};
-use gaggle_base::health::StorageReport;
+use gaggle_base::health::Health;
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
 use indicatif::HumanBytes;
 
 const MAX_LINES_ALIKE: usize = 3;
 const UNTIL_ROOM: &str = "it is copied once another node has room for it";
 
-/// `None` if the daemon is too old to say, or the user may not ask.
-pub async fn fetch_health(connection: &Connection) -> anyhow::Result<Option<StorageReport>> {
+/// `None` if the user may not ask.
+pub async fn fetch_health(connection: &Connection) -> anyhow::Result<Option<Health>> {
     match connection.get("/gaggle/v1/storage", JSON).await {
-        Err(RequestError::Refused(status)) if matches!(status.code, 403 | 404) => Ok(None),
+        Err(RequestError::Refused(status)) if status.code == 403 => Ok(None),
         answer => Ok(serde_json::from_value(answer?)?),
     }
 }
 
-pub fn storage_problems(StorageReport { health, fullness }: &StorageReport) -> Vec<String> {
+pub fn storage_problems(health: &Health) -> Vec<String> {
     let volumes = health.volumes.iter().map(|volume| {
         (format!("volume {}", if volume.claim.is_empty() { &volume.volume } else { &volume.claim }), volume)
     });
     let internal = [("logs of finished pods", &health.logs), ("workflow artifacts", &health.artifacts)];
-    let mut problems = fullness.warnings.clone();
+    let mut problems = health.fullness.warnings.clone();
     let all = Vec::from_iter(volumes.chain(internal.map(|(name, volume)| (name.to_owned(), volume))));
     // With one host, every volume waits for the same thing.
     let waiting = all.iter().filter(|(_, it)| it.single_copy_bytes > 0 && it.absent_holders.is_empty());
@@ -62,11 +62,8 @@ mod tests {
     #[test]
     fn many_volumes_that_wait_for_a_second_node_share_a_line() {
         let problems = |count| {
-            let mut report = StorageReport::default();
-            report.health.volumes = Vec::from_iter(
-                (0..count).map(|_| VolumeHealth { single_copy_bytes: 1024, ..Default::default() }),
-            );
-            storage_problems(&report)
+            let volumes = (0..count).map(|_| VolumeHealth { single_copy_bytes: 1024, ..Default::default() });
+            storage_problems(&Health { volumes: volumes.collect(), ..Health::default() })
         };
         assert_eq!(problems(3).len(), 3);
         assert_eq!(problems(30), [format!("30 volumes: 30.00 KiB lacks a second copy; {UNTIL_ROOM}")]);

@@ -2,10 +2,10 @@
 
 use super::{Remote, path_of, printable};
 use super::{claims, fetch_health};
-use crate::connection::{Connection, JSON};
 use crate::output::{OutputFormat, take_items, write_object};
 use crate::table::Columns;
 use gaggle_base::listing::{Entry, Kept, Kind};
+use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::text;
 use gaggle_sched::storage::sharing::SHARED_WITH;
 use indicatif::HumanBytes;
@@ -62,7 +62,7 @@ pub async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) ->
         connection.get(&shared, JSON).await.map(|mut list| take_items(&mut list)).unwrap_or_default();
     shared.retain(|other| claims.iter().all(|own| own["metadata"]["name"] != other["metadata"]["name"]));
     claims.extend(shared);
-    let health = fetch_health(connection).await?.unwrap_or_default().health;
+    let health = fetch_health(connection).await?.unwrap_or_default();
     let describe = |claim: &Value| {
         let usage = health.volumes.iter().find(|volume| claim["spec"]["volumeName"] == *volume.volume);
         let deleted = claim["metadata"]["deletionTimestamp"].is_string();

@@ -14,10 +14,10 @@ pub use health::{fetch_health, storage_problems};
 pub use undo::time_name;
 
 use super::Place;
-use super::connection::Connection;
-use super::failure::Usage;
 use super::target::NamespaceArgs;
 use axum::http::Method;
+use gaggle_client_base::connection::Connection;
+use gaggle_client_base::failure::Usage;
 use gaggle_client_base::volume::serve::ServedClaim;
 use std::ffi::OsString;
 use std::io::Write;
@@ -177,7 +177,6 @@ async fn is_empty(volume: &Remote<'_>) -> anyhow::Result<bool> {
     Ok(volume.list(1).await?.len() == 1 && !has_snapshots(volume).await)
 }
 
-/// Release 0.2.0 refuses the question, and has none.
 async fn has_snapshots(volume: &Remote<'_>) -> bool {
     volume.snapshots().await.is_ok_and(|snapshots| !snapshots.is_empty())
 }

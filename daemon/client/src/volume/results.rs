@@ -2,11 +2,12 @@
 
 use super::ls::Output;
 use super::{Progress, claims, printable};
-use crate::connection::{Connection, JSON};
-use crate::failure::Usage;
-use crate::{duration, say};
+use crate::say;
 use anyhow::{Result, ensure};
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::duration;
+use gaggle_client_base::failure::Usage;
 use gaggle_client_base::workflow::Client;
 use gaggle_map::{Amount, KEEP_RESULTS, MapVolume, Selection, StoredRun};
 use indicatif::HumanBytes;
@@ -65,10 +66,7 @@ pub async fn run(connection: &Connection, namespace: &str, args: ResultsArgs) ->
     }
     let client = Client::on(connection.clone(), Some(namespace.into()))?;
     let volume = MapVolume::new(&client, name);
-    let mut selection = Selection::default();
-    selection.user = args.user;
-    selection.runs = args.runs;
-    selection.older_than = args.older_than;
+    let selection = Selection { user: args.user, runs: args.runs, older_than: args.older_than };
     let runs = volume.runs(&selection).await?;
     for wanted in &selection.runs {
         let is_found = runs.iter().any(|run| run.name.as_ref() == Some(wanted));

@@ -1,7 +1,7 @@
 //! `gaggle volume serve`: a local directory as a read-only volume.
 
-use crate::connection::Connection;
 use anyhow::Context;
+use gaggle_client_base::connection::Connection;
 use gaggle_client_base::platform;
 use gaggle_client_base::query::check_name;
 use gaggle_client_base::volume::printable;

@@ -1,11 +1,11 @@
 //! `gaggle volume share`: letting other namespaces read a volume.
 
 use super::claims;
-use crate::connection::{Connection, JSON};
 use crate::kubeconfig::own_namespace;
 use crate::say;
 use anyhow::{Result, ensure};
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::query::check_name;
 use gaggle_sched::claims::{SERVED_DRIVER, SHARED_CLASS};
 use gaggle_sched::storage::sharing::{COMMON_NAMESPACE, EVERYBODY, LOGINS, SHARED_WITH, shared_name};

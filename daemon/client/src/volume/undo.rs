@@ -2,11 +2,11 @@
 
 use super::Remote;
 use super::claims;
-use crate::connection::{Connection, JSON};
-use crate::failure::Usage;
 use crate::say;
 use anyhow::{Context, ensure};
 use axum::http::Method;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::Usage;
 use gaggle_sched::scheduler::quantity;
 use indicatif::ProgressBar;
 use k8s_openapi::jiff::Timestamp;

@@ -1,12 +1,12 @@
 //! `cp`: downloads and unpacks a workflow's output artifacts.
 
 use super::{items, say, text, tree};
-use crate::platform;
 use crate::target::check_name;
 use anyhow::{Context, Result, bail, ensure};
 use axum::http::Method;
 use futures::TryStreamExt;
 use gaggle_base::platform::to_path;
+use gaggle_client_base::platform;
 use gaggle_client_base::volume::walk;
 use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use std::io::{BufReader, Seek, Write};

@@ -1,16 +1,16 @@
 //! `list` and `delete`, which select objects by the same flags.
 
 use super::{say, text, tree, watch};
-use crate::connection::JSON;
 use crate::describe::age;
-use crate::duration;
-use crate::failure::{Tally, Usage};
 use crate::output::{OutputFormat, write_object};
 use crate::table::Columns;
 use crate::target::Query;
 use anyhow::Result;
 use axum::http::Method;
 use clap::Args;
+use gaggle_client_base::connection::JSON;
+use gaggle_client_base::duration;
+use gaggle_client_base::failure::{Tally, Usage};
 use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};

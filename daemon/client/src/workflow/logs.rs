@@ -1,15 +1,15 @@
 //! `logs`: the lines of a workflow's pods, each after its pod's name.
 
 use super::{items, text, watch};
-use crate::connection::JSON;
-use crate::duration;
-use crate::failure::Tally;
-use crate::follow;
 use crate::target::Query;
 use anyhow::Result;
 use axum::http::Method;
 use futures::channel::mpsc;
 use futures::{StreamExt, TryStreamExt};
+use gaggle_client_base::connection::JSON;
+use gaggle_client_base::duration;
+use gaggle_client_base::failure::Tally;
+use gaggle_client_base::follow;
 use gaggle_client_base::outage::ride_out;
 use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use gaggle_workflow::names::WORKFLOW;

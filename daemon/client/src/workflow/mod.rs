@@ -12,9 +12,9 @@ pub mod watch;
 pub use gaggle_client_base::json::{items, text};
 
 use super::Place;
-use super::failure::{Tally, Usage};
 use super::output::OutputFormat;
 use clap::{Args, Parser, Subcommand};
+use gaggle_client_base::failure::{Tally, Usage};
 use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use gaggle_workflow::submit::{Change, pairs};
 use std::io::Write;

@@ -1,13 +1,13 @@
 //! `template`, `cluster-template`, `cron` and `lint`.
 
 use super::{Names, list, say, sources, text};
-use crate::connection::JSON;
-use crate::failure::Tally;
 use crate::output::{OutputFormat, write_object};
 use crate::target::Query;
 use anyhow::{Result, anyhow};
 use axum::http::Method;
 use clap::{Args, Subcommand};
+use gaggle_client_base::connection::JSON;
+use gaggle_client_base::failure::Tally;
 use gaggle_client_base::workflow::Client;
 use serde_json::json;
 

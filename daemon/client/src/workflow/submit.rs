@@ -1,12 +1,12 @@
 //! `submit` and `resubmit`.
 
 use super::{Names, each, logs, text, tree, watch};
-use crate::failure::{Tally, Usage};
 use crate::manifests;
 use crate::output::OutputFormat;
 use crate::target::Query;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use gaggle_client_base::failure::{Tally, Usage};
 use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use gaggle_model::typing::Typing;
 use gaggle_workflow::expr::print;

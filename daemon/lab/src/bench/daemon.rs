@@ -91,7 +91,7 @@ impl Desktop {
         if let Some(phrase) = &up.phrase {
             let file = self.dir().join("phrase");
             write_secret(&file, phrase)?;
-            program.push(format!("--phrase-file={}", file.display()));
+            program.push(format!("--passphrase-file={}", file.display()));
         }
         program.extend(up.arguments.iter().cloned());
         let mut environment = up.environment.clone();

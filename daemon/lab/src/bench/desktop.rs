@@ -25,10 +25,9 @@ pub(super) const COMMAND: Duration = Duration::from_secs(120);
 pub(super) const JOIN: &str =
     r#"while [ "$1" != -- ]; do echo $$ > "$1" || exit 125; shift; done; shift; exec "$@""#;
 /// Variables that speak of the machine, not of a desktop.
-const NOT_ITS_OWN: [&str; 9] = [
+const NOT_ITS_OWN: [&str; 8] = [
     "DOCKER_HOST",
     "GAGGLE_PASSPHRASE",
-    "GAGGLE_PHRASE",
     "GAGGLE_BENCH",
     "GAGGLE_BINARY",
     "BENCH",

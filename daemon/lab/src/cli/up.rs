@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, Setup};
 use crate::credentials::Credentials;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
-use gaggle_client::duration;
+use gaggle_client_base::duration;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;

@@ -3,7 +3,7 @@
 use crate::plan::retention::{Amount, Selection};
 use crate::store::MapVolume;
 use anyhow::{Context, Result};
-use gaggle_base::health::{Gauge, StorageReport};
+use gaggle_base::health::{Gauge, Health};
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::duration;
 use gaggle_client_base::json::{items, text};
@@ -21,7 +21,6 @@ pub const KEEP_RESULTS: &str = "gaggle.dev/keep-results";
 const MAX_RULE_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// What was done to a volume.
-#[non_exhaustive]
 pub struct Tended {
     /// `NAMESPACE/NAME`.
     pub claim: String,
@@ -38,7 +37,7 @@ pub struct Janitor {
 impl Janitor {
     /// One round over all namespaces, which needs the administrator's access. Returns the volumes that changed or failed.
     pub async fn tend(&mut self, connection: &Connection) -> Result<Vec<Tended>> {
-        let StorageReport { health, mut fullness } =
+        let Health { volumes, mut fullness, .. } =
             serde_json::from_value(connection.get("/gaggle/v1/storage", JSON).await?)?;
         let list = connection.get("/api/v1/persistentvolumeclaims", JSON).await?;
         let mut claims = HashMap::new();
@@ -47,7 +46,7 @@ impl Janitor {
             claims.insert(format!("{}/{}", text(&metadata["namespace"]), text(&metadata["name"])), claim);
         }
         self.applied.retain(|claim, _| claims.contains_key(claim));
-        let mut volumes = health.volumes;
+        let mut volumes = volumes;
         volumes.sort_by_key(|volume| Reverse(volume.bytes));
         let mut tended = Vec::new();
         for volume in volumes {
@@ -89,6 +88,6 @@ impl Janitor {
 
 /// It asks again how much, since the volumes before this one may have made room.
 async fn evict(volume: MapVolume<'_>) -> Result<Amount> {
-    let fullness = if volume.is_used_by_map().await? { volume.fullness().await? } else { None };
+    let fullness = if volume.is_used_by_map().await? { Some(volume.fullness().await?) } else { None };
     volume.evict(fullness.map(|fullness| Amount::excess(&fullness, 0)).unwrap_or_default()).await
 }

@@ -157,7 +157,7 @@ impl Api<'_> {
         Ok(events.into_iter().max_by_key(|event| event.last_timestamp.clone()))
     }
 
-    /// Those that `--on` allows and that have the `extra` label are selected. `None` from release 0.2.0, and on Kubernetes,
+    /// Those that `--on` allows and that have the `extra` label are selected. `None` if the user may not ask, and on Kubernetes,
     /// where the role `edit` cannot list nodes.
     pub(crate) async fn nodes(&self, extra: Option<String>) -> Result<Option<Vec<NodeCapacity>>> {
         let needs = &self.spec.resources;
@@ -179,7 +179,7 @@ impl Api<'_> {
         }
         let path = format!("/gaggle/v1/namespaces/{}/capacity", self.client.namespace);
         match self.client.connection.get(&Query::default().with("labels", labels).on(&path), JSON).await {
-            Err(RequestError::Refused(status)) if matches!(status.code, 403 | 404) => Ok(None),
+            Err(RequestError::Refused(status)) if status.code == 403 => Ok(None),
             answer => Ok(Some(serde_json::from_value(answer?)?)),
         }
     }
@@ -193,12 +193,6 @@ pub(crate) fn reason<T>(answer: &Result<T>) -> Option<&str> {
 /// Whether a write was refused for lack of room.
 pub(crate) fn is_full<T>(answer: &Result<T>) -> bool {
     reason(answer) == Some("InsufficientStorage")
-}
-
-/// Whether a node of an earlier release has refused a request for its parameters.
-pub(crate) fn is_unknown_parameter<T>(answer: &Result<T>) -> bool {
-    let refusal = answer.as_ref().err().and_then(|error| error.downcast_ref());
-    matches!(refusal, Some(RequestError::Refused(status)) if status.code == 400 && status.message.contains("unknown field"))
 }
 
 pub(crate) fn is_transient(error: &anyhow::Error) -> bool {

@@ -102,13 +102,11 @@ pub(crate) struct Division<'a> {
     pub kind: Kind,
     /// The tasks of each pod, for as many pods as fit one submission.
     pub groups: Vec<Vec<&'a Task>>,
-    /// Its pods can wait for inputs.
-    pub can_await_inputs: bool,
 }
 
 /// The next submission. The reduce step is left for a later one unless this can run it after all tasks.
 pub(crate) fn work<'a>(name: String, left: Missing<'a>, division: Division<'a>, policy: &Policy) -> Work<'a> {
-    let Division { kind, groups, can_await_inputs } = division;
+    let Division { kind, groups } = division;
     let pods = match policy.batch {
         _ if groups.is_empty() => Pods::Reduce,
         Some(_) => Pods::Batches,
@@ -120,7 +118,7 @@ pub(crate) fn work<'a>(name: String, left: Missing<'a>, division: Division<'a>, 
     // A task whose input is in another volume would wait in vain if that file were removed.
     let reads_volume =
         groups.iter().flatten().flat_map(|task| task.item.inputs()).any(|input| input.in_volume().is_some());
-    let awaits_inputs = can_await_inputs && policy.mode != Mode::Detach && !reads_volume;
+    let awaits_inputs = kind == Kind::Workflow && policy.mode != Mode::Detach && !reads_volume;
     Work { name, pods, groups, reduce, awaits_inputs, placement: left.placement }
 }
 

@@ -61,7 +61,6 @@ pub(crate) struct RunRecord {
 
 /// Bytes and files in a volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Amount {
     /// The sizes of the files.
     pub bytes: u64,
@@ -167,7 +166,6 @@ pub(crate) fn to_evict(mut cached: Vec<Unit>, excess: Amount) -> Vec<Unit> {
 
 /// Which runs are meant. Each part that is set must match.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Selection {
     /// The name of their user.
     pub user: Option<String>,
@@ -179,7 +177,6 @@ pub struct Selection {
 
 /// What one Workflow has stored.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct StoredRun {
     /// `None` for what failed tasks have left.
     pub name: Option<String>,
@@ -303,10 +300,9 @@ mod tests {
 
     #[test]
     fn nothing_is_in_excess_below_four_fifths() {
-        let mut fullness = Fullness::default();
-        fullness.bytes = Some(Gauge { used: 700, limit: 1000 });
-        fullness.files = Gauge { used: 79, limit: 100 };
-        fullness.pieces = fullness.files;
+        let files = Gauge { used: 79, limit: 100 };
+        let bytes = Some(Gauge { used: 700, limit: 1000 });
+        let mut fullness = Fullness { bytes, files, pieces: files, ..Fullness::default() };
         assert_eq!(Amount::excess(&fullness, 99), Amount::default());
         fullness.files.used = 85;
         assert_eq!(Amount::excess(&fullness, 100), Amount { bytes: 100, files: 15 });

@@ -64,9 +64,7 @@ mod tests {
     use super::*;
 
     fn disks(used: u64) -> Fullness {
-        let mut fullness = Fullness::default();
-        fullness.bytes = Some(Gauge { used, limit: 1000 });
-        fullness
+        Fullness { bytes: Some(Gauge { used, limit: 1000 }), ..Fullness::default() }
     }
 
     #[test]

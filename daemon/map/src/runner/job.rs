@@ -144,7 +144,7 @@ impl Runner for Jobs<'_> {
         let size = spec.policy.batch.map_or(1, |size| size.of_each(tasks.len(), job::parallelism(spec)));
         let room = self.room_for(tasks.len().div_ceil(size)).await?;
         let groups = tasks.chunks(size).take(room).map(<[_]>::to_vec).collect();
-        Ok(Division { kind: Kind::Job, groups, can_await_inputs: false })
+        Ok(Division { kind: Kind::Job, groups })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {

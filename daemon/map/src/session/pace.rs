@@ -133,7 +133,7 @@ impl<'a> Pace<'a> {
         loop {
             // Before the room is read, so that an input that is stored meanwhile counts twice rather than not at all.
             let load = self.load();
-            let fullness = volume.fullness().await.ok().flatten().unwrap_or_default();
+            let fullness = volume.fullness().await.unwrap_or_default();
             let spare = window::spare(&fullness, load);
             if spare >= bytes {
                 return self.credit.set((spare - bytes, Instant::now() + ROOM_KNOWN_FOR));
@@ -178,7 +178,7 @@ impl Gate for Pace<'_> {
         self.credit.set((0, Instant::now()));
         loop {
             let before = self.ended_count();
-            let Ok(Some(fullness)) = volume.fullness().await else { return false };
+            let Ok(fullness) = volume.fullness().await else { return false };
             // One full disk may be the cause, while the sum looks fine.
             let upcoming = fullness.bytes.map_or(0, |gauge| gauge.free()).max(bytes);
             if self.evict(volume, &fullness, upcoming).await {

@@ -16,7 +16,7 @@ pub(crate) const LONG_UPLOAD: &str = "This upload will take a while. With --in-p
 
 /// `None` unless the cluster tells.
 async fn fullness(store: &dyn Store) -> Option<Fullness> {
-    store.map_volume()?.fullness().await.ok()?
+    store.map_volume()?.fullness().await.ok()
 }
 
 /// Names the limits that are near, except in the words of `said`. Returns all those warnings.

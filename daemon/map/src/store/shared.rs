@@ -3,7 +3,7 @@
 use super::interface::{Deferred, Gate, Location, Room, Store, Tree, Trees};
 use super::shortage::Shortage;
 use super::upkeep::MapVolume;
-use crate::cluster::{Api, is_unknown_parameter, reason};
+use crate::cluster::{Api, reason};
 use crate::plan::layout::RUNS;
 use crate::plan::retention::RunRecord;
 use anyhow::{Result, ensure};
@@ -135,9 +135,6 @@ impl Store for SharedVolumes<'_> {
         let mut entries = Vec::new();
         for names in names.chunks(NAMES_PER_LISTING) {
             let listed = self.0.ride_out(async || self.remote(at)?.list_named(names).await).await;
-            if is_unknown_parameter(&listed) {
-                return self.list(at, u32::MAX).await;
-            }
             entries.extend(listed?);
         }
         Ok(entries)

@@ -33,12 +33,12 @@ impl Shortage<'_> {
 
     async fn fullness(&self) -> Option<Fullness> {
         for _ in 1..ASK_TIMES {
-            match self.volume().fullness().await.ok()?? {
+            match self.volume().fullness().await.ok()? {
                 Fullness { bytes: None, .. } => sleep(ASK_EVERY).await,
                 known => return Some(known),
             }
         }
-        self.volume().fullness().await.ok()?
+        self.volume().fullness().await.ok()
     }
 
     /// Repeats a small write while room can be made for it.
@@ -114,12 +114,9 @@ mod tests {
     use std::sync::Arc;
 
     fn fullness(disks_used: u64, own: Gauge) -> Fullness {
-        let mut fullness = Fullness::default();
-        fullness.bytes = Some(Gauge { used: disks_used, limit: 1000 });
-        fullness.files = Gauge { used: 10, limit: 100 };
-        fullness.pieces = fullness.files;
-        fullness.volume = Some(own);
-        fullness
+        let files = Gauge { used: 10, limit: 100 };
+        let bytes = Some(Gauge { used: disks_used, limit: 1000 });
+        Fullness { bytes, files, pieces: files, volume: Some(own), ..Fullness::default() }
     }
 
     const SMALL_VOLUME: Gauge = Gauge { used: 100, limit: 5000 };

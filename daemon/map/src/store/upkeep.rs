@@ -3,7 +3,7 @@
 //! A remover takes a lock and then reads the pins. A run writes its pin, waits for whoever has that lock, and only then looks at
 //! what the volume has. So either the remover sees the pin, or the run sees what is gone.
 
-use crate::cluster::{Lock, is_unknown_parameter, names, reason};
+use crate::cluster::{Lock, names, reason};
 use crate::plan::is_digest;
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, ORIGINS, PIN, PINS, REFERENCES, RUNS, SURVEYS, TASKS};
 use crate::plan::retention::{self, Amount, Pin, Selection, StoredRun, Unit};
@@ -34,7 +34,6 @@ pub struct MapVolume<'a> {
 
 /// What was pruned, or would be.
 #[derive(Clone, Copy, Debug, Default, serde::Serialize)]
-#[non_exhaustive]
 pub struct Pruned {
     /// What goes.
     pub removed: Amount,
@@ -74,10 +73,8 @@ impl<'a> MapVolume<'a> {
             .join(path_of(path)))
     }
 
-    /// `None` from release 0.3.0, which does not tell.
-    pub(crate) async fn fullness(&self) -> Result<Option<Fullness>> {
-        let answer = self.at("")?.fullness().await;
-        if is_unknown_parameter(&answer) { Ok(None) } else { answer.map(Some) }
+    pub(crate) async fn fullness(&self) -> Result<Fullness> {
+        self.at("")?.fullness().await
     }
 
     async fn list(&self, directory: &str, depth: u32) -> Result<Vec<Entry>> {

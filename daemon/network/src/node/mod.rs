@@ -75,12 +75,9 @@ impl Network {
 
     /// Fails only if this daemon can never have a pod network; the error says what is missing, and how to provide it.
     /// Any other failure is an [outage](Self::outage), and is retried.
-    pub async fn start(config: Config) -> Result<Self, String> {
-        Self::start_with(config, Confinement::Unconfined).await
-    }
-
-    /// As [`Network::start`]. A confined node publishes no ports, and keeps pods away from its machine's.
-    pub async fn start_with(config: Config, confinement: Confinement) -> Result<Self, String> {
+    ///
+    /// A confined node publishes no ports, and keeps pods away from its machine's.
+    pub async fn start(config: Config, confinement: Confinement) -> Result<Self, String> {
         let unsupported = match support::check().await {
             Ok(()) => None,
             Err(Lack::Transient(why)) => Some(why),

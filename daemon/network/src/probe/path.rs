@@ -29,7 +29,6 @@ pub enum Target {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Probe {
     pub target: Target,
     pub is_reached: bool,

@@ -2,7 +2,7 @@
 
 use crate::app::sharing::Availability;
 use crate::node::logind::{self, Inhibitor, Lock, Session, Sessions};
-use crate::owner::OwnerState;
+use crate::node::owner::OwnerState;
 use gaggle_common::ticks;
 use gaggle_sched::scheduler::sleep::is_unneeded;
 use gaggle_sched::state::View;

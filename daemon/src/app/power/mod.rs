@@ -7,7 +7,7 @@ pub(super) use suspend::AfterSuspend;
 
 use super::sharing::Availability;
 use crate::node::logind::{self, Inhibitor, Lock, Signal, Signals};
-use crate::owner::OwnerState;
+use crate::node::owner::OwnerState;
 use gaggle_common::tasks::supervised;
 use gaggle_sched::state::View;
 use std::convert::Infallible;

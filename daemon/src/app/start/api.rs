@@ -3,22 +3,22 @@
 use super::Setup;
 use super::cluster::Cluster;
 use super::workloads::Workloads;
-use crate::api::{self, ApiState};
 use crate::app::unused::MarkUsed;
 use crate::app::watches::{derived, lasting_quorum};
 use crate::app::{Milestone, workflows};
 use crate::control::{self, ControlState, LeaveRequest};
-use crate::datadir::{remove_if_present, write_atomically};
-use crate::flock::NodeKind;
 use crate::invitation::invitee::Receipt;
-use crate::kubeconfig;
+use crate::node::datadir::{remove_if_present, write_atomically};
 use crate::node::firewall;
-use crate::options::admin_kubeconfig;
-use crate::pki::{Authority, ServerCertificate};
+use crate::node::kubeconfig;
+use crate::node::options::NodeKind;
+use crate::node::options::admin_kubeconfig;
+use crate::node::pki::{Authority, ServerCertificate};
 use crate::remote::checkup::Checkup;
-use crate::tokens::AdminToken;
 use anyhow::Context;
 use axum::{Extension, Router};
+use gaggle_api::ApiState;
+use gaggle_api::tokens::AdminToken;
 use gaggle_common::tasks;
 use gaggle_sched::confinement::Confinement;
 use std::net::SocketAddr;
@@ -71,7 +71,7 @@ impl Endpoint {
         let data_dir = &setup.options.data_dir;
         let state = ApiState {
             view: view.clone(),
-            kinds: api::kinds::Kinds::new(view.clone()),
+            kinds: gaggle_model::kinds::Kinds::new(view.clone()),
             propose: Arc::new(MarkUsed::new(flock.propose.clone(), data_dir)),
             documents: Arc::new(cluster.start_documents()),
             images: Arc::new(workloads.agent.clone()),
@@ -84,16 +84,16 @@ impl Endpoint {
         let (leave_sender, leave) = mpsc::channel(1);
         let own = own_routes(setup, cluster, workloads, address, leave_sender);
         let status = flock.status.clone();
-        let majority = api::MajorityConnected(derived(flock.status.clone(), |status| status.gathered));
+        let majority = gaggle_api::MajorityConnected(derived(flock.status.clone(), |status| status.gathered));
         let leaving = CancellationToken::new();
         let router =
-            api::router_with(state.clone(), own, move |page| control::measure(&status.borrow(), page))
+            gaggle_api::router(state.clone(), own, move |page| control::measure(&status.borrow(), page))
                 .layer(Extension(majority))
                 .layer(axum::middleware::from_fn_with_state(leaving.clone(), control::refuse_writes));
-        tokio::task::spawn_blocking(api::schema::warm);
+        tokio::task::spawn_blocking(gaggle_model::schema::warm);
 
         let autoscalers =
-            api::autoscale::autoscale_forever(state.clone(), flock.lead.clone(), flock.paused.clone());
+            gaggle_api::autoscale::autoscale_forever(state.clone(), flock.lead.clone(), flock.paused.clone());
         tasks::spawn_forever("autoscalers", autoscalers);
         let stop = CancellationToken::new();
         let router = workflows::start(
@@ -101,8 +101,8 @@ impl Endpoint {
             router,
             flock.lead.clone(),
             workloads.network.network.as_ref().map(gaggle_network::Network::pods),
-            setup.more.workflow_loopback,
-            ((!setup.more.is_private).then_some(address.ip()), certificate.tls_config()),
+            setup.options.workflow_loopback,
+            ((!setup.options.is_private).then_some(address.ip()), certificate.tls_config()),
             stop.clone(),
         );
 
@@ -110,9 +110,9 @@ impl Endpoint {
         let admin =
             kubeconfig::render(&certificate, &AdminToken::of(setup.key), &url, &setup.key.cluster_id());
         write_atomically(&admin_kubeconfig(data_dir), admin.as_bytes())?;
-        let file = gaggle_client::account_kubeconfig(data_dir);
+        let file = gaggle_client_base::choice::account_kubeconfig(data_dir);
         match Receipt::read(data_dir)?.and_then(|receipt| receipt.account) {
-            Some(account) if setup.more.kind == NodeKind::Guest => {
+            Some(account) if setup.options.kind == NodeKind::Guest => {
                 let text = kubeconfig::render_account(&certificate, &account, &url, &setup.key.cluster_id());
                 write_atomically(&file, text.as_bytes())?;
                 let name = account.name;
@@ -122,8 +122,10 @@ impl Endpoint {
             }
             _ => remove_if_present(&file)?,
         }
-        let task =
-            tasks::spawn("API server", api::serve(listener, certificate.tls_config(), router, stop.clone()));
+        let task = tasks::spawn(
+            "API server",
+            gaggle_api::serve(listener, certificate.tls_config(), router, stop.clone()),
+        );
         Ok(Server { port: address.port(), certificate, leave, leaving, stop, task })
     }
 }
@@ -165,8 +167,8 @@ fn own_routes(
             data_port.port(),
         )))
         .layer(Extension(workloads.images.clone()))
-        .layer(Extension(control::NetworkStatus { tcp_ports, problems }));
-    match setup.more.confinement {
+        .layer(Extension(control::NetworkStatus { tcp_ports, transport: transport.clone(), problems }));
+    match setup.options.confinement {
         Confinement::Confined => routes.route_layer(axum::middleware::from_fn(control::owner_only)),
         Confinement::Unconfined => routes,
     }

@@ -9,8 +9,8 @@ use crate::invitation::Host;
 use crate::rekey::notices::Notices;
 use crate::rekey::{Rekey, set_aside, watch_other_keys};
 use crate::remote::data_port::DataPort;
-use crate::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
 use anyhow::Context;
+use gaggle_api::tokens::{AdminToken, Revocations, SigningKey, TokenKeeper};
 use gaggle_common::tasks::{spawn, spawn_forever, supervised};
 use gaggle_gossip::intent::{Intent, KubernetesLists};
 use gaggle_gossip::membership::{Membership, MembershipConfig};
@@ -43,14 +43,14 @@ pub struct Cluster {
 impl Cluster {
     /// Also returns the receiving end of `events`.
     pub async fn start(setup: &Setup<'_>) -> anyhow::Result<(Self, mpsc::Receiver<Note>)> {
-        let Setup { options, more, dir, key, started_ms, report, .. } = *setup;
+        let Setup { options, dir, key, started_ms, report, .. } = *setup;
         let threads = Threads::start()?;
         let notices = Notices::read(&options.data_dir)?;
         let transport = start_transport(setup, &threads)?;
         transport.publish_rekey_notices(notices.to_bytes());
         let seed = key.derive("data port authority");
         let data_port =
-            DataPort::start(transport.clone(), &seed, options.listen.ip(), more.data_port).await?;
+            DataPort::start(transport.clone(), &seed, options.listen.ip(), options.data_port).await?;
         tracing::info!(peer = %transport.local(), "node key loaded");
         report(Milestone::Step(format!("starting node {} in cluster {}", options.name, key.cluster_id())));
         let membership = Membership::start(transport.clone(), started_ms, MembershipConfig::lan());
@@ -63,13 +63,13 @@ impl Cluster {
             raft: dir.path("raft"),
             view: dir.path("view"),
             word: dir.path("word"),
-            started_ms,
+            kind: options.kind,
             autonomy: options.autonomy.map(|autonomy| autonomy.0),
             voters: options.voters.0,
             notes: events.clone(),
         };
-        let flock = Flock::start_as(
-            (more.kind, threads.runtimes.clone()),
+        let flock = Flock::start(
+            threads.runtimes.clone(),
             config,
             transport.clone(),
             membership.clone(),
@@ -139,7 +139,7 @@ impl Cluster {
         if let Some(invitees) = transport.take_invitees() {
             let host = Host {
                 key: setup.key.clone(),
-                kind: setup.more.kind,
+                kind: setup.options.kind,
                 data_dir: setup.options.data_dir.clone(),
                 view: view.clone(),
                 flock: flock.clone(),
@@ -151,13 +151,8 @@ impl Cluster {
         let evictions =
             flock::bring_forever(view.clone(), propose.clone(), membership.members(), status.clone(), record);
         spawn_forever("eviction records", evictions);
-        let adopt = flock::adopt_pausable(
-            view.clone(),
-            intent.clone(),
-            propose.clone(),
-            lead.clone(),
-            paused.clone(),
-        );
+        let adopt =
+            flock::adopt_forever(view.clone(), intent.clone(), propose.clone(), lead.clone(), paused.clone());
         spawn_forever("offline writes", adopt);
         let restate = flock::restate_forever(view.clone(), intent.clone(), propose.clone(), lead.clone());
         spawn_forever("history of Secrets", restate);
@@ -171,7 +166,7 @@ impl Cluster {
         let more = || workflows::controllers().into_iter().chain(gaggle_network::controllers()).collect();
         spawn_forever(
             "controllers",
-            runner::run_pausable(view.clone(), propose.clone(), inputs, paused.clone(), more),
+            runner::run(view.clone(), propose.clone(), inputs, paused.clone(), more),
         );
     }
 }
@@ -182,7 +177,7 @@ fn start_transport(setup: &Setup<'_>, threads: &Threads) -> anyhow::Result<Trans
         listen: vec![options.listen],
         peers: options.peers.iter().map(ToString::to_string).collect(),
         remembered: dir.remembered().peers,
-        mdns: !setup.more.is_private,
+        mdns: !setup.options.is_private,
     };
     let _on_its_thread = threads.runtimes.gossip.enter();
     Transport::start(config, key, dir.node_key()?).with_context(|| {

@@ -6,13 +6,13 @@ mod workloads;
 
 use super::facts::Offer;
 use super::power::Power;
-use super::{Daemon, Milestone, MoreOptions, storage};
-use crate::datadir::DataDir;
-use crate::flock::NodeKind;
+use super::{Daemon, Milestone, storage};
 use crate::guard::Guard;
+use crate::node::datadir::DataDir;
 use crate::node::keys;
-use crate::options::UpOptions;
-use crate::owner;
+use crate::node::options::NodeKind;
+use crate::node::options::UpOptions;
+use crate::node::owner;
 use cluster::Cluster;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_sched::confinement::CONFINED_LABEL;
@@ -28,7 +28,6 @@ const CONFINED: &str =
 /// What every subsystem starts from.
 struct Setup<'a> {
     options: &'a UpOptions,
-    more: MoreOptions,
     dir: &'a DataDir,
     key: &'a ClusterKey,
     /// See [`crate::node::keys::label`].
@@ -46,7 +45,6 @@ impl Setup<'_> {
 impl Daemon {
     pub(super) async fn start(
         options: UpOptions,
-        more: MoreOptions,
         dir: DataDir,
         key: ClusterKey,
         guard: Guard,
@@ -54,7 +52,7 @@ impl Daemon {
     ) -> anyhow::Result<Self> {
         let started_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64);
         let label = &keys::label(&options.data_dir, &key)?;
-        let setup = Setup { options: &options, more, dir: &dir, key: &key, label, started_ms, report };
+        let setup = Setup { options: &options, dir: &dir, key: &key, label, started_ms, report };
 
         // Bind what can fail before other nodes hear of this one.
         let endpoint = api::Endpoint::bind(&setup)?;
@@ -73,11 +71,11 @@ impl Daemon {
 
         let mut offer = Offer::new(&options, started_ms, api.port);
         offer.labels.extend(storage::labels(|problem| report(Milestone::Problem(problem))));
-        offer.labels.extend((more.kind == NodeKind::Guest).then(|| (GUEST_LABEL.into(), "true".into())));
+        offer.labels.extend((options.kind == NodeKind::Guest).then(|| (GUEST_LABEL.into(), "true".into())));
         offer
             .labels
             .extend(options.memory.is_none().then(|| (DEFAULT_MEMORY_CAP_LABEL.into(), "true".into())));
-        if more.confinement.is_confined() {
+        if options.confinement.is_confined() {
             offer.labels.insert(CONFINED_LABEL.into(), "true".into());
             report(Milestone::Step(CONFINED.into()));
         }
@@ -101,8 +99,6 @@ impl Daemon {
             network: workloads.network,
             owner,
             power,
-            sleep_after: more.sleep_after,
-            is_private: more.is_private,
             availability: workloads.availability,
             sleep_request: watch::Sender::default(),
             offer: watch::Sender::new(offer),

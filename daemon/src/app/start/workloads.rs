@@ -3,14 +3,14 @@
 use super::Setup;
 use super::api::Endpoint;
 use super::cluster::Cluster;
-use crate::agent::engine::{Caps, Processes};
-use crate::agent::{Agent, AgentConfig, ApiPlace};
 use crate::app::watches::derived;
 use crate::app::{Milestone, network, notes, sharing, sleep, storage};
 use crate::control;
 use crate::guard::{Guard, agent_dir};
 use crate::remote::{self, ClusterImages, FlockPods};
 use axum::Router;
+use gaggle_agent::engine::{Caps, Processes};
+use gaggle_agent::{Agent, AgentConfig, ApiPlace};
 use gaggle_common::tasks::spawn_forever;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -33,18 +33,17 @@ impl Workloads {
         api: &Endpoint,
         guard: &Guard,
     ) -> anyhow::Result<Self> {
-        let Setup { options, more, dir, label, .. } = *setup;
+        let Setup { options, dir, .. } = *setup;
         let Cluster { transport, data_port, membership, view, flock, events, .. } = cluster;
         let node = setup.node();
         let peer = transport.local().to_string();
 
         let own = (transport.local(), api.address);
-        let network = if more.is_private {
+        let network = if options.is_private {
             network::Service::absent()
         } else {
             let events = events.clone();
-            network::Service::start(options, more.confinement, own, view, membership, data_port, events)
-                .await?
+            network::Service::start(options, own, view, membership, data_port, events).await?
         };
         if network.network.as_ref().is_none_or(|network| network.outage().is_some()) {
             let problems = network.problems.borrow().clone();
@@ -58,28 +57,21 @@ impl Workloads {
             membership: membership.clone(),
             data_port: data_port.clone(),
         };
-        let caps = Caps {
-            cluster: label.to_owned(),
-            cpu_millis: options.cpu.map(|cpu| cpu.0),
-            memory_bytes: options.memory.map(|memory| memory.0),
-        };
         let pause = control::pause::PauseState::load(node.clone(), dir.path("pause.json"));
-        let processes = match more.caps_processes {
-            Some(true) | None => Processes::Capped,
-            Some(false) => Processes::Unlimited,
+        let dependencies = gaggle_agent::Dependencies {
+            view: view.clone(),
+            current: derived(flock.status.clone(), |status| status.current),
+            heard: guard.pass_on(flock.led.clone()).await,
+            propose: flock.propose_for_agent(),
+            peers: Arc::new(images.clone()),
+            tokens: cluster.tokens.clone(),
+            storage: Some(mounts.clone()),
+            network: network.network.as_ref().map(gaggle_network::Network::pods),
         };
-        let agent = Agent::start_with_limits(
-            (agent_config(setup, api), Some(caps), more.confinement, processes),
-            view.clone(),
-            (derived(flock.status.clone(), |status| status.current), guard.pass_on(flock.led.clone()).await),
-            flock.propose_for_agent(),
-            Arc::new(images.clone()),
-            cluster.tokens.clone(),
-            (Some(mounts.clone()), network.network.as_ref().map(gaggle_network::Network::pods)),
-        );
+        let agent = Agent::start(agent_config(setup, api), dependencies);
         agent.identify(peer);
-        agent.set_workflow_loopback(more.workflow_loopback);
-        let policy = (more.share, more.sleep_after.is_some());
+        agent.set_workflow_loopback(options.workflow_loopback);
+        let policy = (options.share, options.sleep_after.is_some());
         let availability = sharing::watch(policy, pause.pause.subscribe(), agent.clone()).await;
         images.serve(agent.clone())?;
 
@@ -102,7 +94,6 @@ impl Workloads {
         let agent = &self.agent;
         spawn_forever("log server", remote::serve_logs(transport.clone(), agent.clone()));
         spawn_forever("stream server", remote::serve_streams(transport.clone(), agent.clone()));
-        spawn_forever("older image server", remote::serve_images(transport.clone(), agent.clone()));
         spawn_forever("usage server", remote::serve_usage(transport.clone(), agent.clone()));
         spawn_forever("totals server", remote::serve_totals(transport.clone(), agent.clone()));
         spawn_forever("waking for pods", sleep::wake_neighbours_forever(view.clone(), setup.node()));
@@ -123,7 +114,14 @@ impl Workloads {
 fn agent_config(setup: &Setup<'_>, api: &Endpoint) -> AgentConfig {
     let authority_pem = api.certificate.authority().certificate_pem().into();
     AgentConfig {
-        is_personal: setup.more.is_private,
+        caps: Some(Caps {
+            cluster: setup.label.to_owned(),
+            cpu_millis: setup.options.cpu.map(|cpu| cpu.0),
+            memory_bytes: setup.options.memory.map(|memory| memory.0),
+        }),
+        processes: if setup.options.caps_processes { Processes::Capped } else { Processes::Unlimited },
+        confinement: setup.options.confinement,
+        is_personal: setup.options.is_private,
         node: setup.node(),
         cluster: setup.label.to_owned(),
         docker_host: Some(setup.options.docker_host.to_string()),

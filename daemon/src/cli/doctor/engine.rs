@@ -1,8 +1,8 @@
 //! The engine check: a container with a mount from the data directory and resource limits, as every pod has.
 
 use super::{Finding, machine};
-use crate::agent::engine::{ContainerSpec, Docker, Engine, EngineError, Mount, PAUSE_IMAGE, RunState};
-use crate::options::UpOptions;
+use crate::node::options::UpOptions;
+use gaggle_agent::engine::{ContainerSpec, Docker, Engine, EngineError, Mount, PAUSE_IMAGE, RunState};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 

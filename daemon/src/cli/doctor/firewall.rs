@@ -3,7 +3,7 @@
 use super::{Finding, Verdict};
 use crate::cli::{Cli, Command, saved_options};
 use crate::node::firewall;
-use crate::options::UpOptions;
+use crate::node::options::UpOptions;
 use crate::remote::data_port::DEFAULT_DATA_PORT;
 use clap::Parser;
 use gaggle_network::desktop_firewall;

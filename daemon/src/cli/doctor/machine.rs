@@ -1,7 +1,7 @@
 //! Checks of the kernel, disk, clock and ports of this machine.
 
 use super::{Finding, Verdict};
-use crate::options::UpOptions;
+use crate::node::options::UpOptions;
 use k8s_openapi::jiff::Timestamp;
 use nix::libc;
 use std::fs::File;

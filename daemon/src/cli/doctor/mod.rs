@@ -9,13 +9,13 @@ mod pods;
 pub(super) use engine::connect as connect_to_engine;
 
 use super::{Place, saved_options, say};
-use crate::datadir::peek_remembered;
+use crate::node::datadir::peek_remembered;
 use crate::node::firewall::PROBLEM_PREFIX;
-use crate::options::{ROOT_DATA_DIR, UpOptions};
+use crate::node::options::{ROOT_DATA_DIR, UpOptions};
 use crate::remote::checkup::Peer;
-use gaggle_base::health::StorageReport;
-use gaggle_client::connection::{Connection, JSON};
-use gaggle_client::failure::{AlreadyReported, Usage};
+use gaggle_base::health::Health;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::{AlreadyReported, Usage};
 use serde_json::Value;
 use std::path::Path;
 
@@ -32,7 +32,7 @@ use std::path::Path;
 pub struct DoctorArgs {
     /// Also check this node (may be repeated)
     #[arg(long = "peer", value_name = "HOST[:PORT]")]
-    peers: Vec<crate::options::PeerAddress>,
+    peers: Vec<crate::node::options::PeerAddress>,
 }
 
 const EXAMPLES: &str = "\
@@ -108,7 +108,7 @@ pub async fn run(place: &Place, args: DoctorArgs) -> anyhow::Result<()> {
     Err(AlreadyReported.into())
 }
 
-/// The daemon's status and its peers. An older daemon lists no peers.
+/// The daemon's status and its peers.
 async fn ask_daemon(place: &Place) -> Option<(Value, Vec<Peer>)> {
     let connection = Connection::open(place).await.ok()?;
     let status = connection.get("/gaggle/v1/status", JSON).await.ok()?;
@@ -120,7 +120,7 @@ async fn ask_daemon(place: &Place) -> Option<(Value, Vec<Peer>)> {
 async fn volumes(place: &Place) -> Vec<Finding> {
     let Ok(connection) = Connection::open(place).await else { return Vec::new() };
     let answer = connection.get("/gaggle/v1/storage", JSON).await.unwrap_or_default();
-    let report: StorageReport = serde_json::from_value(answer).unwrap_or_default();
+    let report: Health = serde_json::from_value(answer).unwrap_or_default();
     report.fullness.warnings.into_iter().map(|warning| Verdict::Warn.on("volumes", warning)).collect()
 }
 

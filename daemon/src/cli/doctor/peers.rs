@@ -5,9 +5,9 @@
 
 use super::machine::SYNCHRONISE;
 use super::{Finding, Verdict};
-use crate::datadir::{peek_key, peek_remembered};
+use crate::node::datadir::{peek_key, peek_remembered};
 use crate::node::firewall;
-use crate::options::{DEFAULT_API_PORT, DEFAULT_PEER_PORT, UpOptions};
+use crate::node::options::{DEFAULT_API_PORT, DEFAULT_PEER_PORT, UpOptions};
 use crate::remote::checkup::Peer;
 use crate::remote::data_port::DEFAULT_DATA_PORT;
 use futures::StreamExt;

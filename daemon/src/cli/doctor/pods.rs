@@ -4,7 +4,7 @@ use super::{Finding, Verdict};
 use crate::cli::Place;
 use crate::control::path_check;
 use axum::http::Method;
-use gaggle_client::connection::{Connection, JSON};
+use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_network::{Probe, Target};
 use serde_json::Value;
 

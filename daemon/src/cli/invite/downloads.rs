@@ -7,7 +7,7 @@ use axum::extract::{Path as UrlPath, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use gaggle_client::failure::Usage;
+use gaggle_client_base::failure::Usage;
 use rand::seq::IndexedRandom;
 use std::collections::BTreeMap;
 use std::io;

@@ -5,15 +5,15 @@ mod downloads;
 mod slide;
 
 use super::{Place, saved_options, say};
-use crate::datadir::{peek_key, peek_remembered};
 use crate::invitation::AccountTerms;
-use crate::options::{DEFAULT_PEER_PORT, PeerAddress, UpOptions};
+use crate::node::datadir::{peek_key, peek_remembered};
+use crate::node::options::{DEFAULT_PEER_PORT, PeerAddress, UpOptions};
 use anyhow::{Context, ensure};
 use codes::Invitations;
 use downloads::Downloads;
 use gaggle_client::attendees::{self, AttendeeArgs};
-use gaggle_client::connection::{Connection, JSON};
-use gaggle_client::failure::Usage;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::Usage;
 use gaggle_gossip::identity::ClusterKey;
 use gaggle_sched::confinement::CONFINED_LABEL;
 use gaggle_sched::controller::node::GUEST_LABEL;
@@ -108,7 +108,7 @@ pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
         port => format!("{host}:{port}"),
     };
     let lifetime = args.attendees.lifetime();
-    gaggle_client::make_stdout_private()?;
+    gaggle_client_base::platform::make_stdout_private()?;
     if args.host {
         let code = invitations()?.create(lifetime, args.uses.unwrap_or(1), None).await?;
         say(&format!("sudo gaggle up --service --peer {} --invitation {}", quote(&peer), *code.expose()));

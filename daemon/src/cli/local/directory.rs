@@ -3,7 +3,7 @@
 //! The kernel releases a lock when its process ends, so a killed command or node needs no cleanup.
 
 use anyhow::{Context, Result, bail, ensure};
-use gaggle_client::failure::Usage;
+use gaggle_client_base::failure::Usage;
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};

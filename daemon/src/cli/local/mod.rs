@@ -6,12 +6,15 @@
 mod directory;
 pub mod node;
 
-use crate::options::admin_kubeconfig;
+use crate::node::options::admin_kubeconfig;
 use anyhow::{Context, Result, anyhow, bail};
 use directory::{Directory, Hold};
-use gaggle_client::failure::Usage;
+use gaggle_client::Command;
 use gaggle_client::program::run_client;
-use gaggle_client::{Command, MapArgs, Place, as_process_user};
+use gaggle_client_base::Place;
+use gaggle_client_base::failure::Usage;
+use gaggle_client_base::platform::as_process_user;
+use gaggle_map::MapArgs;
 use node::Message;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;

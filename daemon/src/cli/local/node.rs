@@ -1,11 +1,12 @@
 //! The private node's process: the daemon, with ports only on loopback, and no pod network.
 
 use super::directory::Directory;
-use crate::app::{self, Milestone, MoreOptions};
+use crate::app::{self, Milestone};
 use crate::cli::doctor;
-use crate::options::{DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, UpOptions, Voters, WeakPhrase};
+use crate::node::options::{DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, UpOptions, Voters, WeakPhrase};
 use anyhow::{Context, Result, anyhow};
-use gaggle_client::{Place, Runs};
+use gaggle_client_base::Place;
+use gaggle_map::Runs;
 use nix::sys::signal::{Signal, raise};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -61,9 +62,8 @@ async fn serve(path: &Path) -> Result<()> {
             Message::Warning(line).send();
         }
     };
-    let more = MoreOptions { data_port: Some(0), is_private: true, ..MoreOptions::default() };
     tokio::select! {
-        ended = app::run_with(options, more, report) => ended,
+        ended = app::run(options, report) => ended,
         Err(error) = attend(directory, &ready) => Err(error),
     }
 }
@@ -86,6 +86,16 @@ fn options(path: &Path) -> Result<UpOptions> {
         max_pods: DEFAULT_MAX_PODS,
         voters: Voters(1),
         autonomy: None,
+        data_port: Some(0),
+        share: Default::default(),
+        sleep_after: None,
+        kind: Default::default(),
+        confinement: Default::default(),
+        workflow_loopback: Default::default(),
+        replaces_passphrase: false,
+        has_invitation: false,
+        caps_processes: true,
+        is_private: true,
     })
 }
 

@@ -4,13 +4,13 @@ mod objects;
 mod recipients;
 
 use super::{Place, hand_over, prompt, say};
-use crate::datadir::{peek_key, peek_remembered};
+use crate::node::datadir::{peek_key, peek_remembered};
 use crate::node::keys;
 use crate::rekey::{COMMIT_PATH, PREPARE_PATH, Plan};
 use anyhow::{Context, Result, bail, ensure};
 use axum::http::Method;
-use gaggle_client::connection::{Connection, JSON, RequestError};
-use gaggle_client::failure::Usage;
+use gaggle_client_base::connection::{Connection, JSON, RequestError};
+use gaggle_client_base::failure::Usage;
 use gaggle_gossip::identity::{ClusterKey, Phrase, Strength, spellings};
 use recipients::{Guests, Status};
 use serde_json::Value;
@@ -84,7 +84,6 @@ pub async fn run(place: &Place, args: RekeyArgs) -> Result<()> {
         Usage("the cluster has or had this passphrase, so its credentials would work: choose another".into())
     );
 
-    recipients::require_release(&connection).await?;
     let guests = if args.hosts_only { Guests::LeftOut } else { Guests::Included };
     let (recipients, listing) =
         Status::fetch(&connection).await?.choose(&peek_remembered(dir).name, guests)?;

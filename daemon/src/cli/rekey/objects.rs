@@ -1,10 +1,10 @@
 //! The objects that hold something of the old key: copies of the certificate authority, and tokens in Secrets.
 
-use crate::pki::Authority;
-use crate::tokens::SigningKey;
+use crate::node::pki::Authority;
 use anyhow::Result;
 use axum::http::Method;
-use gaggle_client::connection::{Connection, JSON};
+use gaggle_api::tokens::SigningKey;
+use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_gossip::identity::ClusterKey;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;

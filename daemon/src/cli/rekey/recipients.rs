@@ -3,14 +3,10 @@
 use crate::control::{NodeStatus, StatusReport};
 use crate::rekey::Recipient;
 use anyhow::{Result, ensure};
-use gaggle_client::connection::{Connection, JSON};
-use gaggle_client::failure::Usage;
+use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::failure::Usage;
 use gaggle_sched::controller::node::SWITCHED_OFF;
-use gaggle_sched::storage::FEATURES_LABEL;
 use serde::Deserialize;
-
-/// The value of [`FEATURES_LABEL`] in the first release that can change its key.
-const FIRST_FEATURES: u32 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Guests {
@@ -29,18 +25,6 @@ pub struct Status {
 /// Gossip shows a node as alive for a moment after it has switched off.
 fn is_on(node: &NodeStatus) -> bool {
     !matches!(node.role.as_str(), "gone" | "off") && node.problem != SWITCHED_OFF
-}
-
-/// Also of the nodes that are off, which could not rejoin.
-pub async fn require_release(connection: &Connection) -> Result<()> {
-    let nodes = connection.get("/api/v1/nodes", JSON).await?;
-    let all = nodes["items"].as_array().into_iter().flatten().map(|node| &node["metadata"]);
-    let older = all.filter(|node| {
-        node["labels"][FEATURES_LABEL].as_str().and_then(|text| text.parse().ok()) < Some(FIRST_FEATURES)
-    });
-    let older = Vec::from_iter(older.filter_map(|node| node["name"].as_str())).join(", ");
-    ensure!(older.is_empty(), "a node cannot change its key before release 0.4: upgrade or evict {older}");
-    Ok(())
 }
 
 impl Status {

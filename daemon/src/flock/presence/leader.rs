@@ -5,10 +5,10 @@
 
 use super::arrivals::Arrivals;
 use super::{Answer, LeaseAsk, PRESENCE, Promises, Request, ask};
-use crate::boottime::boottime_ms;
 use crate::flock::rpc::Rpc;
 use crate::flock::tell::Tell;
 use crate::flock::{Runtimes, roster};
+use gaggle_base::boottime::boottime_ms;
 use gaggle_common::{tasks, ticks};
 use gaggle_gossip::PeerId;
 use gaggle_gossip::identity::peer_text;

@@ -73,7 +73,6 @@ pub(super) enum Answer {
     Lease {
         noted: Revision,
         /// The node holds results that it has yet to merge.
-        #[serde(default)]
         merging: bool,
     },
     NoLease(NoLease),

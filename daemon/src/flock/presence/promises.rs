@@ -1,9 +1,9 @@
 //! What this node promised, and to whom: written down before it is said.
 
 use super::{Answer, LeaseAsk, position_in};
-use crate::boottime::boottime_ms;
 use crate::flock::FlockStatus;
 use crate::flock::carry_over::CarryOver;
+use gaggle_base::boottime::boottime_ms;
 use gaggle_gossip::PeerId;
 use gaggle_sched::controller::node;
 use gaggle_sched::electorate::founding::{self, Ask, NoPledge, Position};

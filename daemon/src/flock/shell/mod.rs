@@ -21,9 +21,9 @@ use super::raft_net::{Invitation, RaftNetwork};
 use super::rpc::Rpc;
 use super::tell::{Begun, Tell};
 use super::{FlockStatus, NodeKind};
-use crate::boottime::boottime_ms;
 use following::Following;
 use founding::Founding;
+use gaggle_base::boottime::boottime_ms;
 use gaggle_common::ticks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::identity::peer_text;
@@ -324,8 +324,12 @@ impl Shell {
     /// Whether this new node is about to hear of more peers. On busy machines a handshake outlasts the usual wait for
     /// them, and many nodes would each bootstrap a group.
     fn expects_peers(&self, members: &[Member]) -> bool {
-        if self.of.borrow().is_some() || self.started.elapsed() >= MAX_DISCOVERY {
+        if self.of.borrow().is_some() {
             return false;
+        } else if self.started.elapsed() >= MAX_DISCOVERY {
+            // An outdated node has a group, which this one joins once that is upgraded.
+            let outdated = self.transport.outdated().borrow().clone();
+            return self.transport.connected().borrow().keys().any(|peer| outdated.contains_key(peer));
         }
         let is_heard = |peer: &PeerId| members.iter().any(|member| member.peer == *peer && member.alive);
         self.transport.is_discovering() || !self.transport.connected().borrow().keys().all(is_heard)
@@ -334,9 +338,6 @@ impl Shell {
     async fn tick(&mut self, members: &[Member]) {
         self.observe(members);
         let is_guest = self.kind == NodeKind::Guest;
-        if is_guest && self.avoids_older_leader(members) {
-            return self.publish();
-        }
         match self.decide(members) {
             Decision::Found { .. } if is_guest => self.why = guest::NO_HOST.into(),
             Decision::Stay => self.why.clear(),

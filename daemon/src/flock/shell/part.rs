@@ -1,10 +1,10 @@
 //! This node's part in the electorate: founding, being invited, being voted out, failing.
 
 use super::{STALE, Shell, millis};
-use crate::flock::NodeKind;
 use crate::flock::presence::position_in;
 use crate::flock::raft_net::RaftNetwork;
 use crate::flock::{FlockConfig, orphans};
+use crate::node::options::NodeKind;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::identity::peer_text;
 use gaggle_sched::electorate::{Own, Tenure, TenureRules, Theirs};

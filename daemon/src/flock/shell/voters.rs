@@ -1,6 +1,5 @@
 //! What the leader does about who votes.
 
-use super::guest::ignores_guests;
 use super::{Shell, is_guest, millis};
 use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
@@ -11,7 +10,6 @@ use gaggle_sched::controller::node;
 use gaggle_sched::electorate::{self, Candidate, Need, Steadiness, SteadinessRules, VoterRules};
 use gaggle_sched::raft::{self, Role};
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -123,11 +121,9 @@ impl Shell {
 
     /// The hosts that may get a vote: they have connections to the voters and to each other.
     fn spares(&self, members: &[Member], voters: &BTreeSet<String>) -> Vec<PeerId> {
-        let has_guests = members.iter().any(is_guest);
         let fit = members.iter().filter(|member| stays(member) && is_host(member));
-        let (voting, mut others): (Vec<&Member>, Vec<_>) =
+        let (voting, others): (Vec<&Member>, Vec<_>) =
             fit.partition(|member| voters.contains(&peer_text(member.peer)));
-        others.retain(|member| !has_guests || !ignores_guests(member));
         let peers = |members: Vec<&Member>| members.iter().map(|member| member.peer).collect::<Vec<_>>();
         self.membership.topology().extend_clique(&peers(voting), peers(others))
     }
@@ -138,12 +134,10 @@ impl Shell {
     }
 }
 
-/// Gossip tells of a missing link only after seconds, so the node itself is asked. An older release cannot say.
+/// Gossip tells of a missing link only after seconds, so the node itself is asked.
 async fn is_linked_to_all(transport: &Transport, peer: PeerId, others: &[PeerId]) -> bool {
-    match transport.neighbours_of(peer).await {
-        Ok(neighbours) => others.iter().all(|other| *other == peer || neighbours.contains(other)),
-        Err(error) => error.kind() == ErrorKind::Unsupported,
-    }
+    let neighbours = transport.neighbours_of(peer).await;
+    neighbours.is_ok_and(|linked| others.iter().all(|other| *other == peer || linked.contains(other)))
 }
 
 /// A node that has not said what it is may be a guest.

@@ -1,7 +1,7 @@
 //! How the flock decides: who votes at most, and when less than half go on.
 
 use super::OptionError;
-use gaggle_client::duration;
+use gaggle_client_base::duration;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;

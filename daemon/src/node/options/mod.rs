@@ -114,7 +114,7 @@ impl fmt::Debug for Phrase {
 pub enum WeakPhrase {
     #[default]
     Refuse,
-    /// `--force-weak-phrase`: for trials on one's own machine.
+    /// `--force-weak-passphrase`: for trials on one's own machine.
     Allow,
 }
 
@@ -275,6 +275,16 @@ impl Surroundings {
     }
 }
 
+/// What a node gives to its cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NodeKind {
+    /// It counts toward quorum, may vote, and holds copies.
+    #[default]
+    Host,
+    /// It only runs pods.
+    Guest,
+}
+
 /// Everything that `gaggle up` was told, valid and complete.
 #[derive(Clone, Debug)]
 pub struct UpOptions {
@@ -299,6 +309,20 @@ pub struct UpOptions {
     pub voters: Voters,
     /// `None`: less than half never go on by themselves.
     pub autonomy: Option<Autonomy>,
+    pub data_port: Option<u16>,
+    pub share: super::owner::Share,
+    pub sleep_after: Option<std::time::Duration>,
+    pub kind: NodeKind,
+    pub confinement: gaggle_sched::confinement::Confinement,
+    pub workflow_loopback: gaggle_base::web::Loopback,
+    /// The given passphrase replaces the node's own, even if no known node has it.
+    pub replaces_passphrase: bool,
+    /// What is given as the passphrase is the code of an invitation.
+    pub has_invitation: bool,
+    pub caps_processes: bool,
+    /// The node of `map --local`. It looks for no peers, takes no fixed port, has no pod network, and leaves no container.
+    /// So it can run beside a cluster's node.
+    pub is_private: bool,
 }
 
 impl UpOptions {

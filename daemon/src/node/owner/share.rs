@@ -1,6 +1,6 @@
 //! When the owner lends the node: the `--share` policy and `gaggle pause`.
 
-use crate::datadir::write_atomically;
+use crate::node::datadir::write_atomically;
 use gaggle_sched::controller::node::Sharing;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};

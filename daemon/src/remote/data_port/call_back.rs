@@ -1,9 +1,9 @@
 //! Connections to a peer that can only dial out, as behind NAT. It is asked over libp2p to dial this node.
 
 use super::{Accepted, DataPort, HANDSHAKE_TIMEOUT, MAX_FRAME_BYTES, lock};
-use crate::pods::Connection;
 use crate::remote::{SERVED, request, serve_accepted};
-use crate::wire::{read_frame, write_frame};
+use gaggle_base::pods::Connection;
+use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::{Acceptor, Stream};
 use serde::{Deserialize, Serialize};

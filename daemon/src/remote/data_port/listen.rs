@@ -1,7 +1,7 @@
 //! The accepting side of the data port.
 
 use super::{HANDSHAKE_TIMEOUT, Shared, lock, socket};
-use crate::wire::write_frame;
+use gaggle_base::wire::write_frame;
 use gaggle_gossip::transport::Acceptor;
 use std::io;
 use std::sync::Arc;

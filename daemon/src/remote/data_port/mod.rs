@@ -16,9 +16,9 @@ mod socket;
 mod tests;
 mod tls;
 
-use crate::pods::Connection;
-use crate::wire::{read_frame, write_frame};
 use anyhow::Context;
+use gaggle_base::pods::Connection;
+use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_common::tasks;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::{Acceptor, OpenError, Transport};

@@ -4,9 +4,9 @@
 //! data port's handshake once more inside, which proves who they are and hides the data from the relays.
 
 use super::{DataPort, HANDSHAKE_TIMEOUT, Incoming};
-use crate::pods::Connection;
 use crate::remote::request;
-use crate::wire::write_frame;
+use gaggle_base::pods::Connection;
+use gaggle_base::wire::write_frame;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::{MAX_RELAYS, Transport};
 use serde::{Deserialize, Serialize};

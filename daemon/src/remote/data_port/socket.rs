@@ -2,7 +2,7 @@
 //!
 //! libp2p already detects dead peers, so idle connections need no keep-alives of their own.
 
-use crate::pods::Connection;
+use gaggle_base::pods::Connection;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::{ConnectedPeers, Transport};
 use std::io;

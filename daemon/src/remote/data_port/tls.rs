@@ -1,7 +1,7 @@
 //! Mutual TLS for the data port. Its authority is separate from the API's and signs only node certificates.
 
-use crate::pki::Authority;
-use crate::pods::Connection;
+use crate::node::pki::Authority;
+use gaggle_base::pods::Connection;
 use gaggle_gossip::PeerId;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};

@@ -1,9 +1,9 @@
 //! An archive as frames. Heartbeats tell a slow sender from a dead one, and a last frame tells a whole
 //! archive from a truncated one.
 
-use crate::pods::{ByteStream, Connection};
-use crate::wire::{read_frame, write_frame};
 use futures::StreamExt;
+use gaggle_base::pods::{ByteStream, Connection};
+use gaggle_base::wire::{read_frame, write_frame};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::time::Duration;

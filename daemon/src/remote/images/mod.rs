@@ -8,18 +8,15 @@
 
 mod frames;
 mod serve;
-mod v1;
-
-pub use v1::{FlockImages, serve_images};
 
 use super::HEAD_LIMIT;
 use super::data_port::DataPort;
-use crate::agent::{ImageArchive, ImageOffer, ImagePeers, ImageRequest, LocalLayers};
-use crate::pods::{ByteStream, Connection};
-use crate::wire::{read_frame, write_frame};
 use frames::SILENCE;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use gaggle_agent::{ImageArchive, ImageOffer, ImagePeers, ImageRequest, LocalLayers};
+use gaggle_base::pods::{ByteStream, Connection};
+use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Membership;
 use gaggle_gossip::transport::{OpenError, Transport};
@@ -51,12 +48,12 @@ enum Request {
     List,
     /// Answered with whether the node had the image, or why it keeps it.
     Remove(String),
-    /// Answered with the image's entrypoint, if the node has the image. Release 0.2.0 hangs up.
+    /// Answered with the image's entrypoint, if the node has the image.
     Entrypoint(String),
-    /// Answered with the id and the registry digests of the tag's build, if the node has one. Older nodes hang up.
+    /// Answered with the id and the registry digests of the tag's build, if the node has one.
     /// `gaggle map` causes it just before it pins that build.
     Digests(String),
-    /// Answered with the layers of the image that the node would offer, if any. Releases up to 0.3.0 hang up.
+    /// Answered with the layers of the image that the node would offer, if any.
     Layers(ImageRequest),
     /// As `Send`, without the lowest layers as far as they are these. Only for a node that has answered `Layers`.
     SendWithout(ImageRequest, Vec<String>),
@@ -132,7 +129,7 @@ impl ClusterImages {
             let mut stream = match timeout(REMOVE_TIMEOUT, self.transport.open(peer, PROTOCOL)).await.ok()? {
                 Ok(stream) => stream,
                 Err(OpenError::Unsupported { .. }) => {
-                    return Some((node, Err("it runs an older gaggle".into())));
+                    return Some((node, Err("it is still starting".into())));
                 }
                 Err(_) => return None,
             };
@@ -143,18 +140,14 @@ impl ClusterImages {
             // A broken connection ends its streams just before the membership shows it.
             tokio::time::sleep(MEMBERSHIP_LAG).await;
             let is_reachable = self.peers().iter().any(|(other, _)| *other == peer);
-            is_reachable.then(|| (node, Err("it did not answer, or runs an older gaggle".into())))
+            is_reachable.then(|| (node, Err("it did not answer".into())))
         });
         futures::future::join_all(removals).await.into_iter().flatten().collect()
     }
 
-    /// `None` if the peer speaks only version 1.
-    async fn probe(&self, peer: PeerId, request: ImageRequest) -> io::Result<Option<Answer>> {
-        match self.transport.open(peer, PROTOCOL).await {
-            Ok(mut stream) => call(&mut stream, &Request::Offer(request), HEAD_LIMIT).await.map(Some),
-            Err(OpenError::Unsupported { .. }) => Ok(None),
-            Err(error) => Err(io::Error::other(error)),
-        }
+    async fn probe(&self, peer: PeerId, request: ImageRequest) -> io::Result<Answer> {
+        let mut stream = self.transport.open(peer, PROTOCOL).await.map_err(io::Error::other)?;
+        call(&mut stream, &Request::Offer(request), HEAD_LIMIT).await
     }
 
     /// `None` if the peer does not tell.
@@ -167,31 +160,28 @@ impl ClusterImages {
         &self,
         (peer, node): (PeerId, &str),
         request: &ImageRequest,
-        probed: io::Result<Option<Answer>>,
+        probed: io::Result<Answer>,
         local: Option<&LocalLayers>,
     ) -> Result<(ImageOffer, ByteStream), Refusal> {
-        match probed?.transpose()? {
-            Some(offer) => {
-                let mut send = Request::Send(request.clone());
-                if let Some(local) = local
-                    && let Some(layers) = self.layers(peer, request).await
-                    && let present = local.present(node, layers, offer.bytes).await
-                    && !present.is_empty()
-                {
-                    send = Request::SendWithout(request.clone(), present);
-                }
-                let mut connection = self.data_port.open(peer, PROTOCOL).await?;
-                let answer: Answer = call(&mut connection, &send, HEAD_LIMIT).await?;
-                Ok((answer?, frames::receive(connection)))
-            }
-            // An older node cannot say which build it has.
-            None if request.build.is_some() => Err(Refusal::Absent),
-            None => Ok((ImageOffer::default(), self.v1().receive(peer, &request.name).await?)),
+        let offer = probed??;
+        let mut send = Request::Send(request.clone());
+        if let Some(local) = local
+            && let Some(layers) = self.layers(peer, request).await
+            && let present = local.present(node, layers, offer.bytes).await
+            && !present.is_empty()
+        {
+            send = Request::SendWithout(request.clone(), present);
         }
+        let mut connection = self.data_port.open(peer, PROTOCOL).await?;
+        let answer: Answer = call(&mut connection, &send, HEAD_LIMIT).await?;
+        Ok((answer?, frames::receive(connection)))
     }
+}
 
-    /// An archive from the first holder that is free.
-    async fn find(
+#[async_trait::async_trait]
+impl ImagePeers for ClusterImages {
+    /// Takes it from the first holder that is free.
+    async fn fetch(
         &self,
         request: &ImageRequest,
         tried: &[String],
@@ -223,34 +213,6 @@ impl ClusterImages {
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
-    }
-
-    fn v1(&self) -> FlockImages {
-        FlockImages { transport: self.transport.clone(), membership: self.membership.clone() }
-    }
-}
-
-#[async_trait::async_trait]
-impl ImagePeers for ClusterImages {
-    async fn fetch(&self, image: &str) -> Result<Option<ByteStream>, String> {
-        self.v1().fetch(image).await
-    }
-
-    async fn fetch_build(
-        &self,
-        request: &ImageRequest,
-        tried: &[String],
-    ) -> Result<Option<ImageArchive>, String> {
-        self.find(request, tried, None).await
-    }
-
-    async fn fetch_missing_layers(
-        &self,
-        request: &ImageRequest,
-        tried: &[String],
-        local: &LocalLayers,
-    ) -> Result<Option<ImageArchive>, String> {
-        self.find(request, tried, Some(local)).await
     }
 }
 

@@ -1,10 +1,10 @@
 //! The sending side of image transfer.
 
 use super::{Answer, ClusterImages, PROTOCOL, Refusal, Request, frames};
-use crate::agent::{Agent, ImageAsker, ImageRequest};
-use crate::pods::Connection;
 use crate::remote::{SERVED, request};
-use crate::wire::write_frame;
+use gaggle_agent::{Agent, ImageAsker, ImageRequest};
+use gaggle_base::pods::Connection;
+use gaggle_base::wire::write_frame;
 use gaggle_common::tasks;
 use std::io;
 use std::sync::Arc;

@@ -11,8 +11,7 @@ use crate::storage::now_ns;
 use crate::unapplied::can_defer;
 use gaggle_sched::state::{Revision, Write};
 use gaggle_sched::storage::{
-    Batch, Error, FileOp, Hash, NodeId, Operation, Outcome, Rejection, Request, Session, Tree, fingerprint,
-    pieces_of,
+    Batch, Error, FileOp, Hash, NodeId, Operation, Outcome, Rejection, Request, Session, pieces_of,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
@@ -139,8 +138,7 @@ impl Storage {
         self.config.cluster.leader()?;
         let began = Moment::now();
         let rejected = |rejection| Some(Outcome { done: 0, rejection: Some(rejection) });
-        let is_upgraded = self.is_upgraded();
-        let mut operations = &operations[..if is_upgraded { batch_length(operations) } else { 1 }];
+        let mut operations = &operations[..batch_length(operations)];
         let mut placed: Vec<(Hash, Vec<NodeId>)> = Vec::new();
         let peers = if new.is_empty() { Vec::new() } else { self.config.cluster.peers() };
         let pieces = operations.iter().flat_map(|operation| pieces_of(operation.extents()));
@@ -170,19 +168,8 @@ impl Storage {
         let session = session.clone();
         let volume = volume.to_owned();
         hold.is_in_doubt = true;
-        let outcome = if is_upgraded {
-            let batch = Batch { volume, session, operations: operations.to_vec(), placed, now_ns: now_ns() };
-            began.within(patience, self.submit_batch(batch.into())).await?
-        } else {
-            self.catch_up().await;
-            match self.read(|records| for_older_leader(records.tree(&volume), &operations[0])) {
-                Ok(op) => {
-                    let request = Request::Files { volume, session, op, placed, now_ns: now_ns() };
-                    began.within(patience, self.submit(Submission::Request(request.into()))).await?
-                }
-                Err(rejection) => rejected(rejection),
-            }
-        };
+        let batch = Batch { volume, session, operations: operations.to_vec(), placed, now_ns: now_ns() };
+        let outcome = began.within(patience, self.submit_batch(batch.into())).await?;
         hold.is_in_doubt = outcome.is_none();
         outcome
     }
@@ -263,33 +250,6 @@ impl Storage {
 
     pub(crate) fn is_leader(&self) -> bool {
         self.config.cluster.leader() == Some(self.config.id)
-    }
-}
-
-/// The operation as release 0.2.0 knows it. Its checks are made on this node, and so are not atomic.
-fn for_older_leader(tree: Tree, operation: &Operation) -> Result<FileOp, Rejection> {
-    match operation.clone() {
-        Operation::File(op) => {
-            let unlinked = match &op {
-                FileOp::Remove { parent, name, .. } | FileOp::Rename { to: (parent, name), .. } => {
-                    tree.lookup(*parent, name).ok()
-                }
-                FileOp::Install { path, .. } => tree.resolve(path).ok(),
-                _ => None,
-            };
-            // That release would delete the content under the file's other names.
-            match unlinked.is_some_and(|inode| tree.links(inode.ino) > 1) {
-                true => Err(Rejection::NeedsUpgrade),
-                false => Ok(op),
-            }
-        }
-        Operation::Replace { ino, base, extents, attributes } => {
-            match fingerprint(&tree.inode(ino)?.extents) == base {
-                true => Ok(FileOp::SetContent { ino, extents, attributes }),
-                false => Err(Rejection::Changed),
-            }
-        }
-        _ => Err(Rejection::NeedsUpgrade),
     }
 }
 

@@ -6,9 +6,7 @@ use super::socket::Socket;
 use crate::packs::SMALL_BYTES;
 use crate::storage::locked;
 use gaggle_base::pods::PodRef;
-use gaggle_sched::storage::{
-    Error, Hash, Ino, MAX_FILES, Operation, Outcome, PIECE_BYTES, Rejection, Session,
-};
+use gaggle_sched::storage::{Error, Hash, Ino, Operation, Outcome, PIECE_BYTES, Rejection, Session};
 use serde::de::DeserializeOwned;
 use std::io;
 use std::path::PathBuf;
@@ -16,10 +14,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// A daemon hangs up on a query that it does not know. One that crashes refuses the next connection instead.
-const MAX_HANGUPS: usize = 3;
-const OLDER_DAEMON: &str =
-    "this node has gone back to a release that cannot do this; upgrade it, or replace the pod";
 /// While the volume has ample room, small writes rely on a check that is this recent.
 const ROOM_KNOWN_FOR: Duration = Duration::from_millis(200);
 
@@ -102,31 +96,19 @@ impl Client {
 
     pub async fn ask<T: DeserializeOwned>(&self, query: Query) -> Result<T, Error> {
         let call = Call { pod: pod_key(&self.pod), volume: self.volume.clone(), query };
-        let mut hangups = 0;
         loop {
             self.check_usable()?;
             match self.daemon.call(&call).await {
                 Ok(Err(disrupted @ Error::Disrupted(_))) => return Err(self.fail(disrupted)),
                 Ok(answer) => return answer,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(error.into()),
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => hangups += 1,
-                Err(_) => hangups = 0,
+                Err(_) => tokio::time::sleep(RETRY_AFTER).await,
             }
-            if hangups >= MAX_HANGUPS && call.query.may_be_unknown() {
-                return Err(Error::Invalid(OLDER_DAEMON.into()));
-            }
-            tokio::time::sleep(RETRY_AFTER).await;
         }
     }
 
     pub async fn space(&self) -> Result<Space, Error> {
-        match self.ask(Query::Space).await {
-            Err(Error::Invalid(_)) => {
-                let (capacity, free_bytes, files) = self.ask(Query::Usage).await?;
-                Ok(Space { capacity, free_bytes, files, max_files: MAX_FILES as u64 })
-            }
-            space => space,
-        }
+        self.ask(Query::Space).await
     }
 
     pub async fn describe(&self, ino: Ino, source: Source) -> Result<Described, Error> {

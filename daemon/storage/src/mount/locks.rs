@@ -43,7 +43,6 @@ pub struct Locks {
     /// The modes of this mount's guards, by index. Changed only while `held` is locked.
     guards: Mutex<HashMap<Ino, LockMode>>,
     pub kernel: OnceLock<Notifier>,
-    warning: Once,
     database_warning: Once,
 }
 
@@ -56,7 +55,6 @@ impl Locks {
             databases: Mutex::default(),
             guards: Mutex::default(),
             kernel: OnceLock::new(),
-            warning: Once::new(),
             database_warning: Once::new(),
         }
     }
@@ -121,9 +119,6 @@ impl Locks {
         self.volume.enter_all(Urgency::Soon);
         match self.volume.outbox.run(Operation::Lock { ino, lock }).await {
             Err(Rejection::Locked) => return Ok(Attempt::HeldElsewhere),
-            Err(Rejection::NeedsUpgrade) => {
-                self.warning.call_once(|| self.volume.client.notify(Notice::LocalLocks))
-            }
             changed => changed?,
         }
         table.set(lock);
@@ -135,7 +130,7 @@ impl Locks {
         let lock = guard(self.volume.client.id, mode);
         match self.volume.outbox.run(Operation::Lock { ino: index, lock }).await {
             Err(Rejection::Locked) => return Ok(false),
-            Ok(()) | Err(Rejection::NeedsUpgrade) => {}
+            Ok(()) => {}
             Err(rejection) => return Err(rejection.into()),
         }
         let mut guards = locked(&self.guards);

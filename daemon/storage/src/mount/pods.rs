@@ -33,12 +33,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 const OPEN_PIECES_WITHIN: Duration = Duration::from_secs(3);
 const LOG_FILE: &str = "mounts.log";
 
-const OLDER_PROCESS: &str = "One from before an upgrade cannot mount served volumes; it is replaced once no pod on the node \
-                             uses a shared volume";
-
-/// The mount process is gone, or does not know the command.
-struct Unanswered(String);
-
 pub struct PodMounts {
     storage: Arc<Storage>,
     socket: Socket,
@@ -116,17 +110,13 @@ impl PodMounts {
     }
 
     async fn ask<T: DeserializeOwned>(&self, command: &Command) -> Result<T, Error> {
-        self.call(command).await.map_err(|Unanswered(why)| Error::Disrupted(why))?
-    }
-
-    async fn call<T: DeserializeOwned>(&self, command: &Command) -> Result<Result<T, Error>, Unanswered> {
         let (mut failing_since, mut pause) = (None, RETRY_AFTER);
         loop {
             match self.socket.call(command).await {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => return answer,
                 Err(error) if failing_since.get_or_insert_with(Instant::now).elapsed() > START_WITHIN => {
                     let log = self.storage.config.dir.join(LOG_FILE);
-                    return Err(Unanswered(format!(
+                    return Err(Error::Disrupted(format!(
                         "the mount process does not answer ({error}); see {}",
                         log.display()
                     )));
@@ -134,7 +124,7 @@ impl PodMounts {
                 Err(_) if self.child_runs() => {}
                 Err(_) => {
                     if let Err(error) = self.spawn() {
-                        return Ok(Err(error.into()));
+                        return Err(error.into());
                     }
                 }
             }
@@ -161,7 +151,7 @@ impl PodMounts {
     }
 }
 
-/// Those of these pieces that pods have open. None if no mount process runs or it is one of release 0.3.0, and all if it is late.
+/// Those of these pieces that pods have open. None if no mount process runs, and all if it is late.
 pub(crate) async fn open_pieces(dir: &Path, hashes: &[Hash]) -> HashSet<Hash> {
     let all = || hashes.iter().copied().collect();
     let answer = async {
@@ -191,9 +181,8 @@ impl PodStorage for PodMounts {
         if self.storage.read(|records| records.served_claim(handle).is_some()) {
             let object = self.storage.read(|records| records.0.get(&pod_key(pod)).cloned());
             let is_task = object.is_none_or(|pod| is_task(pod.value()));
-            let answer = self.call::<()>(&Command::MountServed { pod: pod.clone(), volume, is_task }).await;
-            let mounted = answer.map_err(|Unanswered(why)| format!("{why}. {OLDER_PROCESS}"))?;
-            mounted.map_err(|error| error.to_string())?;
+            let command = Command::MountServed { pod: pod.clone(), volume, is_task };
+            self.ask::<()>(&command).await.map_err(|error| error.to_string())?;
         } else {
             // Well before the new pieces of an open file could be taken for garbage.
             let commit_every = COMMIT_EVERY.min(self.storage.config.grace / 3);

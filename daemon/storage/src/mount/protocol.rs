@@ -1,12 +1,12 @@
 //! Messages and files shared by the daemon and the mount process.
 //!
-//! A mount process outlives an upgrade of the daemon, and its return to the previous release. Add variants freely, and name
-//! new queries in [`Query::may_be_unknown`]. For any other change, serve a socket with the next number beside the old one.
+//! A mount process outlives an upgrade of the daemon, and its return to the previous release. Add variants freely: a daemon
+//! answers an unknown query with an error. For any other change, serve a socket with the next number beside the old one.
 
 use crate::partial::Located;
 use gaggle_base::pods::PodRef;
 use gaggle_sched::state::Key;
-use gaggle_sched::storage::{FileOp, Hash, Ino, Inode, Lock, Name, Operation, Session};
+use gaggle_sched::storage::{Hash, Ino, Inode, Lock, Name, Operation, Session};
 use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -51,14 +51,13 @@ pub enum Command {
     },
     /// Answered with the uids of the pods whose mounts are broken, and why.
     Broken,
-    /// Release 0.3.0 lacks this.
     MountServed {
         pod: PodRef,
         volume: String,
         /// A read that fails then fails the pod, and nothing more is committed to its shared volumes.
         is_task: bool,
     },
-    /// Answered with those of the pieces that belong to an open file. Release 0.3.0 lacks this.
+    /// Answered with those of the pieces that belong to an open file.
     OpenPieces(HashSet<Hash>),
 }
 
@@ -114,8 +113,6 @@ pub enum Location {
 pub enum Notice {
     /// A file was truncated and rewritten while another pod changed it.
     Overwritten(Ino),
-    LocalLocks,
-    NoHardLinks,
     /// The mount accepts no more changes, for this reason.
     Blocked(String),
     /// A read of this file waits for one of these nodes.
@@ -150,8 +147,7 @@ pub enum Query {
     StorePiece(Ino, String),
     /// Stores small pieces on the nodes of this file.
     StoreSmall(Ino, Vec<ByteBuf>),
-    /// Reserves a name, and may ask for a lease whose ID is `ino`. Answered with [`Reserved`], or with none if the
-    /// cluster cannot reserve.
+    /// Reserves a name, and may ask for a lease whose ID is `ino`. Answered with [`Reserved`].
     Reserve {
         mount: u64,
         ino: Ino,
@@ -172,32 +168,4 @@ pub enum Query {
     Notify(Notice),
     /// One attempt of a request to a served volume. Answered with the source's `Answer`.
     Served(gaggle_base::served::Request),
-
-    /// From or to release 0.3.0 or earlier. Answered with the capacity, the free bytes and the cluster's number of files.
-    Usage,
-
-    // Only a mount process of release 0.2.0 sends the following.
-    /// Answered with the inode, its content replaced by zeros of the same size.
-    Lookup(Ino, Name),
-    /// Answered like `Lookup`.
-    Stat(Ino),
-    /// Answered with the whole inode as the leader has it.
-    Open(Ino),
-    /// Answered with the path of a local copy.
-    Fetch(Hash),
-    /// Like `StorePiece`.
-    Store(String),
-    /// Answered with the inode that the operation changed, if it still exists.
-    Commit {
-        session: Session,
-        op: Box<FileOp>,
-        new: Vec<Hash>,
-    },
-}
-
-impl Query {
-    /// Whether a daemon of release 0.3.0 may lack it.
-    pub fn may_be_unknown(&self) -> bool {
-        matches!(self, Self::Space | Self::Served(_) | Self::Notify(_))
-    }
 }

@@ -8,13 +8,13 @@ use crate::blobs::{PATIENCE, Payload, Room, seed_of, small_pieces};
 use crate::disk::hash_file;
 use crate::peers::FRAME_BYTES;
 use crate::served::Served;
-use crate::storage::{blocking, locked, new_ino};
+use crate::storage::{blocking, locked};
 use gaggle_base::storage::INPUT_OFFLINE;
 use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_sched::scheduler::READS;
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{
-    Durability, Error, Extent, FAIL_WHEN_FULL, FileOp, Hash, Ino, Inode, Kind, Lock, Name, NodeId, Operation,
+    Durability, Error, FAIL_WHEN_FULL, FileOp, Hash, Ino, Inode, Kind, Lock, Name, NodeId, Operation,
     Outcome, Rejection, Session, Tree, pieces_of,
 };
 use serde::Serialize;
@@ -31,10 +31,19 @@ const JOIN_WITHIN: Duration = Duration::from_secs(5);
 const AWAIT_UNLOCK: Duration = Duration::from_secs(5);
 /// A pod that waits for a piece's nodes is told so after this time.
 const REPORT_OFFLINE_AFTER: Duration = Duration::from_secs(3);
+const OTHER_RELEASE: &str =
+    "this node's mount process is of another release; replace all its pods with shared volumes";
 
 pub async fn serve(storage: Arc<Storage>, mut stream: Stream) -> io::Result<()> {
     loop {
-        let Call { pod, volume, query } = read_frame(&mut stream, FRAME_BYTES).await?;
+        let Call { pod, volume, query } = match read_frame(&mut stream, FRAME_BYTES).await {
+            // Without an answer, the mount would repeat the call for ever.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                tracing::warn!(%error, "{OTHER_RELEASE}");
+                return write_frame(&mut stream, &Err::<(), _>(Error::Io(OTHER_RELEASE.into()))).await;
+            }
+            call => call?,
+        };
         Mount { storage: &storage, pod, volume }.serve(query, &mut stream).await?;
     }
 }
@@ -60,9 +69,6 @@ impl Mount<'_> {
             }
             Query::List(ino, after) => self.answer(to, self.list(ino, &after).await).await,
             Query::Space => self.answer(to, self.space()).await,
-            Query::Usage => {
-                self.answer(to, self.space().map(|it| (it.capacity, it.free_bytes, it.files))).await
-            }
             Query::Durability => self.answer(to, Ok(self.durability())).await,
             Query::Room(bytes) => self.answer(to, self.room(bytes).await).await,
             Query::Locate(hash, size, range) => self.answer(to, self.locate(hash, size, range).await).await,
@@ -95,28 +101,6 @@ impl Mount<'_> {
             Query::Served(request) => {
                 let volume = Served { namespace: self.pod.namespace.clone(), handle: self.volume.clone() };
                 self.answer(to, Ok(storage.ask_source(&volume, request).await)).await
-            }
-            Query::Lookup(parent, name) => {
-                let found = self.describe(Source::Replica, |tree| tree.lookup(parent, &name)).await;
-                self.answer(to, found.map(without_content)).await
-            }
-            Query::Stat(ino) => {
-                self.answer(
-                    to,
-                    self.describe(Source::Replica, |tree| tree.inode(ino)).await.map(without_content),
-                )
-                .await
-            }
-            Query::Open(ino) => {
-                let found = self.describe(Source::Leader, |tree| tree.inode(ino)).await;
-                self.answer(to, found.map(|found| found.inode)).await
-            }
-            Query::Fetch(hash) => {
-                self.answer(to, storage.fetch_piece(hash).await.map(|path| path.into_os_string())).await
-            }
-            Query::Store(name) => self.answer(to, self.store_piece(new_ino(), &name).await).await,
-            Query::Commit { session, op, new } => {
-                self.answer(to, self.commit_one(session, *op, &new).await).await
             }
         }
     }
@@ -262,17 +246,12 @@ impl Mount<'_> {
     }
 
     /// `operations` are the reservation, and perhaps a lease.
-    async fn reserve(&self, parent: Ino, operations: &[Operation]) -> Result<Option<Reserved>, Error> {
-        if !self.storage.is_upgraded() {
-            return Ok(None);
-        }
+    async fn reserve(&self, parent: Ino, operations: &[Operation]) -> Result<Reserved, Error> {
         match self.storage.commit_all(&self.volume, None, operations, &[]).await {
-            Outcome { done: 0, rejection: Some(Rejection::NeedsUpgrade) } => Ok(None),
             Outcome { done: 0, rejection: Some(rejection) } => Err(rejection.into()),
-            Outcome { done, .. } => Ok(Some(Reserved {
-                directory: self.read(|tree| tree.directory(parent))?,
-                is_leased: done > 1,
-            })),
+            Outcome { done, .. } => {
+                Ok(Reserved { directory: self.read(|tree| tree.directory(parent))?, is_leased: done > 1 })
+            }
         }
     }
 
@@ -302,27 +281,11 @@ impl Mount<'_> {
         outcome
     }
 
-    async fn commit_one(&self, session: Session, op: FileOp, new: &[Hash]) -> Result<Option<Inode>, Error> {
-        if session.number == 1 {
-            let message = "release 0.2.0 still serves this node's mounts, so locks hold only within this pod; it exits \
-                           once no pod on the node uses a shared volume";
-            self.storage.warn(&self.pod, "VolumeNeedsUpgrade", message.into());
-        }
-        let ino = op.ino();
-        let outcome = self.commit(session, &[Operation::File(op)], new).await;
-        self.storage.unapplied.wait(&self.pod).await;
-        match outcome.rejection {
-            Some(rejection) => Err(rejection.into()),
-            None => Ok(self.read(|tree| tree.inode(ino?).ok())),
-        }
-    }
-
     fn conflict(&self, ino: Ino, lock: &Lock) -> Option<Lock> {
         self.storage.read(|records| records.locks(&self.volume, ino).conflict(lock))
     }
 
     fn notify(&self, notice: Notice) {
-        let upgrade = Rejection::NeedsUpgrade;
         let (reason, message) = match notice {
             Notice::Overwritten(ino) => {
                 let name = self.name_of(ino).unwrap_or_else(|| "a file".into());
@@ -357,10 +320,6 @@ impl Mount<'_> {
                     ),
                 )
             }
-            Notice::LocalLocks => {
-                ("VolumeNeedsUpgrade", format!("locks hold only within this pod: {upgrade}"))
-            }
-            Notice::NoHardLinks => ("VolumeNeedsUpgrade", format!("cannot create a hard link: {upgrade}")),
             Notice::Blocked(why) => (
                 "VolumeError",
                 format!(
@@ -392,11 +351,4 @@ impl Mount<'_> {
 
 fn quoted(name: &Name) -> String {
     format!("{:?}", String::from_utf8_lossy(name))
-}
-
-fn without_content(Described { inode, .. }: Described) -> Inode {
-    let size = inode.size();
-    let step = u64::from(u32::MAX);
-    let zeros = (0..size.div_ceil(step)).map(|index| Extent::Zeros((size - index * step).min(step) as u32));
-    Inode { extents: zeros.collect(), ..inode }
 }

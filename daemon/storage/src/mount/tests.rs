@@ -3,13 +3,12 @@
 use super::client::Client;
 use super::file::{OpenFile, Position};
 use super::open::SharedFile;
-use super::protocol::{Call, DAEMON_SOCKET, Notice, Query};
+use super::protocol::DAEMON_SOCKET;
 use super::service;
 use super::socket::Socket;
 use super::volume::Volume;
 use crate::test_cluster::Network;
 use gaggle_base::pods::PodRef;
-use gaggle_base::wire::{read_frame, write_frame};
 use gaggle_sched::storage::{Attributes, Error, Ino, Inode, Kind, Name, ROOT};
 use std::sync::Arc;
 use std::time::Duration;
@@ -105,21 +104,13 @@ async fn an_open_sees_another_mounts_write_while_a_chmod_is_pending() {
 }
 
 #[tokio::test]
-async fn no_call_hangs_after_the_daemon_has_gone_back_a_release() {
+async fn a_query_of_another_release_gets_an_error() {
     let dir = TempDir::new().unwrap();
-    let socket = Arc::new(Socket::new(dir.path(), DAEMON_SOCKET).unwrap());
-    let serve_only_usage = async |mut stream| {
-        while let Call { query: Query::Usage, .. } = read_frame(&mut stream, 1 << 20).await? {
-            write_frame(&mut stream, &Ok::<_, Error>((100_u64, 60_u64, 7_u64))).await?;
-        }
-        Ok(())
-    };
-    socket.listen(serve_only_usage).unwrap();
-    let pod =
-        PodRef { namespace: "default".into(), name: "pod".into(), uid: "u".into(), node: "writer".into() };
-    let client = Client::new(socket, dir.path().into(), pod, "v".into());
-    let space = client.space().await.unwrap();
-    assert_eq!([space.capacity, space.free_bytes, space.files, space.max_files], [100, 60, 7, 250_000]);
-    let error = client.ask::<()>(Query::Notify(Notice::MappedTwice(FILE))).await.unwrap_err();
-    assert!(error.to_string().contains("gone back"), "{error}");
+    let network = Network::start(&dir, "writer");
+    let storage = network.nodes()[0].clone();
+    let socket = Socket::new(dir.path(), "other.sock").unwrap();
+    socket.listen(move |stream| service::serve(storage.clone(), stream)).unwrap();
+    let call = serde_json::json!({"volume": "v", "query": "Usage"});
+    let error = socket.call::<Result<(), Error>>(&call).await.unwrap().unwrap_err();
+    assert!(error.to_string().contains("replace all its pods"), "{error}");
 }

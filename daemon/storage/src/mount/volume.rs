@@ -6,7 +6,7 @@ use super::inodes::Inodes;
 use super::lease::{self, Lease};
 use super::open::{EarlyStore, OpenFiles, SharedFile};
 use super::outbox::{Outbox, Urgency};
-use super::protocol::{Described, Notice, PAGE, Query, Reserved, Source};
+use super::protocol::{Described, PAGE, Query, Reserved, Source};
 use crate::storage::locked;
 use gaggle_sched::storage::{
     Attributes, Durability, Error, FileOp, Ino, Inode, Kind, Name, Operation, Rejection,
@@ -158,15 +158,10 @@ impl Volume {
         let lease = locked(&self.lease).note_creation(parent, asked);
         if locked(&self.lease).on(parent, asked).map(&mut enter).is_none() {
             let query = Query::Reserve { mount: self.client.id, ino, parent, name: name.clone(), lease };
-            match self.client.ask(query).await? {
-                Some(Reserved { directory, is_leased }) => {
-                    enter(&directory);
-                    if is_leased {
-                        self.begin_lease(ino, directory, asked);
-                    }
-                }
-                // Nobody else knows the file yet, so holding it blocks nothing.
-                None => inode = self.create(parent, name, inode).await?.inode,
+            let Reserved { directory, is_leased } = self.client.ask(query).await?;
+            enter(&directory);
+            if is_leased {
+                self.begin_lease(ino, directory, asked);
             }
         }
         locked(&self.lease).touch(parent, inode.mtime_ns);
@@ -376,21 +371,14 @@ impl Volume {
         self.commit(FileOp::Rename { from, to, replace }).await
     }
 
-    /// `None` if the cluster has no hard links yet.
-    pub async fn link(&self, ino: Ino, parent: Ino, name: Name) -> Result<Option<(Described, Stat)>, Error> {
+    pub async fn link(&self, ino: Ino, parent: Ino, name: Name) -> Result<(Described, Stat), Error> {
         self.commit_if_open(self.files.get(ino)).await?;
-        match self.run(Operation::Link { ino, parent, name }).await {
-            Err(Rejection::NeedsUpgrade) => {
-                self.client.notify(Notice::NoHardLinks);
-                return Ok(None);
-            }
-            linked => linked?,
-        }
+        self.run(Operation::Link { ino, parent, name }).await?;
         let linked = match self.client.describe(ino, Source::Replica).await {
             Err(Error::Stale) => locked(&self.inodes).last_seen(ino).ok_or(Error::NotFound)?,
             described => described?,
         };
-        Ok(Some((linked.clone(), self.with_local_changes(linked).await)))
+        Ok((linked.clone(), self.with_local_changes(linked).await))
     }
 
     /// A directory that has been removed is empty.

@@ -106,7 +106,7 @@ async fn a_commit_with_an_unknown_outcome_and_a_restart_keep_a_piece() {
     assert_eq!(reclaim_all(&network).await, 0);
 
     for node in network.nodes() {
-        node.unpack_pieces().await.unwrap();
+        node.disk.unpack_all().unwrap();
     }
     assert_eq!(reclaim_all(&start(&dir)).await, 0, "the holders do not know who has stored it");
 }

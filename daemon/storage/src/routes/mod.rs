@@ -5,7 +5,6 @@ mod served;
 mod write;
 
 use crate::Storage;
-use crate::listing::{parse_path, unescape};
 use crate::served::Served;
 use axum::body::{Body, BodyDataStream};
 use axum::extract::{Path, Query, State};
@@ -13,7 +12,8 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use gaggle_base::health::StorageReport;
+use gaggle_base::health::Health;
+use gaggle_base::listing::{parse_path, unescape};
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{Error, Inode, Name, Volume};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -32,7 +32,7 @@ pub fn routes(storage: Arc<Storage>) -> Router {
     let health = async |State(storage): State<Arc<Storage>>| {
         let report = tokio::try_join!(storage.health(), storage.fullness(None));
         report
-            .map(|(health, fullness)| Json(StorageReport { health, fullness }))
+            .map(|(health, fullness)| Json(Health { fullness, ..health }))
             .map_err(|error| refusal("storage", &error))
     };
     Router::new()

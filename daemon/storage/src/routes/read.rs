@@ -2,13 +2,13 @@
 
 use super::{Parameters, Place};
 use crate::health::shortage;
-use crate::listing::{Deleted, Details, Entry, Kept, Listed, LocalVolume, unescape};
 use crate::{Peer, Storage};
 use axum::Json;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_base::listing::{Deleted, Details, Entry, Kept, Listed, LocalVolume, unescape};
 use gaggle_sched::claims::released::Released;
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::sharing::shared_name;
@@ -132,13 +132,14 @@ impl Place<'_> {
                     .collect();
                 let has_all =
                     |peer: &&Peer| !holders.is_empty() && holders.iter().all(|ids| ids.contains(&peer.id));
-                let mut details = Details::default();
-                details.uid = inode.uid;
-                details.gid = inode.gid;
-                details.linked = (records.tree(&tree).links(inode.ino) > 1).then_some(inode.ino);
-                details.holders = peers.iter().filter(has_all).map(|peer| peer.name.clone()).collect();
-                details.shortage = shortage(holders.into_iter(), wanted, &peers);
-                let listed = Listed { entry: Entry::of(&path, &inode), details: Some(details) };
+                let details = Details {
+                    uid: inode.uid,
+                    gid: inode.gid,
+                    linked: (records.tree(&tree).links(inode.ino) > 1).then_some(inode.ino),
+                    holders: peers.iter().filter(has_all).map(|peer| peer.name.clone()).collect(),
+                    shortage: shortage(holders.into_iter(), wanted, &peers),
+                };
+                let listed = Listed { entry: Entry::of(&path, &inode), details };
                 serde_json::to_string(&listed).map(|line| line + "\n")
             });
         Ok(([(header::CONTENT_TYPE, "application/jsonl")], Body::from_stream(stream::iter(lines)))

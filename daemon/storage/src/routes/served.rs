@@ -2,7 +2,6 @@
 
 use super::{Parameters, refusal, status};
 use crate::Storage;
-use crate::listing::{Details, Entry, Kind, Listed, escape, parse_path};
 use crate::peers::FRAME_BYTES;
 use crate::served::{self, Ask, Served};
 use axum::Json;
@@ -13,6 +12,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, TryStreamExt, stream};
+use gaggle_base::listing::{Details, Entry, Kind, Listed, escape, parse_path};
 use gaggle_base::served::{Answer, Attributes, Failure, IS_SERVED, PROTOCOL, Request, SourceStatus, child};
 use gaggle_sched::state::Key;
 use gaggle_sched::storage::{Error, MAX_FILES};
@@ -44,7 +44,6 @@ pub(super) async fn source(
     let claim = Key::of::<PersistentVolumeClaim>(namespace, name);
     storage.catch_up().await;
     let handle = storage.read(|records| records.served_handle(&claim).map(str::to_owned));
-    let older = storage.read(|records| records.nodes_without_served_volumes());
     let error = match (upgrade, handle) {
         (Ok(upgrade), Some(handle)) => {
             let upgrade = upgrade.protocols([PROTOCOL]).max_message_size(FRAME_BYTES);
@@ -56,10 +55,6 @@ pub(super) async fn source(
         (Err(_), Some(handle)) => {
             return Json(SourceStatus { connected: storage.has_source(&handle).await }).into_response();
         }
-        _ if !older.is_empty() => Error::Invalid(format!(
-            "files are served only once all nodes run 0.4.0 or later; upgrade or evict {}",
-            older.join(", ")
-        )),
         (Err(_), None) => return Json(SourceStatus { connected: false }).into_response(),
         _ if storage.config.cluster.leader().is_none() => Error::Io("the cluster has no quorum".into()),
         _ if storage.read(|records| records.0.get(&claim).is_some()) => {
@@ -108,7 +103,7 @@ fn line(path: &[u8], attributes: &Attributes) -> Result<String, Error> {
         target: None,
         parts: if is_directory { Vec::new() } else { vec![part] },
     };
-    let listed = Listed { entry, details: Some(Details::default()) };
+    let listed = Listed { entry, details: Details::default() };
     Ok(serde_json::to_string(&listed).map_err(std::io::Error::other)? + "\n")
 }
 

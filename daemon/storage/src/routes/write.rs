@@ -2,11 +2,11 @@
 
 use super::{Parameters, Place};
 use crate::files::{Destination, Part};
-use crate::listing::{parse_path, unescape};
 use crate::reclaim::Hold;
 use crate::storage::{new_ino, now_ns};
 use axum::body::{BodyDataStream, HttpBody};
 use futures::StreamExt;
+use gaggle_base::listing::{parse_path, unescape};
 use gaggle_sched::storage::{
     Attributes, Error, Extent, FileOp, Inode, Kind, MAX_FILE_BYTES, Operation, PIECE_BYTES, ROOT, Records,
     Rejection,

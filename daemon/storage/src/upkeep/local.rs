@@ -47,13 +47,6 @@ pub async fn count_bytes(storage: Arc<Storage>) {
     }
 }
 
-impl Storage {
-    /// Before the daemon exits: gives every piece its own file, where an older release would look for it.
-    pub async fn unpack_pieces(&self) -> Result<(), Error> {
-        self.disk.run(Disk::unpack_all).await
-    }
-}
-
 /// Sets corrupt copies aside. Repair then replaces them.
 pub async fn scrub(storage: Arc<Storage>) {
     loop {

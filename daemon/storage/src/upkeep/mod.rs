@@ -78,12 +78,11 @@ async fn pass(
             peers: &peers,
             guests: &guests,
             replace_after: this.config.grace / 2,
-            is_upgraded: records.is_upgraded(),
         };
         let demands = Demand::of(records)?;
         let needs_room = this.disk.is_nearly_full()? && local.iter().any(|hash| !demands.contains_key(hash));
         let repairs = demands.into_iter().filter_map(|(hash, demand)| {
-            Some((hash, demand, policy.repair(hash, demand, &records.holders(hash)?, local.contains(&hash))?))
+            Some((hash, demand, policy.repair(demand, &records.holders(hash)?, local.contains(&hash))?))
         });
         let mut repairs: Vec<_> = repairs.collect();
         // Copies that may wait must not crowd out the other repairs.

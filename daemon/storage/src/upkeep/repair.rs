@@ -47,8 +47,6 @@ pub struct Policy<'a> {
     /// A node that was a host before may hold copies. They can be read, but do not count.
     pub guests: &'a [NodeId],
     pub replace_after: Duration,
-    /// Otherwise this node must decide as release 0.2.0 does, or the two would undo or await each other's repairs.
-    pub is_upgraded: bool,
 }
 
 impl Policy<'_> {
@@ -56,7 +54,7 @@ impl Policy<'_> {
         self.peers.iter().filter(|peer| peer.is_reachable() && holders.contains(&peer.id)).map(|peer| peer.id)
     }
 
-    pub fn repair(&self, hash: Hash, demand: Demand, holders: &[NodeId], is_here: bool) -> Option<Repair> {
+    pub fn repair(&self, demand: Demand, holders: &[NodeId], is_here: bool) -> Option<Repair> {
         match (holders.contains(&self.me), is_here) {
             (false, false) => return None,
             (true, false) => return Some(Repair::Withdraw),
@@ -68,8 +66,8 @@ impl Policy<'_> {
         }
         let usable = || self.peers.iter().filter(|peer| peer.is_reachable() && peer.takes_copies);
         // One node repairs all pieces of a file, and so sends them to the same nodes.
-        let seed = if self.is_upgraded { demand.first } else { hash };
-        let asked = if self.is_upgraded { demand.copies } else { WRITTEN_COPIES };
+        let seed = demand.first;
+        let asked = demand.copies;
         let wanted = match asked {
             0 => 0,
             _ if usable().count() >= THIRD_COPY_FROM => asked.max(MAX_COPIES),
@@ -191,14 +189,13 @@ mod tests {
 
     #[derive(Clone, Copy, PartialEq)]
     enum Cluster {
-        Upgraded,
-        Mixed,
+        AllHosts,
         FirstIsGuest,
     }
 
     /// The repairs that all reachable nodes decide on. `away` gives each node's absence in minutes.
     fn decided(away: &[u64], holders: &[u64], on_disk: &[u64]) -> Vec<Repair> {
-        decided_for(2, Cluster::Upgraded, away, holders, on_disk)
+        decided_for(2, Cluster::AllHosts, away, holders, on_disk)
     }
 
     fn decided_for(
@@ -218,17 +215,11 @@ mod tests {
         };
         let peers: Vec<Peer> = (0..).zip(away).map(peer).collect();
         let holders: Vec<NodeId> = holders.iter().copied().map(NodeId).collect();
-        let is_upgraded = cluster != Cluster::Mixed;
         let decide = |me: &Peer| {
-            let policy = Policy {
-                me: me.id,
-                peers: &peers,
-                guests: &guests,
-                replace_after: Duration::from_mins(10),
-                is_upgraded,
-            };
+            let policy =
+                Policy { me: me.id, peers: &peers, guests: &guests, replace_after: Duration::from_mins(10) };
             let demand = Demand { first: Hash([2; 32]), copies, mtime_ns: 0 };
-            policy.repair(Hash([1; 32]), demand, &holders, on_disk.contains(&me.id.0))
+            policy.repair(demand, &holders, on_disk.contains(&me.id.0))
         };
         peers.iter().filter(|peer| peer.is_reachable()).filter_map(decide).collect()
     }
@@ -271,17 +262,12 @@ mod tests {
     #[test]
     fn a_claim_gets_the_copies_that_it_asks_for() {
         let on = [0; 6];
-        assert_eq!(decided_for(4, Cluster::Upgraded, &on, &[0, 1, 2], &[0, 1, 2]), [Repair::Extra]);
-        assert_eq!(decided_for(4, Cluster::Upgraded, &on, &[0, 1, 2, 3], &[0, 1, 2, 3]), []);
+        assert_eq!(decided_for(4, Cluster::AllHosts, &on, &[0, 1, 2], &[0, 1, 2]), [Repair::Extra]);
+        assert_eq!(decided_for(4, Cluster::AllHosts, &on, &[0, 1, 2, 3], &[0, 1, 2, 3]), []);
         assert_eq!(
-            decided_for(4, Cluster::Upgraded, &on, &[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4]),
+            decided_for(4, Cluster::AllHosts, &on, &[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4]),
             [Repair::Drop(4)]
         );
-        assert_eq!(
-            decided_for(4, Cluster::Mixed, &on, &[0, 1, 2], &[0, 1, 2]),
-            [],
-            "an older node would drop it"
-        );
-        assert_eq!(decided_for(0, Cluster::Upgraded, &on, &[0], &[0]), [], "a deleted volume");
+        assert_eq!(decided_for(0, Cluster::AllHosts, &on, &[0], &[0]), [], "a deleted volume");
     }
 }

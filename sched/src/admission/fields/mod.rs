@@ -38,7 +38,6 @@ const UNSUPPORTED_VOLUMES: [&str; 21] = [
 
 /// A field of one pod that is not honoured.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Finding {
     /// Such as `spec.containers[0].volumeDevices`.
     pub path: String,

@@ -28,41 +28,12 @@ pub enum FollowError {
 /// Keeps the view at what the voter on the other end has committed, and hands over each status it sends (the
 /// voter's own: `role` is the voter's). Ends only with an error.
 ///
+/// It refuses the state of any lineage other than `expected`, which would replace the view before the caller has saved its
+/// results. It waits up to [`super::SLOW_SILENCE`] for a silent voter while `is_alive` vouches for it.
+///
 /// # Errors
 /// See [`FollowError`]. What was received until then is in the view.
 pub async fn follow<S>(
-    view: View,
-    stream: S,
-    on_status: impl FnMut(Status) + Send,
-) -> Result<Infallible, FollowError>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send,
-{
-    follow_lineage(view, None, stream, on_status).await
-}
-
-/// As [`follow`], but refuses the state of any lineage other than `expected`, which would replace the view
-/// before the caller has saved its results.
-///
-/// # Errors
-/// See [`FollowError`].
-pub async fn follow_lineage<S>(
-    view: View,
-    expected: Option<Lineage>,
-    stream: S,
-    on_status: impl FnMut(Status) + Send,
-) -> Result<Infallible, FollowError>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send,
-{
-    follow_while_alive(view, expected, stream, on_status, || false).await
-}
-
-/// As [`follow_lineage`], but waits up to [`super::SLOW_SILENCE`] for a silent voter while `is_alive` vouches for it.
-///
-/// # Errors
-/// See [`FollowError`].
-pub async fn follow_while_alive<S>(
     view: View,
     expected: Option<Lineage>,
     mut stream: S,

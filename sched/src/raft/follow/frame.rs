@@ -1,7 +1,7 @@
 //! The frames of a follow stream: a length of four bytes, a version byte, the message.
 //!
 //! After its [`Hello`], a follower sends only revisions of eight bytes, each asking for the changes up to it at once. The
-//! first says that it accepts delays. Releases up to 0.3.0 neither send nor read them.
+//! first says that it accepts delays.
 
 use super::super::codec;
 use super::super::status::Status;

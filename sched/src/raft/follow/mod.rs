@@ -9,8 +9,8 @@ mod follower;
 mod frame;
 mod server;
 
-pub use follower::{FollowError, follow, follow_lineage, follow_while_alive};
-pub use server::{ServeError, serve, serve_paced};
+pub use follower::{FollowError, follow};
+pub use server::{ServeError, serve};
 
 use std::time::Duration;
 

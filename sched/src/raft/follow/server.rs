@@ -30,23 +30,14 @@ pub enum ServeError {
 
 /// Serves one follower until its stream breaks or this node no longer votes (then it is told so, and `Ok`).
 ///
-/// # Errors
-/// When the stream breaks or the follower sends nonsense.
-pub async fn serve<S>(view: View, status: watch::Receiver<Status>, stream: S) -> Result<(), ServeError>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send,
-{
-    serve_paced(view, status, stream, |_| Duration::ZERO).await
-}
-
-/// As [`serve`], but a change waits until `pause` has passed since the previous changes were sent.
+/// A change waits until `pause` has passed since the previous changes were sent.
 ///
 /// It goes earlier with any other frame, so after [`BEAT`] at the latest, and when the follower waits for it in
 /// [`View::reached`].
 ///
 /// # Errors
 /// When the stream breaks or the follower sends nonsense.
-pub async fn serve_paced<S>(
+pub async fn serve<S>(
     view: View,
     status: watch::Receiver<Status>,
     mut stream: S,
@@ -271,36 +262,5 @@ impl<S: AsyncWrite + Unpin + Send> Served<'_, S> {
 
     async fn refuse(&mut self, why: &str) -> Result<(), ServeError> {
         Ok(frame::write(&mut self.stream, &Message::Refused(why.into())).await?)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::super::tests::{Bench, write};
-    use super::*;
-
-    /// Release 0.3.0 sends nothing after its hello, and cannot decode [`Message::Delaying`].
-    #[tokio::test(start_paused = true)]
-    async fn a_non_voter_of_an_older_release_gets_every_change_at_once() {
-        let mut bench = Bench::new();
-        let group = bench.found("a").await;
-        let view = bench.view("a");
-        let hello =
-            view.read(|store| Hello { lineage: store.lineage().cloned(), revision: store.revision() });
-        let (mut stream, theirs) = tokio::io::duplex(64 << 10);
-        tokio::spawn(serve_paced(view, group.status(), theirs, |_| BEAT));
-        frame::write(&mut stream, &hello).await.unwrap();
-        for name in ["x", "y", "z"] {
-            write(&group, name).await;
-            let committed = Instant::now();
-            loop {
-                match frame::read(&mut stream, &|| false).await.unwrap() {
-                    Message::Changes { items, .. } if !items.is_empty() => break,
-                    message => assert!(!matches!(message, Message::Delaying)),
-                }
-            }
-            assert_eq!(committed.elapsed(), Duration::ZERO);
-        }
-        group.stop().await;
     }
 }

@@ -12,11 +12,11 @@ fn following(
     follower: &View,
 ) -> (JoinHandle<FollowError>, watch::Receiver<Option<Status>>) {
     let (ours, theirs) = duplex(64 << 10);
-    tokio::spawn(serve(voter.clone(), group.status(), theirs));
+    tokio::spawn(serve(voter.clone(), group.status(), theirs, |_| Duration::ZERO));
     let (told, status) = watch::channel(None);
     let view = follower.clone();
     let task = tokio::spawn(async move {
-        match follow(view, ours, |status| _ = told.send_replace(Some(status))).await {
+        match follow(view, None, ours, |status| _ = told.send_replace(Some(status)), || false).await {
             Err(error) => error,
             Ok(never) => match never {},
         }
@@ -190,8 +190,9 @@ async fn nonsense_and_silence_end_a_follow_stream() {
     {
         let (ours, theirs) = duplex(1 << 10);
         let (view, peer) = (View::default(), tokio::spawn(hostile(theirs, bytes.clone())));
-        let ended =
-            tokio::time::timeout(PATIENCE, follow(view, ours, |_| ())).await.expect("it waits for ever");
+        let ended = tokio::time::timeout(PATIENCE, follow(view, None, ours, |_| (), || false))
+            .await
+            .expect("it waits for ever");
         assert!(matches!(ended, Err(FollowError::Stream(_))), "{bytes:?}");
         drop(peer.await);
     }
@@ -200,7 +201,11 @@ async fn nonsense_and_silence_end_a_follow_stream() {
     for bytes in [vec![0xff; 8], vec![0, 0, 0, 1, 1], vec![]] {
         let (mut ours, theirs) = duplex(1 << 10);
         ours.write_all(&bytes).await.unwrap();
-        let served = tokio::time::timeout(PATIENCE, serve(bench.view("a"), group.status(), theirs)).await;
+        let served = tokio::time::timeout(
+            PATIENCE,
+            serve(bench.view("a"), group.status(), theirs, |_| Duration::ZERO),
+        )
+        .await;
         assert!(served.expect("it waits for ever").is_err(), "{bytes:?}");
     }
     bench.end([group]).await;
@@ -208,14 +213,13 @@ async fn nonsense_and_silence_end_a_follow_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_voter_is_waited_for_only_while_it_is_known_to_be_alive() {
-    use crate::raft::follow::{SILENCE, SLOW_SILENCE, follow_while_alive};
+    use crate::raft::follow::{SILENCE, SLOW_SILENCE};
     for (alive_for, waited) in
         [(Duration::ZERO, SILENCE), (SILENCE * 3, SILENCE * 3), (SLOW_SILENCE * 2, SLOW_SILENCE)]
     {
         let (ours, _theirs) = duplex(1 << 10);
         let began = tokio::time::Instant::now();
-        let ended =
-            follow_while_alive(View::default(), None, ours, |_| (), || began.elapsed() < alive_for).await;
+        let ended = follow(View::default(), None, ours, |_| (), || began.elapsed() < alive_for).await;
         assert!(matches!(ended, Err(FollowError::Stream(_))));
         assert_eq!(began.elapsed(), waited);
     }

@@ -11,7 +11,6 @@ use crate::controller::{node, pods};
 use crate::scheduler::cluster::{Cluster, Machine};
 use crate::scheduler::demand::Demand;
 use crate::state::{Key, Store, Write};
-use crate::storage::{FEATURES_LABEL, knows_served_volumes};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -149,13 +148,8 @@ pub(in crate::scheduler) fn can_mount(volume: &PersistentVolume, machine: &Machi
     if required.is_none() && volume.spec.as_ref().is_some_and(|spec| spec.host_path.is_some()) {
         can_hold_data(machine)?;
     }
-    if claims::handle(volume, SERVED_DRIVER).is_some() {
-        if !knows_served_volumes(machine.labels.get(FEATURES_LABEL).map(String::as_str)) {
-            return Err(Rejection::fixed("node(s) ran a release without served volumes"));
-        }
-        return can_mount_shared(machine);
-    }
-    claims::handle(volume, SHARED_DRIVER).map_or(Ok(()), |_| can_mount_shared(machine))
+    let shared = claims::handle(volume, SHARED_DRIVER).or(claims::handle(volume, SERVED_DRIVER));
+    shared.map_or(Ok(()), |_| can_mount_shared(machine))
 }
 
 /// For a persistent volume whose files would be on whichever node runs its pod.

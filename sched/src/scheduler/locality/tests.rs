@@ -6,8 +6,7 @@ use crate::scheduler::tests::{fencing, node, place_of, pod};
 use crate::scheduler::{AWAIT_READS, READS, Round, schedule};
 use crate::state::Key;
 use crate::storage::{
-    ARTIFACTS, Draft, Extent, FEATURES, FEATURES_LABEL, FileOp, Hash, Inode, Kind, Name, NodeId, PIECE_BYTES,
-    Request, TASK_ANNOTATION,
+    ARTIFACTS, Draft, Extent, FileOp, Hash, Inode, Kind, Name, NodeId, PIECE_BYTES, Request, TASK_ANNOTATION,
 };
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use serde_json::{Value, json};
@@ -30,7 +29,6 @@ impl Lab {
             node(&mut world, name, "1", |node| {
                 node["metadata"]["annotations"] = json!({PEER: name});
                 node["metadata"]["labels"][SHARED_VOLUMES_LABEL] = json!("true");
-                node["metadata"]["labels"][FEATURES_LABEL] = json!(FEATURES.to_string());
             });
         }
         let claim =

@@ -50,19 +50,17 @@ fn at_the_limit_of_files_the_other_namespaces_get_a_tenth_more() {
 #[test]
 fn the_default_cap_on_pods_memory_does_not_lower_the_limits() {
     let mut store = cluster("a", VOLUME);
-    let labels =
-        json!({FEATURES_LABEL: FEATURES.to_string(), crate::storage::DEFAULT_MEMORY_CAP_LABEL: "true"});
+    let labels = json!({crate::storage::DEFAULT_MEMORY_CAP_LABEL: "true"});
     let node = json!({"metadata": {"labels": labels}, "status": {"capacity": {"memory": "6Gi"}}});
     put(&mut store, "nodes", "", "pc", node);
     assert_eq!(Records(store.objects()).limits().files, 500_000);
 }
 
 #[test]
-fn the_limits_follow_the_smallest_node_once_all_are_upgraded() {
+fn the_limits_follow_the_smallest_node() {
     let mut store = cluster("a", VOLUME);
-    let mut with_node = |name: &str, features: u32, memory: &str| {
-        let labels = json!({FEATURES_LABEL: features.to_string()});
-        let node = json!({"metadata": {"labels": labels}, "status": {"capacity": {"memory": memory}}});
+    let mut with_node = |name: &str, memory: &str| {
+        let node = json!({"status": {"capacity": {"memory": memory}}});
         put(&mut store, "nodes", "", name, node);
         let records = Records(store.objects());
         let Limits { files, pieces, .. } = records.limits();
@@ -73,13 +71,11 @@ fn the_limits_follow_the_smallest_node_once_all_are_upgraded() {
         assert!(pieces == 2 * files && records.check_pieces(VOLUME, pieces + 1).is_err());
         (files, records.check_files(VOLUME, files + 1).unwrap_err().to_string())
     };
-    let (files, refusal) = with_node("large", FEATURES, "512Gi");
+    let (files, refusal) = with_node("large", "512Gi");
     assert!(files == 1_000_000 && refusal.ends_with("names the largest volumes"), "{refusal}");
-    let (files, refusal) = with_node("small", FEATURES, "7900Mi");
+    let (files, refusal) = with_node("small", "7900Mi");
     assert!(files == 500_000 && refusal.ends_with("8 GiB of memory that node small offers"), "{refusal}");
-    assert_eq!(with_node("small", FEATURES, "512Mi").0, MAX_FILES);
-    let (files, refusal) = with_node("small", 2, "64Gi");
-    assert!(files == MAX_FILES && refusal.ends_with("once node small is upgraded"), "{refusal}");
+    assert_eq!(with_node("small", "512Mi").0, MAX_FILES);
 }
 
 /// A decoded block takes several times the memory, and stays until it changes.

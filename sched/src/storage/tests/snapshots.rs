@@ -112,17 +112,12 @@ fn a_merge_carries_new_snapshots_over_but_not_deleted_ones() {
 }
 
 #[test]
-fn a_deleted_volume_is_kept_once_all_nodes_are_upgraded_and_is_either_restored_or_purged() {
+fn a_deleted_volume_is_kept_and_is_either_restored_or_purged() {
     let mut store = cluster("a", VOLUME);
     write_piece(&mut store, "f", 1, 1000).unwrap();
     take(&mut store, "monday", 1);
     let key = Key::new(crate::claims::VOLUMES, "", VOLUME);
     let keep = |store: &Store| Records(store.objects()).keep_files(store.get(&key).unwrap(), 5);
-    let upgraded = json!({"metadata": {"labels": {FEATURES_LABEL: "2"}}});
-    put(&mut store, "nodes", "", "new", upgraded.clone());
-    put(&mut store, "nodes", "", "old", json!({}));
-    assert!(keep(&store).is_none());
-    put(&mut store, "nodes", "", "old", upgraded);
     let writes =
         vec![keep(&store).unwrap(), Write::Delete { key: key.clone(), expect: Expect::Any, intent: None }];
     apply(&mut store, writes);

@@ -100,7 +100,7 @@ impl Pass<'_> {
         template: &Template,
         pod_uid: &str,
     ) -> Outcome<Vec<Artifact>> {
-        if !logs::are_archived(&self.program.spec, template).map_err(|invalid| invalid.to_string())? {
+        if !logs::are_archived(&self.program.spec, template) {
             return Ok(Vec::new());
         }
         let artifact = |container: &str| {
@@ -135,7 +135,7 @@ impl Pass<'_> {
                 }
                 Artifact {
                     data: env.render_optional(declared.raw.as_ref().map(|raw| &*raw.data))?,
-                    url: declared.http.as_ref().map(|http| render_url(env, &http.url)).transpose()?,
+                    url: render_url(env, declared)?,
                     plain: declared.is_plain(),
                     ..located
                 }
@@ -162,13 +162,13 @@ fn render(env: &Env, location: &Location) -> Outcome<Location> {
     serde_json::from_value(env.render_json(&compact(location))?).map_err(|error| error.to_string())
 }
 
-fn render_url(env: &Env, url: &str) -> Outcome<String> {
-    if let Some(git) = Git::in_url(url) {
-        return Ok(Git::url(&env.render_json(&git)?));
+/// The `git` or `http` source as the records store it.
+fn render_url(env: &Env, declared: &crate::spec::Artifact) -> Outcome<Option<String>> {
+    if let Some(git) = &declared.git {
+        return Ok(Some(Git::url(&env.render_json(git)?)));
     }
-    let url = env.render(url)?;
-    match Git::in_url(&url) {
-        Some(_) => Err("the URL must begin with http:// or https://".into()),
-        None => Ok(url),
+    match env.render_optional(declared.http.as_ref().map(|http| &*http.url))? {
+        Some(url) if Git::in_url(&url).is_some() => Err("the URL must begin with http:// or https://".into()),
+        url => Ok(url),
     }
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 impl Pass<'_> {
     pub(super) fn create_budget(&mut self) -> Outcome {
-        let Some(spec) = self.program.source.spec.get("podDisruptionBudget") else { return Ok(()) };
+        let Some(spec) = self.program.spec.pod_disruption_budget.as_ref() else { return Ok(()) };
         let workflow = self.records.key;
         let key = Key::new(BUDGETS, &workflow.namespace, &workflow.name);
         if let Some(existing) = self.records.store.get(&key) {
@@ -21,7 +21,7 @@ impl Pass<'_> {
             }
             return Ok(());
         }
-        let mut budget = json!({"spec": self.env(Scope::GLOBAL).render_json(spec)?});
+        let mut budget = json!({"spec": self.env(Scope::GLOBAL).render_json(&json!(spec))?});
         if spec.get("selector").is_none() {
             let selector = json!({"matchLabels": {names::WORKFLOW: workflow.name}});
             budget = overlay(budget, &json!({"spec": {"selector": selector}}));

@@ -1,11 +1,9 @@
 //! How a pod names its input artifacts: as sub-paths of two volumes. The agent replaces such a mount with a copy where it can.
 
 use super::git;
-use crate::keys::key_of;
 use crate::record::Artifact;
-use crate::spec::{items, text};
-use crate::task::{GIT_VOLUME, INPUTS_VOLUME, PodTask};
-use k8s_openapi::api::core::v1::Pod;
+use crate::spec::text;
+use crate::task::{GIT_VOLUME, INPUTS_VOLUME};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -39,13 +37,4 @@ pub fn for_helper(main: &[Value], helper: &[Value]) -> Vec<Value> {
         Some(mount)
     });
     shared.filter(|mount| helper.iter().all(|own| own["mountPath"] != mount["mountPath"])).collect()
-}
-
-/// Whether the agent of an older release would leave out some of the pod's inputs or logs in silence.
-pub fn needs_current_agent(pod: &Pod) -> bool {
-    let task = PodTask::of(pod).unwrap_or_default();
-    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    task.logs().next().is_some()
-        || task.inputs.iter().any(|input| input.optional && key_of(input).is_some())
-        || containers.any(|container| nested(items(&json!(container.volume_mounts))).next().is_some())
 }

@@ -71,7 +71,7 @@ impl Item {
     }
 }
 
-/// The record of a loop's items. A leader of 0.2.0 reads only `items`, and derives the same node names from it.
+/// The record of a loop's items.
 pub fn to_record(list: Vec<Item>) -> Value {
     let mut texts = Map::new();
     let mut values = Vec::new();

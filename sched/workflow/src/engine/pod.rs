@@ -1,6 +1,5 @@
 //! Nodes that run as pods: creating the pod, and reading its status.
 
-use super::input_mounts::needs_current_agent;
 use super::restarts::{HOSTNAME, broken_sidecar, exhausted};
 use super::root::FORBIDDEN_WAIT;
 use super::{Outcome, Pass};
@@ -11,11 +10,9 @@ use crate::task::{ANNOTATION, CONDITION, MAIN, PodTask, Report};
 use crate::time;
 use gaggle_sched::admission;
 use gaggle_sched::admission::unprivileged::MARK;
-use gaggle_sched::claims::SHARED_VOLUMES_LABEL;
 use gaggle_sched::controller::{DISRUPTION_TARGET, qos_class};
 use gaggle_sched::scheduler::quantity;
 use gaggle_sched::state::{Key, Object};
-use gaggle_sched::storage::FEATURES_LABEL;
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, Pod};
 use serde_json::{Value, json};
 
@@ -96,11 +93,6 @@ impl Pass<'_> {
         pod.status.get_or_insert_default().qos_class = pod.spec.as_ref().map(|spec| qos_class(spec).into());
         if let Some(task) = PodTask::of(&pod) {
             draft.uploads = task.artifacts.into_iter().filter_map(|artifact| artifact.blob).collect();
-            // During a rolling upgrade, nodes without a blob store lack this label, and do not know the task.
-            require(&mut pod, SHARED_VOLUMES_LABEL, "Exists", None);
-        }
-        if needs_current_agent(&pod) {
-            require(&mut pod, FEATURES_LABEL, "Exists", None);
         }
         self.extend_avoided_nodes(node, &mut pod);
         let avoided = self.hosts_to_avoid(node);
@@ -159,9 +151,7 @@ impl Pass<'_> {
         let task: PodTask =
             pod.annotation(ANNOTATION).and_then(|task| serde_json::from_str(task).ok()).unwrap_or_default();
         let Report { outputs, error } = report(status).unwrap_or_else(|| Report {
-            error: task
-                .has_outputs()
-                .then(|| "the pod's node reported no outputs: upgrade gaggle on it".into()),
+            error: task.has_outputs().then(|| "the pod's node reported no outputs".into()),
             ..Report::default()
         });
         node.outputs = outputs;

@@ -3,7 +3,6 @@
 use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::record::Node;
-use crate::spec::retry::{avoids_failed_nodes, set_retries};
 use crate::spec::{Template, items, text};
 use gaggle_sched::scheduler::AVOID_NODES;
 use gaggle_sched::state::Resource;
@@ -60,17 +59,18 @@ impl Pass<'_> {
     }
 
     fn has_affinity(&self, attempt: &Node) -> bool {
-        let own = self.program.templates.get(&attempt.template).filter(|own| own.retry_strategy.is_some());
-        avoids_failed_nodes("", own.map_or(&self.program.source.spec, |own| &own.json)) == Ok(true)
+        let strategy = self.program.templates.get(&attempt.template).and_then(|own| self.retry_strategy(own));
+        strategy.is_some_and(|strategy| strategy.affinity.node_anti_affinity.is_some())
     }
 
     /// How often each container of a set may be restarted.
     pub(super) fn restart_limit(&self, node: &Node, template: &Template) -> Outcome<u64> {
-        let Some(retries) = set_retries(template).map_err(|invalid| invalid.to_string())?.retries else {
+        let Some(retries) =
+            template.container_set.as_ref().and_then(|set| set.retry_strategy.retries.as_ref())
+        else {
             return Ok(0);
         };
-        let limit =
-            self.env(Scope::of(node)).integer("containerSet.retryStrategy.retries", Some(&retries))?;
+        let limit = self.env(Scope::of(node)).integer("containerSet.retryStrategy.retries", Some(retries))?;
         Ok(limit.unwrap_or(0))
     }
 }

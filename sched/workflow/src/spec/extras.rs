@@ -1,20 +1,10 @@
-//! Argo's fields that the typed structs lack. They are removed before decoding, and read from the JSON.
-//!
-//! The structs are public and released, so a new field in one would break programs that build it.
+//! Argo's fields that the typed structs lack: those of the pod, and those without an effect. They are removed before decoding.
 
-use super::{POD_FIELDS, git};
+use super::POD_FIELDS;
 use serde_json::Value;
 
 /// The field that holds it (empty in a spec or a template), and its name.
 type Place = (&'static str, &'static str);
-
-/// Fields that the engine carries out.
-const SUPPORTED: [Place; 4] = [
-    ("", "archiveLocation"),
-    ("", "podDisruptionBudget"),
-    ("retryStrategy", "affinity"),
-    ("containerSet", "retryStrategy"),
-];
 
 const NO_COLLECTOR: &str = "no pod collects artifacts";
 
@@ -51,9 +41,6 @@ pub fn split(json: &Value) -> Split {
 }
 
 fn remove(json: &mut Value, holder: &str, path: &str, ignored: &mut Vec<(String, &'static str)>) {
-    if holder == "artifacts" {
-        git::disguise(json);
-    }
     match json {
         Value::Array(items) => {
             for (index, item) in items.iter_mut().enumerate() {
@@ -64,9 +51,6 @@ fn remove(json: &mut Value, holder: &str, path: &str, ignored: &mut Vec<(String,
             let place = (holder, name.as_str());
             if let Some((_, why)) = IGNORED.iter().find(|(known, _)| *known == place) {
                 ignored.push((format!("{path}.{name}"), why));
-                return false;
-            }
-            if SUPPORTED.contains(&place) {
                 return false;
             }
             if !OPAQUE.contains(&name.as_str()) {

@@ -1,10 +1,9 @@
 //! The `git` source of an artifact.
 //!
-//! The released artifact types have no field for it, so it travels in their URL, as JSON behind a prefix. An older
-//! release fails on that URL.
+//! A workflow's records store it in the artifact's URL, as JSON behind a prefix.
 
 use super::{SecretKey, Text};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 const PREFIX: &str = "git:{";
 
@@ -33,16 +32,6 @@ impl Git {
     /// The fields that [`Self::url`] put into a URL.
     pub fn in_url(url: &str) -> Option<Value> {
         serde_json::from_str(&format!("{{{}", url.strip_prefix(PREFIX)?)).ok()
-    }
-}
-
-/// Turns an artifact's `git` field into an `http` field. Anything else is left for decoding to refuse.
-pub fn disguise(artifact: &mut Value) {
-    if artifact["git"].is_object()
-        && artifact.get("http").is_none()
-        && let Some(git) = artifact.as_object_mut().and_then(|fields| fields.remove("git"))
-    {
-        artifact["http"] = json!({"url": Git::url(&git)});
     }
 }
 

@@ -1,19 +1,11 @@
-//! `archiveLogs`: which containers' logs become output artifacts. A template's setting is read from the JSON.
+//! `archiveLogs`: which containers' logs become output artifacts.
 
-use super::{Invalid, Spec, Template, decode};
+use super::{Spec, Template};
 use crate::task::{LOGS_SUFFIX, MAIN};
 
-schema! {
-    struct ArchiveLocation {
-        archive_logs: Option<bool>,
-    }
-}
-
 /// The template's setting, or else the workflow's.
-pub fn are_archived(spec: &Spec, template: &Template) -> Result<bool, Invalid> {
-    let field = format!("{}.archiveLocation", template.field);
-    let own: Option<ArchiveLocation> = decode(&field, &template.json["archiveLocation"])?;
-    Ok(own.and_then(|own| own.archive_logs).unwrap_or(spec.archive_logs))
+pub fn are_archived(spec: &Spec, template: &Template) -> bool {
+    template.archive_location.archive_logs.unwrap_or(spec.archive_logs)
 }
 
 /// A template's main containers, without those whose log has the name of a declared output.

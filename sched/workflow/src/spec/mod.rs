@@ -19,7 +19,6 @@ mod graph;
 pub(crate) mod logs;
 mod metric;
 mod program;
-pub(crate) mod retry;
 mod template;
 mod workflow;
 

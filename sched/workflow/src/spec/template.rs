@@ -20,6 +20,7 @@ schema! {
         container: Option<Object>,
         script: Option<Object>,
         container_set: Option<ContainerSet>,
+        archive_location: ArchiveLocation,
         steps: Option<Vec<Vec<Task>>>,
         dag: Option<Dag>,
         suspend: Option<Suspend>,
@@ -64,6 +65,16 @@ schema! {
     struct ContainerSet {
         containers: Vec<Object>,
         volume_mounts: Vec<Value>,
+        retry_strategy: SetRetries,
+    }
+
+    struct SetRetries {
+        retries: Option<Text>,
+        duration: Option<Text>,
+    }
+
+    struct ArchiveLocation {
+        archive_logs: Option<bool>,
     }
 
     struct Dag {
@@ -159,6 +170,11 @@ schema! {
         retry_policy: Option<RetryPolicy>,
         backoff: Backoff,
         expression: Option<Text>,
+        affinity: RetryAffinity,
+    }
+
+    struct RetryAffinity {
+        node_anti_affinity: Option<Object>,
     }
 
     struct Backoff {
@@ -245,6 +261,8 @@ schema! {
         artifact_gc: ArtifactGc,
         raw: Option<Raw>,
         http: Option<HttpArtifact>,
+        /// A [`Git`](super::git::Git), once its variables are substituted.
+        git: Option<Value>,
         s3: Option<S3>,
         gcs: Option<Gcs>,
     }
@@ -353,7 +371,12 @@ impl Parameter {
 impl Artifact {
     pub fn has_source(&self) -> bool {
         let is_reference = self.from.is_some() || self.from_expression.is_some();
-        is_reference || self.raw.is_some() || self.http.is_some() || self.s3.is_some() || self.gcs.is_some()
+        is_reference
+            || self.raw.is_some()
+            || self.http.is_some()
+            || self.git.is_some()
+            || self.s3.is_some()
+            || self.gcs.is_some()
     }
 
     pub(crate) fn location(&self) -> Option<Location> {

@@ -38,6 +38,7 @@ schema! {
         priority: i32,
         active_deadline_seconds: Option<u32>,
         retry_strategy: Option<RetryStrategy>,
+        pod_disruption_budget: Option<super::Object>,
         synchronization: Synchronization,
         ttl_strategy: TtlStrategy,
         #[serde(rename = "podGC")]

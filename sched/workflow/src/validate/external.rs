@@ -21,10 +21,9 @@ impl Checker<'_> {
     }
 
     fn git(&self, field: &str, artifact: &Artifact) -> Checked {
-        let Some(json) = artifact.http.as_ref().and_then(|http| Git::in_url(&http.url)) else {
-            return Ok(());
-        };
-        let git: Git = decode(field, &json)?;
+        let Some(json) = &artifact.git else { return Ok(()) };
+        ensure(artifact.http.is_none(), field, "cannot be combined with http")?;
+        let git: Git = decode(field, json)?;
         ensure(!git.repo.is_empty(), format!("{field}.repo"), "is required")?;
         literal(format!("{field}.repo"), Some(&git.repo), git::server)?;
         let has_branch = !git.branch.is_empty();
@@ -41,7 +40,7 @@ impl Checker<'_> {
     /// Whether a template may have a log of this name among its outputs. A repository or a caller may ask for logs.
     pub(super) fn may_be_log(&self, template: &Template, name: &str) -> bool {
         let spec = &self.program.spec;
-        let may_archive = logs::are_archived(spec, template).unwrap_or(true)
+        let may_archive = logs::are_archived(spec, template)
             || spec.artifact_repository_ref.is_some()
             || self.usage == Usage::Library;
         may_archive
@@ -59,7 +58,7 @@ impl Checker<'_> {
             }
         }
         let log = Artifact::default();
-        if logs::are_archived(&self.program.spec, template)?
+        if logs::are_archived(&self.program.spec, template)
             && let Some(is_in_bucket) = self.is_in_bucket(&log).filter(|_| template.is_pod())
         {
             self.upload("spec", &log, is_in_bucket)?;

@@ -202,15 +202,13 @@ impl<'a> Checker<'a> {
             }
         }
         self.hooks("spec", &TemplateId::default(), &spec.hooks, Some(&spec.arguments))?;
-        let is_absent = self.program.source.spec.get("archiveLocation").is_none();
-        ensure(is_absent, "spec.archiveLocation", "is only valid in a template")?;
         literal(
             "spec.podGC.deleteDelayDuration",
             spec.pod_gc.delete_delay_duration.as_deref(),
             parse_duration,
         )?;
         self.retry_strategy("spec", spec.retry_strategy.as_ref())?;
-        self.options("spec", &self.program.source.spec)?;
+        self.options("spec", &self.program.source.spec);
         for (name, from) in &spec.workflow_metadata.labels_from {
             self.expression(&format!("spec.workflowMetadata.labelsFrom.{name}"), Some(&from.expression))?;
         }

@@ -36,7 +36,7 @@ impl Checker<'_> {
             )?;
             literal(format!("{field}.{name}"), value.as_deref(), parse_duration)?;
         }
-        self.options(field, &template.json)?;
+        self.options(field, &template.json);
         self.container_set_retries(template)?;
         self.leaf(template)?;
         self.external(template)?;
@@ -119,7 +119,7 @@ impl Checker<'_> {
             if template.is_pod() {
                 ensure(output.path.is_some(), format!("{field}.path"), "is required")?;
                 ensure(
-                    output.http.is_none() && output.raw.is_none(),
+                    output.http.is_none() && output.git.is_none() && output.raw.is_none(),
                     &field,
                     "http, git and raw are only supported for inputs",
                 )?;

@@ -2,7 +2,6 @@
 
 use crate::cluster::{Cluster, key, validate, workflow, yaml};
 use gaggle_sched::state::Store;
-use gaggle_sched::storage::FEATURES_LABEL;
 use gaggle_workflow::limits::MAX_SERIES;
 use gaggle_workflow::metrics::{Series, current};
 use serde_json::json;
@@ -101,26 +100,6 @@ fn a_repository_that_archives_logs_takes_those_of_all_main_containers() {
     assert_eq!(cluster.node("a")["outputs"]["artifacts"][1]["name"], "z-logs");
     assert_eq!(cluster.node("b")["inputs"]["artifacts"][0]["s3"]["key"], "runs/x.log");
     assert!(cluster.node("b")["outputs"]["artifacts"].is_null());
-}
-
-#[test]
-fn only_pods_that_an_old_agent_would_get_wrong_avoid_it() {
-    let mounts =
-        "container: {image: i, volumeMounts: [{name: v, mountPath: /v}]}, volumes: [{name: v, emptyDir: {}}]";
-    for (fields, avoids) in [
-        ("inputs: {artifacts: [{name: i, path: /vv, raw: {data: x}}]}", false),
-        ("inputs: {artifacts: [{name: i, path: /v/i, raw: {data: x}}]}", true),
-        ("inputs: {artifacts: [{name: i, path: /i, optional: true, s3: {key: k}}]}", true),
-        ("archiveLocation: {archiveLogs: true}", true),
-    ] {
-        let mut cluster =
-            Cluster::with([workflow(&format!("templates: [{{name: main, {mounts}, {fields}}}]"))]);
-        while cluster.open_pods().is_empty() {
-            assert!(cluster.round(), "{fields}");
-        }
-        let affinity = cluster.open_pods()[0].1["spec"]["affinity"].to_string();
-        assert_eq!(affinity.contains(FEATURES_LABEL), avoids, "{fields}");
-    }
 }
 
 #[test]

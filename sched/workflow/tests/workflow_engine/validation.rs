@@ -21,7 +21,7 @@ fn a_refusal_names_the_field() {
         container: {image: '{{=sprig.env(1)}}'} => .container.image: invalid expression 'sprig.env(1)': the function sprig.env
         container: {image: i}, timeout: soon => .timeout:
         container: {image: i}, pendingTimeout: 1m => .pendingTimeout: this field is unknown or not supported
-        container: {image: i}, podDisruptionBudget: {} => .podDisruptionBudget: is only valid in the workflow's spec
+        container: {image: i}, podDisruptionBudget: {} => .podDisruptionBudget: this field is unknown
         container: {image: i}, retryStrategy: {affinity: {nodeAffinity: {}}} => .retryStrategy.affinity.nodeAffinity: this field is unknown
         containerSet: {containers: [{name: a, image: i}], retryStrategy: {retries: many}} => .containerSet.retryStrategy.retries: must be
         container: {image: i}, inputs: {parameters: [{name: a, value: '{{workflow.parameters.nope}}'}]} => .inputs.parameters[0].value: failed to resolve

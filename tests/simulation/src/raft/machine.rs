@@ -348,13 +348,13 @@ impl Machine {
         let (near, far) = duplex(PIPE_BYTES);
         let (heard, status) = (self.heard.clone(), group.status());
         let serve = tokio::spawn(async move {
-            let _ = follow::serve(theirs, status, far).await;
+            let _ = follow::serve(theirs, status, far, |_| Duration::ZERO).await;
         });
         let follow = tokio::spawn(async move {
             let hear = |status| {
                 *heard.lock().unwrap_or_else(PoisonError::into_inner) = Some((status, Instant::now()));
             };
-            let _ = follow::follow(view, near, hear).await;
+            let _ = follow::follow(view, None, near, hear, || false).await;
         });
         self.following = Some(Following { from, life, tasks: [serve, follow] });
     }

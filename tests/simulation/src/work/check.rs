@@ -4,7 +4,7 @@ use super::desk::Life;
 use super::engine::owner;
 use super::record::{Op, Outcome};
 use crate::safety::world::{World, name};
-use gaggle::agent::identity::{Observed, Role};
+use gaggle_agent::identity::{Observed, Role};
 use gaggle_gossip::intent::replica;
 use gaggle_sched::state::{Key, Object, Resource, Store};
 use serde_json::Value;
@@ -65,7 +65,7 @@ impl World<'_> {
             }
         }
         for (doc, heads) in first.map(|(_, heads)| heads).unwrap_or_default() {
-            let Some(key) = gaggle::flock::adoption::object_key(doc) else { continue };
+            let Some(key) = gaggle::adoption::object_key(doc) else { continue };
             let deleted = store.get(&key).is_none() && store.adopted(&key).is_none();
             if store.adopted(&key) != Some(&heads) && !deleted {
                 return Err(format!("{key} is not adopted as its document has it"));

@@ -3,7 +3,7 @@
 use super::Message;
 use crate::clock::Micros;
 use crate::safety::world::World;
-use gaggle::flock::adoption::Said;
+use gaggle::adoption::Said;
 use gaggle_gossip::intent::KubernetesLists;
 use gaggle_gossip::intent::replica::{self, Held, Replica};
 use gaggle_gossip::intent::{Change, Heads};

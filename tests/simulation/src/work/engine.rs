@@ -4,8 +4,8 @@ use super::Later;
 use super::objects;
 use crate::safety::MS;
 use crate::safety::world::{World, name};
-use gaggle::agent::engine::{ContainerSpec, Exit, Found, RunState};
-use gaggle::agent::identity::{Attempt, Observed, Owner, PodId, Role};
+use gaggle_agent::engine::{ContainerSpec, Exit, Found, RunState};
+use gaggle_agent::identity::{Attempt, Observed, Owner, PodId, Role};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 

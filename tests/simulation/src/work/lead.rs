@@ -3,8 +3,8 @@
 use super::{Bend, Message, documents};
 use crate::safety::ledger::{Content, Id};
 use crate::safety::world::{World, name};
-use gaggle::documents::wish_of;
-use gaggle::flock::adoption::{self, Ahead, Burial};
+use gaggle::adoption::{self, Ahead, Burial};
+use gaggle_base::documents::wish_of;
 use gaggle_gossip::intent::{Beyond, Conflict, KubernetesLists, Wanted, replica};
 use gaggle_sched::controller::node::{NodeConfig, NodeReport};
 use gaggle_sched::controller::{Note, Settings, notes};

@@ -84,7 +84,7 @@ pub(super) enum Later {
         crashes: u32,
         group: String,
         uid: String,
-        actions: Vec<gaggle::agent::planner::Action>,
+        actions: Vec<gaggle_agent::planner::Action>,
     },
     /// A container ends.
     Ends { node: usize, crashes: u32, id: String, code: i32 },

@@ -103,7 +103,7 @@ const MOUNTED_RUN: &str =
 
 #[test]
 fn full_logins_of_a_cluster_of_the_last_release_are_moved_apart() -> Result<()> {
-    let released = crate::released::previous::released_binary("5dd21d6e", "GAGGLE_0_4_BINARY")?;
+    let released = crate::released::running::released_binary()?;
     on_bench(1, |bench: &Bench| {
         let node = bench.desktop(1);
         node.start_daemon_from(&released, &Default::default())?;
@@ -115,9 +115,7 @@ fn full_logins_of_a_cluster_of_the_last_release_are_moved_apart() -> Result<()> 
             released.display()
         );
         run(node, &[&grants, BEFORE_UPGRADE, MOUNTED_RUN].concat())?;
-        node.daemon().signal(nix::sys::signal::Signal::SIGUSR1)?;
-        node.daemon().wait_end(gaggle_lab::testing::kube::SOON)?;
-        node.restart_daemon()?;
+        crate::released::running::upgrade(node)?;
         bench.assembled(&[1])?;
         run(node, &read("upgrade.sh")?)
     });

@@ -1,7 +1,7 @@
 #!/bin/bash
 # The user's side of latest.rs. It runs one function on a node, in which the volume `data` exists.
 set -euxo pipefail
-: "${program:?}" "${fixture:?}"
+: "${program:?}" "${fixtures:?}"
 
 # Receipts are found by the output directory's path, so that is the same in every test cluster.
 mkdir -p /run/user-files
@@ -48,9 +48,9 @@ store() {
     kubectl delete configmap -n saved settings
 }
 
-pack() { tar --create --gzip --file "$fixture" .; }
+pack() { tar --create --gzip --file "$fixtures/$1-client.tar.gz" .; }
 
-unpack() { tar --extract --gzip --file "$fixture"; }
+unpack() { tar --extract --gzip --file "$fixtures/$1-client.tar.gz"; }
 
 check() {
     # They expire after a week anyway.
@@ -86,4 +86,4 @@ check() {
     gaggle volume check
 }
 
-"$1"
+"$@"

@@ -1,16 +1,16 @@
 //! Data directories written by earlier releases open in this build: e7928d8 here, 47b1b39 in [`previous`], and
-//! b063d6f6 in [`latest`].
+//! b063d6f6 and 5dd21d6e in [`latest`].
 //!
-//! Each release has the fixtures of a voter (d1) and a non-voting replica (d2), both killed. Their keys belong to
-//! the test cluster's public passphrase. The module's `write_fixtures` made them, with a build of that commit:
+//! Each release has the fixtures of a voter (d1) and a non-voting replica (d2), both killed. Their keys are
+//! those of a test cluster. The module's `write_fixtures` made them, with a build of that commit:
 //!
 //! ```text
 //! GAGGLE_BINARY=/path/to/old/gaggle cargo test --workspace --test e2e -- --ignored --exact released::write_fixtures
 //! ```
 
 mod latest;
-pub mod previous;
-mod restored;
+mod previous;
+pub mod running;
 mod surface;
 
 use anyhow::{Result, ensure};

@@ -9,6 +9,7 @@ mod kills;
 pub mod lesson;
 mod options;
 mod stand_ins;
+mod unusual;
 
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, Desktop, Running, on_bench};

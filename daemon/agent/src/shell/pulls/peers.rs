@@ -35,11 +35,8 @@ impl Pull<'_> {
         let mut local = LocalLayers::new(self.pulls.engine.clone(), self.pulls.builds.catalog());
         let mut fallbacks = 0;
         while tried.len() < MAX_HOLDERS {
-            let found = if fallbacks < MAX_HOLDERS {
-                self.pulls.peers.fetch_missing_layers(&request, &tried, &local).await
-            } else {
-                self.pulls.peers.fetch_build(&request, &tried).await
-            };
+            let found =
+                self.pulls.peers.fetch(&request, &tried, (fallbacks < MAX_HOLDERS).then_some(&local)).await;
             let Ok(Some(mut archive)) = found.map_err(|why| problems.push(why)) else { break };
             let node = archive.node.clone();
             archive.bytes = local.complete(&node, archive.bytes);
@@ -76,7 +73,6 @@ impl Pull<'_> {
         let loaded = names.iter().find(|name| !keeps_name || familiar(name) == self.name);
         let loaded = loaded.ok_or("its archive does not contain the image")?;
         let details = engine.image_details(loaded).await.map_err(|error| error.to_string())?;
-        // Older nodes send an image of any architecture.
         if let Err(why) = check_architecture(&details.architecture, &request.architecture) {
             // Without a name, it cannot be told from an equal image of the desktop's.
             if keeps_name {

@@ -1,6 +1,7 @@
 //! Which build of a tag runs, and where it comes from.
 
 use super::*;
+use crate::LocalLayers;
 use crate::{Audience, ImageArchive, ImageOffer, ImageRequest};
 use futures::StreamExt;
 use gaggle_base::pods::ByteStream;
@@ -26,14 +27,11 @@ pub(super) fn archive(text: &str) -> ByteStream {
 
 #[async_trait::async_trait]
 impl ImagePeers for Holders {
-    async fn fetch(&self, _: &str) -> Result<Option<ByteStream>, String> {
-        unreachable!()
-    }
-
-    async fn fetch_build(
+    async fn fetch(
         &self,
         request: &ImageRequest,
         tried: &[String],
+        _: Option<&LocalLayers>,
     ) -> Result<Option<ImageArchive>, String> {
         let offer = ImageOffer { build: request.build.clone(), ..ImageOffer::default() };
         Ok(self.0.get(tried.len()).map(|text| ImageArchive {

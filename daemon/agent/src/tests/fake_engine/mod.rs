@@ -12,7 +12,7 @@ mod starts;
 mod volumes;
 mod yielding;
 
-use super::group::{Group, NODE, NoPeers, NoTokens, within};
+use super::group::{Group, NODE, NoPeers, within};
 use crate::engine::Engine;
 use crate::engine::fake::FakeEngine;
 use crate::shell::Connector;
@@ -62,16 +62,7 @@ fn start(
     storage: Arc<volumes::FakeStorage>,
     confinement: Confinement,
 ) -> Agent {
-    let config = AgentConfig {
-        node: NODE.into(),
-        cluster: "lab".into(),
-        docker_host: None,
-        dir: dir.path().into(),
-        dns: vec![],
-        dns_search: vec![],
-        api: None,
-        is_personal: false,
-    };
+    let config = AgentConfig { confinement, ..super::group::config("lab", dir.path()) };
     let engine = engine.clone();
     let connector: Connector = Arc::new(move || {
         let engine = engine.clone();
@@ -81,15 +72,8 @@ fn start(
         }
         .boxed()
     });
-    Agent::start_with(
-        (config, confinement),
-        group.view.clone(),
-        (current.subscribe(), heard.subscribe()),
-        Arc::new(group.clone()),
-        (peers, Arc::new(NoTokens)),
-        (Some(storage), None),
-        connector,
-    )
+    let dependencies = group.dependencies(current.subscribe(), heard.subscribe(), peers);
+    Agent::start_with(config, crate::Dependencies { storage: Some(storage), ..dependencies }, connector)
 }
 
 impl Bench {

@@ -4,7 +4,9 @@ use super::images::{APP, archive};
 use super::*;
 use crate::engine::ContainerSpec;
 use crate::tests::group::log_of;
-use gaggle_base::pods::{ByteStream, Ended, LogOptions, Output, PodRef, ProcessOptions, Stdio, StreamError};
+use crate::tests::group::once;
+use crate::{ImageArchive, ImageRequest, LocalLayers};
+use gaggle_base::pods::{Ended, LogOptions, Output, PodRef, ProcessOptions, Stdio, StreamError};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -72,9 +74,14 @@ async fn an_image_of_no_registry_comes_from_a_peer_once() {
     struct Peer(AtomicUsize);
     #[async_trait::async_trait]
     impl ImagePeers for Peer {
-        async fn fetch(&self, image: &str) -> Result<Option<ByteStream>, String> {
+        async fn fetch(
+            &self,
+            request: &ImageRequest,
+            tried: &[String],
+            _: Option<&LocalLayers>,
+        ) -> Result<Option<ImageArchive>, String> {
             self.0.fetch_add(1, Ordering::SeqCst);
-            Ok(Some(archive(&format!("{image}=skim"))))
+            Ok(once(tried, archive(&format!("{}=skim", request.name))))
         }
     }
     let peer = Arc::new(Peer(AtomicUsize::new(0)));

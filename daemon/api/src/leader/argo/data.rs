@@ -24,7 +24,7 @@ pub async fn run(
         through_outages(waiting, || bucket.list(location.key())).await
     };
     let mut data = Value::from(keys.await.map_err(|error| format!("{location}: {error}"))?);
-    let (now, spent) = (crate::model::now().as_millisecond(), Cell::new(0));
+    let (now, spent) = (gaggle_model::now().as_millisecond(), Cell::new(0));
     for expression in &expressions {
         let next =
             Env::new(now, &spent, |name| (name == "data").then(|| data.clone())).evaluate(expression)?;

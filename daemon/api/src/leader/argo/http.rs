@@ -53,7 +53,7 @@ pub async fn run(client: Client, request: &Request) -> Result<Report, String> {
     let error = match &template.success_condition {
         Some(condition) => {
             let holds =
-                Env::new(crate::model::now().as_millisecond(), &Cell::new(0), lookup).test(condition)?;
+                Env::new(gaggle_model::now().as_millisecond(), &Cell::new(0), lookup).test(condition)?;
             (!holds).then(|| format!("successCondition '{condition}' evaluated false"))
         }
         None => {

@@ -5,13 +5,13 @@ mod http;
 mod resource;
 mod slots;
 
-use crate::model::value::text;
 use crate::state::ApiState;
 use axum::Router;
 use gaggle_base::network::PodNetwork;
 use gaggle_base::web::{Client, Loopback, Origin, Waiting};
 use gaggle_common::panics::contain_async;
 use gaggle_common::tasks;
+use gaggle_model::value::text;
 use gaggle_sched::runner::Lead;
 use gaggle_sched::state::{Key, Object, Store, Write};
 use gaggle_workflow::action;
@@ -35,11 +35,6 @@ pub struct Executor {
     network: Option<Arc<dyn PodNetwork>>,
     loopback: Loopback,
     slots: Arc<Slots>,
-}
-
-/// Runs an [`Executor`] for a node without a pod network.
-pub async fn execute_forever(state: ApiState, api: Router, lead: watch::Receiver<Option<Lead>>) {
-    Executor::new(state, api, None).run(lead).await;
 }
 
 impl Executor {

@@ -1,15 +1,15 @@
 //! The `resource` template. Every request carries a token of the workflow's ServiceAccount.
 
-use crate::format::jsonpath::Template;
-use crate::model::kinds::Kind;
-use crate::model::selector::Selector;
-use crate::model::strict;
-use crate::model::typing::Typing;
-use crate::model::value::{child, items, set, text};
 use crate::routes::argo::client::{Client, MERGE_PATCH, Refusal, escape, segment};
 use crate::state::ApiState;
 use crate::tokens::Account;
 use axum::Router;
+use gaggle_model::format::jsonpath::Template;
+use gaggle_model::kinds::Kind;
+use gaggle_model::selector::Selector;
+use gaggle_model::strict;
+use gaggle_model::typing::Typing;
+use gaggle_model::value::{child, items, set, text};
 use gaggle_sched::admission::unprivileged;
 use gaggle_sched::controller::names::Origin;
 use gaggle_sched::state::{Key, Revision, Store};

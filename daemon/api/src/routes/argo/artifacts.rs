@@ -1,12 +1,12 @@
 //! The subresource `workflows/artifacts`: an output artifact as a tar archive.
 
-use crate::model::status::ApiError;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
 use gaggle_base::storage::PodStorage;
+use gaggle_model::status::ApiError;
 use gaggle_sched::state::{Key, View};
 use gaggle_workflow::names::WORKFLOWS;
 use gaggle_workflow::record::Records;

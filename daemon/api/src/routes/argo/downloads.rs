@@ -3,14 +3,14 @@
 use super::artifacts::{ARCHIVE, NO_ARCHIVE};
 use super::client::{Client, Refusal, reader, segment};
 use super::list::resolve;
-use crate::model::aside::aside;
-use crate::model::value::{items, text};
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::{TryStreamExt, stream};
+use gaggle_model::aside::aside;
+use gaggle_model::value::{items, text};
 use gaggle_workflow::submit::collection;
 use serde_json::Value;
 use std::io::{self, Write};

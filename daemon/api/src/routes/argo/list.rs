@@ -3,7 +3,7 @@
 use super::client::{Client, METADATA_LIST, Refusal, escape, segment};
 use super::params::Params;
 use crate::http::page::Continue;
-use crate::model::value::{as_map, items, text};
+use gaggle_model::value::{as_map, items, text};
 use gaggle_sched::state::Revision;
 use gaggle_workflow::submit::collection;
 use k8s_openapi::jiff::Timestamp;

@@ -1,11 +1,11 @@
 //! Workflows' own metrics on `/metrics`, under Argo's names.
 
-use crate::format::exposition::{Kind, Page};
+use gaggle_model::format::exposition::{Kind, Page};
 use gaggle_sched::state::View;
 use gaggle_workflow::metrics::{SeriesKind, current};
 
 pub fn show(view: &View, page: &mut Page) {
-    let now = crate::model::now().as_millisecond();
+    let now = gaggle_model::now().as_millisecond();
     for (name, family) in view.read(|store| current(store, now)) {
         let Some(first) = family.first() else { continue };
         let name = format!("argo_workflows_{name}");

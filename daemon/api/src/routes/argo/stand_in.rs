@@ -8,8 +8,6 @@ use super::REST_PORT;
 use crate::http::query::Query;
 use crate::http::serve;
 use crate::http::target::Target;
-use crate::model::kinds::Subresource;
-use crate::model::status::{ApiError, json_response};
 use crate::routes::stream;
 use crate::state::ApiState;
 use crate::verbs::read;
@@ -21,6 +19,8 @@ use gaggle_base::pods::{
     ByteStream, Connection, LogOptions, PIECE_BYTES, PodRef, PodStreams, Process, ProcessOptions, Reach,
     StreamError,
 };
+use gaggle_model::kinds::Subresource;
+use gaggle_model::status::{ApiError, json_response};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;

@@ -1,12 +1,12 @@
 //! Argo's wire format for errors and streams.
 
 use super::client::Refusal;
-use crate::model::status::json_response;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
+use gaggle_model::status::json_response;
 use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::time::Duration;

@@ -6,13 +6,13 @@
 
 use super::{MajorityConnected, is_apply};
 use crate::access::{Asked, Attributes};
-use crate::model::status::{ApiError, warn};
 use crate::routes::discovery;
 use crate::state::ApiState;
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use gaggle_model::status::{ApiError, warn};
 use gaggle_sched::controller::definition::definition_of;
 use gaggle_sched::state::{Key, Resource, Txn};
 use std::sync::Arc;

@@ -12,10 +12,10 @@ pub(super) use unseen::Unseen;
 
 use crate::access::{Asked, Attributes};
 use crate::http::body;
-use crate::model::status::{ApiError, warn};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use gaggle_model::status::{ApiError, warn};
 use gaggle_sched::state::Key;
 use std::sync::Arc;
 use std::time::Duration;

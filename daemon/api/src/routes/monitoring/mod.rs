@@ -5,11 +5,11 @@ mod requests;
 
 pub use requests::{Requests, count};
 
-use crate::format::exposition::{Kind, MEDIA, Page};
 use crate::http::version::GIT_VERSION;
 use crate::state::ApiState;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use gaggle_model::format::exposition::{Kind, MEDIA, Page};
 use nix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,14 +1,14 @@
 //! What is counted of requests: how many there were, how they ended, how long they took, how many there are now.
 
 use crate::access::{Asked, Attributes};
-use crate::format::exposition::{Kind, Page};
 use crate::http::body::media_type;
-use crate::model::kinds::{Kinds, Subresource};
 use crate::routes::discovery;
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::Response;
+use gaggle_model::format::exposition::{Kind, Page};
+use gaggle_model::kinds::{Kinds, Subresource};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,10 +1,10 @@
 //! The schemas of one group-version, in the words in which Kubernetes publishes its own.
 
-use crate::model::definition;
-use crate::model::kinds::Kind;
-use crate::model::schema::rules::{self, FieldRules};
-use crate::model::schema::{Definitions, REFERENCE, referred};
-use crate::model::value::remove;
+use gaggle_model::definition;
+use gaggle_model::kinds::Kind;
+use gaggle_model::schema::rules::{self, FieldRules};
+use gaggle_model::schema::{Definitions, REFERENCE, referred};
+use gaggle_model::value::remove;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 //!
 //! Source of the messages and their numbers: `openapi.v2` in `openapiv2/OpenAPIv2.proto` of <https://github.com/google/gnostic>.
 
-use crate::model::value::{is_set, items, text};
+use gaggle_model::value::{is_set, items, text};
 use serde_json::Value;
 
 /// A message that is being written.

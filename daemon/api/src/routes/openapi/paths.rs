@@ -2,9 +2,9 @@
 
 use super::components::{self, refer};
 use super::path_of;
-use crate::model::kinds::{Kind, Scope, Subresource};
-use crate::model::review_kinds::{self, Review};
 use crate::routes::discovery;
+use gaggle_model::kinds::{Kind, Scope, Subresource};
+use gaggle_model::review_kinds::{self, Review};
 use serde_json::{Map, Value, json};
 
 /// Parameters in the query, with their types.

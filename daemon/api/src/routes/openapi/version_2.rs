@@ -3,8 +3,8 @@
 
 use super::TITLE;
 use crate::http::version::GIT_VERSION;
-use crate::model::schema::REFERENCE;
-use crate::model::value::{as_map, items, remove, set};
+use gaggle_model::schema::REFERENCE;
+use gaggle_model::value::{as_map, items, remove, set};
 use serde_json::{Map, Value, json};
 
 const IDENTITIES: &str = "x-kubernetes-group-version-kind";

@@ -1,6 +1,5 @@
 //! What of a request's head a pod is to hear, and what of its answer the client. Pure.
 
-use crate::model::value::text;
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, LOCATION,
@@ -10,6 +9,7 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version};
 use axum::response::Response;
+use gaggle_model::value::text;
 use serde_json::Value;
 
 /// What is about one connection and goes no further. (RFC 9110, 7.6.1.)

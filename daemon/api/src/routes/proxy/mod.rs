@@ -9,7 +9,6 @@ mod place;
 
 use super::stream::request::pod_ref;
 use crate::http::target::{Target, split_at_proxy};
-use crate::model::status::ApiError;
 use crate::state::ApiState;
 use crate::verbs::read;
 use axum::body::Body;
@@ -18,6 +17,7 @@ use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::Response;
 use gaggle_base::pods::Reach;
+use gaggle_model::status::ApiError;
 use gaggle_sched::state::{Object, Resource};
 use headers::Way;
 use hyper::upgrade::OnUpgrade;

@@ -1,8 +1,8 @@
 //! Which port of which pod a request is for. Pure.
 
-use crate::model::status::ApiError;
-use crate::model::value::{flag, int, is_set, items, pairs, text};
 use crate::routes::stream::request;
+use gaggle_model::status::ApiError;
+use gaggle_model::value::{flag, int, is_set, items, pairs, text};
 use gaggle_sched::state::{Object, is_final_phase};
 use serde_json::Value;
 use std::sync::Arc;

@@ -3,7 +3,6 @@
 
 use super::LINGER;
 use super::upgrade::{WebSocketOffer, close};
-use crate::model::status::ApiError;
 use axum::extract::ws::{Message, WebSocket, close_code};
 use axum::http::request::Parts;
 use axum::response::Response;
@@ -12,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures::stream::SplitSink;
 use futures::{SinkExt, Stream, StreamExt};
 use gaggle_base::pods::ByteStream;
+use gaggle_model::status::ApiError;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

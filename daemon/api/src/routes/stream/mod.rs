@@ -20,8 +20,6 @@ pub use feed::Listener;
 
 use crate::http::query::Query;
 use crate::http::target::Target;
-use crate::model::kinds::Subresource;
-use crate::model::status::ApiError;
 use crate::state::ApiState;
 use crate::verbs::read;
 use axum::http::request::Parts;
@@ -29,6 +27,8 @@ use axum::response::Response;
 use channels::Channels;
 use forward::Forwarder;
 use gaggle_base::pods::{PodRef, ProcessOptions, Stdio};
+use gaggle_model::kinds::Subresource;
+use gaggle_model::status::ApiError;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use upgrade::Offer;

@@ -1,9 +1,9 @@
 //! What is asked for: the pod, the container and the streams, checked before any protocol is changed.
 
 use crate::http::query::Query;
-use crate::model::status::ApiError;
-use crate::model::value::{items, text};
 use gaggle_base::pods::{PodRef, ProcessOptions, Stdio};
+use gaggle_model::status::ApiError;
+use gaggle_model::value::{items, text};
 use serde_json::Value;
 
 /// Ports in one request; each takes two channels of a WebSocket, which are numbered by a byte.

@@ -3,7 +3,6 @@
 use super::LINGER;
 use super::protocol::{self, Protocol};
 use super::spdy::{self, Session};
-use crate::model::status::ApiError;
 use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
@@ -12,6 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use futures::{SinkExt, StreamExt};
+use gaggle_model::status::ApiError;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use std::future::Future;

@@ -1,8 +1,8 @@
 //! The last word of a conversation, as clients read it from the error channel. Pure.
 
 use super::protocol::Verdict;
-use crate::model::status::ApiError;
 use gaggle_base::pods::Ended;
+use gaggle_model::status::ApiError;
 use serde_json::json;
 
 impl Verdict {

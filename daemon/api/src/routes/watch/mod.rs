@@ -12,11 +12,6 @@ use super::stream::Listener;
 use crate::http::negotiate::Form;
 use crate::http::query::Query;
 use crate::http::target::Target;
-use crate::model::kinds::{Kind, Kinds};
-use crate::model::selector::Selector;
-use crate::model::status::ApiError;
-use crate::model::table::partial;
-use crate::model::value::set;
 use crate::state::ApiState;
 use crate::verbs::read;
 use axum::body::Body;
@@ -24,6 +19,11 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use futures::{Stream, StreamExt, stream};
+use gaggle_model::kinds::{Kind, Kinds};
+use gaggle_model::selector::Selector;
+use gaggle_model::status::ApiError;
+use gaggle_model::table::partial;
+use gaggle_model::value::set;
 use gaggle_sched::state::{Change, Object, Revision, Seen, View};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
@@ -272,7 +272,7 @@ impl Watch {
     }
 
     fn line(&self, kind: &str, object: &Value) -> String {
-        let object = self.form.object(&self.kind, object, crate::model::now());
+        let object = self.form.object(&self.kind, object, gaggle_model::now());
         let object = crate::verbs::workflow::with_nodes(&self.view, &self.kind, self.form, object);
         format!("{{\"type\":\"{kind}\",\"object\":{object}}}\n")
     }
@@ -288,7 +288,7 @@ impl Watch {
                 json!({"kind": self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": metadata})
             }
             Form::Partial => partial(&json!({"metadata": metadata})),
-            Form::Table(_) => self.form.list(&self.kind, [], metadata, crate::model::now()),
+            Form::Table(_) => self.form.list(&self.kind, [], metadata, gaggle_model::now()),
         };
         format!("{{\"type\":\"BOOKMARK\",\"object\":{object}}}\n")
     }

@@ -1,11 +1,11 @@
 //! The generator of random objects and requests.
 
-use crate::model::kinds::Kind;
-use crate::model::schema;
 use crate::tests::protobuf::{enveloped, number, sized};
 use crate::tests::server::TOKEN;
 use axum::body::Body;
 use axum::http::Request;
+use gaggle_model::kinds::Kind;
+use gaggle_model::schema;
 use gaggle_sched::state::Store;
 use rand::Rng;
 use rand::rngs::StdRng;

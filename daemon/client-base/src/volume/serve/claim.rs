@@ -57,10 +57,9 @@ impl ServedClaim<'_> {
     /// Whether a source is connected. Fails if the cluster, or this user, cannot serve files.
     pub async fn has_source(&self) -> Result<bool> {
         match self.connection.get(&format!("{}/source", self.url()), JSON).await {
-            Err(RequestError::Refused(status)) if matches!(status.code, 403 | 404) => bail!(
-                "serving files needs gaggle 0.4.0 or later on all nodes, and the role edit ({})",
-                status.message
-            ),
+            Err(RequestError::Refused(status)) if matches!(status.code, 403 | 404) => {
+                bail!("serving files needs the role edit ({})", status.message)
+            }
             answer => Ok(serde_json::from_value::<SourceStatus>(answer?)?.connected),
         }
     }

@@ -15,8 +15,8 @@ use crate::nemesis::repair::Repairs;
 use crate::nemesis::words::Size;
 use anyhow::{Context, Result, bail, ensure};
 use args::Schedule;
-use gaggle_client::failure::{AlreadyReported, Usage};
 use gaggle_client::say;
+use gaggle_client_base::failure::{AlreadyReported, Usage};
 use k8s_openapi::jiff::Timestamp;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -95,7 +95,8 @@ fn run_on(
     apply(cluster.bench.layout(), &args.filename, &environment)?;
     let default_dir = || format!("chaos-{seed}-{}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ")).into();
     let dir = args.report.clone().unwrap_or_else(default_dir);
-    gaggle_client::create_dir_all(&dir).with_context(|| format!("creating {}", dir.display()))?;
+    gaggle_client_base::platform::create_dir_all(&dir)
+        .with_context(|| format!("creating {}", dir.display()))?;
     let mut run = Run::of_stages(seed, steps, args.workloads(), dir.clone());
     run.recover_within = args.recover_within;
     run.settle = args.settle();
@@ -153,7 +154,7 @@ fn give_away(dir: &Path) -> Result<()> {
         names.extend(logs.into_iter().flatten().flatten().map(|log| name.join(log.file_name())));
         names.push(name);
     }
-    Ok(gaggle_client::give_to_invoker(dir, names.iter().map(PathBuf::as_path))?)
+    Ok(gaggle_client_base::platform::give_to_invoker(dir, names.iter().map(PathBuf::as_path))?)
 }
 
 /// The first signal ends the run with healing and a report, and the second at once.

@@ -123,7 +123,7 @@ impl<'a> Environments<'a> {
         match lock {
             _ if !has_builder => bail!(
                 "no node can install packages. An administrator must put uv and micromamba on the PATH of a node that is \
-                 no guest and runs gaggle 0.4 or later, and restart gaggle there"
+                 no guest, and restart gaggle there"
             ),
             Some(Lock { architecture, .. }) => {
                 bail!(

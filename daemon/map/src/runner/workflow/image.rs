@@ -15,8 +15,6 @@ use tokio::time::timeout;
 
 /// For a registry. Firewalls often drop packets silently.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(6);
-/// What release 0.2.0 calls itself.
-const OLD_VERSION: &str = "0.1.0";
 
 /// What the nodes know of the image now.
 pub(crate) async fn look_up(Api { client, .. }: Api<'_>, name: &str) -> Result<Image> {
@@ -147,12 +145,6 @@ pub(crate) async fn check_rebuild(api: Api<'_>, before: &Image) -> Result<()> {
     {
         return Ok(());
     }
-    let nodes = api.nodes(None).await.ok().flatten();
-    ensure!(
-        nodes.is_some_and(|nodes| nodes.iter().all(|node| !node.version.ends_with(OLD_VERSION))),
-        "{name} was rebuilt during the run, and nodes with release 0.2.0 may have run the new build. \
-         Upgrade them, and repeat the command with --force"
-    );
     api.events.note(format!(
         "{name} was rebuilt during the run; all results are from the build that the run began with"
     ));

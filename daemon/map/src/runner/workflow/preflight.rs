@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 /// Nodes look for a directory every second, so an answer may be outdated for about this long.
 const FINDINGS_SETTLE: Duration = Duration::from_secs(3);
-/// A node that has not looked by then runs an older release.
+/// The run starts if some nodes have not looked by then.
 const FINDINGS_WITHIN: Duration = Duration::from_secs(15);
 
 pub(crate) struct Preflight<'a> {
@@ -50,7 +50,7 @@ impl<'a> Preflight<'a> {
         if self.api.spec.program.mounts.is_empty() {
             return Ok(());
         }
-        let nodes = nodes.context("--mount needs a newer gaggle on the nodes")?;
+        let nodes = nodes.context("--mount needs the role edit in the namespace")?;
         let name = self.start_trial(None).await.context("--mount is not possible")?;
         let checked = self.await_findings(&name, nodes.iter().filter(|node| node.selected).count()).await;
         checked.and(self.clean_up().await)

@@ -51,11 +51,8 @@ async fn request(Api { client, spec, events, .. }: Api<'_>, login: Login, policy
     let request = Request::post(format!("/gaggle/v1/namespaces/{}/image-pulls", client.namespace))
         .header(header::CONTENT_TYPE, JSON)
         .body(Body::from(body.to_string()))?;
-    let response = client
-        .connection
-        .send(request)
-        .await
-        .context("the node does not take a login; release 0.3.0 cannot")?;
+    let response =
+        client.connection.send(request).await.context("the node does not take your registry login")?;
     let answer = axum::body::to_bytes(response.into_body(), MAX_ANSWER_BYTES).await?;
     match serde_json::from_slice::<Answer>(&answer)?.error {
         Some(error) => bail!(error),

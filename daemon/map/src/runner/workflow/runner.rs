@@ -77,7 +77,7 @@ impl<'a> Workflows<'a> {
             tasks.iter().flat_map(|task| plan.in_place(Some(task))).map(|file| file.attributes.size);
         let uploads: Vec<_> = tasks.iter().map(|task| plan.uploaded_bytes(task)).collect();
         let fullness = MapVolume::new(self.api.client, &self.api.spec.volume).fullness().await;
-        let gauges = fullness.ok().flatten().into_iter().flat_map(|it| [it.bytes, it.volume]);
+        let gauges = fullness.into_iter().flat_map(|it| [it.bytes, it.volume]);
         InputSizes::new(
             in_place.fold(0, u64::saturating_add),
             &uploads,
@@ -173,12 +173,11 @@ impl Runner for Workflows<'_> {
 
     async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
         self.api.require_quorum().await?;
-        let nodes = self.api.nodes(None).await?;
-        let can_await_inputs = nodes.as_ref().is_some_and(|nodes| nodes.iter().all(|node| node.awaits_reads));
         let mut pods = Pods::Tasks;
         let mut groups: Vec<_> = tasks.iter().map(|task| vec![*task]).collect();
         if let Some(size) = self.api.spec.policy.batch.filter(|_| !tasks.is_empty()) {
-            let nodes = nodes.context("--batch needs a newer gaggle on the nodes")?;
+            let nodes =
+                self.api.nodes(None).await?.context("--batch needs the role edit in the namespace")?;
             let holders = stream::iter(tasks).map(|task| self.holders(plan, task)).buffered(PARALLEL);
             let holders: Vec<_> = holders.try_collect().await?;
             let batches = size.divide(self.api.spec, &nodes, &holders, self.input_sizes(plan, tasks).await);
@@ -186,7 +185,7 @@ impl Runner for Workflows<'_> {
             groups = batches.iter().map(|batch| batch.iter().map(|at| tasks[*at]).collect()).collect();
         }
         groups.truncate(workflow::capacity(plan, pods, &groups));
-        Ok(Division { kind: Kind::Workflow, groups, can_await_inputs })
+        Ok(Division { kind: Kind::Workflow, groups })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {

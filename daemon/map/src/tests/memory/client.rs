@@ -258,7 +258,7 @@ impl Runner for Client<'_> {
         let size = self.spec.policy.batch.map_or(1, |size| size.of_each(tasks.len(), 2));
         let groups = tasks.chunks(size).take(self.capacity).map(<[_]>::to_vec).collect();
         let kind = self.request(|cluster| cluster.kind).await;
-        Ok(Division { kind, groups, can_await_inputs: kind == Kind::Workflow })
+        Ok(Division { kind, groups })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {

@@ -140,7 +140,7 @@ impl AsyncFilesystem for FileSystem {
         let linked = self
             .change(context, ino, |volume| async move { volume.link(ino.0, parent.0, name).await })
             .await?;
-        Ok(self.entry(linked.ok_or(Errno::EPERM)?))
+        Ok(self.entry(linked))
     }
 
     async fn create(

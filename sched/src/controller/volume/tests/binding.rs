@@ -121,9 +121,9 @@ fn offline_writes_do_not_cost_a_claim_its_volume() {
 }
 
 #[test]
-fn a_served_claim_needs_no_class_and_is_mounted_only_on_nodes_that_know_it() {
+fn a_served_claim_needs_no_class_and_is_mounted_only_on_nodes_that_can() {
     use crate::claims::{SERVED_DRIVER, SHARED_VOLUMES_LABEL};
-    use crate::storage::{FEATURES, FEATURES_LABEL, Records};
+    use crate::storage::Records;
     let mut world = world(1);
     let data = claim(
         &mut world,
@@ -135,11 +135,10 @@ fn a_served_claim_needs_no_class_and_is_mounted_only_on_nodes_that_know_it() {
     let records = Records(world.store.objects());
     assert_eq!(records.served_handle(&data), Some(key.name.as_str()));
     assert_eq!(records.volume_of_claim(&data), None);
-    assert!(!records.nodes_without_served_volumes().is_empty());
     let volume = world.store.get_as::<k8s_openapi::api::core::v1::PersistentVolume>("", &key.name).unwrap();
     assert_eq!(volume.spec.as_ref().unwrap().csi.as_ref().unwrap().read_only, Some(true));
-    for (features, is_allowed) in [(2, false), (FEATURES, true)] {
-        let labels = json!({SHARED_VOLUMES_LABEL: "true", FEATURES_LABEL: features.to_string()});
+    for is_allowed in [false, true] {
+        let labels = json!({SHARED_VOLUMES_LABEL: is_allowed.to_string()});
         let key = Key::new(crate::state::Resource::fixed("nodes"), "", "n");
         let value = json!({"metadata": {"name": "n", "labels": labels}});
         let put = crate::state::Write::Put { key, value, expect: crate::state::Expect::Any, intent: None };

@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 /// Spellings that no help text shows.
-const HIDDEN: [&str; 13] = [
-    "up --phrase-file=f",
-    "up --force-weak-phrase",
+const HIDDEN: [&str; 11] = [
     "map --cpus=1",
     "delete --cascade=true",
     "delete --cascade=false",
@@ -81,9 +79,11 @@ fn surface() -> Result<Surface> {
         let program = gaggle.parent().unwrap_or(&gaggle).join(name);
         ensure!(program.exists(), "{} not found: run `cargo build --workspace --bins`", program.display());
         add_command(&mut surface, &program, &[])?;
-        // The help no longer shows it.
-        let is_accepted = help(&program, ["map", "--keep-entrypoint"])?.status.success();
-        surface.add(&format!("{name} map"), is_accepted.then_some("--keep-entrypoint"));
+        // The help no longer shows them.
+        for flag in ["--keep-entrypoint", "--prune"] {
+            let is_accepted = help(&program, ["map", flag])?.status.success();
+            surface.add(&format!("{name} map"), is_accepted.then_some(flag));
+        }
     }
     let is_accepted = |line: &str| help(&gaggle, line.split(' ')).map(|output| output.status.success());
     ensure!(!is_accepted("up --unknown")? && !is_accepted("top unknown")?, "-h hides wrong spellings");

@@ -1,4 +1,4 @@
-//! Behaviour of 47b1b39 that b063d6f6 lacked.
+//! Calls in unused branches, `--workflow-loopback`, and the log of a disrupted pod.
 
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
