@@ -43,7 +43,8 @@ async fn objects_have_sizes_and_times_and_are_deleted_one_by_one() {
     let object = objects.iter().find(|object| object.key == "d/a").unwrap();
     assert_eq!((object.size, object.modified), (1, SystemTime::UNIX_EPOCH + Duration::from_secs(1577836800)));
     bucket.delete("d/a").await.unwrap();
-    bucket.delete("secret").await.unwrap_err();
+    let error = bucket.delete("secret").await.unwrap_err();
+    assert!(error.to_string().contains("403 Forbidden"), "{error}");
 }
 
 #[tokio::test]

@@ -220,7 +220,8 @@ async fn a_piece_that_goes_during_a_backup_fails_it() {
     let mut pieces = Pieces::open(&location.repository, Reading::All).await.unwrap();
     pieces.check("", [(hash("a").as_str(), 1)].into_iter()).await.unwrap();
     fs::remove_file(location.path(&piece_key(&hash("a")))).unwrap();
-    pieces.finish().await.unwrap_err();
+    let error = pieces.finish().await.unwrap_err().to_string();
+    assert!(error.contains("was deleted or changed meanwhile"), "{error}");
 }
 
 #[tokio::test]
@@ -363,13 +364,18 @@ async fn pruning_goes_on_where_it_was_killed() {
     for name in ["1", "2", "3"] {
         location.add(name, None, &[name]).await;
     }
+    let has_deleted = tokio::sync::Notify::new();
     let killed = Lock::hold(&location.repository, PRUNE, async |_| {
         for key in index_keys("1").iter().chain(&index_keys("2")[1..]) {
             location.repository.delete(key).await?;
         }
+        has_deleted.notify_one();
         std::future::pending::<anyhow::Result<()>>().await
     });
-    tokio::time::timeout(Duration::from_millis(300), killed).await.unwrap_err();
+    tokio::select! {
+        ended = killed => panic!("{ended:?}"),
+        () = has_deleted.notified() => {}
+    }
     fs::write(location.path("pieces/a/.tmpAbCdEf"), "").unwrap();
     assert_eq!(location.keep(1).await.unwrap(), ["3"]);
     assert_eq!(["1", "2", "3"].map(|it| location.has(it)), [false, false, true]);

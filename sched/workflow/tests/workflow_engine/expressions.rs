@@ -242,9 +242,9 @@ fn random_text_is_evaluated_or_refused() {
         let source: String =
             (0..random.random_range(1..8)).map(|_| *words.choose(&mut random).unwrap()).collect();
         valid += with_env(|env| {
-            u32::from(
-                env.evaluate(&source).is_ok() | env.when(&source).is_ok() | env.render(&source).is_err(),
-            )
+            // Most of these texts have no tag, so rendering them shows only that nothing panics.
+            _ = env.render(&source);
+            u32::from(env.evaluate(&source).is_ok() | env.when(&source).is_ok())
         });
     }
     assert!(valid > 500, "only {valid} cases got past the parser");
