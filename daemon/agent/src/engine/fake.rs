@@ -375,7 +375,15 @@ impl Engine for FakeEngine {
     }
 
     async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
-        self.here()?.images.remove(name);
+        {
+            let mut state = self.here()?;
+            let id = state.images.get(name).map(|image| &image.id);
+            let is_last_tag = state.images.values().filter(|image| Some(&image.id) == id).count() == 1;
+            if is_last_tag && state.containers.values().any(|found| Some(&found.image_id) == id) {
+                return Err(EngineError::Conflict(format!("a container is using {name}")));
+            }
+            state.images.remove(name);
+        }
         let _ = self.events.send(Ok(EngineEvent::ImagesChanged));
         Ok(())
     }

@@ -10,10 +10,13 @@ use gaggle_sched::state::Key;
 use k8s_openapi::api::core::v1::Namespace;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 /// A namespace that was created without quorum is committed well within this time.
 const ORPHANS_STAY: Duration = Duration::from_secs(60);
+/// Longer than the grace period of a container without a pod, and shorter than a peer waits for the answer.
+const DEPARTURE_WAIT: Duration = Duration::from_secs(15);
+const DEPARTURE_POLL: Duration = Duration::from_millis(100);
 
 impl Agent {
     /// Removes a tag of the cluster from this node's Docker, and the image with its last tag. Returns whether it was there.
@@ -35,7 +38,12 @@ impl Agent {
         }
         let held = catalog.tags.get(&name).and_then(|entry| hold_name(&name, &entry.build.id));
         self.builds.release(&*engine, |other, _| Some(other) == held.as_deref()).await;
-        match remove_tag(&*engine, &name).await {
+        let mut removed = remove_tag(&*engine, &name).await;
+        if matches!(removed, Err(EngineError::Conflict(_))) {
+            _ = timeout(DEPARTURE_WAIT, self.departures()).await;
+            removed = remove_tag(&*engine, &name).await;
+        }
+        match removed {
             Ok(()) | Err(EngineError::NotFound(_)) => {}
             Err(EngineError::Conflict(_)) => {
                 return Err("a container uses it; delete the pods that run it, also finished ones".into());
@@ -44,6 +52,13 @@ impl Agent {
         }
         self.builds.sync(&*engine).await.map_err(|error| error.to_string())?;
         Ok(true)
+    }
+
+    /// Waits until the containers of deleted pods are gone. They outlast their objects.
+    async fn departures(&self) {
+        while !self.monitor.departing_containers().await.is_empty() {
+            sleep(DEPARTURE_POLL).await;
+        }
     }
 
     /// Removes the images that are not public, for a node that leaves. The desktop's own tags stay.

@@ -121,7 +121,7 @@ impl Monitor {
         answered.await.unwrap_or_default()
     }
 
-    async fn departing_containers(&self) -> Vec<String> {
+    pub async fn departing_containers(&self) -> Vec<String> {
         let (answer, answered) = oneshot::channel();
         _ = self.questions.send(Question::DepartingContainers { answer }).await;
         answered.await.unwrap_or_default()

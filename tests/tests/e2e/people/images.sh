@@ -32,4 +32,12 @@ ok ben gaggle image load - < loaded.tgz; says 'loaded analysis:1'
 ok ben gaggle map --image analysis:1 -o cuts in -- cat /notes '{input}'; grep ben-loaded "/var/lib/$ben/cuts/in"
 ok docker run --rm --network none analysis:1 cat /notes; says ben-built
 [ "$(docker image inspect --format '{{.Id}}' "$tag")" = "$id" ]
-ok ben gaggle image rm analysis:1; says d2
+
+# Finished pods keep an image on a node that has only the cluster's tag for it. A task may have run there too.
+run_here far analysis:1 | sed 's/nodeName: d2/nodeName: d1/' | ben gaggle apply -f -
+succeeds far
+exits 1 ben gaggle image rm analysis:1; says 'removed analysis:1 from d2' 'd1 keeps analysis:1: a container uses it'
+ben gaggle delete workflows -l gaggle.dev/map
+ben gaggle delete pod far
+has_no_tasks() { [ -z "$(ben gaggle get pods -l workflows.argoproj.io/workflow -o name)" ]; }; soon has_no_tasks
+ok ben gaggle image rm analysis:1; says 'removed analysis:1 from d1'

@@ -16,6 +16,12 @@ impl Bench {
         self.agent.builds.sync(&self.engine).await.unwrap();
     }
 
+    async fn until_departing(&self) {
+        while self.agent.monitor.departing_containers().await.is_empty() {
+            tokio::task::yield_now().await;
+        }
+    }
+
     async fn offers(&self, name: &str) -> bool {
         let request = ImageRequest { name: name.into(), architecture: String::new(), build: None };
         self.agent.offer_image(&request).await.unwrap().is_some()
@@ -65,6 +71,26 @@ async fn a_desktops_image_is_unknown_to_the_cluster() {
     assert!(!bench.agent.image_builds().contains_key("own:1"));
     assert!(!bench.agent.images().borrow().contains(&"own:1".into()));
     assert_eq!(bench.agent.remove_image("own:1").await, Ok(false));
+}
+
+#[tokio::test]
+async fn an_image_can_be_removed_as_soon_as_its_pods_are_deleted() {
+    let bench = bench();
+    let tag = names::for_all("used:1");
+    bench.build(&tag, "used").await;
+    bench.group.pod("user", one("used:1"));
+    bench.group.until_phase("user", "Running").await;
+    assert!(bench.agent.remove_image(&tag).await.unwrap_err().contains("a container uses it"));
+
+    let containers = bench.engine.state().containers.keys().cloned().collect();
+    bench.engine.state().lingering = containers;
+    bench.group.vanish("user");
+    let slow_docker = async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        bench.engine.state().lingering.clear();
+    };
+    bench.until_departing().await;
+    assert_eq!(tokio::join!(bench.agent.remove_image(&tag), slow_docker).0, Ok(true));
 }
 
 #[tokio::test]
