@@ -4,6 +4,7 @@
 //! `scripts/fuzz` builds it with coverage counters and links libFuzzer, which then mutates them.
 
 pub mod archive;
+pub mod imports;
 pub mod json;
 
 use nix::sys::signal::{SigSet, Signal};

@@ -10,6 +10,7 @@ mod fetches;
 mod holds;
 mod layers;
 mod load;
+mod login;
 mod remove;
 mod retag;
 

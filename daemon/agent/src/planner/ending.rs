@@ -1,9 +1,11 @@
 //! The end of a pod: deleted, finished, or out of time.
 
+use super::action::Action;
 use super::backoff::after;
-use super::running::deadline_verdict;
+use super::draft::{Draft, Verdict, Waiting};
+use super::input::Input;
+use super::interruption;
 use super::standing::{Current, PodStanding};
-use super::{Action, Draft, Input, Waiting, interruption};
 use crate::engine::RunState;
 use crate::hold::May;
 use crate::identity::{Observed, Role};
@@ -207,4 +209,13 @@ pub fn grace(input: &Input) -> Duration {
 pub fn nothing_runs(pod: &PodStanding) -> bool {
     pod.all()
         .all(|standing| matches!(standing.current, Current::Ended(_) | Current::Absent | Current::Created(_)))
+}
+
+/// The pod failed as a whole.
+fn deadline_verdict() -> Verdict {
+    Verdict {
+        reason: "DeadlineExceeded".to_owned(),
+        message: "Pod was active on the node longer than the specified deadline".to_owned(),
+        disrupted: false,
+    }
 }

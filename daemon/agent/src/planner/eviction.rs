@@ -1,7 +1,8 @@
 //! A pod that this node ends to relieve itself, or because the pod broke a storage limit.
 
+use super::action::Action;
+use super::draft::{Draft, Verdict};
 use super::ending::Ending;
-use super::{Action, Draft, Verdict};
 use std::time::Duration;
 
 /// The `status.reason` of such a pod.

@@ -1,7 +1,10 @@
 //! Stopping a pod that stays bound to its node, because the machine shuts down.
 
+use super::action::Action;
+use super::draft::Draft;
+use super::ending;
+use super::input::Input;
 use super::standing::PodStanding;
-use super::{Action, Draft, Input, ending};
 use crate::spec::is_sidecar;
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;

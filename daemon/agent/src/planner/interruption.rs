@@ -4,8 +4,9 @@
 //! done. So such a pod fails as disrupted, and its Job or Workflow makes another.
 
 use super::backoff::after;
+use super::draft::Verdict;
+use super::input::Input;
 use super::standing::{Current, PodStanding, Standing};
-use super::{Input, Verdict};
 use crate::engine::RunState;
 use crate::hold::May;
 use crate::spec::is_sidecar;

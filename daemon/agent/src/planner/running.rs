@@ -1,8 +1,12 @@
 //! The next step of a pod that should run.
 
+use super::action::Action;
 use super::backoff::{after, delay};
+use super::draft::{Draft, Waiting};
+use super::input::Input;
+use super::memory::Hook;
 use super::standing::{Current, Ended, PodStanding, Standing};
-use super::{Action, Draft, Hook, Input, Verdict, Waiting, ending, images};
+use super::{ending, images};
 use crate::engine::Options;
 use crate::identity::spec_hash;
 use crate::spec::{self, Volume, is_sidecar, is_workflow_step};
@@ -386,14 +390,5 @@ fn readable(seconds: u64) -> String {
     match (seconds / 60, seconds % 60) {
         (0, seconds) => format!("{seconds}s"),
         (minutes, seconds) => format!("{minutes}m{seconds}s"),
-    }
-}
-
-/// The pod failed as a whole.
-pub fn deadline_verdict() -> Verdict {
-    Verdict {
-        reason: "DeadlineExceeded".to_owned(),
-        message: "Pod was active on the node longer than the specified deadline".to_owned(),
-        disrupted: false,
     }
 }

@@ -1,7 +1,7 @@
 //! Where each container of a pod stands: what the engine shows, completed by what the status already says.
 
-use super::memory::Hook;
-use super::{Input, Memory};
+use super::input::Input;
+use super::memory::{Hook, Memory};
 use crate::engine::{Exit, RunState};
 use crate::identity::{Observed, Role};
 use crate::spec::{as_container, solo};

@@ -1,9 +1,11 @@
 //! A pod's status, as the kubelet writes it.
 
 use super::conditions::{self, Verdict as Condition};
+use super::draft::{Draft, Waiting};
+use super::input::Input;
 use super::running::{blocks_start, has_started, restarts};
 use super::standing::{Current, PodStanding, Standing};
-use super::{Draft, Input, Waiting, ending, interruption};
+use super::{ending, interruption};
 use crate::spec::{is_sidecar, qos_class};
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use gaggle_sched::controller::identity::HELD;

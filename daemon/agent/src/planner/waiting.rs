@@ -1,7 +1,9 @@
 //! A pod that nothing may be started of now: its flock has not been heard.
 
+use super::draft::{Draft, Waiting};
+use super::input::Input;
 use super::standing::{Current, PodStanding, Standing};
-use super::{Draft, Input, Waiting, ending, running};
+use super::{ending, running};
 use crate::hold::May;
 
 /// Leaves what runs, or kills it where the pod may run elsewhere by now; starts nothing.

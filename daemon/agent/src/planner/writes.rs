@@ -1,14 +1,17 @@
 //! The effect of shared volumes on a pod's end: no terminal phase before its writes are committed.
 
+use super::action::Action;
+use super::draft::{Draft, Verdict};
 use super::ending::Ending;
+use super::input::Input;
 use super::standing::PodStanding;
-use super::{Action, Draft, Input, Verdict, status};
+use super::status;
 use gaggle_base::storage::DrainError;
 use gaggle_sched::state::is_final_phase;
 
 /// The state of a pod's writes to shared volumes.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) enum Writes {
+pub enum Writes {
     /// All are committed, or the pod has no shared volume.
     #[default]
     Committed,

@@ -1,7 +1,8 @@
 //! Whether a pod may have its first start here: the engine has passed its trial, and the pod fits.
 
 use super::entry::{Entry, Wanted};
-use super::{Report, Shell};
+use super::reports::Report;
+use super::state::Shell;
 use crate::engine::{Engine, EngineError};
 use crate::planner::{PodNote, note_for};
 use gaggle_sched::scheduler::preassigned::{self, is_preassigned};

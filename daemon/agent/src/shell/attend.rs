@@ -1,7 +1,9 @@
 //! Beginning what is done with containers that run: their `postStart` hooks, and then their probes.
 
+use super::reports::Report;
+use super::state::Shell;
 use super::subject::Subject;
-use super::{Report, Shell, hooks, probes};
+use super::{hooks, probes};
 use crate::engine::RunState;
 use crate::identity::Role;
 use crate::planner::Hook;

@@ -3,15 +3,15 @@
 //! A refused pod is never wanted, so nothing is planned from its spec or named after its UID. Containers that it has are
 //! removed like those of a deleted pod, and then [`fail_forever`] fails it.
 
-use super::Shell;
-use crate::files::layouts::{LayoutError, Layouts};
+use super::state::Gate;
+use super::state::{Refusal, Refusals, Shell};
+use crate::files::layouts::LayoutError;
 use crate::identity::PodId;
 use crate::planner::{self, PodNote, note_for};
 use gaggle_sched::confinement::{Violation, check_claims, check_pod};
 use gaggle_sched::controller::{deletion, is_finished};
 use gaggle_sched::state::{Key, Object, Propose, View, Write};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -28,31 +28,6 @@ enum Refused {
     Violation(#[from] Violation),
     #[error(transparent)]
     Layout(#[from] LayoutError),
-}
-
-#[derive(Clone, PartialEq)]
-pub struct Refusal {
-    message: String,
-    since: Instant,
-}
-
-pub type Refusals = BTreeMap<PodId, Refusal>;
-
-pub struct Gate {
-    layouts: Layouts,
-    refusals: Refusals,
-    /// Those of them whose pods have nothing left on this node.
-    cleared: watch::Sender<Refusals>,
-}
-
-impl Gate {
-    pub fn new(layouts: Layouts) -> Self {
-        Self { layouts, refusals: Refusals::new(), cleared: watch::Sender::default() }
-    }
-
-    pub fn cleared(&self) -> watch::Receiver<Refusals> {
-        self.cleared.subscribe()
-    }
 }
 
 /// A pod as the node may run it, and why it lacks some of its ephemeral containers.

@@ -1,12 +1,12 @@
 //! The loop's part of the hold: noticing that identities must stop, and asking the group whether the view is true.
 
-use super::Shell;
 use super::entry::Entry;
+use super::state::{Confirmed, Shell};
 use crate::hold::slept;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use gaggle_base::boottime::boottime_ms;
-use gaggle_sched::state::{Revision, Txn};
+use gaggle_sched::state::Txn;
 use std::time::Duration;
 
 /// While identities are here, or the group is yet to be heard, the loop looks this often: that time has passed is
@@ -14,12 +14,6 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// A question that failed is asked again after this.
 const ASK_AGAIN_MS: u64 = 1_000;
-
-/// What came of a question: when it was asked, and what the group had ordered by then.
-pub struct Confirmed {
-    asked_ms: u64,
-    revision: Option<Revision>,
-}
 
 /// The answer to a question, if one is asked.
 pub async fn answer(confirming: &mut Option<BoxFuture<'static, Confirmed>>) -> Confirmed {

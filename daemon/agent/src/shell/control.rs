@@ -1,61 +1,24 @@
 //! What is done to a pod beside its plan: freezing it for the node's owner, and clearing it away after an eviction.
 
-use super::resize::Sizes;
-use super::{Report, Shell, secrets};
+use super::reports::{Change, Report};
+use super::resize::{RETRY, set_condition};
+use super::secrets;
+use super::state::Shell;
 use crate::engine::{Engine, RunState};
 use crate::identity::{Observed, Role};
 use crate::monitor::{Tracked, TrackedContainer};
 use crate::planner::{Action, EVICTED, Eviction, FROZEN, Plan};
 use gaggle_sched::controller::is_finished;
 use gaggle_sched::controller::node::moves_at_once;
-use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus, ResourceRequirements};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// After a failed freeze or resize.
-pub(super) const RETRY: SignedDuration = SignedDuration::from_secs(5);
 /// How long a pod behind a Service goes on serving, for the leader to move it.
 const MOVE_WITHIN: SignedDuration = SignedDuration::from_secs(10);
 /// How long an evicted pod's containers stay for their logs to be stored.
 const LOGS_WITHIN: SignedDuration = SignedDuration::from_secs(5);
-
-#[derive(Default)]
-pub struct Control {
-    /// Containers that are frozen, by id.
-    pub frozen: BTreeSet<String>,
-    /// The pod is to be frozen, so nothing probes it.
-    pub is_held: bool,
-    /// Containers that the engine is changing, by id.
-    pub changing: BTreeSet<String>,
-    /// Why the last change failed, and when to try again.
-    pub failure: Option<(String, Timestamp)>,
-    pub sizes: Sizes,
-    pub eviction: Option<Eviction>,
-    /// When the containers of the finished pod are removed, to free the disk or to erase Secrets.
-    reclaim_at: Option<Timestamp>,
-    /// When to look whether the finished pod's containers may go for the Secrets in them.
-    secrets_check_at: Option<Timestamp>,
-}
-
-impl Control {
-    /// Whether probes can run. They would also fail while a freeze that is no longer wanted is under way.
-    pub fn is_thawed(&self) -> bool {
-        !self.is_held && self.frozen.is_empty() && self.changing.is_empty()
-    }
-
-    pub fn may_change(&self, id: &str, now: Timestamp) -> bool {
-        !self.changing.contains(id) && self.failure.as_ref().is_none_or(|(_, until)| *until <= now)
-    }
-}
-
-/// What the engine was asked to do with a container.
-pub enum Change {
-    Frozen(bool),
-    Resized((String, u32), Box<ResourceRequirements>),
-}
 
 impl Shell {
     /// Takes in whether the owner wants the node back.
@@ -70,7 +33,7 @@ impl Shell {
         self.freeze(uid, pod, plan, now);
         let Some(entry) = self.entries.get_mut(uid) else { return };
         if let Some((_, until)) = entry.control.failure.as_ref().filter(|(_, until)| *until > now) {
-            wake(plan, *until);
+            plan.wake(*until);
         }
         if is_finished(pod)
             && pod.status.as_ref().and_then(|status| status.reason.as_deref()) == Some(EVICTED)
@@ -85,10 +48,10 @@ impl Shell {
                     entry.control.reclaim_at = Some(now);
                 }
             }
-            wake(plan, *check_at);
+            plan.wake(*check_at);
         }
         match entry.control.reclaim_at {
-            Some(at) if now < at => wake(plan, at),
+            Some(at) if now < at => plan.wake(at),
             Some(_) if plan.actions.is_empty() => {
                 let ended = entry.containers.values().filter(|observed| !observed.is_running());
                 let remove =
@@ -106,7 +69,7 @@ impl Shell {
         });
         let (Some(linked), Some(entry)) = (&self.linked, self.entries.get_mut(uid)) else { return };
         if let Some(from) = from.filter(|from| *from > now) {
-            wake(plan, from);
+            plan.wake(from);
         }
         // A pod that is to end needs the CPU for that.
         let is_ending = plan.ending_since.is_some() || pod.metadata.deletion_timestamp.is_some();
@@ -210,36 +173,4 @@ pub(super) async fn set_frozen(
     let outcome = engine.freeze(&id, frozen).await.map(|()| Change::Frozen(frozen));
     let outcome = outcome.map_err(|error| error.to_string());
     _ = reports.send(Report::Changed { uid, id, outcome }).await;
-}
-
-pub(super) fn wake(plan: &mut Plan, at: Timestamp) {
-    plan.wake_at = Some(plan.wake_at.map_or(at, |earlier| earlier.min(at)));
-}
-
-/// Sets a condition with this reason and message, or removes it. It keeps the time that it had `before`.
-pub(super) fn set_condition(
-    status: &mut PodStatus,
-    before: Option<&PodStatus>,
-    (type_, value): (&str, &str),
-    why: Option<(&str, String)>,
-    now: Timestamp,
-) {
-    let conditions = status.conditions.get_or_insert_default();
-    let Some((reason, message)) = why else { return conditions.retain(|condition| condition.type_ != type_) };
-    let mut old = before.into_iter().flat_map(|before| before.conditions.iter().flatten());
-    let since = old
-        .find(|old| old.type_ == type_ && old.status == value)
-        .and_then(|old| old.last_transition_time.clone());
-    let new = PodCondition {
-        type_: type_.into(),
-        status: value.into(),
-        reason: Some(reason.into()),
-        message: Some(message),
-        last_transition_time: since.or(Some(Time(now))),
-        ..PodCondition::default()
-    };
-    match conditions.iter_mut().find(|condition| condition.type_ == type_) {
-        Some(condition) => *condition = new,
-        None => conditions.push(new),
-    }
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 const FILE: &str = "engine-run.json";
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct EngineRun {
+pub struct EngineRun {
     /// See [`crate::engine::Engine::run_id`].
     id: Option<String>,
     /// The containers that an earlier run of the engine started.

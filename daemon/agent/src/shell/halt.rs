@@ -1,8 +1,8 @@
 //! Stopping pods because the machine shuts down or suspends.
 
-use super::Shell;
 use super::control::set_frozen;
-use super::solo::{Mark, is_placeholder};
+use super::placeholders::{Mark, is_placeholder};
+use super::state::Shell;
 use crate::identity::Observed;
 use crate::planner::{self, Action, Eviction, Input};
 use crate::spec::Context;

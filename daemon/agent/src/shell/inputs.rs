@@ -2,11 +2,13 @@
 
 use super::engine_run::EngineRun;
 use super::entry::Entry;
-use super::link::{self, Listing};
-use super::pulls::{Pulls, Source};
-use super::solo::{Mark, is_solo};
+use super::link::{self};
+use super::placeholders::{Mark, is_solo};
+use super::pulls::Pulls;
+use super::pulse;
+use super::reports::{Listing, Report, Source};
+use super::state::{Linked, Shell};
 use super::work::KILLED;
-use super::{Linked, Report, Shell, pulse};
 use crate::EngineState;
 use crate::engine::{EngineError, EngineEvent, Exit, Found, Image, RunState, WAS_STOPPED};
 use crate::identity::{Observed, Role};

@@ -1,9 +1,8 @@
 //! Finding the engine, and finding out what it has: tried again until it answers.
 
-use super::Report;
+use super::reports::{Listing, Report};
 use super::work::Hands;
-use crate::engine::{Engine, EngineError, Facts, Image, PAUSE_IMAGE, RunState};
-use crate::identity::Observed;
+use crate::engine::{Engine, EngineError, PAUSE_IMAGE, RunState};
 use crate::planner::ImageIndex;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -16,15 +15,6 @@ pub type Connector = Arc<dyn Fn() -> BoxFuture<'static, Result<Arc<dyn Engine>, 
 /// An engine restarts in about a second; one that is not installed is not asked more often than this.
 const FIRST_WAIT: Duration = Duration::from_millis(200);
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
-
-pub struct Listing {
-    pub engine: Arc<dyn Engine>,
-    pub facts: Facts,
-    pub containers: Vec<Observed>,
-    pub images: Vec<Image>,
-    /// The ids of frozen containers.
-    pub frozen: Vec<String>,
-}
 
 pub async fn link(
     connect: Connector,

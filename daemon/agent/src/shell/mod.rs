@@ -1,14 +1,20 @@
-//! The agent's one loop: it owns all state, hands inputs to the planner and actions to tasks, and writes statuses.
+//! The agent's one loop: it owns all state, passes inputs to the planner and actions to tasks, and writes statuses.
 //!
-//! It must never decide what a pod needs (that is the planner's) nor wait for the engine (tasks do).
+//! It never decides what a pod needs, and never waits for the engine. Imports go one way, which a test enforces:
+//!
+//! 1. This module runs the loop, and calls the methods that the handlers (`settle`, `inputs`, `follow` and others) add to `Shell`.
+//! 2. `state` and `entry` hold the data.
+//! 3. `work`, `starts`, `solo`, `pulls` and `probes` run in tasks, and answer with `reports`.
 
 mod admit;
+mod answers;
 mod attend;
 mod confine;
 mod confirm;
 mod control;
 mod engine_run;
 mod entry;
+mod follow;
 mod grpc;
 mod halt;
 mod hooks;
@@ -17,54 +23,50 @@ mod inputs;
 mod limits;
 mod link;
 mod network;
+mod placeholders;
 mod probes;
 mod pulls;
 mod pulse;
-mod questions;
+mod question;
 mod reports;
 mod resize;
 mod secrets;
 mod settle;
 mod solo;
 mod starts;
+mod state;
 mod subject;
 mod work;
 mod workflow;
 mod writes;
 
 pub use link::Connector;
-pub use questions::{QUESTIONS_WAITING, Question};
-pub use reports::Report;
-pub use solo::holder;
+pub use placeholders::holder;
+pub use question::{QUESTIONS_WAITING, Question};
+pub use state::{Inputs, Shell};
+
+use reports::Report;
+use state::{Gate, Linked};
 
 use super::engine::{Engine, EngineEvent};
-use super::hold::Hold;
-use super::identity::{Observed, Owner};
-use super::images::Builds;
-use super::mounts::{Mounter, local};
+use super::identity::Observed;
+use super::mounts::local;
 use super::planner::ImageIndex;
-use super::spec::{ApiPlace, Desktop, ImageWish};
-use super::{EngineState, ImagePeers, PodTokens};
-use crate::environments::{Saver, Seeds};
+use super::spec::Desktop;
 use crate::files::layouts::Layouts;
 use entry::Entry;
-use futures::future::BoxFuture;
-use futures::stream::{BoxStream, FuturesUnordered, StreamExt};
+use futures::stream::{FuturesUnordered, StreamExt};
 use gaggle_base::boottime::boottime_ms;
-use gaggle_base::network::PodNetwork;
-use gaggle_sched::confinement::Confinement;
 use gaggle_sched::controller::Note;
-use gaggle_sched::state::{Applied, Propose, Refused, Seen, Unavailable, View};
 use k8s_openapi::jiff::Timestamp;
 use limits::Limits;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 /// Reports of tasks that wait for the loop; a full queue slows the tasks down.
 const REPORTS_WAITING: usize = 256;
@@ -72,113 +74,8 @@ const REPORTS_WAITING: usize = 256;
 /// How many reports and events are taken in before plans are made.
 const INPUTS_AT_ONCE: usize = 64;
 
-/// How many statuses are under way to the group at once; more wait, and the newest of a pod goes.
-const PROPOSALS_AT_ONCE: usize = 64;
-
 /// When nothing is due, what is planned is looked at again after this.
 const IDLE: Duration = Duration::from_secs(60);
-
-/// What the loop is given.
-pub struct Inputs {
-    pub confinement: Confinement,
-    pub owner: Owner,
-    pub dir: PathBuf,
-    pub mounter: Arc<Mounter>,
-    pub dns: Vec<String>,
-    pub dns_search: Vec<String>,
-    pub api: Option<ApiPlace>,
-    pub tokens: Arc<dyn PodTokens>,
-    pub network: Option<Arc<dyn PodNetwork>>,
-    pub view: View,
-    pub current: watch::Receiver<bool>,
-    /// The owner wants the node back.
-    pub frozen: watch::Receiver<bool>,
-    pub hold: Hold,
-    pub propose: Arc<dyn Propose>,
-    pub peers: Arc<dyn ImagePeers>,
-    pub builds: Arc<Builds>,
-    pub saver: Arc<Saver>,
-    pub seeds: Arc<Seeds>,
-    pub connector: Connector,
-    pub notes: mpsc::Sender<Note>,
-    pub questions: mpsc::Receiver<Question>,
-    /// This desktop has left the cluster: nothing here is wanted any more.
-    pub left: CancellationToken,
-    /// See [`crate::Agent::identify`].
-    pub peer: Arc<std::sync::OnceLock<String>>,
-    pub loopback: watch::Receiver<gaggle_base::web::Loopback>,
-    pub stop: CancellationToken,
-    pub engine_state: watch::Sender<EngineState>,
-    pub images: watch::Sender<Vec<String>>,
-    pub engine: watch::Sender<Option<Arc<dyn Engine>>>,
-    /// How many pods are bound here or have containers here.
-    pub pods: watch::Sender<usize>,
-}
-
-/// An engine that answers, and what hangs on it.
-struct Linked {
-    engine: Arc<dyn Engine>,
-    events: BoxStream<'static, Result<EngineEvent, super::engine::EngineError>>,
-    pulls: Arc<pulls::Pulls>,
-    pulse: AbortHandle,
-    trial: AbortHandle,
-    copies: AbortHandle,
-    /// It has run the trial container. Until then it gets no new pods.
-    has_passed: bool,
-}
-
-type Outcome = (String, Result<Result<Applied, Refused>, Unavailable>);
-
-pub struct Shell {
-    inputs: Inputs,
-    /// On a confined node.
-    gate: Option<confine::Gate>,
-    linked: Option<Linked>,
-    /// `None` until the engine has first answered.
-    engine_run: Option<engine_run::EngineRun>,
-    /// By pod uid: pods bound here, and those that containers of ours belong to.
-    entries: BTreeMap<String, Entry>,
-    /// The entries that are or were at-most-once pods. Each turn of the loop checks these, not all the finished pods.
-    single_candidates: BTreeSet<String>,
-    /// Which pod a container belongs to.
-    pod_of: BTreeMap<String, String>,
-    /// Containers that ran out of memory and have not ended yet.
-    out_of_memory: BTreeSet<String>,
-    /// Containers that somebody else killed, and who waits to hear whether they ran out of memory.
-    killed: BTreeMap<String, oneshot::Sender<()>>,
-    images: ImageIndex,
-    /// A listing of images is under way; `true`: another is wanted after it.
-    images_listing: Option<bool>,
-    /// By image and credentials: the starts that wait for it.
-    awaited: BTreeMap<ImageWish, Vec<(String, String, u32)>>,
-    /// By container, as `hooks`.
-    probes: BTreeMap<String, AbortHandle>,
-    /// `postStart` hooks that run: other than probes they are not begun anew with another engine, so they outlive the
-    /// connection to one.
-    hooks: BTreeMap<String, AbortHandle>,
-    desktop: Desktop,
-    dirty: BTreeSet<String>,
-    seen: Option<Seen>,
-    swept: bool,
-    reports: mpsc::Sender<Report>,
-    limits: Arc<Limits>,
-    placeholders: Arc<solo::Placeholders>,
-    /// Ends of solo containers that were seen before their start was reported. Without that report they are no ends.
-    early_ends: BTreeMap<String, (i32, Timestamp)>,
-    proposals: FuturesUnordered<BoxFuture<'static, Outcome>>,
-    tasks: JoinSet<()>,
-    /// Of the files of pods that are gone. Each counts as a pod, so that a node that leaves waits for it.
-    removals: JoinSet<()>,
-    /// A question to the group is under way, and when it was asked.
-    confirming: Option<BoxFuture<'static, confirm::Confirmed>>,
-    ask_at_ms: u64,
-    /// When the loop last looked whether identities may run, and what it found.
-    looked_ms: u64,
-    over: bool,
-    had_singles: bool,
-    frozen_since: Option<Timestamp>,
-    is_halting: bool,
-}
 
 /// The task's pod would wait for a report for ever. A new agent starts from what Docker shows.
 fn pass_on_panic(ended: Result<(), tokio::task::JoinError>) {
@@ -278,7 +175,7 @@ impl Shell {
             ..Desktop::default()
         };
         Self {
-            gate: inputs.confinement.is_confined().then(|| confine::Gate::new(Layouts::new(&inputs.dir))),
+            gate: inputs.confinement.is_confined().then(|| Gate::new(Layouts::new(&inputs.dir))),
             inputs,
             linked: None,
             engine_run: None,

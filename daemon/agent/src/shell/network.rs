@@ -1,14 +1,14 @@
 //! Sandboxes in the pod network: they start without a Docker network and are attached by their label's address.
 
-use super::Shell;
-use super::solo::{Mark, is_solo};
+use super::placeholders::{Mark, Reservation, is_solo};
+use super::state::Shell;
 use super::work::Hands;
 use crate::engine::{ContainerSpec, Engine, EngineError, Network, ROUTED_ADDRESS, RunState};
 use crate::files::network::open_gate;
 use crate::identity::{self, pod_and_role};
 use crate::planner::Action;
 use crate::spec::{Desktop, names};
-use gaggle_base::network::{API_SERVICE, CLUSTER_DOMAIN, DNS_ADDRESS, PodNetwork, Resolver, in_subnet};
+use gaggle_base::network::{API_SERVICE, CLUSTER_DOMAIN, DNS_ADDRESS, Resolver, in_subnet};
 use k8s_openapi::api::core::v1::Pod;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -22,15 +22,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(30);
 
 fn address_of(labels: &BTreeMap<String, String>) -> Option<Ipv4Addr> {
     labels.get(ROUTED_ADDRESS)?.parse().ok()
-}
-
-/// An address that no other sandbox gets while this exists.
-pub struct Reservation(Arc<dyn PodNetwork>, Ipv4Addr);
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        self.0.release(self.1);
-    }
 }
 
 impl Shell {

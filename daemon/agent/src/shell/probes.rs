@@ -2,9 +2,10 @@
 //!
 //! One task a container; it must never decide what follows from an answer.
 
+use super::grpc;
 use super::http::Get;
+use super::reports::Report;
 use super::subject::{Failed, Subject, authority, connect};
-use super::{Report, grpc};
 use crate::planner::{Health, PodNote};
 use k8s_openapi::api::core::v1::{Container, Probe};
 use k8s_openapi::jiff::Timestamp;

@@ -1,6 +1,6 @@
 //! Whether the engine still answers: one that is stuck keeps its event stream open and says nothing.
 
-use super::Report;
+use super::reports::Report;
 use crate::engine::Engine;
 use gaggle_common::ticks;
 use std::sync::Arc;

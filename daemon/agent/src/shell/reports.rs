@@ -1,12 +1,13 @@
 //! What tasks tell the loop.
 
-use super::link::Listing;
-use super::pulls::Source;
+use crate::engine::Facts;
 use crate::engine::{Engine, EngineError, Exit, Image};
 use crate::identity::{Observed, PodId};
 use crate::planner::{Health, PodNote};
 use crate::spec::ImageWish;
 use gaggle_base::storage::DrainError;
+use gaggle_sched::images::Published;
+use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::jiff::Timestamp;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +76,7 @@ pub enum Report {
     /// Work on the inputs or outputs of a workflow's pod has ended.
     Workflow {
         uid: String,
-        progress: super::workflow::TaskProgress,
+        progress: TaskProgress,
     },
     Note {
         pod: PodId,
@@ -85,7 +86,7 @@ pub enum Report {
     Changed {
         uid: String,
         id: String,
-        outcome: Result<super::control::Change, String>,
+        outcome: Result<Change, String>,
     },
     ImagesChanged,
     Images(Option<Vec<Image>>),
@@ -111,4 +112,40 @@ pub enum Report {
         id: String,
         result: Result<(), String>,
     },
+}
+
+pub struct Listing {
+    pub engine: Arc<dyn Engine>,
+    pub facts: Facts,
+    pub containers: Vec<Observed>,
+    pub images: Vec<Image>,
+    /// The ids of frozen containers.
+    pub frozen: Vec<String>,
+}
+
+/// Where an image came from, for the Events.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    Registry,
+    /// It was here. Holds why it did not come from the registry.
+    Present(String),
+    /// Another node had it. Holds why it did not come from the registry.
+    Peer(String),
+    /// An older build stands in for this one.
+    Outdated(Published),
+}
+
+#[derive(Debug)]
+pub enum TaskProgress {
+    Staged,
+    Reported(String),
+    TryAgain,
+    /// The reason why a transfer waits has changed.
+    Waits,
+}
+
+/// What the engine was asked to do with a container.
+pub enum Change {
+    Frozen(bool),
+    Resized((String, u32), Box<ResourceRequirements>),
 }

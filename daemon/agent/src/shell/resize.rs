@@ -1,8 +1,8 @@
 //! Bringing running containers to the CPU and memory in their pod's spec.
 
-use super::control::{Change, RETRY, set_condition, wake};
 use super::entry::Entry;
-use super::{Report, Shell};
+use super::reports::{Change, Report};
+use super::state::Shell;
 use crate::engine::{ContainerSpec, Engine};
 use crate::identity::{Observed, Role};
 use crate::planner::{Action, Plan, RESIZE_IN_PROGRESS, RESIZE_PENDING};
@@ -10,12 +10,13 @@ use crate::spec::{self, Context, find_container};
 use gaggle_sched::controller::is_finished;
 use gaggle_sched::scheduler::quantity;
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Node, Pod, ResourceRequirements};
-use k8s_openapi::jiff::Timestamp;
-use std::collections::BTreeMap;
+use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use std::time::Duration;
 
-/// What each start of a container runs with, by name and restart count.
-pub type Sizes = BTreeMap<(String, u32), ResourceRequirements>;
+/// After a failed freeze or resize.
+pub(super) const RETRY: SignedDuration = SignedDuration::from_secs(5);
 
 impl Shell {
     pub(super) fn resize(&mut self, uid: &str, pod: &Pod, plan: &mut Plan, now: Timestamp) {
@@ -27,7 +28,7 @@ impl Shell {
         }
         let Some(entry) = self.entries.get(uid) else { return };
         if lacking.is_some() {
-            wake(plan, now + RETRY);
+            plan.wake(now + RETRY);
         }
         let is_failing = !outdated.is_empty() && lacking.is_none();
         let failure =
@@ -193,4 +194,32 @@ async fn apply(engine: &dyn Engine, id: &str, limits: &ContainerSpec) -> Result<
         return Err(format!("the container uses more memory than its new limit of {limit} bytes"));
     }
     engine.resize(id, limits).await.map_err(|error| error.to_string())
+}
+
+/// Sets a condition with this reason and message, or removes it. It keeps the time that it had `before`.
+pub(super) fn set_condition(
+    status: &mut PodStatus,
+    before: Option<&PodStatus>,
+    (type_, value): (&str, &str),
+    why: Option<(&str, String)>,
+    now: Timestamp,
+) {
+    let conditions = status.conditions.get_or_insert_default();
+    let Some((reason, message)) = why else { return conditions.retain(|condition| condition.type_ != type_) };
+    let mut old = before.into_iter().flat_map(|before| before.conditions.iter().flatten());
+    let since = old
+        .find(|old| old.type_ == type_ && old.status == value)
+        .and_then(|old| old.last_transition_time.clone());
+    let new = PodCondition {
+        type_: type_.into(),
+        status: value.into(),
+        reason: Some(reason.into()),
+        message: Some(message),
+        last_transition_time: since.or(Some(Time(now))),
+        ..PodCondition::default()
+    };
+    match conditions.iter_mut().find(|condition| condition.type_ == type_) {
+        Some(condition) => *condition = new,
+        None => conditions.push(new),
+    }
 }

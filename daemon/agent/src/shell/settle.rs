@@ -1,7 +1,7 @@
 //! Planning what changed, and handing out what the plans say: actions to tasks, statuses to the group.
 
 use super::entry::{Entry, Wanted};
-use super::{Outcome, PROPOSALS_AT_ONCE, Shell};
+use super::state::{Outcome, Shell};
 use crate::engine::RunState;
 use crate::files::{self, Renew};
 use crate::hold::May;
@@ -31,6 +31,8 @@ const LONGEST_RETRY: Duration = Duration::from_secs(5);
 const LONGEST_RENEWAL: Duration = Duration::from_secs(24 * 3600);
 /// When to look again whether a pod without tokens has some.
 const LOOK_AGAIN_S: u64 = 600;
+/// How many statuses are under way to the group at once; more wait, and the newest of a pod goes.
+const PROPOSALS_AT_ONCE: usize = 64;
 
 impl Shell {
     /// Plans every pod that something changed for.
@@ -111,9 +113,10 @@ impl Shell {
                 may,
                 now,
             };
-            Some(planner::plan_with_writes(&input, &writes, entry.control.eviction.as_ref()))
+            Some(planner::plan(&input, &writes, entry.control.eviction.as_ref()))
         });
-        let Some((mut plan, drain)) = planned else { return self.settle_held(uid, now) };
+        let Some(mut plan) = planned else { return self.settle_held(uid, now) };
+        let drain = plan.drain;
         super::network::complete_resolvers(&mut plan.actions, &wanted.pod, &desktop);
         let before = entry.memory.status.as_ref().or(wanted.pod.status.as_ref());
         let notes: Vec<_> =

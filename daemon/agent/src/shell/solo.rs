@@ -3,103 +3,20 @@
 //! The planner sees a sandbox all the same: a placeholder, which exists only here. It holds the pod's address, and it
 //! ends when a real sandbox would, with the engine or with the pod's network.
 
-use super::Report;
-use super::network::Reservation;
+use super::placeholders::{INCARNATION, Mark, PLACEHOLDER, Unstarted, placeholder_of};
+use super::placeholders::{Reservation, State};
+use super::reports::Report;
 use super::work::Hands;
 use crate::engine::{ContainerSpec, EngineError, Exit, Found, Network, ROUTED_ADDRESS, RunState};
 use crate::files::network;
 use crate::hold::May;
-use crate::identity::{self, Observed, PodId, Role, container_name};
+use crate::identity::{self, Observed, PodId, Role};
 use crate::planner::PodNote;
 use crate::spec::{VOLUMES, solo};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-/// The label of a solo container: the [incarnation](crate::engine::Engine::incarnation) of the engine that started it.
-const INCARNATION: &str = "gaggle.dev/engine";
-/// A placeholder's id is this and its container's name.
-const PLACEHOLDER: &str = "placeholder:";
-
-pub fn is_solo(labels: &BTreeMap<String, String>) -> bool {
-    labels.contains_key(INCARNATION)
-}
-
-pub fn is_placeholder(id: &str) -> bool {
-    id.starts_with(PLACEHOLDER)
-}
-
-/// What the engine calls the container that has a sandbox's namespaces.
-pub fn holder(sandbox: &str) -> &str {
-    sandbox.strip_prefix(PLACEHOLDER).unwrap_or(sandbox)
-}
-
-fn placeholder_of(container: &Observed) -> String {
-    format!("{PLACEHOLDER}{}", container_name(&container.pod, &container.role, container.restart_count))
-}
-
-/// What the engine cannot tell later, kept as an empty file in the pod's directory.
-#[derive(Clone, Copy)]
-pub enum Mark {
-    /// The container ended while the engine went on.
-    Ended,
-    /// It was stopped from outside, lost its network, or never got it. If the pod goes on, it gets a real sandbox.
-    Lost,
-}
-
-impl Mark {
-    fn path(self, pod_dir: &Path) -> PathBuf {
-        pod_dir.join(match self {
-            Self::Ended => "solo-ended",
-            Self::Lost => "solo-lost",
-        })
-    }
-
-    pub fn set(self, pod_dir: &Path) {
-        // Without the directory the pod is gone.
-        if let Err(error) = std::fs::write(self.path(pod_dir), [])
-            && pod_dir.exists()
-        {
-            tracing::warn!(%error, dir = %pod_dir.display(), "cannot record how a container ended");
-        }
-    }
-
-    fn is_set(self, pod_dir: &Path) -> bool {
-        self.path(pod_dir).exists()
-    }
-}
-
-/// The placeholders for the present link to the engine.
-#[derive(Default)]
-pub struct Placeholders(Mutex<State>);
-
-#[derive(Default)]
-struct State {
-    /// The engine's. `None` if this node cannot run solo pods.
-    incarnation: Option<String>,
-    /// By id. One whose container has yet to start has what that needs.
-    all: BTreeMap<String, Option<Arc<Unstarted>>>,
-}
-
-pub struct Unstarted {
-    id: String,
-    sandbox: ContainerSpec,
-    incarnation: String,
-    _address: Reservation,
-}
-
-impl Placeholders {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Removes a placeholder. `false` if the id is a real container's.
-    pub fn remove(&self, id: &str) -> bool {
-        self.lock().all.remove(id);
-        is_placeholder(id)
-    }
-}
+use std::path::Path;
+use std::sync::Arc;
 
 /// How a container gets its pod's namespaces.
 pub enum Namespaces {

@@ -1,6 +1,6 @@
 //! Starting a container: what it needs, then the container itself.
 
-use super::Report;
+use super::reports::Report;
 use super::solo::Namespaces;
 use super::work::Hands;
 use crate::engine::{ContainerSpec, EngineError, Exit, Found, Mount, Network, RunState};

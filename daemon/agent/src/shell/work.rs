@@ -1,8 +1,10 @@
 //! Doing what a plan says to the engine, and reporting each step. One task a pod; it must never decide anything.
 
-use super::solo::Placeholders;
+use super::hooks;
+use super::limits::Limits;
+use super::placeholders::Placeholders;
+use super::reports::Report;
 use super::subject::Subject;
-use super::{Limits, Report, hooks};
 use crate::engine::{ContainerSpec, Engine, EngineError, Exit, Found, Network, ROUTED_ADDRESS, RunState};
 use crate::files::{self, Upkeep};
 use crate::hold::Hold;

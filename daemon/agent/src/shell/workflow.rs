@@ -2,14 +2,15 @@
 //! An [environment](crate::environments) is such an output, of any pod.
 
 use super::entry::Entry;
-use super::{Report, Shell};
+use super::reports::{Report, TaskProgress};
+use super::state::Shell;
 use crate::environments;
 use crate::identity::Role;
 use crate::monitor::Total;
 use crate::planner::{Action, Eviction, Plan, PodNote};
 use crate::workflow::{Stores, inputs, outputs};
 use gaggle_base::storage::ArtifactError;
-use gaggle_base::web::{Client, Origin, Waiting};
+use gaggle_base::web::{Client, Origin};
 use gaggle_sched::controller::is_finished;
 use gaggle_sched::environments::image_name;
 use gaggle_sched::state::is_final_phase;
@@ -19,7 +20,6 @@ use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 const RETRY_AFTER: Duration = Duration::from_secs(3);
@@ -31,28 +31,6 @@ const RESULT_LOST: &str =
     "Docker restarted during the step, and may have lost some of the output that is its result";
 /// The condition in which a finished pod states the most that one of its containers used.
 const PEAK_USE: &str = "gaggle.dev/PeakUse";
-
-#[derive(Default)]
-pub struct TaskState {
-    /// `None` until the pod is sampled.
-    used: Option<Total>,
-    task: Option<Arc<PodTask>>,
-    is_busy: bool,
-    is_staged: bool,
-    /// Why a transfer waits.
-    waiting: Waiting,
-    /// The [`task::Report`], as JSON.
-    report: Option<String>,
-}
-
-#[derive(Debug)]
-pub enum TaskProgress {
-    Staged,
-    Reported(String),
-    TryAgain,
-    /// [`TaskState::waiting`] has changed.
-    Waits,
-}
 
 fn saved_report(pod_dir: &Path) -> Option<String> {
     let report = std::fs::read_to_string(pod_dir.join(REPORT_FILE)).ok()?;

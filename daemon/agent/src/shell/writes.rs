@@ -1,6 +1,7 @@
 //! Tracking of each pod's writes to shared volumes: polls for dead mounts and runs the final drain.
 
-use super::{Report, Shell};
+use super::reports::Report;
+use super::state::Shell;
 use crate::identity::Role;
 use crate::planner::Writes;
 use crate::spec::persistent::{self, Backing};
@@ -8,29 +9,11 @@ use gaggle_base::storage::DrainError;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;
-use tokio_util::sync::CancellationToken;
 
 /// How often the mounts of a running pod are checked.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// How long a drain may delay the removal of a deleted pod.
 const DELETED_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-
-#[derive(Default)]
-pub struct VolumeState {
-    /// Whether the pod has a shared volume; `None` until all its claims have been seen bound.
-    is_shared: Option<bool>,
-    is_draining: bool,
-    outcome: Option<Result<(), DrainError>>,
-    /// Ends the pod's waits for mounts and drains.
-    pub cancel: CancellationToken,
-}
-
-impl VolumeState {
-    /// Cancels the waits in progress. Later ones are unaffected, since a pod can be adopted again.
-    pub fn cancel_waits(&mut self) {
-        std::mem::take(&mut self.cancel).cancel();
-    }
-}
 
 impl Shell {
     /// The planner's input on the pod's writes.

@@ -3,4 +3,5 @@
 
 mod fake_engine;
 mod group;
+mod imports;
 mod real_engine;

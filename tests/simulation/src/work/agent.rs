@@ -359,7 +359,7 @@ impl World<'_> {
         let observed: Vec<Observed> = engine.of_pod(uid).cloned().collect();
         let sandboxes = observed.iter().filter(|o| o.role == Role::Sandbox && o.is_running());
         let pod_ips = sandboxes.max_by_key(|o| o.restart_count).map(|o| o.ips.clone()).unwrap_or_default();
-        let plan = planner::plan(&Input {
+        let input = Input {
             context: Context {
                 pod: &pod,
                 store,
@@ -373,7 +373,8 @@ impl World<'_> {
             images: &IMAGES,
             may,
             now,
-        });
+        };
+        let plan = planner::plan(&input, &planner::Writes::Committed, None);
         entry.memory.status = Some(plan.status);
         entry.memory.ending_since = plan.ending_since;
         entry.wake_at = plan.wake_at;

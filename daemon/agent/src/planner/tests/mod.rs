@@ -11,10 +11,14 @@ mod telling;
 use super::*;
 use crate::engine::{Exit, Image, RunState};
 use crate::identity::Owner;
+use crate::spec::Context;
 use crate::spec::Desktop;
 use gaggle_sched::state::Store;
+use k8s_openapi::api::core::v1::PodStatus;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 struct World {
@@ -81,21 +85,25 @@ impl World {
         let ips =
             self.observed.iter().find(|observed| observed.role == Role::Sandbox && observed.is_running());
         let ips = ips.map(|sandbox| sandbox.ips.clone()).unwrap_or_default();
-        plan(&Input {
-            context: Context {
-                pod: &self.pod,
-                store: &self.store,
-                owner: &self.owner,
-                desktop: &self.desktop,
-                pod_ips: &ips,
-                dir: &PathBuf::from("/pods/u1"),
+        plan(
+            &Input {
+                context: Context {
+                    pod: &self.pod,
+                    store: &self.store,
+                    owner: &self.owner,
+                    desktop: &self.desktop,
+                    pod_ips: &ips,
+                    dir: &PathBuf::from("/pods/u1"),
+                },
+                observed: &self.observed,
+                memory: &self.memory,
+                images: &self.images,
+                may: self.may,
+                now: self.now,
             },
-            observed: &self.observed,
-            memory: &self.memory,
-            images: &self.images,
-            may: self.may,
-            now: self.now,
-        })
+            &Writes::Committed,
+            None,
+        )
     }
 
     /// Plans once and does what the plan says, as the shell would.

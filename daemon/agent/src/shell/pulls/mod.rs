@@ -12,11 +12,10 @@
 //! An image for another architecture counts as absent, unless the node has an emulator for it.
 
 mod guests;
-mod login;
 mod peers;
 mod registry;
 
-use super::Report;
+use super::reports::{Report, Source};
 use crate::ImagePeers;
 use crate::engine::{Engine, EngineError, ImageDetails};
 use crate::environments::{Seed, Seeds};
@@ -44,25 +43,13 @@ const REGISTRY_ANSWER: Duration = Duration::from_secs(6);
 /// At most one Event about a pull's progress in this time.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
-/// Where an image came from, for the Events.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
-    Registry,
-    /// It was here. Holds why it did not come from the registry.
-    Present(String),
-    /// Another node had it. Holds why it did not come from the registry.
-    Peer(String),
-    /// An older build stands in for this one.
-    Outdated(Published),
-}
-
 /// Shared by all pulls.
 pub struct Pulls {
     pub engine: Arc<dyn Engine>,
     peers: Arc<dyn ImagePeers>,
     builds: Arc<Builds>,
     seeds: Arc<Seeds>,
-    at_once: Semaphore,
+    pub at_once: Semaphore,
     /// Registries that did not answer, and until when they are left alone.
     silent: Mutex<BTreeMap<String, Instant>>,
 }
@@ -122,7 +109,7 @@ impl Pulls {
         format!("{NO_BUILD} ({}): {why}", self.builds.catalog().architecture)
     }
 
-    async fn find(
+    pub async fn find(
         &self,
         wish: &ImageWish,
         policy: &str,

@@ -1,0 +1,59 @@
+//! The planner's output.
+
+use crate::engine::ContainerSpec;
+use crate::spec::{ImageWish, Needs, Volume};
+use k8s_openapi::api::core::v1::{LifecycleHandler, PodStatus};
+use k8s_openapi::jiff::Timestamp;
+use std::time::Duration;
+
+/// One thing to do for a pod.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    /// Create and start the container that holds the pod's namespaces.
+    StartSandbox { spec: Box<ContainerSpec> },
+    /// Create and start a container.
+    StartContainer {
+        name: String,
+        restart_count: u32,
+        spec: Box<ContainerSpec>,
+        volumes: Vec<Volume>,
+        needs: Box<Needs>,
+        /// It is not over before its `postStart` hook is.
+        has_hook: bool,
+    },
+    /// Get an image for one start of a container. `unusable_secrets`: of those that the pod has for that.
+    Pull { container: String, restart_count: u32, wish: ImageWish, unusable_secrets: Vec<String> },
+    /// Run a container's `preStop` hook, ask it to end, and kill it after `grace`.
+    Stop {
+        id: String,
+        container: String,
+        grace: Duration,
+        pre_stop: Option<Box<LifecycleHandler>>,
+        why: String,
+    },
+    /// Remove a container that does not run, or a sandbox that may be killed, and its memory volumes. `is_over`: nothing of the
+    /// pod runs any more for good, so that nobody needs what its other volumes hold on this desktop.
+    Remove { id: String, volumes: Vec<String>, is_over: bool },
+    /// Nothing is left on the engine: remove the pod's files, and then the object, unless a finalizer holds it.
+    Forget,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Plan {
+    /// In this order; a pod's next plan is made when they are done.
+    pub actions: Vec<Action>,
+    pub status: PodStatus,
+    /// To be remembered: see [`super::Memory::ending_since`].
+    pub ending_since: Option<Timestamp>,
+    /// When to plan again although nothing changed.
+    pub wake_at: Option<Timestamp>,
+    /// Whether to drain the pod's shared volumes now.
+    pub drain: bool,
+}
+
+impl Plan {
+    /// Plans again at this time at the latest.
+    pub(crate) fn wake(&mut self, at: Timestamp) {
+        self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
+    }
+}

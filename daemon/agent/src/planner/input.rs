@@ -1,0 +1,21 @@
+//! The planner's input.
+
+use super::image_index::ImageIndex;
+use super::memory::Memory;
+use crate::hold::May;
+use crate::identity::Observed;
+use crate::spec::Context;
+use k8s_openapi::jiff::Timestamp;
+
+/// Everything a pod is planned from.
+#[derive(Clone, Copy)]
+pub struct Input<'a> {
+    pub context: Context<'a>,
+    /// The pod's containers on the engine, in any order.
+    pub observed: &'a [Observed],
+    pub memory: &'a Memory,
+    pub images: &'a ImageIndex,
+    /// What the flock lets this desktop do with the pod.
+    pub may: May,
+    pub now: Timestamp,
+}

@@ -1,0 +1,103 @@
+//! The records of [solo pods](crate::spec::solo): their placeholders, labels and marks.
+
+use crate::engine::ContainerSpec;
+use crate::identity::{Observed, container_name};
+use gaggle_base::network::PodNetwork;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The label of a solo container: the [incarnation](crate::engine::Engine::incarnation) of the engine that started it.
+pub const INCARNATION: &str = "gaggle.dev/engine";
+
+/// A placeholder's id is this and its container's name.
+pub const PLACEHOLDER: &str = "placeholder:";
+
+pub fn is_solo(labels: &BTreeMap<String, String>) -> bool {
+    labels.contains_key(INCARNATION)
+}
+
+pub fn is_placeholder(id: &str) -> bool {
+    id.starts_with(PLACEHOLDER)
+}
+
+/// What the engine calls the container that has a sandbox's namespaces.
+pub fn holder(sandbox: &str) -> &str {
+    sandbox.strip_prefix(PLACEHOLDER).unwrap_or(sandbox)
+}
+
+pub fn placeholder_of(container: &Observed) -> String {
+    format!("{PLACEHOLDER}{}", container_name(&container.pod, &container.role, container.restart_count))
+}
+
+/// What the engine cannot tell later, kept as an empty file in the pod's directory.
+#[derive(Clone, Copy)]
+pub enum Mark {
+    /// The container ended while the engine went on.
+    Ended,
+    /// It was stopped from outside, lost its network, or never got it. If the pod goes on, it gets a real sandbox.
+    Lost,
+}
+
+impl Mark {
+    fn path(self, pod_dir: &Path) -> PathBuf {
+        pod_dir.join(match self {
+            Self::Ended => "solo-ended",
+            Self::Lost => "solo-lost",
+        })
+    }
+
+    pub fn set(self, pod_dir: &Path) {
+        // Without the directory the pod is gone.
+        if let Err(error) = std::fs::write(self.path(pod_dir), [])
+            && pod_dir.exists()
+        {
+            tracing::warn!(%error, dir = %pod_dir.display(), "cannot record how a container ended");
+        }
+    }
+
+    pub fn is_set(self, pod_dir: &Path) -> bool {
+        self.path(pod_dir).exists()
+    }
+}
+
+/// The placeholders for the present link to the engine.
+#[derive(Default)]
+pub struct Placeholders(Mutex<State>);
+
+#[derive(Default)]
+pub struct State {
+    /// The engine's. `None` if this node cannot run solo pods.
+    pub incarnation: Option<String>,
+    /// By id. One whose container has yet to start has what that needs.
+    pub all: BTreeMap<String, Option<Arc<Unstarted>>>,
+}
+
+pub struct Unstarted {
+    pub id: String,
+    pub sandbox: ContainerSpec,
+    pub incarnation: String,
+    pub _address: Reservation,
+}
+
+impl Placeholders {
+    pub fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Removes a placeholder. `false` if the id is a real container's.
+    pub fn remove(&self, id: &str) -> bool {
+        self.lock().all.remove(id);
+        is_placeholder(id)
+    }
+}
+
+/// An address that no other sandbox gets while this exists.
+pub struct Reservation(pub Arc<dyn PodNetwork>, pub Ipv4Addr);
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.0.release(self.1);
+    }
+}

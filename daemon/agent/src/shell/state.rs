@@ -1,0 +1,168 @@
+//! The loop's state. The other modules add their methods to [`Shell`].
+
+use super::engine_run::EngineRun;
+use super::entry::Entry;
+use super::limits::Limits;
+use super::link::Connector;
+use super::placeholders::Placeholders;
+use super::pulls::Pulls;
+use super::question::Question;
+use super::reports::Report;
+use crate::engine::{Engine, EngineError, EngineEvent};
+use crate::environments::{Saver, Seeds};
+use crate::files::layouts::Layouts;
+use crate::hold::Hold;
+use crate::identity::{Owner, PodId};
+use crate::images::Builds;
+use crate::mounts::Mounter;
+use crate::planner::ImageIndex;
+use crate::spec::{ApiPlace, Desktop, ImageWish};
+use crate::{EngineState, ImagePeers, PodTokens};
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, FuturesUnordered};
+use gaggle_base::network::PodNetwork;
+use gaggle_sched::confinement::Confinement;
+use gaggle_sched::controller::Note;
+use gaggle_sched::state::Revision;
+use gaggle_sched::state::{Applied, Propose, Refused, Seen, Unavailable, View};
+use k8s_openapi::jiff::Timestamp;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// What the loop is given.
+pub struct Inputs {
+    pub confinement: Confinement,
+    pub owner: Owner,
+    pub dir: PathBuf,
+    pub mounter: Arc<Mounter>,
+    pub dns: Vec<String>,
+    pub dns_search: Vec<String>,
+    pub api: Option<ApiPlace>,
+    pub tokens: Arc<dyn PodTokens>,
+    pub network: Option<Arc<dyn PodNetwork>>,
+    pub view: View,
+    pub current: watch::Receiver<bool>,
+    /// The owner wants the node back.
+    pub frozen: watch::Receiver<bool>,
+    pub hold: Hold,
+    pub propose: Arc<dyn Propose>,
+    pub peers: Arc<dyn ImagePeers>,
+    pub builds: Arc<Builds>,
+    pub saver: Arc<Saver>,
+    pub seeds: Arc<Seeds>,
+    pub connector: Connector,
+    pub notes: mpsc::Sender<Note>,
+    pub questions: mpsc::Receiver<Question>,
+    /// This desktop has left the cluster: nothing here is wanted any more.
+    pub left: CancellationToken,
+    /// See [`crate::Agent::identify`].
+    pub peer: Arc<std::sync::OnceLock<String>>,
+    pub loopback: watch::Receiver<gaggle_base::web::Loopback>,
+    pub stop: CancellationToken,
+    pub engine_state: watch::Sender<EngineState>,
+    pub images: watch::Sender<Vec<String>>,
+    pub engine: watch::Sender<Option<Arc<dyn Engine>>>,
+    /// How many pods are bound here or have containers here.
+    pub pods: watch::Sender<usize>,
+}
+
+/// An engine that answers, and what hangs on it.
+pub struct Linked {
+    pub engine: Arc<dyn Engine>,
+    pub events: BoxStream<'static, Result<EngineEvent, EngineError>>,
+    pub pulls: Arc<Pulls>,
+    pub pulse: AbortHandle,
+    pub trial: AbortHandle,
+    pub copies: AbortHandle,
+    /// It has run the trial container. Until then it gets no new pods.
+    pub has_passed: bool,
+}
+
+pub type Outcome = (String, Result<Result<Applied, Refused>, Unavailable>);
+
+pub struct Shell {
+    pub inputs: Inputs,
+    /// On a confined node.
+    pub gate: Option<Gate>,
+    pub linked: Option<Linked>,
+    /// `None` until the engine has first answered.
+    pub engine_run: Option<EngineRun>,
+    /// By pod uid: pods bound here, and those that containers of ours belong to.
+    pub entries: BTreeMap<String, Entry>,
+    /// The entries that are or were at-most-once pods. Each turn of the loop checks these, not all the finished pods.
+    pub single_candidates: BTreeSet<String>,
+    /// Which pod a container belongs to.
+    pub pod_of: BTreeMap<String, String>,
+    /// Containers that ran out of memory and have not ended yet.
+    pub out_of_memory: BTreeSet<String>,
+    /// Containers that somebody else killed, and who waits to hear whether they ran out of memory.
+    pub killed: BTreeMap<String, oneshot::Sender<()>>,
+    pub images: ImageIndex,
+    /// A listing of images is under way; `true`: another is wanted after it.
+    pub images_listing: Option<bool>,
+    /// By image and credentials: the starts that wait for it.
+    pub awaited: BTreeMap<ImageWish, Vec<(String, String, u32)>>,
+    /// By container, as `hooks`.
+    pub probes: BTreeMap<String, AbortHandle>,
+    /// `postStart` hooks that run: other than probes they are not begun anew with another engine, so they outlive the
+    /// connection to one.
+    pub hooks: BTreeMap<String, AbortHandle>,
+    pub desktop: Desktop,
+    pub dirty: BTreeSet<String>,
+    pub seen: Option<Seen>,
+    pub swept: bool,
+    pub reports: mpsc::Sender<Report>,
+    pub limits: Arc<Limits>,
+    pub placeholders: Arc<Placeholders>,
+    /// Ends of solo containers that were seen before their start was reported. Without that report they are no ends.
+    pub early_ends: BTreeMap<String, (i32, Timestamp)>,
+    pub proposals: FuturesUnordered<BoxFuture<'static, Outcome>>,
+    pub tasks: JoinSet<()>,
+    /// Of the files of pods that are gone. Each counts as a pod, so that a node that leaves waits for it.
+    pub removals: JoinSet<()>,
+    /// A question to the group is under way, and when it was asked.
+    pub confirming: Option<BoxFuture<'static, Confirmed>>,
+    pub ask_at_ms: u64,
+    /// When the loop last looked whether identities may run, and what it found.
+    pub looked_ms: u64,
+    pub over: bool,
+    pub had_singles: bool,
+    pub frozen_since: Option<Timestamp>,
+    pub is_halting: bool,
+}
+
+/// What came of a question: when it was asked, and what the group had ordered by then.
+pub struct Confirmed {
+    pub asked_ms: u64,
+    pub revision: Option<Revision>,
+}
+
+#[derive(Clone, PartialEq)]
+pub struct Refusal {
+    pub message: String,
+    pub since: Instant,
+}
+
+pub type Refusals = BTreeMap<PodId, Refusal>;
+
+pub struct Gate {
+    pub layouts: Layouts,
+    pub refusals: Refusals,
+    /// Those of them whose pods have nothing left on this node.
+    pub cleared: watch::Sender<Refusals>,
+}
+
+impl Gate {
+    pub fn new(layouts: Layouts) -> Self {
+        Self { layouts, refusals: Refusals::new(), cleared: watch::Sender::default() }
+    }
+
+    pub fn cleared(&self) -> watch::Receiver<Refusals> {
+        self.cleared.subscribe()
+    }
+}
