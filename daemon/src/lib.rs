@@ -1,13 +1,13 @@
 //! The daemon that every node runs.
 //!
-//! `app` wires the parts together: the API, the agent, `flock`, `remote` and `control`. `guard` is the fencing watchdog's
-//! process, and `cli` the command line. The API, the agent and `flock` know each other only through the traits of
+//! `app` wires the parts together: the API, the agent, `consensus`, `remote` and `control`. `guard` is the fencing watchdog's
+//! process, and `cli` the command line. The API, the agent and `consensus` know each other only through the traits of
 //! `gaggle_base`, the local replica and `sched`'s `Propose`; `control` and `remote` call the agent directly.
 
 mod app;
 pub mod cli;
+mod consensus;
 mod control;
-mod flock;
 mod guard;
 mod invitation;
 mod node;
@@ -15,4 +15,4 @@ mod rekey;
 mod remote;
 
 /// The simulator runs these rules.
-pub use flock::adoption;
+pub use consensus::adoption;

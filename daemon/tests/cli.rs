@@ -116,7 +116,7 @@ fn a_wrong_command_line_is_a_usage_error() {
 }
 
 #[test]
-fn a_phrase_goes_through_the_new_process_and_into_no_message() {
+fn a_passphrase_goes_through_the_new_process_and_into_no_message() {
     let dir = tempfile::tempdir().unwrap();
     // The two addresses are compared after the process has replaced itself.
     let refused = ["--listen", "7", "--api-listen", "7"];

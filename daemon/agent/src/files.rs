@@ -12,7 +12,7 @@ pub mod tree;
 pub use sub_path::{find as find_sub_path, find_existing as find_existing_sub_path};
 
 use super::PodTokens;
-use super::spec::{Content, File, MessageFile, Source, TokenWish, Volume};
+use super::spec::{Content, File, MessageFile, Source, TokenSpec, Volume};
 use std::borrow::Cow;
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -159,7 +159,7 @@ fn contents(dir: &Path, files: &[File], group: Option<u32>, tokens: &dyn PodToke
         }
         let content = match &file.content {
             Content::Bytes(bytes) => Cow::Borrowed(bytes.as_slice()),
-            Content::Token(wish) => Cow::Owned(tokens.sign(wish).into_bytes()),
+            Content::Token(request) => Cow::Owned(tokens.sign(request).into_bytes()),
         };
         if fs::read(&path).is_ok_and(|present| present == *content) {
             continue;
@@ -186,13 +186,13 @@ fn contents(dir: &Path, files: &[File], group: Option<u32>, tokens: &dyn PodToke
 }
 
 /// The tokens among the files of a pod's volumes.
-pub fn token_wishes(volumes: &[Volume]) -> impl Iterator<Item = &TokenWish> {
+pub fn token_specs(volumes: &[Volume]) -> impl Iterator<Item = &TokenSpec> {
     let files = volumes.iter().flat_map(|volume| match &volume.source {
         Source::Files { files, .. } => files.as_slice(),
         _ => &[],
     });
     files.filter_map(|file| match &file.content {
-        Content::Token(wish) => Some(wish),
+        Content::Token(request) => Some(request),
         Content::Bytes(_) => None,
     })
 }
@@ -344,9 +344,9 @@ mod tests {
     struct Counting(std::sync::atomic::AtomicU32);
 
     impl PodTokens for Counting {
-        fn sign(&self, wish: &TokenWish) -> String {
+        fn sign(&self, request: &TokenSpec) -> String {
             let count = self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            format!("{}.{count}", wish.account.name)
+            format!("{}.{count}", request.account.name)
         }
     }
 
@@ -389,8 +389,8 @@ mod tests {
             uid: "1".into(),
             bound: None,
         };
-        let wish = TokenWish { account, audiences: Vec::new(), seconds: 600 };
-        let token = File { path: "token".into(), content: Content::Token(wish), mode: 0o644 };
+        let request = TokenSpec { account, audiences: Vec::new(), seconds: 600 };
+        let token = File { path: "token".into(), content: Content::Token(request), mode: 0o644 };
         let other = File { path: "namespace".into(), content: "default".into(), mode: 0o644 };
         let of = |files: Vec<File>| [volume(Source::Files { dir: dir.path().join("v"), files })];
         let gone = File { path: "sub/gone".into(), ..other.clone() };
@@ -416,7 +416,7 @@ mod tests {
         upkeep.renew(&tokens).unwrap_err();
         assert_eq!(read("token"), "bot.2", "all were due");
         upkeep.renew(&tokens).unwrap();
-        assert_eq!(token_wishes(&volumes).count(), 1);
+        assert_eq!(token_specs(&volumes).count(), 1);
     }
 
     #[test]

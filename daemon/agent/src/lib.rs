@@ -12,6 +12,7 @@ pub mod hold;
 mod identities;
 pub mod identity;
 mod images;
+mod interactive;
 mod logs;
 mod monitor;
 mod mounts;
@@ -22,7 +23,6 @@ mod removal;
 mod required_paths;
 mod shell;
 pub mod spec;
-mod talk;
 mod usage;
 pub mod workflow;
 
@@ -35,7 +35,7 @@ pub use identities::Identities;
 pub use images::{Asker as ImageAsker, Audience, ImageArchive, ImageOffer, ImageRequest, LocalLayers};
 pub use monitor::{Owner as UsageOwner, Pressure, Total, TotalsQuery};
 pub use mounts::local::local_volumes;
-pub use spec::{ApiPlace, TokenWish};
+pub use spec::{ApiPlace, TokenSpec};
 
 use futures::{FutureExt, StreamExt};
 use gaggle_base::network::PodNetwork;
@@ -47,6 +47,7 @@ use gaggle_sched::confinement::Confinement;
 use gaggle_sched::controller::Note;
 use gaggle_sched::controller::node::GPU_COUNT_LABEL;
 use gaggle_sched::state::{Propose, View};
+use interactive::Address;
 use k8s_openapi::jiff::Timestamp;
 use shell::{Connector, Inputs, Question, Shell};
 use std::io;
@@ -54,7 +55,6 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use talk::Address;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -380,7 +380,7 @@ impl Agent {
             Some(command) => {
                 let (answer, answered) = oneshot::channel();
                 let running = self.ask(Question::Running { pod, container, answer }, answered).await?;
-                self.engine_now()?.talk(&running.id, command, options.stdio).await
+                self.engine_now()?.interactive(&running.id, command, options.stdio).await
             }
             None => {
                 let (answer, answered) = oneshot::channel();
@@ -389,7 +389,7 @@ impl Agent {
                 self.engine_now()?.attach(&id, how).await
             }
         };
-        begun.map_err(talk::refusal)
+        begun.map_err(interactive::refusal)
     }
 
     /// A connection to a port of a pod on this desktop.

@@ -19,7 +19,7 @@ pub struct BoundTo {
 
 /// A token that is wanted; whoever writes it down has it signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenWish {
+pub struct TokenSpec {
     pub account: Account,
     pub audiences: Vec<String>,
     pub seconds: u32,
@@ -27,5 +27,5 @@ pub struct TokenWish {
 
 /// Signs the tokens that pods are given.
 pub trait PodTokens: Send + Sync + 'static {
-    fn sign(&self, wish: &TokenWish) -> String;
+    fn sign(&self, request: &TokenSpec) -> String;
 }

@@ -21,16 +21,16 @@ pub enum Trouble {
 }
 
 /// An object without what the ordered state alone knows: what its document says.
-pub fn wish_of(object: &Value) -> Value {
-    let mut wish = object.clone();
-    if let Some(fields) = wish.as_object_mut() {
+pub fn request_of(object: &Value) -> Value {
+    let mut request = object.clone();
+    if let Some(fields) = request.as_object_mut() {
         fields.remove("status");
     }
-    if let Some(metadata) = wish.get_mut("metadata").and_then(Value::as_object_mut) {
+    if let Some(metadata) = request.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("resourceVersion");
         metadata.remove("managedFields");
     }
-    wish
+    request
 }
 
 /// Intent documents: one for each object that a client made.

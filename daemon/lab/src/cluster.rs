@@ -1,6 +1,6 @@
 //! The daemons of a cluster that faults are injected into: how each starts, and when all are healthy.
 
-use crate::bench::{Bench, Desktop, Flock, PHRASE, Up, agree, write_secret};
+use crate::bench::{Bench, ClusterStatus, Desktop, PASSPHRASE, Up, agree, write_secret};
 use crate::history::access::Access;
 use crate::history::fixture;
 use crate::replicas::{Replicas, Started};
@@ -38,7 +38,7 @@ pub(crate) struct Setup {
 impl Default for Setup {
     fn default() -> Self {
         Self {
-            passphrase: PHRASE.to_owned(),
+            passphrase: PASSPHRASE.to_owned(),
             guests: 0,
             own_clock: false,
             disk_mib: None,
@@ -56,7 +56,7 @@ impl Setup {
             Some(mib) => node.own_disk(mib)?,
             None => {}
         }
-        let mut up = Up::phrase(&self.passphrase);
+        let mut up = Up::passphrase(&self.passphrase);
         let hosts = &bench.desktops()[..bench.desktops().len() - self.guests];
         if node.index() > hosts.len() {
             // A confined node would refuse the host directories in which the built-in workloads record.
@@ -96,7 +96,7 @@ struct Volume {
 
 impl<'a> Cluster<'a> {
     /// Starts the daemons on nodes that are on, and waits until they form one cluster.
-    pub fn start(bench: &'a Bench, setup: Setup) -> Result<(Self, Flock)> {
+    pub fn start(bench: &'a Bench, setup: Setup) -> Result<(Self, ClusterStatus)> {
         write_secret(&bench.layout().dir.join(SETUP_FILE), &serde_json::to_string(&setup)?)?;
         bench.each(|node| setup.start_daemon(bench, node))?;
         let access =
@@ -128,7 +128,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// The first node that sees quorum, and what it sees.
-    pub fn with_quorum(&self) -> Result<(usize, Flock)> {
+    pub fn with_quorum(&self) -> Result<(usize, ClusterStatus)> {
         let awake = self.bench.desktops().iter().filter(|node| !node.is_suspended()).map(Desktop::index);
         let mut views = awake.filter_map(|node| Some((node, self.access.status(node).ok()?)));
         views.find(|(_, status)| status.quorum && status.leader.is_some()).context("no node sees quorum")
@@ -148,7 +148,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Succeeds if all nodes are ready, and agree on the leader and a full voter set.
-    pub fn check_nodes(&self) -> Result<Flock> {
+    pub fn check_nodes(&self) -> Result<ClusterStatus> {
         agree(&self.nodes(), self.hosts(), |node| self.access.status(node))
     }
 

@@ -52,8 +52,8 @@ impl Seed {
     }
 
     /// A time between two, in whole milliseconds.
-    pub fn between(&mut self, least_ms: u64, most_ms: u64) -> Duration {
-        Duration::from_millis(least_ms + self.next() % (most_ms - least_ms + 1))
+    pub fn between(&mut self, least_ms: u64, max_ms: u64) -> Duration {
+        Duration::from_millis(least_ms + self.next() % (max_ms - least_ms + 1))
     }
 
     /// The same elements in another order.

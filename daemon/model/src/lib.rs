@@ -11,8 +11,8 @@
 //! 5. `typing`, `apply`, `status`, `decode`, `patch`, `selector`: requests and their errors.
 
 pub mod apply;
-pub mod aside;
 mod autoscaling_v1;
+pub mod blocking;
 pub mod canonical;
 pub mod decode;
 pub mod defaults;

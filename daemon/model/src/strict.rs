@@ -1,6 +1,6 @@
 //! Reading bodies without losing what is wrong with them: fields given twice, and fields that do not exist.
 
-use super::aside::aside;
+use super::blocking::blocking;
 use super::types::{Node, Scalar, Shape};
 use crate::format::document::{self, Document, Path, Words};
 use base64::Engine;
@@ -33,7 +33,7 @@ pub fn from_yaml(text: &[u8]) -> Result<(Value, Vec<String>, Words), String> {
     if text.len() <= LARGE_YAML {
         return read_yaml(text);
     }
-    aside(|| {
+    blocking(|| {
         let _one = ONE_LARGE_YAML.lock().unwrap_or_else(PoisonError::into_inner);
         read_yaml(text)
     })

@@ -58,7 +58,7 @@ impl Offer {
             engine: engine.version.clone(),
             problem: match self.leaving {
                 Some(Departure::SwitchOff) => node::SWITCHED_OFF.to_owned(),
-                _ if self.restarting => crate::flock::RESTARTING.to_owned(),
+                _ if self.restarting => crate::consensus::RESTARTING.to_owned(),
                 _ => engine.problem.clone().unwrap_or_default(),
             },
             ready: engine.problem.is_none() && !engine.version.is_empty() && !self.restarting,

@@ -1,6 +1,6 @@
 //! The leader's upkeep of the volumes of `gaggle map`. It is a client of the API, as `gaggle volume results` is.
 
-use crate::flock::Flock;
+use crate::consensus::Consensus;
 use gaggle_client_base::Place;
 use gaggle_client_base::connection::Connection;
 use gaggle_map::Janitor;
@@ -20,7 +20,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Returns only if a round panics.
-pub async fn tend_forever(view: View, flock: Flock, data_dir: PathBuf, stop_api: CancellationToken) {
+pub async fn tend_forever(view: View, consensus: Consensus, data_dir: PathBuf, stop_api: CancellationToken) {
     let place = Place { data_dir: Some(data_dir), kubeconfig: None };
     let mut janitor = Janitor::default();
     let mut last: Option<(Clock, Instant)> = None;
@@ -28,7 +28,7 @@ pub async fn tend_forever(view: View, flock: Flock, data_dir: PathBuf, stop_api:
     let mut pause = PAUSE;
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, PAUSE)).await;
-        if flock.lead.borrow().is_none() {
+        if consensus.lead.borrow().is_none() {
             continue;
         }
         let clock = view.read(|store| {

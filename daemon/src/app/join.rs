@@ -10,12 +10,12 @@
 use super::{Milestone, new_key, unused};
 use crate::invitation::invitee;
 use crate::node::datadir::{DataDir, write_atomically};
-use crate::node::options::{UpOptions, WeakPhrase};
+use crate::node::options::{UpOptions, WeakPassphrase};
 use crate::node::{erase, firewall};
 use crate::remote::data_port::DEFAULT_DATA_PORT;
 use futures::StreamExt;
 use gaggle_gossip::PeerId;
-use gaggle_gossip::identity::{ClusterKey, InvitationCode, Phrase, Strength, spellings, typo};
+use gaggle_gossip::identity::{ClusterKey, InvitationCode, Passphrase, Strength, spellings, typo};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::transport::{Transport, find_nodes, holds_key};
 use std::path::PathBuf;
@@ -38,12 +38,15 @@ pub(crate) struct Respelled;
 
 /// The keys that the given passphrase may stand for, the preferred one first. None without a passphrase.
 pub(crate) fn candidates(options: &UpOptions) -> anyhow::Result<Vec<ClusterKey>> {
-    let Some(phrase) = &options.phrase else { return Ok(Vec::new()) };
-    let strength = match options.weak_phrase {
-        WeakPhrase::Refuse => Strength::Checked,
-        WeakPhrase::Allow => Strength::Forced,
+    let Some(passphrase) = &options.passphrase else { return Ok(Vec::new()) };
+    let strength = match options.weak_passphrase {
+        WeakPassphrase::Refuse => Strength::Checked,
+        WeakPassphrase::Allow => Strength::Forced,
     };
-    spellings(phrase.expose(), strength)?.iter().map(|phrase| Ok(ClusterKey::stretch(phrase)?)).collect()
+    spellings(passphrase.expose(), strength)?
+        .iter()
+        .map(|passphrase| Ok(ClusterKey::stretch(passphrase)?))
+        .collect()
 }
 
 /// Opens the data directory and makes it belong to the cluster that `options` mean.
@@ -72,21 +75,22 @@ pub(crate) async fn enrol(
         keys.push(match dir.cluster_key()? {
             Some(key) => key,
             None => {
-                let phrase = Phrase::generate();
-                report(Milestone::MadePhrase { phrase: phrase.as_str().to_owned() });
-                ClusterKey::stretch(&phrase)?
+                let passphrase = Passphrase::generate();
+                report(Milestone::MadePassphrase { passphrase: passphrase.as_str().to_owned() });
+                ClusterKey::stretch(&passphrase)?
             }
         });
         keys.extend(other_spellings(options).into_iter().filter(|_| dir.path("cluster.json").exists()));
     }
     let own = keys.iter().position(|key| dir.holds(key));
     let mistake = options
-        .phrase
+        .passphrase
         .as_ref()
-        .and_then(|phrase| typo(phrase.expose()))
+        .and_then(|passphrase| typo(passphrase.expose()))
         .filter(|_| own.is_none() && code.is_none());
-    let is_code = |phrase: &crate::node::options::Phrase| InvitationCode::parse(phrase.expose()).is_ok();
-    if own.is_none() && code.is_none() && options.phrase.as_ref().is_some_and(is_code) {
+    let is_code =
+        |passphrase: &crate::node::options::Passphrase| InvitationCode::parse(passphrase.expose()).is_ok();
+    if own.is_none() && code.is_none() && options.passphrase.as_ref().is_some_and(is_code) {
         report(Milestone::Problem(LIKE_AN_INVITATION.into()));
     }
     let is_settled = (own.is_some() && keys.len() == 1) || !unused::is_unused(&dir);
@@ -157,7 +161,8 @@ pub(super) async fn watch_alone(
     let (mut connected, mut refusals) = (transport.connected(), transport.refusals());
     let explain = async {
         tokio::time::sleep(ALONE_AFTER).await;
-        if options.phrase.is_some() || !options.peers.is_empty() || !transport.known().borrow().is_empty() {
+        if options.passphrase.is_some() || !options.peers.is_empty() || !transport.known().borrow().is_empty()
+        {
             report(Milestone::Problem(found_nobody(&options)));
         }
         std::future::pending::<()>().await;

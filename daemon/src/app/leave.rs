@@ -1,7 +1,7 @@
 //! Leaving properly: out of the electorate, out of the roster, and no container left behind.
 
 use super::eventually;
-use crate::flock::{Flock, LeaveProgress, uncommitted};
+use crate::consensus::{Consensus, LeaveProgress, uncommitted};
 use crate::node::options::NodeKind;
 use gaggle_agent::Agent;
 use gaggle_gossip::intent::Intent;
@@ -53,7 +53,7 @@ impl fmt::Display for Left {
 
 /// Waits for the group to let this node go; its facts already say that it is leaving.
 pub async fn leave(
-    flock: &Flock,
+    consensus: &Consensus,
     agent: &Agent,
     view: &View,
     node: &str,
@@ -61,11 +61,11 @@ pub async fn leave(
     tell: &impl Fn(String),
 ) -> Left {
     let mut deadline = Instant::now() + LET_GO_WITHIN;
-    let mut status = flock.status.clone();
+    let mut status = consensus.status.clone();
     let mut revisions = view.subscribe();
     let (mut told, mut ending) = (None, false);
     loop {
-        let progress = flock.leave_progress(node);
+        let progress = consensus.leave_progress(node);
         match &progress {
             LeaveProgress::Last => return Left::Last,
             LeaveProgress::Left => break,
@@ -102,10 +102,10 @@ fn has_unfinished_pods(view: &View, node: &str) -> bool {
 }
 
 /// Gives a merge that is under way time to finish. Otherwise it continues at the next start.
-pub async fn finish_merge(flock: &Flock, tell: &impl Fn(String)) {
+pub async fn finish_merge(consensus: &Consensus, tell: &impl Fn(String)) {
     let deadline = Instant::now() + LET_GO_WITHIN;
-    while flock.has_unmerged_results() {
-        if !flock.status.borrow().quorum || Instant::now() > deadline {
+    while consensus.has_unmerged_results() {
+        if !consensus.status.borrow().quorum || Instant::now() > deadline {
             return tell(
                 "this node holds results that the cluster may lack; the next `gaggle up` merges them".into(),
             );
@@ -117,12 +117,12 @@ pub async fn finish_merge(flock: &Flock, tell: &impl Fn(String)) {
 /// Waits for the writes that this node has stored without quorum to be committed. Returns whether other nodes have them.
 ///
 /// The leader may refuse one for good. After a while with quorum, anti-entropy has passed it on all the same.
-pub async fn commit_writes(flock: &Flock, view: &View, intent: &Intent) -> bool {
+pub async fn commit_writes(consensus: &Consensus, view: &View, intent: &Intent) -> bool {
     let deadline = Instant::now() + LET_GO_WITHIN;
     let mut waiting = uncommitted(view, intent).await;
     let mut had_quorum = true;
     while !waiting.is_empty() {
-        had_quorum &= flock.status.borrow().quorum;
+        had_quorum &= consensus.status.borrow().quorum;
         if Instant::now() > deadline {
             return had_quorum;
         }

@@ -30,8 +30,8 @@ pub use name::Renamed;
 pub use sleep::Resumed;
 pub(crate) use stop::Excluded;
 
+use crate::consensus::{self, Consensus, ConsensusStatus};
 use crate::control;
-use crate::flock::{self, Flock, FlockStatus};
 use crate::guard::{Guard, GuardConfig};
 use crate::node::datadir::{DataDir, Remembered};
 use crate::node::keys;
@@ -67,8 +67,8 @@ const AFTER_FAILURE: &str = "This is a bug in gaggle. The daemon stops so that o
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Milestone {
     /// A phrase was made: the line to type on the other desktops.
-    MadePhrase {
-        phrase: String,
+    MadePassphrase {
+        passphrase: String,
     },
     /// What is being done or waited for.
     Step(String),
@@ -129,12 +129,12 @@ struct Daemon {
     dir: Arc<DataDir>,
     /// Until it is dismissed.
     guard: Option<Guard>,
-    _threads: flock::Threads,
+    _threads: consensus::Threads,
     transport: Transport,
     membership: Membership,
     view: View,
     intent: Intent,
-    flock: Flock,
+    consensus: Consensus,
     rekey: Rekey,
     key_problems: watch::Receiver<Vec<String>>,
     agent: Agent,
@@ -159,7 +159,7 @@ impl Daemon {
         report: Arc<impl Fn(Milestone) + Send + Sync + 'static>,
         supervisor: &Supervisor,
     ) -> anyhow::Result<()> {
-        let mut status = self.flock.status.clone();
+        let mut status = self.consensus.status.clone();
         let mut engine = self.agent.engine();
         let mut images = self.agent.images();
         let mut listening = self.transport.listening();
@@ -182,7 +182,7 @@ impl Daemon {
         // That Docker is being looked for is no news at the start.
         let mut last_problem = engine.borrow().problem.clone().unwrap_or_default();
         let (view, transport) = (self.view.clone(), self.transport.clone());
-        let mut evicted = Box::pin(flock::until_evicted(view, transport, status.clone()));
+        let mut evicted = Box::pin(consensus::until_evicted(view, transport, status.clone()));
         let (name, me, members) =
             (self.options.name.clone(), self.transport.local(), self.membership.members());
         let mut name_taken =
@@ -190,7 +190,7 @@ impl Daemon {
         let (started_ms, file) = (self.offer.borrow().started_ms, self.dir.path("addresses"));
         let members = self.membership.members();
         let cloned =
-            flock::until_cloned(self.transport.clone(), members, started_ms, file, addresses::reachable);
+            consensus::until_cloned(self.transport.clone(), members, started_ms, file, addresses::reachable);
         let mut cloned = Box::pin(cloned);
         let (mut availability, mut sleep_request) =
             (self.availability.clone(), self.sleep_request.subscribe());
@@ -321,7 +321,7 @@ impl Daemon {
     }
 
     /// The group is followed and has taken this node in.
-    fn is_ready(&self, status: &FlockStatus) -> bool {
+    fn is_ready(&self, status: &ConsensusStatus) -> bool {
         status.current
             && status.quorum
             && (!self.options.is_private || self.agent.engine().borrow().problem.is_none())
@@ -334,7 +334,7 @@ impl Daemon {
     fn remember(&self) {
         let mut peers = self.transport.known().borrow().to_vec();
         // The transport knows only those that it has met since the start, and the others are needed most now.
-        if !self.flock.status.borrow().quorum {
+        if !self.consensus.status.borrow().quorum {
             let earlier = self.dir.remembered().peers.into_iter().filter(|peer| !peers.contains(peer));
             peers.extend(Vec::from_iter(earlier));
         }

@@ -3,7 +3,7 @@
 //! The leader gives a name to one node. Another node that wants it stores a name with a suffix from its
 //! key, and restarts under that.
 
-use crate::flock::FlockStatus;
+use crate::consensus::ConsensusStatus;
 use crate::node::datadir::write_atomically;
 use crate::node::options::{NodeName, UpOptions};
 use anyhow::Context;
@@ -71,7 +71,7 @@ pub(super) async fn until_taken(
     me: PeerId,
     view: View,
     mut members: watch::Receiver<Members>,
-    mut status: watch::Receiver<FlockStatus>,
+    mut status: watch::Receiver<ConsensusStatus>,
 ) {
     loop {
         let current = status.borrow_and_update().current;

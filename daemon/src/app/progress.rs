@@ -1,7 +1,7 @@
 //! Progress lines of `gaggle up`: a slow start, nodes that come and go, and changes of quorum.
 
 use super::{Milestone, facts};
-use crate::flock::FlockStatus;
+use crate::consensus::ConsensusStatus;
 use gaggle_common::ticks;
 use gaggle_sched::state::{Store, View};
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ struct Progress {
 
 impl Progress {
     /// The lines that describe the change since the last sample.
-    fn sample(&mut self, status: &FlockStatus, nodes: Readiness) -> Vec<String> {
+    fn sample(&mut self, status: &ConsensusStatus, nodes: Readiness) -> Vec<String> {
         if !status.quorum {
             self.samples_without_quorum = self.samples_without_quorum.saturating_add(1);
             let due = self.samples_without_quorum == GRACE_SAMPLES;
@@ -59,7 +59,7 @@ impl Progress {
     }
 }
 
-fn no_quorum(status: &FlockStatus) -> String {
+fn no_quorum(status: &ConsensusStatus) -> String {
     match status.roster {
         0 => "still looking for the cluster (see `gaggle status`)".to_owned(),
         _ if status.gathered => {
@@ -104,7 +104,7 @@ pub async fn while_loading<T>(load: impl Future<Output = T>, report: impl Fn(Mil
 
 pub async fn report_forever(
     view: View,
-    status: watch::Receiver<FlockStatus>,
+    status: watch::Receiver<ConsensusStatus>,
     own_name: String,
     report: Arc<impl Fn(Milestone)>,
 ) {
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     fn sample(progress: &mut Progress, quorum: bool, nodes: &[(&str, bool)]) -> Vec<String> {
-        let status = FlockStatus { quorum, there: 1, roster: 3, ..FlockStatus::default() };
+        let status = ConsensusStatus { quorum, there: 1, roster: 3, ..ConsensusStatus::default() };
         progress.sample(&status, nodes.iter().map(|&(name, ready)| (name.to_owned(), ready)).collect())
     }
 
@@ -160,7 +160,8 @@ mod tests {
     #[test]
     fn a_lasting_wait_is_reported_once() {
         let mut progress = Progress::default();
-        let status = FlockStatus { quorum: true, why: "waiting for pc3".into(), ..FlockStatus::default() };
+        let status =
+            ConsensusStatus { quorum: true, why: "waiting for pc3".into(), ..ConsensusStatus::default() };
         assert!(progress.sample(&status, Readiness::new()).is_empty());
         let lines: Vec<_> = (0..20).flat_map(|_| progress.sample(&status, Readiness::new())).collect();
         assert_eq!(lines, ["waiting for pc3"]);

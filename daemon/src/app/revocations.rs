@@ -1,6 +1,6 @@
 //! What this desktop's own document says of revoked tokens, heeded before it is ordered.
 
-use crate::flock::adoption::doc_key;
+use crate::consensus::adoption::doc_key;
 use gaggle_api::tokens::Revocations;
 use gaggle_gossip::intent::Intent;
 

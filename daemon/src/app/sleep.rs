@@ -6,7 +6,7 @@
 use super::sharing::Availability;
 use super::signals::StopSignals;
 use super::{Milestone, facts};
-use crate::flock::Flock;
+use crate::consensus::Consensus;
 use anyhow::{Context, ensure};
 use gaggle_base::boottime::boottime_ms;
 use gaggle_common::ticks;
@@ -205,12 +205,12 @@ fn send_magic_packet(wake: &WakeAddress) -> std::io::Result<()> {
 }
 
 /// On the leader: wakes nodes that hold volume data which no reachable node has.
-pub async fn wake_for_data_forever(view: View, flock: Flock, storage: Arc<Storage>, me: String) {
+pub async fn wake_for_data_forever(view: View, consensus: Consensus, storage: Arc<Storage>, me: String) {
     loop {
         sleep(DATA_EVERY).await;
         let any_asleep =
             view.read(|store| store.list(&facts::nodes(), None).any(|(_, node)| Sleep::of(node).is_some()));
-        if !any_asleep || flock.lead.borrow().is_none() {
+        if !any_asleep || consensus.lead.borrow().is_none() {
             continue;
         }
         let holders: BTreeSet<BTreeSet<String>> = storage.holders_of_unavailable().await.unwrap_or_default();
@@ -223,7 +223,7 @@ pub async fn wake_for_data_forever(view: View, flock: Flock, storage: Arc<Storag
             });
             for txn in txns {
                 // The next round makes up for a failure.
-                _ = flock.propose.propose(txn).await;
+                _ = consensus.propose.propose(txn).await;
             }
         }
     }

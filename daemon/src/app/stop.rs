@@ -28,7 +28,7 @@ impl Daemon {
         leave::clear(&self.agent, &|line| report(Milestone::Leaving(line))).await;
         self.network.remove(&|line| report(Milestone::Leaving(line))).await;
         self.remove_cgroup(&|line| report(Milestone::Leaving(line))).await;
-        self.flock.stop(true).await;
+        self.consensus.stop(true).await;
         self.end().await;
         anyhow::bail!(Excluded(format!(
             "{why}. Its key in {} is refused from now on; to come back as a new node, run `gaggle reset` first, or \
@@ -82,7 +82,7 @@ impl Daemon {
 
     async fn stop_in_place(&mut self) {
         self.remember();
-        self.flock.stop(false).await;
+        self.consensus.stop(false).await;
         self.end_local().await;
         self.transport.shutdown().await;
     }
@@ -92,7 +92,7 @@ impl Daemon {
     pub(super) async fn stop_duplicate(&mut self, report: &dyn Fn(Milestone)) {
         self.agent.clear();
         self.remember();
-        self.flock.stop(false).await;
+        self.consensus.stop(false).await;
         self.transport.shutdown().await;
         leave::clear(&self.agent, &|line| report(Milestone::Leaving(line))).await;
         self.end().await;
@@ -122,16 +122,16 @@ impl Daemon {
                 self.stop_writes.cancel();
             }
             let has_no_own_writes = departure == Departure::Down
-                && leave::commit_writes(&self.flock, &self.view, &self.intent).await;
-            leave::finish_merge(&self.flock, &tell).await;
+                && leave::commit_writes(&self.consensus, &self.view, &self.intent).await;
+            leave::finish_merge(&self.consensus, &tell).await;
             self.storage.store_logs().await;
             self.storage.hand_over(departure, &tell).await;
             let name = self.options.name.as_str();
-            let left = if self.flock.is_last_host() {
+            let left = if self.consensus.is_last_host() {
                 leave::Left::Last
             } else {
                 self.announce(departure);
-                leave::leave(&self.flock, &self.agent, &self.view, name, departure, &tell).await
+                leave::leave(&self.consensus, &self.agent, &self.view, name, departure, &tell).await
             };
             // No leader has stopped the pods, and Docker would skip their hooks and grace periods.
             if !matches!(left, leave::Left::Gone(_)) && logind::is_shutting_down().await {
@@ -139,8 +139,8 @@ impl Daemon {
             }
             let verdict = leave::may_erase(
                 left,
-                self.flock.kind,
-                has_no_own_writes && !self.flock.has_unmerged_results(),
+                self.consensus.kind,
+                has_no_own_writes && !self.consensus.has_unmerged_results(),
             );
             if self.options.is_private || (verdict.is_ok() && !matches!(left, leave::Left::Gone(_))) {
                 leave::clear(&self.agent, &tell).await;
@@ -163,8 +163,8 @@ impl Daemon {
         };
         self.remember();
         match left {
-            leave::Left::Gone(_) => self.flock.retire().await,
-            _ => self.flock.stop(false).await,
+            leave::Left::Gone(_) => self.consensus.retire().await,
+            _ => self.consensus.stop(false).await,
         }
         // The last node announces only now, or its own controllers would evict the pods that are to keep running.
         self.announce(if left == leave::Left::Interrupted { Departure::SwitchOff } else { departure });

@@ -1,7 +1,7 @@
 //! Wiring of the storage service to membership, Raft and the data port.
 
 use super::leave::Departure;
-use crate::flock::Flock;
+use crate::consensus::Consensus;
 use crate::node::datadir::DataDir;
 use crate::node::options::NodeKind;
 use crate::remote::data_port::DataPort;
@@ -35,7 +35,7 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(30);
 
 pub fn start(
     nodes: Nodes,
-    flock: &Flock,
+    consensus: &Consensus,
     (name, peer): (&str, &str),
     dir: &DataDir,
     events: mpsc::Sender<Note>,
@@ -48,7 +48,7 @@ pub fn start(
         dir: dir.clone(),
         grace: grace()?,
         view: nodes.view.clone(),
-        propose: flock.propose.clone(),
+        propose: consensus.propose.clone(),
         cluster: Arc::new(nodes),
         events,
     };
@@ -163,7 +163,7 @@ fn serve(storage: Arc<Storage>, port: &DataPort) -> io::Result<()> {
 pub struct Nodes {
     view: View,
     members: watch::Receiver<Members>,
-    flock: Flock,
+    consensus: Consensus,
     port: DataPort,
     started: Instant,
     /// Encoding and hashing a peer id for every commit would show in its cost.
@@ -171,12 +171,12 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    pub fn new(view: &View, membership: &Membership, flock: &Flock, port: &DataPort) -> Self {
-        let (members, flock) = (membership.members(), flock.clone());
+    pub fn new(view: &View, membership: &Membership, consensus: &Consensus, port: &DataPort) -> Self {
+        let (members, consensus) = (membership.members(), consensus.clone());
         Self {
             view: view.clone(),
             members,
-            flock,
+            consensus,
             port: port.clone(),
             started: Instant::now(),
             ids: Mutex::default(),
@@ -221,8 +221,8 @@ impl Cluster for Nodes {
     }
 
     fn is_guest(&self, id: NodeId) -> bool {
-        if id == self.id_of(self.flock.propose.me()).1 {
-            return self.flock.kind == NodeKind::Guest;
+        if id == self.id_of(self.consensus.propose.me()).1 {
+            return self.consensus.kind == NodeKind::Guest;
         }
         self.view.read(|store| {
             let mut guests = store.list(&super::facts::nodes(), None).filter(|(_, node)| is_guest(node));
@@ -232,18 +232,18 @@ impl Cluster for Nodes {
 
     fn leader(&self) -> Option<NodeId> {
         let leader = {
-            let status = self.flock.status.borrow();
+            let status = self.consensus.status.borrow();
             status.leader.filter(|_| status.quorum && status.current)?
         };
         Some(self.id_of(leader).1)
     }
 
     fn voters(&self) -> usize {
-        self.flock.status.borrow().voters.len()
+        self.consensus.status.borrow().voters.len()
     }
 
     fn is_merging(&self) -> bool {
-        self.flock.has_unmerged_results()
+        self.consensus.has_unmerged_results()
     }
 
     async fn connect(&self, node: NodeId) -> io::Result<Box<dyn Connection>> {

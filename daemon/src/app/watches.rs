@@ -1,6 +1,6 @@
 //! Watches that the API, the agent and the controllers read, derived from the cluster's status and from gossip.
 
-use crate::flock::{self, Flock, FlockStatus};
+use crate::consensus::{self, Consensus, ConsensusStatus};
 use gaggle_base::now;
 use gaggle_common::{tasks, ticks};
 use gaggle_gossip::membership::Membership;
@@ -26,8 +26,8 @@ const FAILOVER: Duration = Duration::from_secs(3);
 
 /// One truth about the flock, as a watch of its own.
 pub(super) fn derived(
-    mut status: watch::Receiver<FlockStatus>,
-    fact: fn(&FlockStatus) -> bool,
+    mut status: watch::Receiver<ConsensusStatus>,
+    fact: fn(&ConsensusStatus) -> bool,
 ) -> watch::Receiver<bool> {
     let (sender, receiver) = watch::channel(fact(&status.borrow()));
     tasks::spawn_forever("cluster status", async move {
@@ -41,7 +41,7 @@ pub(super) fn derived(
 
 /// Whether writes are worth bringing to a leader: not once there has been none for a while. A moment without one (an
 /// election, a desktop that is held up) is waited for by whoever brings a write.
-pub(super) fn lasting_quorum(mut status: watch::Receiver<FlockStatus>) -> watch::Receiver<bool> {
+pub(super) fn lasting_quorum(mut status: watch::Receiver<ConsensusStatus>) -> watch::Receiver<bool> {
     let (sender, receiver) = watch::channel(false);
     tasks::spawn_forever("quorum status", async move {
         loop {
@@ -67,27 +67,31 @@ pub(super) fn lasting_quorum(mut status: watch::Receiver<FlockStatus>) -> watch:
     receiver
 }
 
-pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Settings) -> runner::Inputs {
+pub(super) fn runner_inputs(
+    consensus: &Consensus,
+    membership: &Membership,
+    settings: Settings,
+) -> runner::Inputs {
     let mut members = membership.members();
-    let (status, mut whole) = (flock.status.clone(), flock.clone());
-    let mut lead = flock.lead.clone();
+    let (status, mut whole) = (consensus.status.clone(), consensus.clone());
+    let mut lead = consensus.lead.clone();
     let (nodes_tx, nodes) = watch::channel(Arc::<Vec<_>>::default());
     let (images_tx, images) = watch::channel(Arc::default());
     tasks::spawn_forever("node reports", async move {
-        let mut restarts = flock::Restarts::default();
+        let mut restarts = consensus::Restarts::default();
         loop {
             let group = status.borrow().group.clone();
             let gossiped = members.borrow_and_update().clone();
             let instant = std::time::Instant::now();
-            restarts.detect(&nodes_tx.borrow(), &flock::starting_peers(&gossiped), instant);
-            let reports = restarts.bridge(flock::node_reports(&gossiped, &group, &whole.held()), instant);
+            restarts.detect(&nodes_tx.borrow(), &consensus::starting_peers(&gossiped), instant);
+            let reports = restarts.bridge(consensus::node_reports(&gossiped, &group, &whole.held()), instant);
             let is_failover = reports.iter().any(|report| !report.alive && report.since < FAILOVER);
             let period = if is_failover { FAILOVER_REPORT_EVERY } else { REPORT_EVERY };
             let origins = |(node, tags): (String, BTreeSet<String>)| {
                 (node, tags.iter().map(|tag| origin(tag)).collect())
             };
             let held =
-                Arc::new(BTreeMap::from_iter(flock::images_by_node(&gossiped).into_iter().map(origins)));
+                Arc::new(BTreeMap::from_iter(consensus::images_by_node(&gossiped).into_iter().map(origins)));
             if nodes_tx.send(Arc::new(reports)).is_err() {
                 return;
             }
@@ -103,5 +107,5 @@ pub(super) fn runner_inputs(flock: &Flock, membership: &Membership, settings: Se
         }
     });
     let node_config = NodeConfig::default();
-    runner::Inputs { lead: flock.lead.clone(), nodes, images, now, node_config, settings }
+    runner::Inputs { lead: consensus.lead.clone(), nodes, images, now, node_config, settings }
 }

@@ -6,7 +6,7 @@
 
 use super::Place;
 use super::up::UpArgs;
-use crate::node::options::{MAX_PHRASE_BYTES, OptionError, Phrase};
+use crate::node::options::{MAX_PASSPHRASE_BYTES, OptionError, Passphrase};
 use anyhow::Context;
 use std::ffi::OsString;
 use std::fs::File;
@@ -25,32 +25,32 @@ const READABLE_BY_OTHERS: u32 = 0o044;
 
 /// The phrase that this process was given, by argument, file or environment, in that order. Must run before any
 /// other thread does. Returns only in a process whose arguments and environment do not contain it.
-pub fn take_phrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Phrase>> {
+pub fn take_passphrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Passphrase>> {
     if let Some(number) = std::env::var_os(PIPE_VARIABLE) {
         forget(PIPE_VARIABLE);
         forget(VARIABLE);
         return receive(&number).map(Some);
     }
-    if args.phrase.is_empty() {
-        if let Some(file) = &args.phrase_file {
+    if args.passphrase.is_empty() {
+        if let Some(file) = &args.passphrase_file {
             forget(VARIABLE);
-            return read_phrase_file(file).map(Some);
+            return read_passphrase_file(file).map(Some);
         }
-        return from_environment()?.map_or(Ok(None), |phrase| replace_process(place, args, &phrase));
+        return from_environment()?.map_or(Ok(None), |passphrase| replace_process(place, args, &passphrase));
     }
-    replace_process(place, args, &Phrase::new(&args.phrase.join(" "))?)
+    replace_process(place, args, &Passphrase::new(&args.passphrase.join(" "))?)
 }
 
-fn from_environment() -> anyhow::Result<Option<Phrase>> {
+fn from_environment() -> anyhow::Result<Option<Passphrase>> {
     let Some(text) = std::env::var_os(VARIABLE).filter(|text| !text.is_empty()) else { return Ok(None) };
-    Ok(Some(Phrase::new(text.to_str().ok_or(OptionError::UnprintablePhrase)?)?))
+    Ok(Some(Passphrase::new(text.to_str().ok_or(OptionError::UnprintablePassphrase)?)?))
 }
 
-pub(super) fn read_phrase_file(file: &PathBuf) -> anyhow::Result<Phrase> {
+pub(super) fn read_passphrase_file(file: &PathBuf) -> anyhow::Result<Passphrase> {
     let named = || format!("the passphrase file {}", file.display());
     let mut bytes = Vec::new();
     // More than allowed in any encoding shows that the file is too long, however long it is.
-    let limit = 2 * MAX_PHRASE_BYTES as u64 + 8;
+    let limit = 2 * MAX_PASSPHRASE_BYTES as u64 + 8;
     let opened = File::open(file).with_context(named)?;
     if opened.metadata().with_context(named)?.mode() & READABLE_BY_OTHERS != 0 {
         let file = file.display();
@@ -58,7 +58,7 @@ pub(super) fn read_phrase_file(file: &PathBuf) -> anyhow::Result<Phrase> {
     }
     opened.take(limit).read_to_end(&mut bytes).with_context(named)?;
     let text = decode(bytes).context("it is neither UTF-8 nor UTF-16 text").with_context(named)?;
-    Phrase::new(&text).with_context(named)
+    Passphrase::new(&text).with_context(named)
 }
 
 /// UTF-8, or UTF-16 with a byte order mark, which PowerShell and Notepad write.
@@ -73,11 +73,15 @@ fn decode(bytes: Vec<u8>) -> Option<String> {
 }
 
 /// Starts the same program again, in this process, with the phrase in a pipe.
-fn replace_process(place: &Place, args: &UpArgs, phrase: &Phrase) -> anyhow::Result<Option<Phrase>> {
+fn replace_process(
+    place: &Place,
+    args: &UpArgs,
+    passphrase: &Passphrase,
+) -> anyhow::Result<Option<Passphrase>> {
     let hidden = "cannot hide the passphrase from the process list; give it with --passphrase-file FILE";
     // A pipe holds far more than a phrase, so that this does not block; unlike std's, its ends are inherited.
     let (reading, writing) = nix::unistd::pipe().context(hidden)?;
-    File::from(writing).write_all(phrase.expose().as_bytes()).context(hidden)?;
+    File::from(writing).write_all(passphrase.expose().as_bytes()).context(hidden)?;
     let failed = own_command(place, args).env(PIPE_VARIABLE, reading.as_raw_fd().to_string()).exec();
     Err(anyhow::Error::new(failed).context(hidden))
 }
@@ -92,12 +96,12 @@ pub fn own_command(place: &Place, args: &UpArgs) -> std::process::Command {
     let mut command = std::process::Command::new(program);
     command
         .arg0(own_arguments.next().unwrap_or_else(|| OsString::from("gaggle")))
-        .args(args.without_phrase(place));
+        .args(args.without_passphrase(place));
     command.env_remove(VARIABLE);
     command
 }
 
-fn receive(number: &OsString) -> anyhow::Result<Phrase> {
+fn receive(number: &OsString) -> anyhow::Result<Passphrase> {
     let meant_for_itself = || format!("{PIPE_VARIABLE} is set by gaggle for itself: unset it");
     let number: RawFd = number.to_str().and_then(|text| text.parse().ok()).with_context(meant_for_itself)?;
     // The standard streams are not ours to close.
@@ -107,10 +111,10 @@ fn receive(number: &OsString) -> anyhow::Result<Phrase> {
     let pipe = unsafe { OwnedFd::from_raw_fd(number) };
     let mut text = String::new();
     File::from(pipe)
-        .take(MAX_PHRASE_BYTES as u64 + 1)
+        .take(MAX_PASSPHRASE_BYTES as u64 + 1)
         .read_to_string(&mut text)
         .with_context(meant_for_itself)?;
-    Ok(Phrase::new(&text)?)
+    Ok(Passphrase::new(&text)?)
 }
 
 fn is_pipe(number: RawFd) -> bool {

@@ -116,7 +116,7 @@ fn run(place: Place, command: Command) -> anyhow::Result<()> {
     rehearse_upgrade()?;
     match command {
         Command::Up(args) => {
-            let secret = hand_over::take_phrase(&place, &args)?;
+            let secret = hand_over::take_passphrase(&place, &args)?;
             memory::share_pages();
             let lines = Lines::to(std::io::stderr())?;
             log_to(said_by(&lines), args.log_filter());

@@ -37,7 +37,8 @@ fn option_of(argument: &str) -> &str {
 }
 
 fn to_save(args: &UpArgs) -> Vec<String> {
-    let line = args.without_phrase(&Place::default()).into_iter().filter_map(|word| word.into_string().ok());
+    let line =
+        args.without_passphrase(&Place::default()).into_iter().filter_map(|word| word.into_string().ok());
     line.filter(|argument| SAVED.contains(&option_of(argument))).collect()
 }
 
@@ -54,7 +55,7 @@ pub fn restore(args: UpArgs, dir: &Path) -> anyhow::Result<(UpArgs, Vec<String>)
         let mut saved: Vec<String> = serde_json::from_slice(&std::fs::read(&path)?)?;
         let given = to_save(&args);
         saved.retain(|old| given.iter().all(|new| option_of(new) != option_of(old)));
-        let line = [OsString::from("gaggle")].into_iter().chain(args.without_phrase(&Place::default()));
+        let line = [OsString::from("gaggle")].into_iter().chain(args.without_passphrase(&Place::default()));
         match Cli::try_parse_from(line.chain(saved.iter().map(OsString::from)))?.command {
             Command::Up(merged) => Ok((merged, saved)),
             _ => bail!("they are not options of `gaggle up`"),

@@ -116,7 +116,7 @@ async fn enrol(options: &UpOptions) -> anyhow::Result<()> {
 
 async fn await_ready(options: &UpOptions) -> anyhow::Result<()> {
     let place = Place { data_dir: Some(options.data_dir.clone()), kubeconfig: None };
-    let expects_peers = options.phrase.is_some() || !options.peers.is_empty();
+    let expects_peers = options.passphrase.is_some() || !options.peers.is_empty();
     let (started, mut answered) = (Instant::now(), None);
     loop {
         if matches!(property("SubState")?.as_str(), "failed" | "auto-restart" | "dead") {
@@ -158,7 +158,7 @@ async fn fetch_status(place: &Place) -> Option<Value> {
 
 /// Refuses to create a cluster as a service, which `--service` does before. The unit outlasts a `down` from another machine.
 pub fn require_cluster(options: &UpOptions) -> Result<(), Excluded> {
-    let has_key = options.phrase.is_some() || options.data_dir.join("cluster.key").exists();
+    let has_key = options.passphrase.is_some() || options.data_dir.join("cluster.key").exists();
     if has_key || std::env::var_os(SERVICE_VARIABLE).is_none() {
         return Ok(());
     }

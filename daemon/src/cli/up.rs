@@ -8,8 +8,8 @@ use crate::node::left;
 use crate::node::options::NodeKind;
 use crate::node::options::{
     Autonomy, CpuMillis, DEFAULT_API_PORT, DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, DEFAULT_PEER_PORT,
-    DockerHost, Label, MOST_VOTERS, MemoryBytes, NodeName, PeerAddress, Phrase, Surroundings, UpOptions,
-    Voters, WeakPhrase, collect_labels, parse_api_listen, parse_listen,
+    DockerHost, Label, MAX_VOTERS, MemoryBytes, NodeName, Passphrase, PeerAddress, Surroundings, UpOptions,
+    Voters, WeakPassphrase, collect_labels, parse_api_listen, parse_listen,
 };
 use crate::node::owner::Share;
 use anyhow::Context;
@@ -43,12 +43,12 @@ use std::time::Duration;
 pub struct UpArgs {
     /// The passphrase of the cluster: five words or more. Prefer --ask: an argument stays in the shell's history and sudo's log
     #[arg(value_name = "PASSPHRASE", hide_possible_values = true)]
-    pub phrase: Vec<String>,
+    pub passphrase: Vec<String>,
     /// Read the passphrase from FILE, which should be readable by you alone
-    #[arg(long = "passphrase-file", value_name = "FILE")]
-    pub phrase_file: Option<PathBuf>,
+    #[arg(long, value_name = "FILE")]
+    pub passphrase_file: Option<PathBuf>,
     /// Ask for the passphrase on the terminal, without showing it
-    #[arg(long, conflicts_with_all = ["phrase", "phrase_file"])]
+    #[arg(long, conflicts_with_all = ["passphrase", "passphrase_file"])]
     pub ask: bool,
     /// Take PASSPHRASE as the code of an invitation from `gaggle invite`
     #[arg(long)]
@@ -57,8 +57,8 @@ pub struct UpArgs {
     #[arg(long)]
     pub service: bool,
     /// Accept a guessable passphrase: for local experiments only
-    #[arg(long = "force-weak-passphrase")]
-    pub force_weak_phrase: bool,
+    #[arg(long)]
+    pub force_weak_passphrase: bool,
     /// Keep this node's data under the given passphrase, even if none of its peers has it: to overrule a hostile rekey
     #[arg(long)]
     pub replace_passphrase: bool,
@@ -167,13 +167,17 @@ impl UpArgs {
         }
     }
 
-    pub fn into_options(self, place: &Place, given: Option<Phrase>) -> anyhow::Result<UpOptions> {
+    pub fn into_options(self, place: &Place, given: Option<Passphrase>) -> anyhow::Result<UpOptions> {
         let here = Surroundings::here();
-        let phrase = if self.ask { Some(ask_for_phrase()?) } else { given };
+        let passphrase = if self.ask { Some(ask_for_passphrase()?) } else { given };
         let data_dir = place.data_dir()?;
         let options = UpOptions {
-            phrase,
-            weak_phrase: if self.force_weak_phrase { WeakPhrase::Allow } else { WeakPhrase::Refuse },
+            passphrase,
+            weak_passphrase: if self.force_weak_passphrase {
+                WeakPassphrase::Allow
+            } else {
+                WeakPassphrase::Refuse
+            },
             name: self.name.map_or_else(|| NodeName::from_host_name(&here.host_name), Ok)?,
             data_dir: std::path::absolute(&data_dir)
                 .with_context(|| format!("--data-dir {}", data_dir.display()))?,
@@ -185,7 +189,7 @@ impl UpArgs {
             cpu: self.cpu,
             memory: self.memory,
             max_pods: self.max_pods.unwrap_or(DEFAULT_MAX_PODS),
-            voters: self.voters.unwrap_or(Voters(MOST_VOTERS)),
+            voters: self.voters.unwrap_or(Voters(MAX_VOTERS)),
             autonomy: self.autonomy,
             data_port: self.data_port,
             share: self.owner.share.unwrap_or_default(),
@@ -209,7 +213,7 @@ impl UpArgs {
     }
 
     /// The same command line without the phrase.
-    pub fn without_phrase(&self, place: &Place) -> Vec<OsString> {
+    pub fn without_passphrase(&self, place: &Place) -> Vec<OsString> {
         let mut line: Vec<OsString> = vec!["up".into()];
         let mut option = |name: &str, value: OsString| {
             let mut joined = OsString::from(name);
@@ -223,7 +227,7 @@ impl UpArgs {
         if let Some(file) = &place.kubeconfig {
             option("--kubeconfig", file.into());
         }
-        if let Some(file) = &self.phrase_file {
+        if let Some(file) = &self.passphrase_file {
             option("--passphrase-file", file.into());
         }
         if let Some(name) = &self.name {
@@ -284,7 +288,7 @@ impl UpArgs {
             ("--ask", self.ask),
             ("--invitation", self.invitation),
             ("--service", self.service),
-            ("--force-weak-passphrase", self.force_weak_phrase),
+            ("--force-weak-passphrase", self.force_weak_passphrase),
             ("--replace-passphrase", self.replace_passphrase),
             ("--reset-options", self.reset_options),
         ];
@@ -295,7 +299,7 @@ impl UpArgs {
 }
 
 /// Runs the daemon with the given options and the saved ones.
-pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow::Result<()> {
+pub async fn run(place: &Place, args: UpArgs, passphrase: Option<Passphrase>) -> anyhow::Result<()> {
     let dir = place.data_dir()?;
     left::finish(&dir)?;
     let (args, restored) = saved_options::restore(args, &dir)?;
@@ -305,7 +309,7 @@ pub async fn run(place: &Place, args: UpArgs, phrase: Option<Phrase>) -> anyhow:
             restored.join(" ")
         )));
     }
-    let (options, saved) = (args.clone().into_options(place, phrase)?, Once::new());
+    let (options, saved) = (args.clone().into_options(place, passphrase)?, Once::new());
     check_role(&options)?;
     if args.service {
         return service::install(&options, &args).await;
@@ -334,7 +338,7 @@ fn check_role(options: &UpOptions) -> Result<(), Usage> {
         "gaggle.dev/guest is set by --guest, not by --label"
     } else if is_guest && options.autonomy.is_some() {
         "a guest never recovers a cluster: leave --autonomy out, with --reset-options if it was saved"
-    } else if is_guest && options.phrase.is_none() && peek_key(&options.data_dir).is_none() {
+    } else if is_guest && options.passphrase.is_none() && peek_key(&options.data_dir).is_none() {
         "a guest cannot create a cluster: give --invitation CODE, or the passphrase of its hosts"
     } else if options.labels.contains_key(CONFINED_LABEL) {
         "gaggle.dev/confined is set by --confine, not by --label"
@@ -357,7 +361,7 @@ pub fn restart_if_asked(error: anyhow::Error, place: &Place, args: UpArgs) -> an
     let args = UpArgs {
         ask: false,
         invitation: false,
-        phrase_file: None,
+        passphrase_file: None,
         replace_passphrase: false,
         reset_options: false,
         ..args
@@ -373,7 +377,7 @@ pub fn tell(milestone: Milestone) {
         let _ = writeln!(std::io::stderr(), "{line}");
     };
     match milestone {
-        Milestone::MadePhrase { phrase } => {
+        Milestone::MadePassphrase { passphrase } => {
             // The cluster exists by now, and its passphrase is stored nowhere.
             if let Err(error) = gaggle_client_base::platform::make_stdout_private() {
                 aside(&format!("! {error}"));
@@ -382,7 +386,7 @@ pub fn tell(milestone: Milestone) {
                 "Created a new cluster. Anyone with its passphrase has root access to every node that is not confined.",
             );
             say(&format!(
-                "To add a node, run `gaggle up --ask` there, and type this passphrase:\n\n  {phrase}\n"
+                "To add a node, run `gaggle up --ask` there, and type this passphrase:\n\n  {passphrase}\n"
             ));
         }
         Milestone::Step(step) => aside(&format!("… {step}")),
@@ -400,14 +404,14 @@ pub fn tell(milestone: Milestone) {
     }
 }
 
-fn ask_for_phrase() -> anyhow::Result<Phrase> {
+fn ask_for_passphrase() -> anyhow::Result<Passphrase> {
     let terminal = console::Term::stderr();
     anyhow::ensure!(
         terminal.is_term(),
         "--ask needs a terminal: give the passphrase with --passphrase-file FILE"
     );
     terminal.write_str("Cluster passphrase: ")?;
-    Ok(Phrase::new(&terminal.read_secure_line()?)?)
+    Ok(Passphrase::new(&terminal.read_secure_line()?)?)
 }
 
 #[cfg(test)]
@@ -423,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn starting_again_loses_the_phrase_and_nothing_else() {
+    fn starting_again_loses_the_passphrase_and_nothing_else() {
         for line in [
             &["up", "a", "b c"][..],
             &["--data-dir", "/d", "up", "goose", "--name", "goose", "--peer", "goose", "-vv"],
@@ -451,12 +455,12 @@ mod tests {
             &["up", "x", "--passphrase-file", "/p", "--data-port", "7500", "--service"],
         ] {
             let (place, args) = parse(line);
-            assert!(!args.phrase.is_empty());
+            assert!(!args.passphrase.is_empty());
             let again: Vec<String> =
-                args.without_phrase(&place).into_iter().map(|word| word.into_string().unwrap()).collect();
+                args.without_passphrase(&place).into_iter().map(|word| word.into_string().unwrap()).collect();
             let (place_again, args_again) = parse(&again.iter().map(String::as_str).collect::<Vec<_>>());
             assert_eq!(place_again, place);
-            assert_eq!(args_again, UpArgs { phrase: Vec::new(), ..args });
+            assert_eq!(args_again, UpArgs { passphrase: Vec::new(), ..args });
         }
     }
 
@@ -471,7 +475,7 @@ mod tests {
             (&["up", "--label", "gaggle.dev/confined=true"], None),
         ] {
             let (place, args) = parse(line);
-            let options = args.into_options(&place, Phrase::new("a b c d e").ok()).unwrap();
+            let options = args.into_options(&place, Passphrase::new("a b c d e").ok()).unwrap();
             assert_eq!(check_role(&options).ok().map(|()| options.confinement), wanted, "{line:?}");
         }
     }

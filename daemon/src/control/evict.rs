@@ -1,8 +1,8 @@
 //! `POST /gaggle/v1/evict?node=NAME`: removes a node for good, dead or alive.
 
 use super::ControlState;
-use crate::flock::FlockStatus;
-use crate::flock::eviction::{self, Eviction, NotNow};
+use crate::consensus::ConsensusStatus;
+use crate::consensus::eviction::{self, Eviction, NotNow};
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
@@ -60,8 +60,8 @@ pub(super) async fn evict(State(state): State<ControlState>, Query(params): Quer
 async fn attempt(state: &ControlState, node: &str) -> Result<(String, String), Refusal> {
     let mut last = None;
     for _ in 0..ATTEMPTS {
-        let (flock, members) = (state.flock.borrow().clone(), state.members.borrow().clone());
-        let (name, peer, eviction) = state.view.read(|store| plan(store, &flock, &members, node))?;
+        let (consensus, members) = (state.consensus.borrow().clone(), state.members.borrow().clone());
+        let (name, peer, eviction) = state.view.read(|store| plan(store, &consensus, &members, node))?;
         match state.propose.propose(eviction.txn).await {
             Ok(Ok(_)) => {
                 eviction::tell(&state.view, &*state.propose, &eviction.events, &state.node).await;
@@ -84,13 +84,13 @@ async fn attempt(state: &ControlState, node: &str) -> Result<(String, String), R
 /// The name and peer id of the node, and what its eviction is.
 fn plan(
     store: &Store,
-    flock: &FlockStatus,
+    consensus: &ConsensusStatus,
     members: &[Member],
     node: &str,
 ) -> Result<(String, String, Eviction), Refusal> {
-    eviction::acts(flock)?;
+    eviction::acts(consensus)?;
     let (name, peer) = find(store, members, node)?;
-    let eviction = Eviction::of(store, flock, members, (&name, &peer), &gaggle_base::now())?;
+    let eviction = Eviction::of(store, consensus, members, (&name, &peer), &gaggle_base::now())?;
     Ok((name, peer, eviction))
 }
 
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
     use gaggle_gossip::PeerId;
     use gaggle_gossip::membership::NodeFacts;
-    use gaggle_sched::electorate::roster::Roster;
+    use gaggle_sched::quorum::roster::Roster;
     use gaggle_sched::state::{Expect, Key, Txn, Write};
     use std::sync::Arc;
     use std::time::Instant;
@@ -144,9 +144,9 @@ mod tests {
         }
     }
 
-    fn acting(voters: &[&Member]) -> FlockStatus {
+    fn acting(voters: &[&Member]) -> ConsensusStatus {
         let voters = voters.iter().map(|member| member.peer).collect();
-        FlockStatus { quorum: true, current: true, voters, ..FlockStatus::default() }
+        ConsensusStatus { quorum: true, current: true, voters, ..ConsensusStatus::default() }
     }
 
     /// A store with a Node for each member, and a pod on each.
@@ -197,10 +197,10 @@ mod tests {
     }
 
     #[test]
-    fn a_flock_that_does_not_act_evicts_nobody_and_says_so() {
+    fn a_cluster_that_does_not_act_evicts_nobody_and_says_so() {
         let members = [member("ada", true), member("bob", false)];
         let status =
-            FlockStatus { quorum: false, why: "waiting for enough of the voters".into(), ..acting(&[]) };
+            ConsensusStatus { quorum: false, why: "waiting for enough of the voters".into(), ..acting(&[]) };
         let refusal = plan(&store(&[&members[0], &members[1]]), &status, &members, "bob").unwrap_err();
         assert_eq!(refusal.code, StatusCode::SERVICE_UNAVAILABLE);
         assert!(refusal.why.contains("waiting for enough of the voters"), "{}", refusal.why);
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_is_taken_only_from_a_flock_that_can_spare_it() {
+    fn a_vote_is_taken_only_from_a_cluster_that_can_spare_it() {
         let members = [member("ada", true), member("bob", true), member("cyd", false)];
         let [ada, bob, cyd] = &members;
         let store = store(&[ada, bob, cyd]);

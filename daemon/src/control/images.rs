@@ -1,7 +1,7 @@
 //! Routes for images: which nodes hold which build, which build is current, loads, pulls, and removal.
 
 use super::ControlState;
-use crate::flock::images_by_node;
+use crate::consensus::images_by_node;
 use crate::remote::ClusterImages;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};

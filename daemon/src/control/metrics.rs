@@ -1,26 +1,26 @@
 //! Where the group stands, as this desktop's part of `/metrics`.
 
-use crate::flock::{FlockStatus, Part};
+use crate::consensus::{ConsensusStatus, Part};
 use gaggle_model::format::exposition::Page;
 
-pub fn measure(flock: &FlockStatus, page: &mut Page) {
+pub fn measure(consensus: &ConsensusStatus, page: &mut Page) {
     for (name, help, value) in [
         (
             "gaggle_flock_quorum",
             "Whether the leader holds leases from a majority of the nodes.",
-            flock.quorum.into(),
+            consensus.quorum.into(),
         ),
-        ("gaggle_flock_desktops", "Nodes in the member list.", flock.roster as u64),
+        ("gaggle_flock_desktops", "Nodes in the member list.", consensus.roster as u64),
         (
             "gaggle_flock_desktops_there",
             "Nodes that grant the leader a lease, or reachable nodes while there is no leader.",
-            flock.there as u64,
+            consensus.there as u64,
         ),
-        ("gaggle_flock_epoch", "The Raft group's epoch, which rises with each recovery.", flock.epoch),
-        ("gaggle_raft_term", "The leader's Raft term, as known to this node.", flock.term),
-        ("gaggle_raft_voters", "Nodes that are Raft voters.", flock.voters.len() as u64),
-        ("gaggle_raft_leader", "Whether this node is the leader.", (flock.part == Part::Leader).into()),
-        ("gaggle_view_current", "Whether this node's local replica is up to date.", flock.current.into()),
+        ("gaggle_flock_epoch", "The Raft group's epoch, which rises with each recovery.", consensus.epoch),
+        ("gaggle_raft_term", "The leader's Raft term, as known to this node.", consensus.term),
+        ("gaggle_raft_voters", "Nodes that are Raft voters.", consensus.voters.len() as u64),
+        ("gaggle_raft_leader", "Whether this node is the leader.", (consensus.part == Part::Leader).into()),
+        ("gaggle_view_current", "Whether this node's local replica is up to date.", consensus.current.into()),
     ] {
         page.gauge(name, help, value);
     }
@@ -32,12 +32,13 @@ mod tests {
 
     #[test]
     fn a_group_without_a_quorum_can_be_seen_from_outside() {
-        let shown = |flock: FlockStatus| {
+        let shown = |consensus: ConsensusStatus| {
             let mut page = Page::default();
-            measure(&flock, &mut page);
+            measure(&consensus, &mut page);
             page.into_text()
         };
-        let alone = FlockStatus { there: 1, roster: 3, term: 7, part: Part::Voter, ..FlockStatus::default() };
+        let alone =
+            ConsensusStatus { there: 1, roster: 3, term: 7, part: Part::Voter, ..ConsensusStatus::default() };
         let text = shown(alone.clone());
         for line in [
             "gaggle_flock_quorum 0",
@@ -47,7 +48,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line} is missing in {text}");
         }
-        let text = shown(FlockStatus { quorum: true, part: Part::Leader, ..alone });
+        let text = shown(ConsensusStatus { quorum: true, part: Part::Leader, ..alone });
         assert!(
             text.contains("gaggle_flock_quorum 1\n") && text.contains("gaggle_raft_leader 1\n"),
             "{text}"

@@ -20,7 +20,7 @@ pub(crate) use owner_only::owner_only;
 pub(crate) use peers::peer_routes;
 pub use status::{NodeStatus, StatusReport};
 
-use crate::flock::{Flock, FlockStatus};
+use crate::consensus::{Consensus, ConsensusStatus};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -60,13 +60,13 @@ pub struct ControlState {
     pub cluster: String,
     /// This node's name.
     pub node: String,
-    pub flock: watch::Receiver<FlockStatus>,
+    pub consensus: watch::Receiver<ConsensusStatus>,
     pub members: watch::Receiver<Arc<Vec<Member>>>,
     pub view: View,
     pub agent: Agent,
     pub propose: Arc<dyn Propose>,
     pub leave: mpsc::Sender<LeaveRequest>,
-    pub recover: Flock,
+    pub recover: Consensus,
 }
 
 /// The routes, to be put behind the API's authentication.
@@ -114,15 +114,15 @@ async fn status(
     State(state): State<ControlState>,
     network: Option<axum::Extension<NetworkStatus>>,
 ) -> Json<StatusAnswer> {
-    let flock = state.flock.borrow().clone();
+    let consensus = state.consensus.borrow().clone();
     let members = state.members.borrow().clone();
-    let report = state.view.read(|store| status::report(&state.cluster, &flock, &members, store));
+    let report = state.view.read(|store| status::report(&state.cluster, &consensus, &members, store));
     let capacity = state.view.read(status::capacities);
     let sources = network.iter().flat_map(|network| &network.problems);
     let outdated = state.view.read(|store| outdated::problem(&network.as_ref()?.transport, store));
     Json(StatusAnswer {
-        may_fail: status::may_fail(&flock),
-        majority_connected: flock.gathered,
+        may_fail: status::may_fail(&consensus),
+        majority_connected: consensus.gathered,
         report,
         capacity,
         links: state.view.read(|store| links::Links::of(store, &members, &state.recover.topology())),

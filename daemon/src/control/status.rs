@@ -1,6 +1,6 @@
 //! The answer to `gaggle status`.
 
-use crate::flock::FlockStatus;
+use crate::consensus::ConsensusStatus;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::{Member, Role};
 use gaggle_sched::controller::node;
@@ -84,12 +84,17 @@ pub(super) fn capacities(store: &Store) -> BTreeMap<String, Capacity> {
 }
 
 /// Quorum needs more than half of all members, whichever of them vote.
-pub(super) fn may_fail(flock: &FlockStatus) -> Option<usize> {
-    flock.there.checked_sub(flock.roster / 2 + 1).filter(|_| flock.quorum)
+pub(super) fn may_fail(consensus: &ConsensusStatus) -> Option<usize> {
+    consensus.there.checked_sub(consensus.roster / 2 + 1).filter(|_| consensus.quorum)
 }
 
 /// Everyone of this group in the roster or in gossip, by name.
-pub(super) fn report(cluster: &str, flock: &FlockStatus, members: &[Member], store: &Store) -> StatusReport {
+pub(super) fn report(
+    cluster: &str,
+    consensus: &ConsensusStatus,
+    members: &[Member],
+    store: &Store,
+) -> StatusReport {
     let name = |peer: &PeerId| {
         let member = members.iter().find(|member| member.peer == *peer);
         member.and_then(|member| Some(member.node.as_ref()?.name.clone())).unwrap_or_else(|| peer.to_string())
@@ -133,7 +138,7 @@ pub(super) fn report(cluster: &str, flock: &FlockStatus, members: &[Member], sto
             continue;
         }
         let shown = if taken { format!("{} ({})", facts.name, member.peer) } else { facts.name.clone() };
-        let problem = match (member.alive, group.group == flock.group || group.group.is_empty()) {
+        let problem = match (member.alive, group.group == consensus.group || group.group.is_empty()) {
             (false, _) => "unreachable".to_owned(),
             (true, false) => format!("in another Raft group ({})", group.group),
             (true, true) if facts.problem.is_empty() => {
@@ -163,21 +168,21 @@ pub(super) fn report(cluster: &str, flock: &FlockStatus, members: &[Member], sto
             },
         );
     }
-    let mut voters: Vec<String> = flock.voters.iter().map(name).collect();
+    let mut voters: Vec<String> = consensus.voters.iter().map(name).collect();
     voters.sort();
     StatusReport {
         cluster: cluster.to_owned(),
-        group: flock.group.clone(),
-        epoch: flock.epoch,
-        term: flock.term,
+        group: consensus.group.clone(),
+        epoch: consensus.epoch,
+        term: consensus.term,
         revision: store.revision().0,
-        leader: flock.leader.as_ref().map(name),
-        quorum: flock.quorum,
-        there: flock.there,
-        roster: flock.roster,
+        leader: consensus.leader.as_ref().map(name),
+        quorum: consensus.quorum,
+        there: consensus.there,
+        roster: consensus.roster,
         voters,
         nodes: nodes.into_values().collect(),
-        waiting: flock.why.clone(),
+        waiting: consensus.why.clone(),
     }
 }
 
@@ -188,7 +193,7 @@ mod tests {
     #[test]
     fn the_nodes_beyond_a_majority_may_fail() {
         let spare = |quorum, there, roster| {
-            may_fail(&FlockStatus { quorum, there, roster, ..FlockStatus::default() })
+            may_fail(&ConsensusStatus { quorum, there, roster, ..ConsensusStatus::default() })
         };
         for (there, roster, expected) in
             [(1, 1, 0), (2, 2, 0), (3, 3, 1), (2, 3, 0), (4, 4, 1), (30, 30, 14), (20, 30, 4)]

@@ -1,6 +1,6 @@
 //! What pods have used, gathered from the nodes' ledgers. The paths are those of a resource, so RBAC applies by namespace.
 
-use crate::remote::FlockPods;
+use crate::remote::ClusterPods;
 use axum::extract::{Path, Query, State};
 use axum::routing::get;
 use axum::{Json, Router};
@@ -13,14 +13,14 @@ use std::sync::Arc;
 
 const ASKED_AT_ONCE: usize = 32;
 
-pub(crate) fn routes(view: View, pods: Arc<FlockPods>) -> Router {
+pub(crate) fn routes(view: View, pods: Arc<ClusterPods>) -> Router {
     let router =
         Router::new().route(&format!("{ROOT}/totals"), get(totals)).route(BY_NAMESPACE, get(by_namespace));
     router.route(&format!("{ROOT}/namespaces/{{namespace}}/totals"), get(totals)).with_state((view, pods))
 }
 
 /// For everybody, so without the names of what the namespaces run.
-async fn by_namespace(state: State<(View, Arc<FlockPods>)>, query: Query<TotalsQuery>) -> Json<Totals> {
+async fn by_namespace(state: State<(View, Arc<ClusterPods>)>, query: Query<TotalsQuery>) -> Json<Totals> {
     let Json(Totals { items, missing }) = totals(state, None, query).await;
     let mut sums = BTreeMap::<String, Total>::new();
     items.into_iter().for_each(|item| sums.entry(item.owner.namespace).or_default().add(&item.total));
@@ -29,7 +29,7 @@ async fn by_namespace(state: State<(View, Arc<FlockPods>)>, query: Query<TotalsQ
 }
 
 async fn totals(
-    State((view, pods)): State<(View, Arc<FlockPods>)>,
+    State((view, pods)): State<(View, Arc<ClusterPods>)>,
     namespace: Option<Path<String>>,
     Query(query): Query<TotalsQuery>,
 ) -> Json<Totals> {

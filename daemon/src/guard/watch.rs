@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn it_sleeps_for_as_long_as_the_flock_is_heard() {
+    fn it_sleeps_for_as_long_as_the_cluster_is_heard() {
         let mut watch = living();
         for later in [0, 4_000, 8_000] {
             watch.heard(HEARD + later);

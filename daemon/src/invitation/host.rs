@@ -2,7 +2,7 @@
 
 use super::record::{Invitation, Unusable};
 use super::{Account, Answer, Request};
-use crate::flock::Flock;
+use crate::consensus::Consensus;
 use crate::node::options::NodeKind;
 use anyhow::{Context, Result, bail};
 use futures::StreamExt;
@@ -28,7 +28,7 @@ pub struct Host {
     pub kind: NodeKind,
     pub data_dir: PathBuf,
     pub view: View,
-    pub flock: Flock,
+    pub consensus: Consensus,
     /// Held while a use is counted.
     pub counting: Mutex<()>,
 }
@@ -58,7 +58,7 @@ impl Host {
     }
 
     fn find(&self, number: u16) -> Result<InvitationCode, RedeemError> {
-        let status = self.flock.status.borrow();
+        let status = self.consensus.status.borrow();
         if self.kind == NodeKind::Guest || !(status.quorum && status.current) {
             return Err(RedeemError::Unavailable);
         }
@@ -106,7 +106,7 @@ impl Host {
                 expect: Expect::Revision(object.revision()),
                 intent: None,
             };
-            if self.flock.propose.propose(write.into()).await?.is_ok() {
+            if self.consensus.propose.propose(write.into()).await?.is_ok() {
                 return Ok((invitation, index));
             }
             tokio::time::sleep(RETRY_AFTER).await;

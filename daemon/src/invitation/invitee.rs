@@ -53,7 +53,7 @@ pub fn given(options: &UpOptions) -> Result<Option<InvitationCode>, Usage> {
         return Ok(None);
     }
     let missing = || Usage("--invitation needs the code that `gaggle invite` printed".into());
-    let text = options.phrase.as_ref().ok_or_else(missing)?;
+    let text = options.passphrase.as_ref().ok_or_else(missing)?;
     InvitationCode::parse(text.expose()).map(Some).map_err(|error| Usage(error.to_string()))
 }
 

@@ -1,7 +1,7 @@
 //! What a node does when others have another key: it takes the key that it has prepared, or says how to get theirs.
 
 use super::{Rekey, Request};
-use crate::flock::FlockStatus;
+use crate::consensus::ConsensusStatus;
 use crate::node::datadir::peek_remembered;
 use crate::node::keys;
 use futures::{FutureExt, StreamExt};
@@ -23,7 +23,7 @@ const PROBES_AT_ONCE: usize = 32;
 pub async fn watch_other_keys(
     rekey: Rekey,
     named: Vec<String>,
-    status: watch::Receiver<FlockStatus>,
+    status: watch::Receiver<ConsensusStatus>,
     problems: watch::Sender<Vec<String>>,
 ) {
     let mut refusals = rekey.transport.refusals();

@@ -3,8 +3,8 @@
 //! Nodes that missed a rekey may even have had quorum among themselves. So such a node gives up its whole replica, and
 //! fetches the cluster's. Its old documents stay until it has listed those with writes that the cluster lacks.
 
-use crate::flock::FlockStatus;
-use crate::flock::adoption::object_key;
+use crate::consensus::ConsensusStatus;
+use crate::consensus::adoption::object_key;
 use crate::node::datadir::{DataDir, remove_if_present, write_atomically};
 use crate::node::erase::erase_parts;
 use anyhow::{Context, Result};
@@ -53,7 +53,7 @@ pub fn give_up_replica(dir: &DataDir) -> Result<()> {
 pub async fn list(
     dir: PathBuf,
     (view, intent): (View, Intent),
-    mut status: watch::Receiver<FlockStatus>,
+    mut status: watch::Receiver<ConsensusStatus>,
     problems: watch::Sender<Vec<String>>,
 ) {
     let file = dir.join(OLD_DOCUMENTS);

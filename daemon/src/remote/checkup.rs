@@ -86,7 +86,7 @@ impl Checkup {
         });
         Some(Peer {
             relay,
-            is_guest: crate::flock::is_guest(member),
+            is_guest: crate::consensus::is_guest(member),
             is_behind_nat: in_use.is_some_and(|ip| !ip.is_loopback() && !facts.addresses.contains(&ip)),
             name: facts.name.clone(),
             id: member.peer.to_string(),

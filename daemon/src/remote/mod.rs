@@ -10,7 +10,7 @@ mod usage;
 
 pub(crate) use images::ClusterImages;
 pub use logs::serve_logs;
-pub use pods::FlockPods;
+pub use pods::ClusterPods;
 pub use streams::serve_streams;
 pub(crate) use usage::serve_totals;
 pub use usage::serve_usage;

@@ -13,7 +13,7 @@ use serde::Serialize;
 use std::time::Duration;
 
 /// Pods and desktops, wherever they are.
-pub struct FlockPods {
+pub struct ClusterPods {
     pub node: String,
     pub agent: Agent,
     pub transport: Transport,
@@ -27,7 +27,7 @@ pub struct Peer<'a> {
     pub transport: &'a Transport,
 }
 
-impl FlockPods {
+impl ClusterPods {
     pub fn peer<'a>(&'a self, node: &'a str) -> Result<Peer<'a>, StreamError> {
         let id = peer_of(&self.membership.members().borrow(), node)
             .ok_or_else(|| StreamError::Unavailable(format!("node {node} is not connected")))?;
@@ -59,7 +59,7 @@ impl Peer<'_> {
 }
 
 #[async_trait::async_trait]
-impl PodStreams for FlockPods {
+impl PodStreams for ClusterPods {
     async fn logs(&self, pod: &PodRef, options: &LogOptions) -> Result<ByteStream, StreamError> {
         if pod.node == self.node {
             return self.agent.logs(pod, options).await;

@@ -1,6 +1,6 @@
 //! What desktops take of processors and memory, from any desktop.
 
-use super::pods::FlockPods;
+use super::pods::ClusterPods;
 use super::{TOTALS, USAGE, request, serve};
 use gaggle_agent::{Agent, Total, TotalsQuery, UsageOwner};
 use gaggle_base::pods::StreamError;
@@ -19,7 +19,7 @@ const TOTALS_LIMIT: usize = 16 << 20;
 const SERVED: usize = 16;
 
 #[async_trait::async_trait]
-impl Usages for FlockPods {
+impl Usages for ClusterPods {
     async fn measured(&self, node: &str) -> Result<Measured, StreamError> {
         if node == self.node {
             return self.agent.usage().await;
@@ -32,7 +32,7 @@ impl Usages for FlockPods {
     }
 }
 
-impl FlockPods {
+impl ClusterPods {
     /// What pods have used on a node.
     pub(crate) async fn totals(
         &self,

@@ -9,7 +9,7 @@ use hkdf::Hkdf;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use super::Phrase;
+use super::Passphrase;
 
 /// argon2id with 64 MiB, three passes and one lane: the second recommended choice of RFC 9106 (section 4) in memory
 /// and passes, with one lane so that it costs the same on every desktop.
@@ -41,12 +41,12 @@ impl ClusterKey {
     ///
     /// # Errors
     /// When the memory cannot be had.
-    pub fn stretch(phrase: &Phrase) -> Result<Self, StretchError> {
+    pub fn stretch(passphrase: &Passphrase) -> Result<Self, StretchError> {
         let failed = |error: argon2::Error| StretchError { reason: error.to_string() };
         let params = Params::new(MEMORY_KIB, PASSES, LANES, Some(32)).map_err(failed)?;
         let mut key = Zeroizing::new([0u8; 32]);
         Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
-            .hash_password_into(phrase.as_str().as_bytes(), SALT, key.as_mut())
+            .hash_password_into(passphrase.as_str().as_bytes(), SALT, key.as_mut())
             .map_err(failed)?;
         Ok(Self(key))
     }
@@ -95,11 +95,11 @@ mod tests {
     use crate::identity::Strength;
 
     #[test]
-    fn the_same_phrase_gives_the_same_key_on_every_desktop() {
-        let phrase = |text| Phrase::parse(text, Strength::Forced).unwrap();
-        let one = ClusterKey::stretch(&phrase("six geese a-laying")).unwrap();
-        let same = ClusterKey::stretch(&phrase(" six geese a-laying\n")).unwrap();
-        let other = ClusterKey::stretch(&phrase("six geese a-layinG")).unwrap();
+    fn the_same_passphrase_gives_the_same_key_on_every_desktop() {
+        let passphrase = |text| Passphrase::parse(text, Strength::Forced).unwrap();
+        let one = ClusterKey::stretch(&passphrase("six geese a-laying")).unwrap();
+        let same = ClusterKey::stretch(&passphrase(" six geese a-laying\n")).unwrap();
+        let other = ClusterKey::stretch(&passphrase("six geese a-layinG")).unwrap();
         assert_eq!(one.as_bytes(), same.as_bytes());
         assert_ne!(one.as_bytes(), other.as_bytes());
         assert_ne!(one.cluster_id(), other.cluster_id());

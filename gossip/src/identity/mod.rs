@@ -7,13 +7,13 @@
 mod cluster_key;
 mod invitation;
 mod node_key;
+mod passphrase;
 mod peer_text;
-mod phrase;
 mod spelling;
 
 pub use cluster_key::{ClusterKey, StretchError};
 pub use invitation::{CodeError, InvitationCode};
 pub use node_key::{IdentityError, NodeKey};
+pub use passphrase::{Passphrase, PassphraseError, Strength};
 pub use peer_text::peer_text;
-pub use phrase::{Phrase, PhraseError, Strength};
 pub use spelling::{Typo, as_generated, spellings, typo};

@@ -5,8 +5,8 @@
 
 use zeroize::Zeroizing;
 
-use super::phrase::GENERATED_WORDS;
-use super::{Phrase, PhraseError, Strength};
+use super::passphrase::GENERATED_WORDS;
+use super::{Passphrase, PassphraseError, Strength};
 
 /// The byte order mark, soft hyphen, zero-width characters and direction marks that editors and chat programs add.
 const INVISIBLE: [char; 12] = [
@@ -34,18 +34,18 @@ pub enum Typo {
 ///
 /// # Errors
 /// If no spelling is acceptable.
-pub fn spellings(typed: &str, strength: Strength) -> Result<Vec<Phrase>, PhraseError> {
+pub fn spellings(typed: &str, strength: Strength) -> Result<Vec<Passphrase>, PassphraseError> {
     let visible = visible(typed);
     let spaced = Zeroizing::new(visible.split_whitespace().collect::<Vec<_>>().join(" "));
     let generated = as_generated(typed);
-    let mut found: Vec<Phrase> = Vec::new();
-    let mut refusal = PhraseError::Empty;
+    let mut found: Vec<Passphrase> = Vec::new();
+    let mut refusal = PassphraseError::Empty;
     for text in generated.iter().map(|text| text.as_str()).chain([spaced.as_str(), visible.as_str(), typed]) {
-        match Phrase::parse(text, strength) {
-            Ok(phrase) if found.contains(&phrase) => {}
-            Ok(phrase) => found.push(phrase),
+        match Passphrase::parse(text, strength) {
+            Ok(passphrase) if found.contains(&passphrase) => {}
+            Ok(passphrase) => found.push(passphrase),
             // Padding must not make a weak passphrase pass.
-            Err(error @ (PhraseError::Weak { .. } | PhraseError::Empty)) if found.is_empty() => {
+            Err(error @ (PassphraseError::Weak { .. } | PassphraseError::Empty)) if found.is_empty() => {
                 return Err(error);
             }
             Err(error) => refusal = error,
@@ -108,7 +108,11 @@ mod tests {
     const PRINTED: &str = "marble-tunnel-orchard-velvet-harbor-quiz";
 
     fn texts(typed: &str) -> Vec<String> {
-        spellings(typed, Strength::Checked).unwrap().iter().map(|phrase| phrase.as_str().to_owned()).collect()
+        spellings(typed, Strength::Checked)
+            .unwrap()
+            .iter()
+            .map(|passphrase| passphrase.as_str().to_owned())
+            .collect()
     }
 
     #[test]
@@ -127,7 +131,7 @@ mod tests {
             assert_eq!(typo(typed), None);
         }
         for _ in 0..20 {
-            let made = Phrase::generate();
+            let made = Passphrase::generate();
             assert_eq!(texts(&made.as_str().to_uppercase().replace('-', " "))[0], made.as_str());
         }
     }
@@ -149,8 +153,11 @@ mod tests {
         let own = "walnut glacier trumpet saddle orchid pepper";
         assert_eq!(texts(own), [own]);
         assert_eq!(texts("\u{feff}walnut  glacier trumpet\u{a0}saddle orchid pepper")[0], own);
-        assert!(matches!(spellings("pass\u{200b}word", Strength::Checked), Err(PhraseError::Weak { .. })));
-        assert_eq!(spellings("\u{feff}", Strength::Forced), Err(PhraseError::Empty));
+        assert!(matches!(
+            spellings("pass\u{200b}word", Strength::Checked),
+            Err(PassphraseError::Weak { .. })
+        ));
+        assert_eq!(spellings("\u{feff}", Strength::Forced), Err(PassphraseError::Empty));
     }
 
     #[test]

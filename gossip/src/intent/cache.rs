@@ -54,7 +54,7 @@ mod tests {
         let mut cache = Cache::default();
         for n in 0..=CACHED as u64 {
             assert!(cache.get("0").is_some() || n == 0);
-            cache.put(n.to_string(), Arc::new(State::Buried { incarnation: 1, at_ms: n }));
+            cache.put(n.to_string(), Arc::new(State::Tombstoned { incarnation: 1, at_ms: n }));
         }
         assert!(cache.get("1").is_none());
         assert!(cache.get("0").is_some());

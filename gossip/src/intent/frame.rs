@@ -4,7 +4,7 @@
 use crate::Formats;
 
 const CHANGES: u8 = 0;
-const BURIAL: u8 = 1;
+const TOMBSTONE: u8 = 1;
 const HEADER_BYTES: usize = 6;
 
 /// The largest single automerge change: an object of 3 MiB with the paths of its fields.
@@ -25,7 +25,7 @@ pub enum Body<'a> {
     /// Raw automerge changes, each after those that it depends on.
     Changes(Vec<&'a [u8]>),
     /// This incarnation and all before it are gone for good; `at_ms` is when the object was deleted.
-    Burial { at_ms: u64 },
+    Retirement { at_ms: u64 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -76,9 +76,9 @@ impl<'a> Frame<'a> {
                 }
                 Body::Changes(changes)
             }
-            BURIAL => {
+            TOMBSTONE => {
                 let at_ms = rest.try_into().map_err(|_| FrameError::Short)?;
-                Body::Burial { at_ms: u64::from_be_bytes(at_ms) }
+                Body::Retirement { at_ms: u64::from_be_bytes(at_ms) }
             }
             other => return Err(FrameError::Kind(other)),
         };
@@ -96,8 +96,8 @@ impl<'a> Frame<'a> {
                     bytes.extend_from_slice(change);
                 }
             }
-            Body::Burial { at_ms } => {
-                bytes[1] = BURIAL;
+            Body::Retirement { at_ms } => {
+                bytes[1] = TOMBSTONE;
                 bytes.extend(at_ms.to_be_bytes());
             }
         }

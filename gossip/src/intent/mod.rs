@@ -328,10 +328,10 @@ impl Intent {
     }
 
     /// Whether the key's document is gone for good, and a burial takes its place.
-    pub fn is_buried(&self, key: &str) -> bool {
+    pub fn is_tombstoned(&self, key: &str) -> bool {
         let index = self.index();
         let standing = index.get(key).map(|summary| summary.standing);
-        matches!(standing, Some(Standing::Buried { .. }))
+        matches!(standing, Some(Standing::Tombstoned { .. }))
     }
 
     /// Whether this node's copy holds all changes up to `heads`; a burial has forgotten them, and covers all.
@@ -377,7 +377,7 @@ impl Intent {
     pub fn is_deleted(&self, key: &str) -> bool {
         let index = self.index();
         let standing = index.get(key).map(|summary| summary.standing);
-        matches!(standing, Some(Standing::Deleted { .. } | Standing::Buried { .. }))
+        matches!(standing, Some(Standing::Deleted { .. } | Standing::Tombstoned { .. }))
     }
 
     /// The keys that have an object, sorted.

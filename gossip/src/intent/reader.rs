@@ -92,7 +92,7 @@ impl Reader {
     pub fn conflicts(&self, key: &str, since: &Heads) -> Result<Vec<Conflict>, IntentError> {
         Ok(match self.held.state(key)?.as_deref() {
             Some(State::Document(document)) => document.conflicts(since),
-            Some(State::Buried { .. }) | None => Vec::new(),
+            Some(State::Tombstoned { .. }) | None => Vec::new(),
         })
     }
 

@@ -107,25 +107,25 @@ pub fn changes_beyond(held: &Held, known: &Heads, budget: usize) -> Option<Vec<u
 pub fn conflicts(held: &Held, since: &Heads) -> Vec<Conflict> {
     match &**held {
         State::Document(document) => document.conflicts(&mark::unmarked(since).1),
-        State::Buried { .. } => Vec::new(),
+        State::Tombstoned { .. } => Vec::new(),
     }
 }
 
 /// Whether the key's document is gone for good, and a burial takes its place.
-pub fn is_buried(held: Option<&Held>) -> bool {
-    held.is_some_and(|held| matches!(**held, State::Buried { .. }))
+pub fn is_tombstoned(held: Option<&Held>) -> bool {
+    held.is_some_and(|held| matches!(**held, State::Tombstoned { .. }))
 }
 
 /// Whether the key's object was deleted, and not made anew.
 pub fn is_deleted(held: Option<&Held>) -> bool {
-    held.is_some_and(|held| matches!(held.standing(), Standing::Deleted { .. } | Standing::Buried { .. }))
+    held.is_some_and(|held| matches!(held.standing(), Standing::Deleted { .. } | Standing::Tombstoned { .. }))
 }
 
 /// The key's document without changes that wait for others: then its incarnation and heads say what is in it.
 pub fn is_whole(held: &Held) -> bool {
     match &**held {
         State::Document(document) => document.pending().next().is_none(),
-        State::Buried { .. } => true,
+        State::Tombstoned { .. } => true,
     }
 }
 

@@ -8,7 +8,7 @@
 //! 2. Within an incarnation documents merge. A deletion takes every field away that its maker knew of; a concurrent
 //!    edit does not bring the object back (delete wins), while an object that another side created at the same time
 //!    without knowing of this one is not what was deleted, and stays.
-//! 3. A burial wins over the document of its incarnation. It takes the place of a document [`BURY_AFTER_MS`] after
+//! 3. A burial wins over the document of its incarnation. It takes the place of a document [`TOMBSTONE_AFTER_MS`] after
 //!    the deletion, to free the history. It has to stay longer than any desktop is away with a copy of the object.
 //! 4. A [confidential](Schema::is_confidential) object goes on in a later incarnation whenever it is written as a whole,
 //!    which drops its history. Whoever gives up a copy replays what the new one lacks (`document::restating`).
@@ -22,13 +22,13 @@ use serde_json::{Map, Value, json};
 
 /// How long the document of a deleted object is kept, so that edits that were made without knowing of the deletion
 /// still merge with it.
-pub const BURY_AFTER_MS: u64 = 24 * 60 * 60 * 1000;
+pub const TOMBSTONE_AFTER_MS: u64 = 24 * 60 * 60 * 1000;
 /// How long a burial counts: longer than a desktop stays switched off over the holidays. A desktop that comes back
 /// later brings its copy of the object back to life.
-pub const BURIAL_COUNTS_MS: u64 = 60 * 24 * 60 * 60 * 1000;
+pub const TOMBSTONE_COUNTS_MS: u64 = 60 * 24 * 60 * 60 * 1000;
 /// How much longer a burial is kept than it counts, so that nodes whose clocks differ agree that it no longer does
 /// before the first of them forgets it.
-pub const BURIAL_KEPT_MS: u64 = BURIAL_COUNTS_MS + 60 * 60 * 1000;
+pub const TOMBSTONE_KEPT_MS: u64 = TOMBSTONE_COUNTS_MS + 60 * 60 * 1000;
 
 /// How far the incarnation of a confidential object advances when it ends or is created again, so that this wins over the
 /// edits of another partition, which advance it by one each.
@@ -41,7 +41,7 @@ const STRANGER: &str = "stranger";
 pub enum State {
     Document(Box<Document>),
     /// Gone for good, and deleted at `at_ms`.
-    Buried {
+    Tombstoned {
         incarnation: u32,
         at_ms: u64,
     },
@@ -56,7 +56,8 @@ pub enum Standing {
     Deleted {
         at_ms: u64,
     },
-    Buried {
+    #[serde(rename = "Buried")]
+    Tombstoned {
         at_ms: u64,
     },
 }
@@ -76,7 +77,7 @@ impl State {
     pub fn incarnation(&self) -> u32 {
         match self {
             Self::Document(document) => document.incarnation(),
-            Self::Buried { incarnation, .. } => *incarnation,
+            Self::Tombstoned { incarnation, .. } => *incarnation,
         }
     }
 
@@ -84,7 +85,7 @@ impl State {
     pub fn heads(&self) -> Heads {
         match self {
             Self::Document(document) => document.heads(),
-            Self::Buried { .. } => Heads::new(),
+            Self::Tombstoned { .. } => Heads::new(),
         }
     }
 
@@ -96,7 +97,7 @@ impl State {
     pub fn value(&self, schema: &dyn Schema) -> Option<Value> {
         match self {
             Self::Document(document) => document.value(schema),
-            Self::Buried { .. } => None,
+            Self::Tombstoned { .. } => None,
         }
     }
 
@@ -108,7 +109,7 @@ impl State {
     /// What is known of the key without the document.
     pub fn standing(&self) -> Standing {
         match self {
-            Self::Buried { at_ms, .. } => Standing::Buried { at_ms: *at_ms },
+            Self::Tombstoned { at_ms, .. } => Standing::Tombstoned { at_ms: *at_ms },
             Self::Document(document) => match document.deleted_at_ms() {
                 Some(at_ms) => Standing::Deleted { at_ms },
                 None if document.has_object() => Standing::Live,
@@ -162,7 +163,7 @@ pub fn ended(state: Option<&State>, noted: &Noted, now_ms: u64) -> Option<State>
         }
         state => state.map_or(0, State::incarnation) < incarnation,
     };
-    (noted.gone && over).then_some(State::Buried { incarnation, at_ms: now_ms })
+    (noted.gone && over).then_some(State::Tombstoned { incarnation, at_ms: now_ms })
 }
 
 /// Whether this node's copy is of an earlier incarnation than the object that is shown, or has not got its first change yet:
@@ -188,8 +189,8 @@ pub fn prepare(
     let steps = if is_confidential { NEW_LIFE_STEPS } else { 1 };
     let (document, target) = match (state, object) {
         (None, None) => return Err(PrepareError::Missing),
-        (Some(State::Buried { incarnation, at_ms }), None) => {
-            let frame = Frame { incarnation: *incarnation, body: Body::Burial { at_ms: *at_ms } };
+        (Some(State::Tombstoned { incarnation, at_ms }), None) => {
+            let frame = Frame { incarnation: *incarnation, body: Body::Retirement { at_ms: *at_ms } };
             return Ok((frame.encode(), Heads::new()));
         }
         (Some(State::Document(document)), None) if document.is_empty() => return Err(PrepareError::Missing),
@@ -323,7 +324,7 @@ pub fn change(
         (_, Some(noted)) if ended.is_some() => Some(noted.heads.clone()),
         (Some(State::Document(document)), _) => Some(mark::marked(document.incarnation(), document.heads())),
         (None, Some(noted)) if !noted.gone => Some(Heads::new()),
-        (Some(State::Buried { .. }) | None, _) => None,
+        (Some(State::Tombstoned { .. }) | None, _) => None,
     };
     Ok(Change { bytes, heads, base })
 }
@@ -337,7 +338,7 @@ pub fn apply(
 ) -> Result<Option<State>, DocumentError> {
     // A burial that no longer counts is as if forgotten, on every node at about the same time.
     let state = state.filter(|state| match state {
-        State::Buried { at_ms, .. } => counts(*at_ms, now_ms),
+        State::Tombstoned { at_ms, .. } => counts(*at_ms, now_ms),
         State::Document(_) => true,
     });
     let held = state.map_or(0, State::incarnation);
@@ -345,10 +346,10 @@ pub fn apply(
         return Ok(None);
     }
     let changes = match &frame.body {
-        Body::Burial { at_ms } => {
-            let known = matches!(state, Some(State::Buried { .. }) if frame.incarnation == held);
-            let buried = State::Buried { incarnation: frame.incarnation, at_ms: *at_ms };
-            return Ok((!known && counts(*at_ms, now_ms)).then_some(buried));
+        Body::Retirement { at_ms } => {
+            let known = matches!(state, Some(State::Tombstoned { .. }) if frame.incarnation == held);
+            let tombstoned = State::Tombstoned { incarnation: frame.incarnation, at_ms: *at_ms };
+            return Ok((!known && counts(*at_ms, now_ms)).then_some(tombstoned));
         }
         Body::Changes(changes) => {
             changes.iter().map(|bytes| vet::change(bytes)).collect::<Result<Vec<_>, _>>()?
@@ -356,7 +357,7 @@ pub fn apply(
     };
     let mut document = match state {
         Some(State::Document(document)) if frame.incarnation == held => document.clone(),
-        Some(State::Buried { .. }) if frame.incarnation == held => return Ok(None),
+        Some(State::Tombstoned { .. }) if frame.incarnation == held => return Ok(None),
         _ => Box::new(Document::new(frame.incarnation)),
     };
     if !document.apply(changes)? {
@@ -422,23 +423,23 @@ fn with(document: Box<Document>, object: &Value, schema: &dyn Schema) -> Box<Doc
 }
 
 fn counts(at_ms: u64, now_ms: u64) -> bool {
-    now_ms < at_ms.saturating_add(BURIAL_COUNTS_MS)
+    now_ms < at_ms.saturating_add(TOMBSTONE_COUNTS_MS)
 }
 
 /// What time does to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ageing {
     Stays,
-    Bury { at_ms: u64 },
+    Tombstone { at_ms: u64 },
     Forget,
 }
 
 pub fn ageing(standing: Standing, now_ms: u64) -> Ageing {
     match standing {
-        Standing::Deleted { at_ms } if now_ms >= at_ms.saturating_add(BURY_AFTER_MS) => {
-            Ageing::Bury { at_ms }
+        Standing::Deleted { at_ms } if now_ms >= at_ms.saturating_add(TOMBSTONE_AFTER_MS) => {
+            Ageing::Tombstone { at_ms }
         }
-        Standing::Buried { at_ms } if now_ms >= at_ms.saturating_add(BURIAL_KEPT_MS) => Ageing::Forget,
+        Standing::Tombstoned { at_ms } if now_ms >= at_ms.saturating_add(TOMBSTONE_KEPT_MS) => Ageing::Forget,
         _ => Ageing::Stays,
     }
 }
@@ -459,7 +460,7 @@ pub fn beyond(state: Option<&State>, incarnation: Option<u32>, heads: &[[u8; 32]
         State::Document(document) => {
             Some(Beyond { heads: state.marked_heads(), anew: anew && !document.continues(heads) })
         }
-        State::Buried { .. } => Some(Beyond { heads: Heads::new(), anew }),
+        State::Tombstoned { .. } => Some(Beyond { heads: Heads::new(), anew }),
     }
 }
 
@@ -470,8 +471,8 @@ pub fn since(state: &State, incarnation: u32, heads: &[[u8; 32]], budget: usize)
         return None;
     }
     let document = match state {
-        State::Buried { incarnation, at_ms } => {
-            let frame = Frame { incarnation: *incarnation, body: Body::Burial { at_ms: *at_ms } };
+        State::Tombstoned { incarnation, at_ms } => {
+            let frame = Frame { incarnation: *incarnation, body: Body::Retirement { at_ms: *at_ms } };
             return Some((frame.encode(), true));
         }
         State::Document(document) => document,

@@ -148,8 +148,8 @@ impl Store {
         let Some(bytes) = bytes else { return Ok(None) };
         let record = decode(&bytes).map_err(|unread| self.bad_record(key, unread))?;
         let Summary { incarnation, standing, heads, .. } = record.summary;
-        if let Standing::Buried { at_ms } = standing {
-            return Ok(Some(State::Buried { incarnation, at_ms }));
+        if let Standing::Tombstoned { at_ms } = standing {
+            return Ok(Some(State::Tombstoned { incarnation, at_ms }));
         }
         let document = Document::load(incarnation, &record.saved, &record.pending);
         document
@@ -319,7 +319,7 @@ fn corrupt(path: &Path, why: &str) -> StoreError {
 /// The record of a state.
 pub fn encode(state: &State, summary: &Summary) -> Result<Vec<u8>, rmp_serde::encode::Error> {
     let record = match state {
-        State::Buried { .. } => RecordRef { summary, saved: Bytes::new(&[]), pending: Vec::new() },
+        State::Tombstoned { .. } => RecordRef { summary, saved: Bytes::new(&[]), pending: Vec::new() },
         State::Document(document) => RecordRef {
             summary,
             saved: Bytes::new(document.saved()),

@@ -132,8 +132,8 @@ impl Writer {
         let due = index.iter().filter_map(|(key, summary)| {
             let next = match state::ageing(summary.standing, now_ms) {
                 Ageing::Stays => return None,
-                Ageing::Bury { at_ms } => {
-                    Some(Arc::new(State::Buried { incarnation: summary.incarnation, at_ms }))
+                Ageing::Tombstone { at_ms } => {
+                    Some(Arc::new(State::Tombstoned { incarnation: summary.incarnation, at_ms }))
                 }
                 Ageing::Forget => None,
             };
@@ -190,7 +190,7 @@ impl Writer {
     fn summary(&self, key: &str, state: &State) -> Summary {
         let saved_bytes = match state {
             State::Document(document) => document.saved().len(),
-            State::Buried { .. } => 0,
+            State::Tombstoned { .. } => 0,
         };
         let before = self.held.index().get(key).map_or(0, |before| before.saved_bytes);
         if saved_bytes > HISTORY_SMALL_BYTES

@@ -21,7 +21,7 @@ pub(super) const MISSING_LINKS: &str = "missing-links";
 /// length arrives also in a flock whose digest takes most of a message of 65,507 bytes.
 pub(super) const LONGEST_VALUE: usize = 12 * 1024;
 /// Addresses that a node tells of itself and that are believed of another one.
-pub(super) const MOST_ADDRESSES: usize = 16;
+pub(super) const MAX_ADDRESSES: usize = 16;
 
 /// What a node says of itself. Changes seldom: usage does not belong here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,7 +129,7 @@ pub(super) fn decode<T: DeserializeOwned>(value: &str) -> Option<T> {
 /// Reads the addresses that another node listens on.
 pub(super) fn decode_addresses(value: &str) -> Vec<SocketAddr> {
     let mut addresses: Vec<SocketAddr> = decode(value).unwrap_or_default();
-    addresses.truncate(MOST_ADDRESSES);
+    addresses.truncate(MAX_ADDRESSES);
     addresses
 }
 
@@ -168,7 +168,7 @@ mod tests {
         fn nothing_that_a_peer_writes_breaks_the_reader(value in ".{0,200}") {
             let _ = decode::<NodeFacts>(&value);
             let _ = decode::<GroupFacts>(&value);
-            prop_assert!(decode_addresses(&value).len() <= MOST_ADDRESSES);
+            prop_assert!(decode_addresses(&value).len() <= MAX_ADDRESSES);
         }
     }
 }

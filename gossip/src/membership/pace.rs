@@ -10,7 +10,7 @@ use std::time::Instant;
 /// Bytes of greetings in a second. With the answers to others' a node sends about twice that.
 pub(super) const BYTES_PER_SECOND: f64 = 64.0 * 1024.0;
 /// What may be saved up: one second's worth, which is also the largest message.
-const MOST_SAVED: f64 = BYTES_PER_SECOND;
+const MAX_SAVED: f64 = BYTES_PER_SECOND;
 
 /// A budget of bytes.
 #[derive(Debug)]
@@ -21,13 +21,13 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn new(now: Instant) -> Self {
-        Self { saved: MOST_SAVED, at: now }
+        Self { saved: MAX_SAVED, at: now }
     }
 
     /// Whether a greeting of this many bytes may be sent now; if so, it is paid for.
     pub(super) fn allows(&mut self, bytes: usize, now: Instant) -> bool {
         let earned = now.saturating_duration_since(self.at).as_secs_f64() * BYTES_PER_SECOND;
-        self.saved = (self.saved + earned).min(MOST_SAVED);
+        self.saved = (self.saved + earned).min(MAX_SAVED);
         self.at = self.at.max(now);
         let cost = bytes as f64;
         let allowed = cost <= self.saved;

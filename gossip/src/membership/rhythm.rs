@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn it_never_gets_shorter_as_the_flock_grows() {
+    fn it_never_gets_shorter_as_the_cluster_grows() {
         let all: Vec<Rhythm> = (0..1_200).map(lan).collect();
         assert!(
             all.windows(2)

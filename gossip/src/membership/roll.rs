@@ -16,7 +16,7 @@ use super::topology::{MissingLinks, OwnLinks, Topology};
 use crate::transport::Routes;
 
 /// Members on the roll. Gossip's own messages carry about eleven hundred nodes.
-const MOST_MEMBERS: usize = 1024;
+const MAX_MEMBERS: usize = 1024;
 
 /// A value as gossip holds it. The version tells whether it has to be read again.
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +109,7 @@ impl Roll {
         update.changed |= self.lines.len() != before;
         for (peer, sighting) in newest {
             if !self.lines.contains_key(&peer) {
-                if self.lines.len() >= MOST_MEMBERS {
+                if self.lines.len() >= MAX_MEMBERS {
                     continue;
                 }
                 self.lines.insert(peer, Line::new(&sighting, look.now));
@@ -372,9 +372,9 @@ mod tests {
         let told = Sighting { addresses: value(1, r#"["10.0.0.1:7"]"#), ..sighting(peer, 1, 1) };
         let update = roll.update([told].into_iter(), &look(NOBODY, now));
         assert_eq!(update.addresses, vec![(peer, vec!["10.0.0.1:7".parse().unwrap()])]);
-        let crowd: Vec<PeerId> = (0..2 * MOST_MEMBERS).map(|_| PeerId::random()).collect();
+        let crowd: Vec<PeerId> = (0..2 * MAX_MEMBERS).map(|_| PeerId::random()).collect();
         let crowd = crowd.iter().map(|peer| sighting(*peer, 1, 1)).chain([told]);
         assert!(roll.update(crowd, &look(NOBODY, now)).addresses.is_empty());
-        assert_eq!(roll.members(&Routes::new()).len(), MOST_MEMBERS);
+        assert_eq!(roll.members(&Routes::new()).len(), MAX_MEMBERS);
     }
 }

@@ -21,7 +21,7 @@ use tokio::time::{MissedTickBehavior, interval, interval_at, sleep_until, timeou
 
 use super::engine::TIDIES_EVERY;
 use super::facts::{
-    self, ADDRESSES, GROUP, GroupFacts, IMAGES, MISSING_LINKS, MOST_ADDRESSES, NODE, NodeFacts,
+    self, ADDRESSES, GROUP, GroupFacts, IMAGES, MAX_ADDRESSES, MISSING_LINKS, NODE, NodeFacts,
 };
 use super::link::{self, Arrival, Net, Outboxes};
 use super::rhythm::{Rhythm, rhythm, skipped};
@@ -350,7 +350,7 @@ impl Shell {
         let addresses: Vec<SocketAddr> = listening
             .into_iter()
             .filter(|address| !on_network || !address.ip().is_loopback())
-            .take(MOST_ADDRESSES)
+            .take(MAX_ADDRESSES)
             .collect();
         let values = [
             (NODE, own.node.as_ref().map(facts::encode)),

@@ -89,20 +89,20 @@ impl fmt::Display for Report {
 /// When there are fewer nodes, and when something never happens, which is the failure of a rule.
 pub async fn simulate(nodes: usize, seed: u64) -> anyhow::Result<Report> {
     anyhow::ensure!(nodes >= 3, "{nodes} nodes are no flock: simulate three or more");
-    let mut flock = Flock::start(nodes, seed).await?;
+    let mut cluster = Cluster::start(nodes, seed).await?;
     let all: BTreeSet<usize> = (0..nodes).collect();
-    flock
-        .run_until("everybody to know everybody", |flock| {
-            flock.nodes.iter().all(|node| node.alive.len() == nodes && node.complete)
+    cluster
+        .run_until("everybody to know everybody", |cluster| {
+            cluster.nodes.iter().all(|node| node.alive.len() == nodes && node.complete)
         })
         .await?;
-    let (start, interval) = (flock.now, flock.nodes[0].rhythm.interval);
+    let (start, interval) = (cluster.now, cluster.nodes[0].rhythm.interval);
 
-    flock.false_deaths = 0;
-    let (rest_from, sent_before) = (flock.now, flock.sent());
-    flock.run_for(interval * AT_REST).await?;
-    let seconds = (flock.now - rest_from).as_secs_f64();
-    let rates: Vec<u64> = flock
+    cluster.false_deaths = 0;
+    let (rest_from, sent_before) = (cluster.now, cluster.sent());
+    cluster.run_for(interval * AT_REST).await?;
+    let seconds = (cluster.now - rest_from).as_secs_f64();
+    let rates: Vec<u64> = cluster
         .sent()
         .iter()
         .zip(&sent_before)
@@ -111,18 +111,20 @@ pub async fn simulate(nodes: usize, seed: u64) -> anyhow::Result<Report> {
     let mean = rates.iter().sum::<u64>() / nodes as u64;
     let bytes = (mean, rates.iter().copied().max().unwrap_or_default());
 
-    let changed = flock.now;
-    flock.change_fact(0).await;
-    flock
-        .run_until("a fact to be known to all", |flock| flock.nodes.iter().all(|node| node.news.is_some()))
+    let changed = cluster.now;
+    cluster.change_fact(0).await;
+    cluster
+        .run_until("a fact to be known to all", |cluster| {
+            cluster.nodes.iter().all(|node| node.news.is_some())
+        })
         .await?;
     let change =
-        median_and_max(flock.nodes.iter().filter_map(|node| node.news).map(|at| at - changed).collect());
+        median_and_max(cluster.nodes.iter().filter_map(|node| node.news).map(|at| at - changed).collect());
 
     let some = (nodes / 50).max(1);
-    let crash = flock.kill(&all, 0..some, Death::Crash).await?;
-    let cut = flock.kill(&all, some..2 * some, Death::Cut).await?;
-    Ok(Report { nodes, interval, start, change, crash, cut, bytes, false_deaths: flock.false_deaths })
+    let crash = cluster.kill(&all, 0..some, Death::Crash).await?;
+    let cut = cluster.kill(&all, some..2 * some, Death::Cut).await?;
+    Ok(Report { nodes, interval, start, change, crash, cut, bytes, false_deaths: cluster.false_deaths })
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -156,7 +158,7 @@ struct Node {
     sent: u64,
 }
 
-struct Flock {
+struct Cluster {
     nodes: Vec<Node>,
     by_name: BTreeMap<String, usize>,
     by_address: BTreeMap<SocketAddr, usize>,
@@ -171,11 +173,11 @@ struct Flock {
     false_deaths: usize,
 }
 
-impl Flock {
+impl Cluster {
     async fn start(count: usize, seed: u64) -> anyhow::Result<Self> {
         let config = MembershipConfig::lan();
         let epoch = Instant::now();
-        let mut flock = Self {
+        let mut cluster = Self {
             nodes: Vec::new(),
             by_name: BTreeMap::new(),
             by_address: BTreeMap::new(),
@@ -193,10 +195,10 @@ impl Flock {
             let (net, wire) = wire();
             // Virtual time: chitchat must not begin anything by its own clock.
             let never = Duration::from_secs(24 * 3600);
-            let chitchat = engine::spawn(peer, 1, flock.config.dead_kept, never, &net).await?;
+            let chitchat = engine::spawn(peer, 1, cluster.config.dead_kept, never, &net).await?;
             let id = place::chitchat_id(&peer, 1);
-            flock.by_name.insert(id.node_id.to_string(), index);
-            flock.by_address.insert(id.gossip_advertise_addr, index);
+            cluster.by_name.insert(id.node_id.to_string(), index);
+            cluster.by_address.insert(id.gossip_advertise_addr, index);
             chitchat
                 .with_chitchat(|chitchat| {
                     let own = chitchat.self_node_state();
@@ -205,7 +207,7 @@ impl Flock {
                     }
                 })
                 .await;
-            let rhythm = rhythm(flock.config.interval, flock.config.patience, 1, 1);
+            let rhythm = rhythm(cluster.config.interval, cluster.config.patience, 1, 1);
             let mut node = Node {
                 peer,
                 chitchat,
@@ -220,13 +222,13 @@ impl Flock {
                 sent: 0,
             };
             node.wire.settle().await?;
-            flock.nodes.push(node);
+            cluster.nodes.push(node);
             // Switched on at once, give or take an interval.
-            let (round, look) = (flock.spread(rhythm.interval), flock.spread(rhythm.look));
-            flock.after(round, Event::Round(index));
-            flock.after(look, Event::Look(index));
+            let (round, look) = (cluster.spread(rhythm.interval), cluster.spread(rhythm.look));
+            cluster.after(round, Event::Round(index));
+            cluster.after(look, Event::Look(index));
         }
-        Ok(flock)
+        Ok(cluster)
     }
 
     fn spread(&mut self, within: Duration) -> Duration {
@@ -241,7 +243,7 @@ impl Flock {
 
     async fn run_for(&mut self, time: Duration) -> anyhow::Result<()> {
         let end = self.now + time;
-        self.run(|flock| flock.now >= end).await
+        self.run(|cluster| cluster.now >= end).await
     }
 
     async fn run_until(&mut self, what: &str, done: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
@@ -250,12 +252,12 @@ impl Flock {
         let ask_every = Duration::from_millis(50);
         let mut ask = self.now;
         let mut happened = false;
-        self.run(|flock| {
-            if flock.now >= ask {
-                ask = flock.now + ask_every;
-                happened = done(flock);
+        self.run(|cluster| {
+            if cluster.now >= ask {
+                ask = cluster.now + ask_every;
+                happened = done(cluster);
             }
-            happened || flock.now >= give_up
+            happened || cluster.now >= give_up
         })
         .await?;
         anyhow::ensure!(happened, "waited {} s for {what}", GIVES_UP.as_secs());
@@ -515,7 +517,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn flocks_of_some_sizes_hear_of_deaths_and_changes_in_time_and_never_of_deaths_that_were_none() {
+    async fn clusters_of_some_sizes_hear_of_deaths_and_changes_in_time_and_never_of_deaths_that_were_none() {
         for (nodes, seed) in [(3, 1), (9, 2), (10, 4), (30, 5), (40, 3)] {
             // From 30 nodes on, the wait for a silent node is 4.8 s instead of 2 s.
             let scaled =

@@ -11,9 +11,9 @@ use libp2p::PeerId;
 use super::address;
 
 /// Peers that are kept. Beyond a cluster of this size gossip needs another shape anyway.
-const MOST_PEERS: usize = 1024;
+const MAX_PEERS: usize = 1024;
 /// Addresses kept for one peer: a desktop has a cable, a radio, a few bridges, and the addresses it had yesterday.
-const MOST_ADDRESSES: usize = 8;
+const MAX_ADDRESSES: usize = 8;
 /// The first pause after a connection is lost or a dial fails: a restarted node is back in about this time.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(200);
 /// The longest pause: what a user waits at most for a machine that comes back without mDNS.
@@ -96,7 +96,7 @@ impl Book {
         if entry.addresses.contains(&address) {
             return;
         }
-        if entry.addresses.len() >= MOST_ADDRESSES {
+        if entry.addresses.len() >= MAX_ADDRESSES {
             entry.addresses.remove(0);
         }
         entry.addresses.push(address);
@@ -151,7 +151,7 @@ impl Book {
         entry.refused_until = None;
         if let Some(address) = dialled {
             entry.addresses.retain(|known| *known != address);
-            if entry.addresses.len() >= MOST_ADDRESSES {
+            if entry.addresses.len() >= MAX_ADDRESSES {
                 entry.addresses.remove(0);
             }
             entry.addresses.push(address);
@@ -274,7 +274,7 @@ impl Book {
         if self.evicted.contains(&peer) {
             return false;
         }
-        if self.peers.len() >= MOST_PEERS {
+        if self.peers.len() >= MAX_PEERS {
             // Announcements are free for anybody on the network: they never push a member out.
             let victim = self
                 .peers
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sighting_ends_the_pause_but_not_for_a_stranger_with_another_phrase() {
+    fn a_sighting_ends_the_pause_but_not_for_a_stranger_with_another_passphrase() {
         let (now, peer) = (Instant::now(), PeerId::random());
         let mut book = Book::new(PeerId::random());
         book.sighted(peer, address(1), now);
@@ -417,7 +417,7 @@ mod tests {
         book.disconnected(&peer, now, 0.0);
         let due = book.take_due(after(now, 200), 9, &[address(20)]);
         assert_eq!(due[0].1[0], address(1));
-        assert_eq!(due[0].1.len(), MOST_ADDRESSES - 1, "bounded, and without our own");
+        assert_eq!(due[0].1.len(), MAX_ADDRESSES - 1, "bounded, and without our own");
     }
 
     #[test]
@@ -425,10 +425,10 @@ mod tests {
         let (now, member) = (Instant::now(), PeerId::random());
         let mut book = Book::new(PeerId::random());
         book.connected(member, Some(address(1)), now);
-        for _ in 0..2 * MOST_PEERS {
+        for _ in 0..2 * MAX_PEERS {
             book.sighted(PeerId::random(), address(2), now);
         }
-        assert_eq!(book.peers.len(), MOST_PEERS);
+        assert_eq!(book.peers.len(), MAX_PEERS);
         assert_eq!(book.worth_remembering(), vec![address::remembered(&member, address(1))]);
     }
 

@@ -101,7 +101,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    fn other_phrase(address: SocketAddr, direction: Direction) -> Self {
+    fn other_passphrase(address: SocketAddr, direction: Direction) -> Self {
         let why = match direction {
             Direction::Outbound => format!("{address} uses another passphrase, or is not a gaggle node"),
             Direction::Inbound => format!("{address} tried to join with another passphrase"),

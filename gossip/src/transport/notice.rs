@@ -21,7 +21,7 @@ const TEXT: &[u8] = b"evicted";
 /// How long a notice may take, on either side. Then the connection ends without one.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// Notices under way; a further peer's connection ends without one, and it hears at its next try.
-const MOST_NOTICES: usize = 16;
+const MAX_NOTICES: usize = 16;
 
 /// The notices that are under way, one a peer.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Notices {
         if self.to.contains(&peer) {
             return true;
         }
-        if self.to.len() >= MOST_NOTICES {
+        if self.to.len() >= MAX_NOTICES {
             return false;
         }
         self.to.insert(peer);

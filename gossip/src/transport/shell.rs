@@ -25,15 +25,15 @@ use super::book::Book;
 use super::connections::{Connections, Remaining};
 use super::notice::Notices;
 use super::swarm::{self, Behaviour, BehaviourEvent, Command};
-use super::wanted::{Wanted, WishId};
+use super::wanted::{DemandId, Wanted};
 use super::{ConnectedPeers, OpenError, Outdated, Refusal, Refused, release, wire};
 
 /// Dials at a time, so that a large book does not flood the network after a power cut.
-const MOST_DIALS: usize = 64;
+const MAX_DIALS: usize = 64;
 /// Callers that wait for a connection to one peer; beyond it they are told to come back.
-const MOST_WAITING: usize = 1024;
+const MAX_WAITING: usize = 1024;
 /// Addresses taken from one announcement of a peer.
-const MOST_ANNOUNCED: usize = 16;
+const MAX_ANNOUNCED: usize = 16;
 /// How long the name service may take; wishes are asked again anyway.
 const LOOKUP_DEADLINE: Duration = Duration::from_secs(5);
 /// The pause before a listener that broke is started again.
@@ -60,7 +60,7 @@ pub(super) struct Refusing {
 /// Why a dial was made.
 enum Dial {
     Peer(PeerId),
-    Wish(WishId),
+    Demand(DemandId),
 }
 
 type Waiting = oneshot::Sender<Result<(), OpenError>>;
@@ -75,7 +75,7 @@ pub(super) struct Shell {
     dials: HashMap<ConnectionId, Dial>,
     /// Where the inbound handshakes in flight come from.
     callers: HashMap<ConnectionId, IpAddr>,
-    lookups: JoinSet<(WishId, Option<PeerId>, Vec<SocketAddr>)>,
+    lookups: JoinSet<(DemandId, Option<PeerId>, Vec<SocketAddr>)>,
     connections: Connections,
     waiting: BTreeMap<PeerId, Vec<Waiting>>,
     refusing: Refusing,
@@ -144,8 +144,8 @@ impl Shell {
                 },
                 Some(refusal) = refusals.recv() => self.on_refusal(refusal),
                 Some(found) = self.lookups.join_next(), if !self.lookups.is_empty() => {
-                    if let Ok((wish, peer, addresses)) = found {
-                        self.on_found(wish, peer, &addresses);
+                    if let Ok((demand, peer, addresses)) = found {
+                        self.on_found(demand, peer, &addresses);
                     }
                 }
                 Ok(()) = self.refusing.peers.changed() => self.on_refused_changed(),
@@ -165,14 +165,14 @@ impl Shell {
 
     fn next_due(&self) -> Option<Instant> {
         // With all places taken the end of a dial is what wakes the loop.
-        let free = self.dials.len() + self.lookups.len() < MOST_DIALS;
+        let free = self.dials.len() + self.lookups.len() < MAX_DIALS;
         let dials = free.then(|| self.book.next_due().into_iter().chain(self.wanted.next_due())).into_iter();
         dials.flatten().chain(self.broken.iter().map(|(_, at)| *at)).min()
     }
 
     fn dial_due(&mut self) {
         let now = Instant::now();
-        let free = |shell: &Self| MOST_DIALS.saturating_sub(shell.dials.len() + shell.lookups.len());
+        let free = |shell: &Self| MAX_DIALS.saturating_sub(shell.dials.len() + shell.lookups.len());
         let own = self.watches.listening.borrow().clone();
         for (peer, addresses) in self.book.take_due(now, free(self), &own) {
             if !self.book.yields_to(&peer, now, self.callers.values().copied()) {
@@ -212,9 +212,9 @@ impl Shell {
         }
     }
 
-    fn on_found(&mut self, wish: WishId, peer: Option<PeerId>, found: &[SocketAddr]) {
-        let Some(address) = self.wanted.choose(wish, found) else {
-            self.wanted.failed(wish, Instant::now(), jitter());
+    fn on_found(&mut self, demand: DemandId, peer: Option<PeerId>, found: &[SocketAddr]) {
+        let Some(address) = self.wanted.choose(demand, found) else {
+            self.wanted.failed(demand, Instant::now(), jitter());
             return;
         };
         let options = match peer {
@@ -231,11 +231,11 @@ impl Shell {
         let id = options.connection_id();
         match self.swarm.dial(options) {
             Ok(()) => {
-                self.dials.insert(id, Dial::Wish(wish));
+                self.dials.insert(id, Dial::Demand(demand));
             }
             Err(error) => {
                 tracing::debug!(%address, %error, "cannot dial a named peer");
-                self.wanted.failed(wish, Instant::now(), jitter());
+                self.wanted.failed(demand, Instant::now(), jitter());
             }
         }
     }
@@ -279,7 +279,7 @@ impl Shell {
                 ..
             })) => {
                 let announced: Vec<SocketAddr> =
-                    info.listen_addrs.iter().take(MOST_ANNOUNCED).filter_map(address::to_socket).collect();
+                    info.listen_addrs.iter().take(MAX_ANNOUNCED).filter_map(address::to_socket).collect();
                 self.learn(peer_id, announced);
                 self.note_release(peer_id, &info.agent_version);
             }
@@ -295,8 +295,8 @@ impl Shell {
         let now = Instant::now();
         let remote = wire::remote(endpoint);
         let dialled = remote.filter(|_| endpoint.is_dialer());
-        if let Some(Dial::Wish(wish)) = self.dials.remove(&id) {
-            self.wanted.reached(wish, peer);
+        if let Some(Dial::Demand(demand)) = self.dials.remove(&id) {
+            self.wanted.reached(demand, peer);
         }
         if self.refusing.peers.borrow().contains(&peer) {
             self.turn_away(peer);
@@ -370,14 +370,14 @@ impl Shell {
         {
             self.book.forget(&peer, address);
         }
-        if let (Some(Dial::Wish(_)), DialError::LocalPeerId { address }) = (&dial, error) {
+        if let (Some(Dial::Demand(_)), DialError::LocalPeerId { address }) = (&dial, error) {
             self.watches.own_key_at.send_modify(|found| found.extend(address::to_socket(address)));
         }
         match dial {
-            Some(Dial::Wish(wish)) if matches!(error, DialError::LocalPeerId { .. }) => {
-                self.wanted.is_ourselves(wish)
+            Some(Dial::Demand(demand)) if matches!(error, DialError::LocalPeerId { .. }) => {
+                self.wanted.is_ourselves(demand)
             }
-            Some(Dial::Wish(wish)) => self.wanted.failed(wish, Instant::now(), jitter()),
+            Some(Dial::Demand(demand)) => self.wanted.failed(demand, Instant::now(), jitter()),
             Some(Dial::Peer(peer)) => self.peer_failed(peer, &reason(error)),
             // Dialled by the stream behaviour, in the moment that a connection broke.
             None => {}
@@ -419,7 +419,7 @@ impl Shell {
         let now = Instant::now();
         let refuse = if !self.book.knows(&peer) {
             Some(OpenError::Unknown { peer })
-        } else if self.waiting.get(&peer).map_or(0, Vec::len) >= MOST_WAITING {
+        } else if self.waiting.get(&peer).map_or(0, Vec::len) >= MAX_WAITING {
             Some(OpenError::Unreachable { peer, why: "too many callers wait for it".to_owned() })
         } else if !self.book.is_dialling(&peer) && self.book.just_failed(&peer, now) {
             Some(OpenError::Unreachable { peer, why: "it could not be dialled a moment ago".to_owned() })
@@ -513,7 +513,7 @@ pub(super) async fn look_up(target: &Target) -> Vec<SocketAddr> {
     }
     let lookup = tokio::net::lookup_host((target.host.as_str(), target.port));
     match timeout(LOOKUP_DEADLINE, lookup).await {
-        Ok(Ok(found)) => found.take(MOST_ANNOUNCED).collect(),
+        Ok(Ok(found)) => found.take(MAX_ANNOUNCED).collect(),
         Ok(Err(error)) => {
             tracing::debug!(%target, %error, "a named peer has no address");
             Vec::new()

@@ -45,13 +45,13 @@ const MDNS_TTL: Duration = Duration::from_secs(12);
 /// Connections are kept whether or not streams are open: a cluster is a full mesh, and dialling costs more.
 const IDLE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Handshakes with unknown others at a time. Anyone on the network can hold one for the handshake's deadline.
-const MOST_PENDING_INBOUND: u32 = 256;
+const MAX_PENDING_INBOUND: u32 = 256;
 /// Established connections; four times the peers that are kept leave room for duplicates.
-const MOST_ESTABLISHED: u32 = 4096;
+const MAX_ESTABLISHED: u32 = 4096;
 /// Connections to one peer: both sides dial at once, and a restarted peer's old ones take seconds to die.
-const MOST_PER_PEER: u32 = 8;
+const MAX_PER_PEER: u32 = 8;
 /// Streams of one connection whose protocol is not yet agreed; the rest are dropped, and opened anew.
-const MOST_NEGOTIATING: usize = 512;
+const MAX_NEGOTIATING: usize = 512;
 /// Addresses of one peer tried at a time: all that are kept.
 const DIAL_CONCURRENCY: u8 = 8;
 
@@ -178,9 +178,9 @@ pub(super) fn listen(swarm: &mut Swarm<Behaviour>, address: SocketAddr) -> Resul
 
 fn limits() -> ConnectionLimits {
     ConnectionLimits::default()
-        .with_max_pending_incoming(Some(MOST_PENDING_INBOUND))
-        .with_max_established(Some(MOST_ESTABLISHED))
-        .with_max_established_per_peer(Some(MOST_PER_PEER))
+        .with_max_pending_incoming(Some(MAX_PENDING_INBOUND))
+        .with_max_established(Some(MAX_ESTABLISHED))
+        .with_max_established_per_peer(Some(MAX_PER_PEER))
 }
 
 fn identification(keypair: &Keypair) -> identify::Config {
@@ -205,7 +205,7 @@ pub(super) fn discovery(wanted: bool, local: PeerId) -> Option<mdns::tokio::Beha
 fn swarm_config() -> swarm::Config {
     let config = swarm::Config::with_tokio_executor()
         .with_idle_connection_timeout(IDLE)
-        .with_max_negotiating_inbound_streams(MOST_NEGOTIATING);
+        .with_max_negotiating_inbound_streams(MAX_NEGOTIATING);
     match NonZeroU8::new(DIAL_CONCURRENCY) {
         Some(factor) => config.with_dial_concurrency_factor(factor),
         None => config,

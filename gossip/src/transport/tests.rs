@@ -21,13 +21,13 @@ fn any() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 0))
 }
 
-fn start_with(config: TransportConfig, phrase: u8, key: NodeKey) -> Transport {
-    Transport::start(config, &ClusterKey::from_bytes([phrase; 32]), key).unwrap()
+fn start_with(config: TransportConfig, passphrase: u8, key: NodeKey) -> Transport {
+    Transport::start(config, &ClusterKey::from_bytes([passphrase; 32]), key).unwrap()
 }
 
-fn start(peers: &[String], phrase: u8) -> Transport {
+fn start(peers: &[String], passphrase: u8) -> Transport {
     let config = TransportConfig { listen: vec![any()], peers: peers.to_vec(), ..TransportConfig::default() };
-    start_with(config, phrase, NodeKey::ephemeral())
+    start_with(config, passphrase, NodeKey::ephemeral())
 }
 
 async fn address(transport: &Transport) -> SocketAddr {
@@ -122,7 +122,7 @@ async fn two_hundred_streams_at_once_all_get_through() {
 }
 
 #[tokio::test]
-async fn another_phrase_gets_no_stream_and_both_users_hear_of_it() {
+async fn another_passphrase_gets_no_stream_and_both_users_hear_of_it() {
     let ours = start(&[], 1);
     echo(&ours);
     let at = address(&ours).await;

@@ -11,7 +11,7 @@ use super::address::Target;
 use super::book::pause;
 
 /// Addresses that can be wanted at once: typed by people, so more is a mistake.
-const MOST_TARGETS: usize = 256;
+const MAX_TARGETS: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -27,7 +27,7 @@ enum Phase {
 }
 
 #[derive(Debug)]
-struct Wish {
+struct Demand {
     target: Target,
     phase: Phase,
     failures: u32,
@@ -40,7 +40,7 @@ struct Wish {
 /// A wish whose time has come.
 #[derive(Debug)]
 pub(super) struct Due {
-    pub(super) id: WishId,
+    pub(super) id: DemandId,
     pub(super) target: Target,
     /// Who answered there last: when that peer is connected by now, there is nothing to do.
     pub(super) last: Option<PeerId>,
@@ -49,26 +49,26 @@ pub(super) struct Due {
 /// What the user wants to be connected to.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
-    wishes: Vec<Wish>,
+    demands: Vec<Demand>,
 }
 
 /// A wish by its place: wishes are never taken back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct WishId(usize);
+pub(super) struct DemandId(usize);
 
 impl Wanted {
     /// Adds an address, due at once; false when there are too many.
     pub(super) fn add(&mut self, target: Target, now: Instant) -> bool {
-        if let Some(wish) = self.wishes.iter_mut().find(|wish| wish.target == target) {
-            if let Phase::Waiting { due } = &mut wish.phase {
+        if let Some(demand) = self.demands.iter_mut().find(|demand| demand.target == target) {
+            if let Phase::Waiting { due } = &mut demand.phase {
                 *due = now;
             }
             return true;
         }
-        if self.wishes.len() >= MOST_TARGETS {
+        if self.demands.len() >= MAX_TARGETS {
             return false;
         }
-        self.wishes.push(Wish {
+        self.demands.push(Demand {
             target,
             phase: Phase::Waiting { due: now },
             failures: 0,
@@ -80,65 +80,67 @@ impl Wanted {
 
     /// Takes the wishes whose time has come, at most `limit`.
     pub(super) fn take_due(&mut self, now: Instant, limit: usize) -> Vec<Due> {
-        let due = |wish: &Wish| matches!(wish.phase, Phase::Waiting { due } if due <= now);
+        let due = |demand: &Demand| matches!(demand.phase, Phase::Waiting { due } if due <= now);
         let mut taken = Vec::new();
-        for (index, wish) in self.wishes.iter_mut().enumerate().filter(|(_, wish)| due(wish)).take(limit) {
-            wish.phase = Phase::Trying;
-            taken.push(Due { id: WishId(index), target: wish.target.clone(), last: wish.last });
+        for (index, demand) in
+            self.demands.iter_mut().enumerate().filter(|(_, demand)| due(demand)).take(limit)
+        {
+            demand.phase = Phase::Trying;
+            taken.push(Due { id: DemandId(index), target: demand.target.clone(), last: demand.last });
         }
         taken
     }
 
     /// When [`Wanted::take_due`] has something next.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        let due = |wish: &Wish| match wish.phase {
+        let due = |demand: &Demand| match demand.phase {
             Phase::Waiting { due } => Some(due),
             _ => None,
         };
-        self.wishes.iter().filter_map(due).min()
+        self.demands.iter().filter_map(due).min()
     }
 
     /// Which of the addresses found for a wish to dial now.
-    pub(super) fn choose(&self, id: WishId, found: &[SocketAddr]) -> Option<SocketAddr> {
-        let turn = self.wishes.get(id.0)?.turn;
+    pub(super) fn choose(&self, id: DemandId, found: &[SocketAddr]) -> Option<SocketAddr> {
+        let turn = self.demands.get(id.0)?.turn;
         found.get(turn.checked_rem(found.len())?).copied()
     }
 
-    pub(super) fn reached(&mut self, id: WishId, peer: PeerId) {
-        if let Some(wish) = self.wishes.get_mut(id.0) {
-            wish.phase = Phase::Reached { peer };
-            wish.last = Some(peer);
-            wish.failures = 0;
+    pub(super) fn reached(&mut self, id: DemandId, peer: PeerId) {
+        if let Some(demand) = self.demands.get_mut(id.0) {
+            demand.phase = Phase::Reached { peer };
+            demand.last = Some(peer);
+            demand.failures = 0;
         }
     }
 
-    pub(super) fn is_ourselves(&mut self, id: WishId) {
-        if let Some(wish) = self.wishes.get_mut(id.0) {
-            wish.phase = Phase::Ourselves;
+    pub(super) fn is_ourselves(&mut self, id: DemandId) {
+        if let Some(demand) = self.demands.get_mut(id.0) {
+            demand.phase = Phase::Ourselves;
         }
     }
 
-    pub(super) fn failed(&mut self, id: WishId, now: Instant, jitter: f64) {
-        if let Some(wish) = self.wishes.get_mut(id.0) {
-            wish.failures = wish.failures.saturating_add(1);
-            wish.turn = wish.turn.wrapping_add(1);
-            wish.phase = Phase::Waiting { due: now + pause(wish.failures, jitter) };
+    pub(super) fn failed(&mut self, id: DemandId, now: Instant, jitter: f64) {
+        if let Some(demand) = self.demands.get_mut(id.0) {
+            demand.failures = demand.failures.saturating_add(1);
+            demand.turn = demand.turn.wrapping_add(1);
+            demand.phase = Phase::Waiting { due: now + pause(demand.failures, jitter) };
         }
     }
 
     /// The last connection to a peer is gone: whatever led to it is wanted again.
     pub(super) fn disconnected(&mut self, gone: &PeerId, now: Instant, jitter: f64) {
-        for wish in &mut self.wishes {
-            if matches!(wish.phase, Phase::Reached { peer } if peer == *gone) {
-                wish.phase = Phase::Waiting { due: now + pause(0, jitter) };
+        for demand in &mut self.demands {
+            if matches!(demand.phase, Phase::Reached { peer } if peer == *gone) {
+                demand.phase = Phase::Waiting { due: now + pause(0, jitter) };
             }
         }
     }
 
     /// Our own addresses changed (DHCP): what was ourselves may be another desktop now.
     pub(super) fn own_addresses_changed(&mut self, now: Instant) {
-        for wish in self.wishes.iter_mut().filter(|wish| wish.phase == Phase::Ourselves) {
-            wish.phase = Phase::Waiting { due: now };
+        for demand in self.demands.iter_mut().filter(|demand| demand.phase == Phase::Ourselves) {
+            demand.phase = Phase::Waiting { due: now };
         }
     }
 }
@@ -150,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wish_is_tried_for_ever_at_each_address_in_turn() {
+    fn a_demand_is_tried_for_ever_at_each_address_in_turn() {
         let start = Instant::now();
         let found = [SocketAddr::from(([10, 0, 0, 1], 1)), SocketAddr::from(([10, 0, 0, 2], 1))];
         let mut wanted = Wanted::default();

@@ -44,7 +44,7 @@ const STREAM_WINDOW: usize = 256 << 10;
 /// while a write waits, so it stays below what [`Ahead`] takes in.
 const WINDOW_GROWTH: usize = ahead::MOST / 2;
 /// Streams on one connection. Yamux's default of 512 is too few for a node that proxies many requests.
-const MOST_STREAMS: usize = (CONNECTION_WINDOW - WINDOW_GROWTH) / STREAM_WINDOW;
+const MAX_STREAMS: usize = (CONNECTION_WINDOW - WINDOW_GROWTH) / STREAM_WINDOW;
 
 type Socket = Ahead<Watched<tcp::tokio::TcpStream>>;
 
@@ -98,7 +98,7 @@ pub(super) fn pre_shared_key(cluster: &ClusterKey) -> PreSharedKey {
 
 fn multiplexer() -> yamux::Config {
     let mut config = yamux::Config::default();
-    config.set_max_num_streams(MOST_STREAMS);
+    config.set_max_num_streams(MAX_STREAMS);
     config
 }
 
@@ -122,7 +122,7 @@ async fn admit(
             Endpoint::Listener => Direction::Inbound,
         };
         // Full means that enough of them are told already.
-        let _ = refusals.try_send(Refusal::other_phrase(address, direction));
+        let _ = refusals.try_send(Refusal::other_passphrase(address, direction));
     }
     Err(io::Error::new(io::ErrorKind::PermissionDenied, "the other side holds another passphrase"))
 }
@@ -198,11 +198,11 @@ mod tests {
         });
         let mut inbound = poll_fn(|cx| listened.poll_inbound_unpin(cx)).await.unwrap();
         tokio::spawn(drive(listened));
-        let (mut received, mut most_in_flight, mut piece) = (0, 0, vec![0; 64 << 10]);
+        let (mut received, mut max_in_flight, mut piece) = (0, 0, vec![0; 64 << 10]);
         while received < 4 * ahead::MOST {
             received += inbound.read(&mut piece).await.unwrap();
-            most_in_flight = most_in_flight.max(sent.load(Ordering::Relaxed) - received);
+            max_in_flight = max_in_flight.max(sent.load(Ordering::Relaxed) - received);
         }
-        assert!((2 * STREAM_WINDOW..ahead::MOST).contains(&most_in_flight), "{most_in_flight}");
+        assert!((2 * STREAM_WINDOW..ahead::MOST).contains(&max_in_flight), "{max_in_flight}");
     }
 }

@@ -95,8 +95,8 @@ fn judge(store: &Store, key: &Key, object: &Object, now: &Time) -> Plan {
     let mut plan = Plan::default();
     let mut status = Status::of(object, now);
     let taken = names_of_others(store, key, object);
-    let wished = &object.value()["spec"]["names"];
-    let (accepted, conflict) = accept(wished, &status.value["acceptedNames"], &taken);
+    let desired = &object.value()["spec"]["names"];
+    let (accepted, conflict) = accept(desired, &status.value["acceptedNames"], &taken);
     status.value["acceptedNames"] = accepted;
     match &conflict {
         None => status.set("NamesAccepted", "True", "NoConflicts", "no conflicts found"),
@@ -170,7 +170,7 @@ fn names_of_others(store: &Store, key: &Key, object: &Object) -> Taken {
 }
 
 /// The names to go by, and the conflict, if there is one: what cannot be had stays as it was.
-fn accept(wished: &Value, before: &Value, taken: &Taken) -> (Value, Option<(&'static str, String)>) {
+fn accept(desired: &Value, before: &Value, taken: &Taken) -> (Value, Option<(&'static str, String)>) {
     let mut accepted = json!({});
     let mut conflict = None;
     let in_use = |name: &str| format!("{name:?} is already in use");
@@ -180,7 +180,7 @@ fn accept(wished: &Value, before: &Value, taken: &Taken) -> (Value, Option<(&'st
         ("kind", &taken.kinds, "KindConflict"),
         ("listKind", &taken.kinds, "ListKindConflict"),
     ] {
-        let name = wished[field].as_str().unwrap_or_default();
+        let name = desired[field].as_str().unwrap_or_default();
         if taken.contains(name) {
             conflict = Some((reason, in_use(name)));
             // A plural and a kind are never left out, even where there are none.
@@ -194,9 +194,9 @@ fn accept(wished: &Value, before: &Value, taken: &Taken) -> (Value, Option<(&'st
         }
     }
     let clashing: Vec<String> =
-        short_names(wished).filter(|name| taken.resources.contains(*name)).map(in_use).collect();
-    let short = if clashing.is_empty() { &wished["shortNames"] } else { &before["shortNames"] };
-    for (field, value) in [("shortNames", short), ("categories", &wished["categories"])] {
+        short_names(desired).filter(|name| taken.resources.contains(*name)).map(in_use).collect();
+    let short = if clashing.is_empty() { &desired["shortNames"] } else { &before["shortNames"] };
+    for (field, value) in [("shortNames", short), ("categories", &desired["categories"])] {
         if value.as_array().is_some_and(|all| !all.is_empty()) {
             accepted[field] = value.clone();
         }

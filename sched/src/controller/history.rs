@@ -41,10 +41,10 @@ pub struct History {
     /// The name of the revision of the template as it is now.
     pub update: String,
     pub collisions: i32,
-    /// What makes the history so, beside `birth`.
+    /// What makes the history so, beside `creation`.
     pub writes: Vec<Write>,
     /// The revision of the template as it is now, if it is to be made.
-    pub birth: Option<ControllerRevision>,
+    pub creation: Option<ControllerRevision>,
     /// Oldest first.
     known: Vec<Loaded<ControllerRevision>>,
 }
@@ -65,7 +65,7 @@ impl History {
         known.sort_by_key(|revision| (revision.revision, revision.key.clone()));
         let mut collisions = collisions.unwrap_or(0);
         let data = data_of(template);
-        let (mut writes, mut birth) = (Vec::new(), None);
+        let (mut writes, mut creation) = (Vec::new(), None);
         let newest = known.last().map_or(0, |revision| revision.revision);
         let same = known.iter().find(|revision| revision.data.as_ref().is_some_and(|held| held.0 == data));
         let update = match same {
@@ -79,12 +79,12 @@ impl History {
             None => {
                 let name = free_name(store, &owner.key, template, &mut collisions);
                 if !owner.object.is_terminating() {
-                    birth = Some(new(store, owner, template, &name, data, newest + 1, now));
+                    creation = Some(new(store, owner, template, &name, data, newest + 1, now));
                 }
                 name
             }
         };
-        Self { update, collisions, writes, birth, known }
+        Self { update, collisions, writes, creation, known }
     }
 
     /// The template that a revision holds; `None` if its history was deleted.

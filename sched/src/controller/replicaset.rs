@@ -3,7 +3,7 @@
 //! Creating pods and counting them happens in one transaction with the owner's own revision expected, so
 //! that two plans made from the same state cannot both create.
 
-use super::birth::Births;
+use super::creation::Creations;
 use super::deletion::{self, Grace};
 use super::loaded::{Loaded, set, unless_empty, unset};
 use super::owners::{self, claim};
@@ -121,21 +121,21 @@ fn reconcile<O: Replicated>(store: &Store, owner: &Loaded<O>, wanted: &Wanted, n
     let mut counts = count(owner, wanted, &active, now, &mut plan);
 
     let replicas = usize::try_from(wanted.replicas).unwrap_or(0);
-    let mut births = Births::new(store, &owner.key, O::CONTROLLER);
+    let mut creations = Creations::new(store, &owner.key, O::CONTROLLER);
     if !pods::is_going(owner) && active.len() < replicas {
         let missing = replicas - active.len();
         for ordinal in 0..missing {
-            if births.is_full() {
+            if creations.is_full() {
                 plan.requeue(Duration::ZERO);
                 break;
             }
             let (template, base) = (&wanted.template, &owner.key.name);
             let pod = pods::from_template(store, owner, template, base, ordinal as u64, now);
-            if !births.add(pod, &mut plan) {
+            if !creations.add(pod, &mut plan) {
                 break;
             }
         }
-        counts.replicas += births.pods();
+        counts.replicas += creations.pods();
     } else if !pods::is_going(owner) && active.len() > replicas {
         let surplus = active.len() - replicas;
         deletion_order(&mut active, now);
@@ -148,15 +148,15 @@ fn reconcile<O: Replicated>(store: &Store, owner: &Loaded<O>, wanted: &Wanted, n
         }
     }
     let told = owner.object.value().pointer("/status/conditions").cloned().unwrap_or_else(|| json!([]));
-    let conditions = with_failure(&told, births.refused(), now);
-    if counts.differ_from(owner.object.value()) || conditions != told || !births.is_empty() {
+    let conditions = with_failure(&told, creations.refused(), now);
+    if counts.differ_from(owner.object.value()) || conditions != told || !creations.is_empty() {
         let mut writes: Vec<Write> = vec![owner.edit(|value| {
             counts.write(value);
             if conditions != told {
                 set(value, &["status", "conditions"], conditions);
             }
         })];
-        writes.extend(births.into_writes());
+        writes.extend(creations.into_writes());
         plan.transaction(writes);
     }
     plan

@@ -3,7 +3,7 @@
 //!
 //! (Kubernetes, "Managing Service Accounts": its ServiceAccount controller and root CA certificate publisher.)
 
-use super::birth::{FORBIDDEN_WAIT, charged};
+use super::creation::{FORBIDDEN_WAIT, charged};
 use super::loaded::{Loaded, set};
 use super::names::Origin;
 use super::{Controller, Plan};

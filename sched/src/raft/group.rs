@@ -15,7 +15,7 @@ use super::snapshot::{SnapshotError, SnapshotFault, SnapshotFile};
 use super::status::{Pulse, Role, Status, derive};
 use super::storage::{Storage, off_thread};
 use super::types::{Ballot, GroupId, Meta, Raft, RaftPeer, node_id};
-use crate::electorate::TenureRules;
+use crate::quorum::TenureRules;
 use crate::state::{Applied, Lineage, MAX_DEPTH, Propose, Refused, Store, Txn, Unavailable, View};
 use futures::future::BoxFuture;
 use gaggle_common::tasks::supervised;

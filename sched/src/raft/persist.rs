@@ -2,7 +2,7 @@
 
 use super::codec::{CodecError, seal, unseal};
 use super::files;
-use crate::electorate::presence::Word;
+use crate::quorum::lease::Word;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -60,7 +60,7 @@ pub struct WordError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::electorate::presence::{Left, Pledge};
+    use crate::quorum::lease::{Left, Promise};
     use crate::state::{Lineage, Revision};
 
     #[test]
@@ -70,7 +70,7 @@ mod tests {
         assert_eq!(load_word(&path).unwrap(), None);
         let word = Word {
             given: Some(Lineage { group: "g".into(), epoch: 3 }),
-            pledge: Some(Pledge { epoch: 4, to: "peer".into() }),
+            promise: Some(Promise { epoch: 4, to: "peer".into() }),
             roster: Revision(77),
             unsure: false,
             left: vec![Left { group: "h".into(), given: 2, reached: 5, roster: Revision(3) }],
@@ -93,10 +93,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("word");
         let given = Some(Lineage { group: "g".into(), epoch: 3 });
-        let pledge = Some(Pledge { epoch: 4, to: "peer".into() });
-        let before = (given.clone(), pledge.clone(), Revision(77), false);
+        let promise = Some(Promise { epoch: 4, to: "peer".into() });
+        let before = (given.clone(), promise.clone(), Revision(77), false);
         std::fs::write(&path, seal(WORD, &before).unwrap()).unwrap();
-        let word = Word { given, pledge, roster: Revision(77), ..Word::default() };
+        let word = Word { given, promise, roster: Revision(77), ..Word::default() };
         assert_eq!(load_word(&path).unwrap(), Some(word));
     }
 }

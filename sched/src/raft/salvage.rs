@@ -9,7 +9,7 @@ use super::machine::apply;
 use super::snapshot::{Record, blank};
 use super::storage::{FileSystem, Storage, off_thread};
 use super::types::Id;
-use crate::electorate::founding::Position;
+use crate::quorum::founding::Position;
 use crate::state::{Lineage, Store};
 use std::path::Path;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 
 use super::cluster::Cluster;
 use super::demand::Demand;
-use super::filter::{self, Architectures, PodClaims, Topology, Wishes};
+use super::filter::{self, Architectures, PodClaims, Preferences, Topology};
 use super::host_paths::HostPaths;
 use super::inputs::{Blocked, Inputs, READS};
 use super::locality::{Applicant, Locality, PassedOver};
@@ -159,7 +159,7 @@ impl Placer<'_, '_> {
         let best = match candidates.as_slice() {
             [] => None,
             [only] => Some(*only),
-            several => score::best(demand, &cluster.machines, several, &Wishes::new(demand, cluster)),
+            several => score::best(demand, &cluster.machines, several, &Preferences::new(demand, cluster)),
         };
         best.ok_or_else(|| Refusal {
             crowded,

@@ -2,7 +2,7 @@
 
 use super::cluster::Machine;
 use super::demand::Demand;
-use super::filter::{self, Wishes};
+use super::filter::{self, Preferences};
 
 const TOP: i64 = 100;
 const TAINT_WEIGHT: i64 = 3;
@@ -22,16 +22,16 @@ pub(super) fn best(
     demand: &Demand,
     machines: &[Machine],
     candidates: &[usize],
-    wishes: &Wishes<'_>,
+    preferences: &Preferences<'_>,
 ) -> Option<usize> {
     let of = |measure: &dyn Fn(&Machine) -> i64| -> Vec<i64> {
         candidates.iter().map(|index| measure(&machines[*index])).collect()
     };
     let preferred = of(&|machine| filter::preference(demand, machine));
     let unwanted = of(&|machine| count(filter::intolerable_preferences(demand, machine)));
-    let liked = of(&|machine| wishes.liking(machine));
+    let liked = of(&|machine| preferences.liking(machine));
     let crowds: Vec<Option<i64>> =
-        candidates.iter().map(|index| crowd(demand, &machines[*index], wishes)).collect();
+        candidates.iter().map(|index| crowd(demand, &machines[*index], preferences)).collect();
     let most = |values: &[i64]| values.iter().copied().max().unwrap_or(0).max(1);
     let (most_preferred, most_unwanted) = (most(&preferred), most(&unwanted));
     let crowded = crowds.iter().flatten().copied();
@@ -61,8 +61,12 @@ fn count(count: usize) -> i64 {
 /// How many pods of its kind a pod would find: by the constraints that it states as wishes, and by its owner
 /// if it states none.
 /// `None` where it is not wished for at all.
-fn crowd(demand: &Demand, machine: &Machine, wishes: &Wishes<'_>) -> Option<i64> {
-    if wishes.are_of_spread() { wishes.crowd(machine) } else { Some(count(siblings(demand, machine))) }
+fn crowd(demand: &Demand, machine: &Machine, preferences: &Preferences<'_>) -> Option<i64> {
+    if preferences.are_of_spread() {
+        preferences.crowd(machine)
+    } else {
+        Some(count(siblings(demand, machine)))
+    }
 }
 
 /// Pods of the same controller that are there already.

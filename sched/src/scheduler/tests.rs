@@ -213,7 +213,7 @@ fn the_important_come_first_and_gates_are_waited_for() {
 }
 
 #[test]
-fn what_is_there_already_and_what_is_wished_for_decide() {
+fn what_is_there_already_and_what_is_preferred_for_decide() {
     let mut world = World::new(5);
     for name in ["a", "b", "c"] {
         node(&mut world, name, "8", |_| ());
@@ -221,13 +221,13 @@ fn what_is_there_already_and_what_is_wished_for_decide() {
     let near = pod(&mut world, "near", json!({}));
     run(&mut world, &[("b", "busybox:latest")]);
     assert_eq!(place_of(&world, &near).as_deref(), Some("b"), "the image is there");
-    let wish = json!({"affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{
+    let preference = json!({"affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{
         "weight": 50,
         "preference": {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["c"]}]}
     }]}}});
-    let wished = pod(&mut world, "wished", wish);
+    let preferred = pod(&mut world, "wished", preference);
     run(&mut world, &[]);
-    assert_eq!(place_of(&world, &wished).as_deref(), Some("c"));
+    assert_eq!(place_of(&world, &preferred).as_deref(), Some("c"));
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn anti_affinity_and_spread_hold_within_one_call() {
 }
 
 /// A wish about pods of this app on the same desktop.
-fn wish(kind: &str, app: &str) -> Value {
+fn preference(kind: &str, app: &str) -> Value {
     let term =
         json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": app}}});
     json!({"affinity": {kind: {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "podAffinityTerm": term}]}}})
@@ -294,11 +294,11 @@ fn wish(kind: &str, app: &str) -> Value {
 #[test]
 fn pods_go_where_they_and_their_neighbours_like_it() {
     let (near, away) = ("podAffinity", "podAntiAffinity");
-    for (number, (placed, wished, beside)) in [
-        (json!({}), wish(near, "cache"), true),
-        (json!({}), wish(away, "cache"), false),
-        (wish(near, "web"), json!({}), true),
-        (wish(away, "web"), json!({}), false),
+    for (number, (placed, preferred, beside)) in [
+        (json!({}), preference(near, "cache"), true),
+        (json!({}), preference(away, "cache"), false),
+        (preference(near, "web"), json!({}), true),
+        (preference(away, "web"), json!({}), false),
     ]
     .into_iter()
     .enumerate()
@@ -315,7 +315,7 @@ fn pods_go_where_they_and_their_neighbours_like_it() {
             "cache",
             json!({"metadata": {"labels": {"app": "cache"}}, "spec": spec}),
         );
-        let key = pod(&mut world, "web", wished);
+        let key = pod(&mut world, "web", preferred);
         // The image draws it to the other side.
         run(&mut world, &[(if beside { "a" } else { "b" }, "busybox:latest")]);
         assert_eq!(place_of(&world, &key).as_deref() == Some("b"), beside, "case {number}");
@@ -323,12 +323,12 @@ fn pods_go_where_they_and_their_neighbours_like_it() {
 }
 
 #[test]
-fn wishes_take_no_time_where_there_is_no_choice_and_no_more_for_many_replicas_than_for_one() {
+fn preferences_take_no_time_where_there_is_no_choice_and_no_more_for_many_replicas_than_for_one() {
     let mut world = World::new(13);
     for name in ["a", "b"] {
         node(&mut world, name, "8", |_| ());
         for number in 0..5 {
-            let mut spec = wish("podAntiAffinity", "web");
+            let mut spec = preference("podAntiAffinity", "web");
             spec["nodeName"] = json!(name);
             pod(&mut world, &format!("{name}-{number}"), spec);
         }
@@ -361,23 +361,23 @@ fn wishes_take_no_time_where_there_is_no_choice_and_no_more_for_many_replicas_th
         spec[field] = value;
         spec
     };
-    let wish = || wish("podAntiAffinity", "web");
+    let preference = || preference("podAntiAffinity", "web");
     let on = |name: &str| json!({"kubernetes.io/hostname": name});
     // The pod is held against each of the two machines anyhow.
-    assert_eq!(comparisons(with(wish(), "nodeSelector", on("c")), false), 2);
-    assert_eq!(comparisons(with(wish(), "nodeSelector", on("a")), true), 2);
+    assert_eq!(comparisons(with(preference(), "nodeSelector", on("c")), false), 2);
+    assert_eq!(comparisons(with(preference(), "nodeSelector", on("a")), true), 2);
     // Its wish and theirs, on each node.
-    assert_eq!(comparisons(with(wish(), "nodeSelector", json!({})), true), 2 + 4);
+    assert_eq!(comparisons(with(preference(), "nodeSelector", json!({})), true), 2 + 4);
 }
 
 #[test]
-fn replicas_that_wish_to_be_together_are() {
+fn replicas_that_preference_to_be_together_are() {
     let mut world = World::new(11);
     for name in ["a", "b", "c"] {
         node(&mut world, name, "8", |_| ());
     }
     let owner = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "u", "controller": true}]);
-    let mut spec = wish("podAffinity", "web");
+    let mut spec = preference("podAffinity", "web");
     spec["containers"] = json!([{"name": "main"}]);
     let value = json!({"metadata": {"labels": {"app": "web"}, "ownerReferences": owner}, "spec": spec});
     let keys: Vec<Key> = (0..4)
@@ -388,22 +388,24 @@ fn replicas_that_wish_to_be_together_are() {
 }
 
 #[test]
-fn pods_are_spread_as_they_wish_as_far_as_there_is_room() {
+fn pods_are_spread_as_they_preference_as_far_as_there_is_room() {
     let mut world = World::new(12);
     for (name, zone) in [("a", "north"), ("b", "south"), ("c", "south")] {
         node(&mut world, name, "8", |value| value["metadata"]["labels"]["zone"] = json!(zone));
     }
-    let wish = json!({"topologySpreadConstraints": [{
+    let preference = json!({"topologySpreadConstraints": [{
         "maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "ScheduleAnyway",
         "labelSelector": {"matchLabels": {"app": "web"}}
     }]});
-    let keys: Vec<Key> = (0..6).map(|number| pod(&mut world, &format!("p{number}"), wish.clone())).collect();
+    let keys: Vec<Key> =
+        (0..6).map(|number| pod(&mut world, &format!("p{number}"), preference.clone())).collect();
     run(&mut world, &[]);
     let in_north =
         |world: &World| keys.iter().filter(|key| place_of(world, key).as_deref() == Some("a")).count();
     assert_eq!(in_north(&world), 3, "half of them, though there is one desktop of three");
     world.edit(&Key::of::<Node>("", "a"), |value| value["spec"]["unschedulable"] = json!(true));
-    let more: Vec<Key> = (6..9).map(|number| pod(&mut world, &format!("p{number}"), wish.clone())).collect();
+    let more: Vec<Key> =
+        (6..9).map(|number| pod(&mut world, &format!("p{number}"), preference.clone())).collect();
     run(&mut world, &[]);
     assert!(more.iter().all(|key| place_of(&world, key).is_some()), "it is a wish and no rule");
 }

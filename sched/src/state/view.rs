@@ -40,11 +40,11 @@ pub struct View {
     revision: Arc<watch::Sender<Revision>>,
     awaited: watch::Sender<Revision>,
     /// Who takes this lock has the store's already.
-    bells: Arc<Mutex<Bells>>,
+    notifiers: Arc<Mutex<Notifiers>>,
 }
 
 /// Of single objects; see [`View::subscribe_to`].
-type Bells = Vec<(Key, watch::Sender<Shown>)>;
+type Notifiers = Vec<(Key, watch::Sender<Shown>)>;
 
 impl Default for View {
     fn default() -> Self {
@@ -59,7 +59,7 @@ impl View {
             store: Arc::new(RwLock::new(store)),
             revision: Arc::new(revision),
             awaited: watch::Sender::default(),
-            bells: Arc::default(),
+            notifiers: Arc::default(),
         }
     }
 
@@ -97,8 +97,8 @@ impl View {
         // With the store still locked: who has read a change reads its revision too, and of two writers the later
         // one is heard last.
         self.revision.send_if_modified(|last| std::mem::replace(last, revision) != revision || replaced);
-        for (key, bell) in &*self.bells.lock().unwrap_or_else(PoisonError::into_inner) {
-            bell.send_if_modified(|last| {
+        for (key, notifier) in &*self.notifiers.lock().unwrap_or_else(PoisonError::into_inner) {
+            notifier.send_if_modified(|last| {
                 let changed = !last.is_of(store, key);
                 if changed {
                     *last = Shown::of(store, key);
@@ -128,12 +128,12 @@ impl View {
     /// here, so these are to be few.
     pub fn subscribe_to(&self, key: &Key) -> watch::Receiver<Shown> {
         let store = self.store.read().unwrap_or_else(PoisonError::into_inner);
-        let mut bells = self.bells.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, bell)) = bells.iter().find(|(known, _)| known == key) {
-            return bell.subscribe();
+        let mut notifiers = self.notifiers.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, notifier)) = notifiers.iter().find(|(known, _)| known == key) {
+            return notifier.subscribe();
         }
-        let (bell, shown) = watch::channel(Shown::of(&store, key));
-        bells.push((key.clone(), bell));
+        let (notifier, shown) = watch::channel(Shown::of(&store, key));
+        notifiers.push((key.clone(), notifier));
         shown
     }
 

@@ -10,7 +10,7 @@ pub const DEFAULT_MEMORY_CAP_LABEL: &str = "gaggle.dev/default-memory-cap";
 /// Up to this memory, the limits are [`MAX_FILES`] and [`MAX_PIECES`].
 const LEAST_GIB: usize = 4;
 /// They grow in proportion up to this memory, at which a snapshot still fits its own limit.
-const MOST_GIB: usize = 16;
+const MAX_GIB: usize = 16;
 
 /// How many files and pieces the cluster may have, for the namespace that has the most.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,8 +37,8 @@ impl Records<'_> {
     pub fn limits(self) -> Limits {
         let nodes = self.0.of(&Resource::fixed("nodes"), None);
         let smallest = nodes.map(|(key, node)| (memory_gib(node), key.name)).min();
-        let gib = smallest.map_or(0, |(gib, _)| gib).clamp(LEAST_GIB, MOST_GIB);
-        let remedy = smallest.filter(|_| gib < MOST_GIB).map(|(memory, name)| {
+        let gib = smallest.map_or(0, |(gib, _)| gib).clamp(LEAST_GIB, MAX_GIB);
+        let remedy = smallest.filter(|_| gib < MAX_GIB).map(|(memory, name)| {
             format!("The limit follows the {memory} GiB of memory that node {name} offers")
         });
         Limits { files: MAX_FILES / LEAST_GIB * gib, pieces: MAX_PIECES / LEAST_GIB * gib, remedy }

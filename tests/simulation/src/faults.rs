@@ -47,7 +47,7 @@ pub enum Moment {
     RosterProposed,
     RosterCommitted,
     VotersChanging,
-    Pledged,
+    Promised,
     Founded,
     Yielded,
 }
@@ -134,7 +134,7 @@ fn draw_kind(random: &mut Random, nodes: usize, kind: usize) -> What {
                 Moment::RosterProposed,
                 Moment::RosterCommitted,
                 Moment::VotersChanging,
-                Moment::Pledged,
+                Moment::Promised,
                 Moment::Founded,
                 Moment::Yielded,
             ];

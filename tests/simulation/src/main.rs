@@ -2,7 +2,7 @@
 
 use clap::{Parser, ValueEnum};
 use gaggle_simulation::safety::{self, CLOCK_PPM, Mutation, Plan, Stats, Violation};
-use gaggle_simulation::work::{Bend, Load};
+use gaggle_simulation::work::{Bug, Load};
 use gaggle_simulation::{raft, shrink};
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -33,8 +33,8 @@ struct Arguments {
     #[arg(long, default_value_t = 1)]
     jobs: u64,
     /// Bend a rule, to see that it is noticed.
-    #[arg(long, value_enum, default_value_t = Bent::None)]
-    bend: Bent,
+    #[arg(long, value_enum, default_value_t = BugName::None)]
+    bug: BugName,
     /// Lines of the trace to print when a run fails.
     #[arg(long, default_value_t = 80)]
     lines: usize,
@@ -54,7 +54,7 @@ enum What {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Bent {
+enum BugName {
     None,
     /// Half of the roster counts as more than half.
     Half,
@@ -168,40 +168,40 @@ fn raft(arguments: &Arguments) -> ExitCode {
 fn plan(arguments: &Arguments, seed: u64) -> Plan {
     let mut plan = Plan::of_seed(seed, arguments.nodes.map(|nodes| nodes as usize));
     plan.max_steps = arguments.steps.unwrap_or(u64::MAX);
-    plan.mutation = match arguments.bend {
-        Bent::Half => Mutation::HalfIsEnough,
-        Bent::NoHold => Mutation::NoHoldAfterRestart,
-        Bent::Older => Mutation::PledgeToOlder,
-        Bent::Unsynced => Mutation::WordNotSynced,
-        Bent::OneStep => Mutation::NoJointRoster,
-        Bent::Forget => Mutation::LeaversForget,
-        Bent::Blanks => Mutation::BlanksDoNotCount,
-        Bent::Unnoted => Mutation::NobodyNotes,
+    plan.mutation = match arguments.bug {
+        BugName::Half => Mutation::HalfIsEnough,
+        BugName::NoHold => Mutation::NoHoldAfterRestart,
+        BugName::Older => Mutation::PromiseToOlder,
+        BugName::Unsynced => Mutation::WordNotSynced,
+        BugName::OneStep => Mutation::NoJointRoster,
+        BugName::Forget => Mutation::LeaversForget,
+        BugName::Blanks => Mutation::BlanksDoNotCount,
+        BugName::Unnoted => Mutation::NobodyNotes,
         _ => Mutation::None,
     };
-    if arguments.bend == Bent::Clocks {
+    if arguments.bug == BugName::Clocks {
         plan.clock_ppm = 2 * CLOCK_PPM;
     }
     // What a bent rule must not do is let two act, or lose what was seen.
-    plan.liveness = arguments.bend == Bent::None;
+    plan.liveness = arguments.bug == BugName::None;
     if arguments.what == What::Work {
-        let bend = match arguments.bend {
-            Bent::NoCompare => Bend::NoCompare,
-            Bent::NoBase => Bend::NoBase,
-            Bent::NotKept => Bend::NotKept,
-            Bent::Rerun => Bend::Rerun,
-            Bent::NoHeed => Bend::NoHold,
-            Bent::Gaps => Bend::Gaps,
-            Bent::AnyAttempt => Bend::AnyAttempt,
-            Bent::Believed => Bend::Believed,
-            _ => Bend::None,
+        let bug = match arguments.bug {
+            BugName::NoCompare => Bug::NoCompare,
+            BugName::NoBase => Bug::NoBase,
+            BugName::NotKept => Bug::NotKept,
+            BugName::Rerun => Bug::Rerun,
+            BugName::NoHeed => Bug::NoHold,
+            BugName::Gaps => Bug::Gaps,
+            BugName::AnyAttempt => Bug::AnyAttempt,
+            BugName::Believed => Bug::Believed,
+            _ => Bug::None,
         };
-        let load = Load { bend, ..Load::default() };
+        let load = Load { bug, ..Load::default() };
         plan.work = Some(Load { writes: arguments.writes.unwrap_or(load.writes), ..load });
         // Some of these are seen only in the end.
-        plan.liveness |= bend != Bend::None;
+        plan.liveness |= bug != Bug::None;
     }
-    plan.remembers_votes = arguments.bend != Bent::BlankVotes;
+    plan.remembers_votes = arguments.bug != BugName::BlankVotes;
     plan
 }
 
@@ -217,7 +217,7 @@ fn add(total: &mut Stats, run: &Stats) {
     total.checked += run.checked;
     total.voter_changes += run.voter_changes;
     total.roster_changes += run.roster_changes;
-    total.pledges += run.pledges;
+    total.promises += run.promises;
     total.foundings += run.foundings;
     total.yields += run.yields;
     total.left += run.left;

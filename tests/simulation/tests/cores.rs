@@ -4,13 +4,13 @@
 
 use gaggle_simulation::safety::{CLOCK_PPM, Mutation, Plan, Stall, Violation, run, run_with_stall};
 use gaggle_simulation::shrink::{report, shrink};
-use gaggle_simulation::work::{Bend, Load};
+use gaggle_simulation::work::{Bug, Load};
 
 /// Runs seeds until one fails.
-fn first_violation(seeds: impl Iterator<Item = u64>, bend: impl Fn(&mut Plan)) -> Option<(Plan, Violation)> {
+fn first_violation(seeds: impl Iterator<Item = u64>, bug: impl Fn(&mut Plan)) -> Option<(Plan, Violation)> {
     seeds.into_iter().find_map(|seed| {
         let mut plan = Plan::of_seed(seed, None);
-        bend(&mut plan);
+        bug(&mut plan);
         run(&plan, false).0.err().map(|violation| (plan, violation))
     })
 }
@@ -22,12 +22,12 @@ fn holds(seeds: impl Iterator<Item = u64>) {
 }
 
 /// With a rule bent, two could act, or something seen could be lost: the checks must say so, and of these rules.
-fn is_noticed(seeds: u64, bend: impl Fn(&mut Plan)) {
-    let bend = |plan: &mut Plan| {
+fn is_noticed(seeds: u64, bug: impl Fn(&mut Plan)) {
+    let bug = |plan: &mut Plan| {
         plan.liveness = false;
-        bend(plan);
+        bug(plan);
     };
-    let found = first_violation(0..seeds, bend);
+    let found = first_violation(0..seeds, bug);
     let (_, violation) = found.expect("a bent rule went unnoticed: the checks are worth nothing");
     let rules = [
         "a leader that acts has more than half of its roster behind it",
@@ -39,7 +39,7 @@ fn is_noticed(seeds: u64, bend: impl Fn(&mut Plan)) {
 }
 
 #[test]
-fn no_two_act_and_nothing_seen_is_lost_and_the_flock_comes_together() {
+fn no_two_act_and_nothing_seen_is_lost_and_the_cluster_comes_together() {
     holds(0..200);
 }
 
@@ -108,8 +108,8 @@ fn a_node_that_restarts_must_wait() {
 }
 
 #[test]
-fn nobody_may_pledge_itself_to_who_holds_less() {
-    is_noticed(400, |plan| plan.mutation = Mutation::PledgeToOlder);
+fn nobody_may_promise_itself_to_who_holds_less() {
+    is_noticed(400, |plan| plan.mutation = Mutation::PromiseToOlder);
 }
 
 #[test]
@@ -129,8 +129,8 @@ fn clocks_beyond_the_bound_are_beyond_it() {
 
 #[test]
 fn a_failure_is_told_with_fewer_faults_and_what_happened_last() {
-    let bend = |plan: &mut Plan| (plan.mutation, plan.liveness) = (Mutation::NoHoldAfterRestart, false);
-    let (plan, violation) = first_violation(0..400, bend).expect("it is noticed");
+    let bug = |plan: &mut Plan| (plan.mutation, plan.liveness) = (Mutation::NoHoldAfterRestart, false);
+    let (plan, violation) = first_violation(0..400, bug).expect("it is noticed");
     let smaller = shrink(&plan, &violation);
     assert!(smaller.faults.len() < plan.faults.len(), "{} faults", smaller.faults.len());
     assert_eq!(run(&smaller, false).0.expect_err("it still fails").rule, violation.rule);
@@ -164,32 +164,32 @@ fn the_same_seed_gives_the_same_work() {
 }
 
 /// With a rule of the work bent, the check whose business it is must say so.
-fn work_is_noticed(seeds: impl Iterator<Item = u64>, bend: Bend, rules: &[&str]) {
-    let bent = |seed| Plan { work: Some(Load { bend, ..Load::default() }), ..with_work(seed) };
-    let mut found = seeds.filter_map(|seed| run(&bent(seed), false).0.err());
+fn work_is_noticed(seeds: impl Iterator<Item = u64>, bug: Bug, rules: &[&str]) {
+    let buggy = |seed| Plan { work: Some(Load { bug, ..Load::default() }), ..with_work(seed) };
+    let mut found = seeds.filter_map(|seed| run(&buggy(seed), false).0.err());
     let violation = found.next().expect("a bent rule went unnoticed: the checks are worth nothing");
     assert!(rules.contains(&violation.rule), "{violation:?}");
 }
 
 #[test]
 fn a_store_must_compare() {
-    work_is_noticed(12..14, Bend::NoCompare, &["compare-and-set is linearizable"]);
+    work_is_noticed(12..14, Bug::NoCompare, &["compare-and-set is linearizable"]);
 }
 
 #[test]
 fn what_is_kept_without_an_order_must_be_on_the_disk() {
-    work_is_noticed(0..4, Bend::NotKept, &["an acknowledged write is not lost"]);
+    work_is_noticed(0..4, Bug::NotKept, &["an acknowledged write is not lost"]);
 }
 
 #[test]
 fn followers_must_miss_nothing() {
     // By whoever compares first: another machine, or a client that goes to one.
     let rules = ["views are equal at the same revision", "who goes from desktop to desktop misses nothing"];
-    work_is_noticed(12..13, Bend::Gaps, &rules);
+    work_is_noticed(12..13, Bug::Gaps, &rules);
 }
 
 #[test]
 fn who_was_shown_what_a_founding_was_without_must_be_told() {
     // A founding without what somebody was shown is rare: the first of these has one, and others where the work has changed.
-    work_is_noticed(51..150, Bend::Believed, &["who goes from desktop to desktop misses nothing"]);
+    work_is_noticed(51..150, Bug::Believed, &["who goes from desktop to desktop misses nothing"]);
 }

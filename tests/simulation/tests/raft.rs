@@ -2,7 +2,7 @@
 //!
 //! The long form is `cargo run -p gaggle-simulation -- --what raft --seeds 1000`.
 
-use gaggle_simulation::raft::{Bend, Fault, Plan, Stats, What, report, run};
+use gaggle_simulation::raft::{Bug, Fault, Plan, Stats, What, report, run};
 use std::time::Duration;
 
 fn holds(plan: &Plan) -> Stats {
@@ -24,8 +24,8 @@ fn what_is_acknowledged_stays_and_everybody_sees_it_in_one_order() {
 }
 
 /// Bent rules, and what must be said of them.
-fn is_noticed(bend: Bend, seeds: u64, rules: &[&str]) {
-    let found = (0..seeds).find_map(|seed| run(&Plan { bend, ..Plan::of_seed(seed) }).err());
+fn is_noticed(bug: Bug, seeds: u64, rules: &[&str]) {
+    let found = (0..seeds).find_map(|seed| run(&Plan { bug, ..Plan::of_seed(seed) }).err());
     let rule = found.expect("a bent rule went unnoticed: the checks are worth nothing").violation.rule;
     assert!(rules.contains(&rule), "{rule}");
 }
@@ -43,17 +43,17 @@ fn votes_and_entries_must_be_on_the_disk_before_they_are_answered() {
         "a group whose disk works does not fail",
         "what a crash leaves is whole",
     ];
-    is_noticed(Bend::LyingDisk, 10, &lost);
+    is_noticed(Bug::LyingDisk, 10, &lost);
 }
 
 #[test]
 fn leaders_must_ask_whether_they_may_order() {
-    is_noticed(Bend::GateIgnored, 30, &["a leader orders only while it may"]);
+    is_noticed(Bug::GateIgnored, 30, &["a leader orders only while it may"]);
 }
 
 #[test]
 fn who_gives_up_its_part_must_remember_the_term() {
-    is_noticed(Bend::TermForgotten, 30, &["a voter's term never goes back"]);
+    is_noticed(Bug::TermForgotten, 30, &["a voter's term never goes back"]);
 }
 
 /// Disks on which a flush takes up to two seconds, as spinning ones do under load.

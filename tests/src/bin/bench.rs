@@ -73,7 +73,7 @@ struct UpArguments {
     desktops: usize,
     /// The cluster's phrase; without one the bench has its own.
     #[arg(long)]
-    phrase_file: Option<PathBuf>,
+    passphrase_file: Option<PathBuf>,
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -110,9 +110,8 @@ fn act_on(verb: Verb) -> Result<ExitCode> {
             desktop.on()?;
             match desktop.data_dir().join("cluster.key").exists() {
                 true => desktop.restart_daemon(),
-                false => {
-                    desktop.start_daemon(&Up::phrase(&std::fs::read_to_string(desktop.dir().join("phrase"))?))
-                }
+                false => desktop
+                    .start_daemon(&Up::passphrase(&std::fs::read_to_string(desktop.dir().join("phrase"))?)),
             }
         }),
         Verb::Suspend { desktop } => act(desktop, Desktop::suspend),
@@ -161,11 +160,11 @@ fn up(arguments: UpArguments) -> Result<ExitCode> {
         }
     });
 
-    let start = match &arguments.phrase_file {
+    let start = match &arguments.passphrase_file {
         Some(file) => {
-            let phrase =
+            let passphrase =
                 std::fs::read_to_string(file).with_context(|| format!("reading {}", file.display()))?;
-            Up::phrase(phrase.trim())
+            Up::passphrase(passphrase.trim())
         }
         None => Up::default(),
     };

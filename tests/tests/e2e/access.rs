@@ -37,8 +37,8 @@ fn is_unauthorized(outcome: &Outcome) -> bool {
 #[test]
 fn users_may_what_their_roles_say_until_they_are_revoked_or_their_time_is_over() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (leader, others) = bench.leader_and_others(&flock)?;
+        let cluster = bench.up()?;
+        let (leader, others) = bench.leader_and_others(&cluster)?;
         let (one, two) = (others[0], others[1]);
         one.kubectl("create namespace physics")?.ok()?;
 

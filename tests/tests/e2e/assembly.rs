@@ -1,7 +1,7 @@
 //! Desktops become a flock: at once, one by one, apart and together again, and only those who know the phrase.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Flock, Up, on_bench};
+use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Up, on_bench};
 use gaggle_lab::testing::kube::pod_on;
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ const SOON: Duration = Duration::from_secs(60);
 /// All at once, and every command answers on every desktop.
 fn at_once(desktops: usize) {
     on_bench(desktops, |bench| {
-        let flock = bench.up()?;
-        ensure!(flock.nodes.len() == desktops, "{flock:?}");
+        let cluster = bench.up()?;
+        ensure!(cluster.nodes.len() == desktops, "{cluster:?}");
         for desktop in bench.desktops() {
-            let node = flock
+            let node = cluster
                 .nodes
                 .iter()
                 .find(|node| node.name == desktop.name())
@@ -37,7 +37,7 @@ fn at_once(desktops: usize) {
 }
 
 #[test]
-fn full_one_desktop_is_a_flock() {
+fn full_one_desktop_is_a_cluster() {
     at_once(1);
 }
 
@@ -69,9 +69,9 @@ fn full_desktops_join_one_by_one_and_leave_one_by_one() {
         for desktop in bench.desktops() {
             desktop.start_daemon(&Up::default())?;
             members.push(desktop.index());
-            let flock = bench.assembled(&members)?;
-            let first = group.get_or_insert_with(|| flock.group.clone());
-            ensure!(*first == flock.group, "joining founded another group: {flock:?}");
+            let cluster = bench.assembled(&members)?;
+            let first = group.get_or_insert_with(|| cluster.group.clone());
+            ensure!(*first == cluster.group, "joining founded another group: {cluster:?}");
         }
         bench.desktop(1).kubectl("create configmap kept --from-literal=a=b")?.ok()?;
         // The first one is as free to leave as any other.
@@ -128,7 +128,7 @@ fn full_a_bare_up_rejoins() {
     });
 }
 
-fn same_group(before: &Flock, after: &Flock) -> Result<()> {
+fn same_group(before: &ClusterStatus, after: &ClusterStatus) -> Result<()> {
     ensure!(before.group == after.group, "another group: {before:?}, then {after:?}");
     for node in &before.nodes {
         let again = after.nodes.iter().find(|other| other.name == node.name);
@@ -180,14 +180,14 @@ fn a_remembered_or_named_peer_needs_no_multicast() {
 }
 
 #[test]
-fn a_wrong_phrase_gets_nothing_and_is_told_so() {
+fn a_wrong_passphrase_gets_nothing_and_is_told_so() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.start_daemon(&Up::default())?;
         bench.assembled(&[1])?;
         one.kubectl("create configmap private --from-literal=a=b")?.ok()?;
         let peer = format!("--peer={}:7474", one.address());
-        two.start_daemon(&Up::phrase("velvet-thunder-orchid-basalt-nimble-harbor").arg(peer))?;
+        two.start_daemon(&Up::passphrase("velvet-thunder-orchid-basalt-nimble-harbor").arg(peer))?;
         bench.wait_until(SOON, "the stranger to be told that its phrase differs", || {
             let log = two.daemon_log();
             let told = log.lines().any(|line| {
@@ -197,11 +197,11 @@ fn a_wrong_phrase_gets_nothing_and_is_told_so() {
             });
             Ok(told.then_some(()))
         })?;
-        let flock = bench.assembled(&[1])?;
-        ensure!(flock.nodes.len() == 1, "the stranger got in: {flock:?}");
+        let cluster = bench.assembled(&[1])?;
+        ensure!(cluster.nodes.len() == 1, "the stranger got in: {cluster:?}");
         // What it may have founded alone holds nothing of the flock's.
         if let Ok(seen) = two.status() {
-            ensure!(seen.cluster != flock.cluster && seen.nodes.len() <= 1, "{seen:?}");
+            ensure!(seen.cluster != cluster.cluster && seen.nodes.len() <= 1, "{seen:?}");
             let outcome = two.kubectl("get configmap private")?;
             ensure!(!outcome.success(), "the stranger reads: {outcome}");
         }
@@ -210,11 +210,11 @@ fn a_wrong_phrase_gets_nothing_and_is_told_so() {
 }
 
 #[test]
-fn a_weak_or_empty_phrase_is_refused() {
+fn a_weak_or_empty_passphrase_is_refused() {
     on_bench(1, |bench| {
         let desktop = bench.desktop(1);
-        for phrase in ["password", "", "   ", "abc123"] {
-            desktop.start_daemon(&Up::phrase(phrase))?;
+        for passphrase in ["password", "", "   ", "abc123"] {
+            desktop.start_daemon(&Up::passphrase(passphrase))?;
             ended_with_error(bench, desktop, "phrase")?;
         }
         let files = desktop.exec(&format!("find '{}' -type f", desktop.data_dir().display()))?.ok()?;
@@ -236,31 +236,31 @@ fn ended_with_error(bench: &Bench, desktop: &Desktop, word: &str) -> Result<()> 
 }
 
 #[test]
-fn full_a_node_without_a_phrase_makes_one_and_says_what_to_type() {
+fn full_a_node_without_a_passphrase_makes_one_and_says_what_to_type() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.start_daemon(&Up::bare())?;
-        let phrase = bench.wait_until(SOON, "the line to type on the other desktops", || {
+        let passphrase = bench.wait_until(SOON, "the line to type on the other desktops", || {
             Ok(crate::secrets::printed_passphrase(one))
         })?;
-        ensure!(phrase.split(['-', ' ']).count() >= 5, "too short a phrase: {phrase:?}");
-        two.start_daemon(&Up::bare().arg(phrase))?;
+        ensure!(passphrase.split(['-', ' ']).count() >= 5, "too short a phrase: {passphrase:?}");
+        two.start_daemon(&Up::bare().arg(passphrase))?;
         bench.assembled(&[1, 2])?;
         Ok(())
     });
 }
 
 #[test]
-fn a_phrase_given_as_argument_leaves_the_process_list() {
+fn a_passphrase_given_as_argument_leaves_the_process_list() {
     on_bench(1, |bench| {
         let desktop = bench.desktop(1);
-        let phrase = "quiver-marble-sunset-octopus-granite-willow";
-        desktop.start_daemon(&Up::bare().arg(phrase))?;
+        let passphrase = "quiver-marble-sunset-octopus-granite-willow";
+        desktop.start_daemon(&Up::bare().arg(passphrase))?;
         bench.assembled(&[1])?;
         let seen = desktop.exec("for f in /proc/[0-9]*/cmdline; do tr '\\0' ' ' < $f; echo; done")?;
         ensure!(seen.stdout.contains("gaggle"), "the process list is not readable: {seen}");
         ensure!(!seen.stdout.contains("quiver-marble"), "the phrase is in the process list: {}", seen.stdout);
-        ensure!(!desktop.daemon_log().contains(phrase), "the phrase that was given is in the log");
+        ensure!(!desktop.daemon_log().contains(passphrase), "the phrase that was given is in the log");
         let readable =
             desktop.exec(&format!("find '{}' -type f -perm /077", desktop.data_dir().display()))?.ok()?;
         ensure!(readable.trim().is_empty(), "others can read {readable}");

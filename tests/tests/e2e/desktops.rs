@@ -43,8 +43,8 @@ fn has(desktop: &Desktop, configmap: &str) -> Result<bool> {
 /// acknowledged, and under its running pods.
 fn comes_back_from(files: &[(&str, Damage)], set_aside: Option<&str>) {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (leader, others) = bench.leader_and_others(&flock)?;
+        let cluster = bench.up()?;
+        let (leader, others) = bench.leader_and_others(&cluster)?;
         let victim = others[0];
         leader.apply(&patient_deployment("web", 6))?;
         leader.replicas("web", 6, SOON)?;
@@ -58,7 +58,7 @@ fn comes_back_from(files: &[(&str, Damage)], set_aside: Option<&str>) {
         }
         victim.restart_daemon()?;
         let after = bench.assembled(&[1, 2, 3])?;
-        ensure!(after.group == flock.group && after.epoch == flock.epoch, "{flock:?} became {after:?}");
+        ensure!(after.group == cluster.group && after.epoch == cluster.epoch, "{cluster:?} became {after:?}");
         one_state(bench)?;
         ensure!(has(victim, "before")? && has(victim, "meanwhile")?, "something acknowledged is lost");
         ensure!(started(victim)? == running, "pods were restarted for it");
@@ -126,7 +126,7 @@ fn full_a_desktop_alone_with_a_damaged_log_says_what_is_lost_and_has_what_was_as
 #[test]
 fn full_every_address_changes_at_once_while_all_run() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
+        let cluster = bench.up()?;
         let one = bench.desktop(1);
         one.apply(&deployment("web", 6))?;
         one.replicas("web", 6, SOON)?;
@@ -136,7 +136,7 @@ fn full_every_address_changes_at_once_while_all_run() {
             bench.desktop(index).readdress(last_byte)?;
         }
         let after = bench.assembled(&[1, 2, 3])?;
-        ensure!(after.group == flock.group, "{flock:?} became {after:?}");
+        ensure!(after.group == cluster.group, "{cluster:?} became {after:?}");
         bench.wait_until(SOON, "the new addresses to be known everywhere", || {
             for desktop in bench.desktops() {
                 for node in desktop.status()?.nodes {
@@ -164,7 +164,7 @@ fn full_every_address_changes_at_once_while_all_run() {
 #[test]
 fn full_all_are_off_at_once_and_come_back_in_any_order_at_other_addresses() {
     on_bench(5, |bench| {
-        let flock = bench.up()?;
+        let cluster = bench.up()?;
         let one = bench.desktop(1);
         one.apply(&deployment("web", 5))?;
         one.replicas("web", 5, SOON)?;
@@ -185,7 +185,7 @@ fn full_all_are_off_at_once_and_come_back_in_any_order_at_other_addresses() {
                 bench.desktop(index).restart_daemon()?;
             }
             let after = bench.assembled(&[1, 2, 3, 4, 5])?;
-            ensure!(after.group == flock.group, "{flock:?} became {after:?}");
+            ensure!(after.group == cluster.group, "{cluster:?} became {after:?}");
             one_state(bench)?;
             for (desktop, name) in
                 bench.desktops().iter().flat_map(|d| written.iter().map(move |name| (d, name)))
@@ -206,8 +206,8 @@ fn each_started(bench: &Bench) -> Result<Vec<BTreeMap<String, String>>> {
 /// Some desktops sleep for longer than anybody waits for them, and wake up.
 fn sleepers(desktops: usize, choose: impl FnOnce(usize) -> Vec<usize>) {
     on_bench(desktops, |bench| {
-        let flock = bench.up()?;
-        let (leader, _) = bench.leader_and_others(&flock)?;
+        let cluster = bench.up()?;
+        let (leader, _) = bench.leader_and_others(&cluster)?;
         let sleeping = choose(leader.index());
         let awake: Vec<&Desktop> =
             bench.desktops().iter().filter(|d| !sleeping.contains(&d.index())).collect();
@@ -218,8 +218,8 @@ fn sleepers(desktops: usize, choose: impl FnOnce(usize) -> Vec<usize>) {
         match awake.first() {
             Some(witness) => {
                 bench.wait_until(RECOVERS, "the others to go on", || {
-                    let flock = witness.status()?;
-                    ensure!(flock.quorum && flock.ready().len() == awake.len(), "{flock:?}");
+                    let cluster = witness.status()?;
+                    ensure!(cluster.quorum && cluster.ready().len() == awake.len(), "{cluster:?}");
                     Ok(Some(()))
                 })?;
                 witness.kubectl("create configmap meanwhile --from-literal=a=b")?.ok()?;
@@ -230,7 +230,7 @@ fn sleepers(desktops: usize, choose: impl FnOnce(usize) -> Vec<usize>) {
         bench.each_of(&sleeping, Desktop::resume)?;
         let all: Vec<usize> = (1..=desktops).collect();
         let after = bench.assembled(&all)?;
-        ensure!(after.group == flock.group, "{flock:?} became {after:?}");
+        ensure!(after.group == cluster.group, "{cluster:?} became {after:?}");
         one_state(bench)?;
         for desktop in bench.desktops() {
             ensure!(has(desktop, "before")?, "{} has lost what was acknowledged", desktop.name());
@@ -337,8 +337,8 @@ fn full_a_voter_with_a_full_disk_lets_others_lead_and_comes_back() {
         for desktop in bench.desktops() {
             desktop.small_disk(48)?;
         }
-        let flock = bench.up()?;
-        let (leader, others) = bench.leader_and_others(&flock)?;
+        let cluster = bench.up()?;
+        let (leader, others) = bench.leader_and_others(&cluster)?;
         leader.kubectl("create configmap before --from-literal=a=b")?.ok()?;
         leader.fill_disk()?;
         let witness = others[0];
@@ -348,7 +348,7 @@ fn full_a_voter_with_a_full_disk_lets_others_lead_and_comes_back() {
             round += 1;
             witness.kubectl_with("apply -f -", &config_map("probe", &"x".repeat(100_000 + round)))?;
             let now = witness.status()?;
-            ensure!(now.quorum && now.leader.is_some() && now.leader != flock.leader, "{now:?}");
+            ensure!(now.quorum && now.leader.is_some() && now.leader != cluster.leader, "{now:?}");
             Ok(Some(()))
         })?;
         witness.kubectl("create configmap meanwhile --from-literal=a=b")?.ok()?;
@@ -369,8 +369,8 @@ fn full_a_voter_with_a_full_disk_lets_others_lead_and_comes_back() {
 #[test]
 fn full_a_disk_that_turned_read_only_is_told_of_and_loses_nothing() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (leader, others) = bench.leader_and_others(&flock)?;
+        let cluster = bench.up()?;
+        let (leader, others) = bench.leader_and_others(&cluster)?;
         let witness = others[0];
         leader.kubectl("create configmap before --from-literal=a=b")?.ok()?;
         leader.kill_daemon()?;
@@ -405,7 +405,7 @@ fn slow_and_not_wrong<T>(
     mend: impl FnOnce(&Bench, T) -> Result<()>,
 ) {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
+        let cluster = bench.up()?;
         let one = bench.desktop(1);
         one.apply(&deployment("web", 3))?;
         one.replicas("web", 3, SOON)?;
@@ -426,7 +426,7 @@ fn slow_and_not_wrong<T>(
         one.replicas("web", 6, RECOVERS)?;
         mend(bench, bad)?;
         let after = bench.assembled(&[1, 2, 3])?;
-        ensure!(after.group == flock.group && after.epoch == flock.epoch, "{flock:?} became {after:?}");
+        ensure!(after.group == cluster.group && after.epoch == cluster.epoch, "{cluster:?} became {after:?}");
         one_state(bench)?;
         for (desktop, name) in bench.desktops().iter().flat_map(|d| written.iter().map(move |name| (d, name)))
         {
@@ -456,7 +456,7 @@ fn full_a_network_with_200_ms_of_delay_is_slow_and_not_wrong() {
 #[test]
 fn full_a_network_that_delays_and_loses_costs_no_write() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
+        let cluster = bench.up()?;
         let one = bench.desktop(1);
         one.apply(&patient_deployment("web", 3))?;
         one.replicas("web", 3, SOON)?;
@@ -475,7 +475,7 @@ fn full_a_network_that_delays_and_loses_costs_no_write() {
         drop(wires);
         bench.heal_cables()?;
         let after = bench.assembled(&[1, 2, 3])?;
-        ensure!(after.group == flock.group, "{flock:?} became {after:?}");
+        ensure!(after.group == cluster.group, "{cluster:?} became {after:?}");
         bench.wait_until(SOON, "every write on every desktop", || {
             for (desktop, name) in
                 bench.desktops().iter().flat_map(|d| written.iter().map(move |name| (d, name)))
@@ -494,8 +494,8 @@ fn full_a_network_that_delays_and_loses_costs_no_write() {
 fn full_clocks_that_jump_by_hours_change_nothing() {
     on_bench(3, |bench| {
         bench.each(|desktop| desktop.start_daemon(&desktop.with_own_clock(Up::default())?))?;
-        let flock = bench.assembled(&[1, 2, 3])?;
-        let (leader, others) = bench.leader_and_others(&flock)?;
+        let cluster = bench.assembled(&[1, 2, 3])?;
+        let (leader, others) = bench.leader_and_others(&cluster)?;
         leader.apply(&patient_deployment("web", 6))?;
         leader.replicas("web", 6, SOON)?;
         let running = each_started(bench)?;
@@ -509,7 +509,7 @@ fn full_clocks_that_jump_by_hours_change_nothing() {
                     .ok()?;
             }
             let now = bench.assembled(&[1, 2, 3])?;
-            ensure!(now.group == flock.group && now.leader == flock.leader, "{flock:?} became {now:?}");
+            ensure!(now.group == cluster.group && now.leader == cluster.leader, "{cluster:?} became {now:?}");
         }
         // The jumps took place: what the leader made after its first one says so.
         let made = leader.get("configmap", &format!("jump-0-{}", leader.name()))?;

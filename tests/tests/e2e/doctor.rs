@@ -70,7 +70,7 @@ fn full_doctor_names_the_remedy_for_each_fault() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         let first = one.address().to_string();
-        two.start_daemon(&Up::phrase("velvet-thunder-orchid-basalt-nimble-harbor"))?;
+        two.start_daemon(&Up::passphrase("velvet-thunder-orchid-basalt-nimble-harbor"))?;
         one.start_daemon(&Up::default())?;
         bench.assembled(&[1])?;
         bench.assembled(&[2])?;

@@ -12,7 +12,7 @@ fn start_as_d1(bench: &Bench, node: &Desktop) -> Result<String> {
     let line = format!(
         "echo d1 > /proc/sys/kernel/hostname && exec '{}' up {} --data-dir='{}'",
         bench.layout().binary.display(),
-        Up::default().phrase.unwrap_or_default(),
+        Up::default().passphrase.unwrap_or_default(),
         node.data_dir().display()
     );
     node.daemon().start(&["sh", "-c", &line], &[])?;

@@ -1,14 +1,14 @@
 //! What goes on when desktops, daemons and engines die.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Flock, Image, Up, on_bench, poll, with_bench};
+use gaggle_lab::bench::{Bench, BenchConfig, ClusterStatus, Desktop, Image, Up, on_bench, poll, with_bench};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, node_of, pod_on, summary};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A desktop that is not the leader, and the leader, by their numbers.
-fn follower_and_leader(bench: &Bench, flock: &Flock) -> Result<(usize, usize)> {
-    let (leader, others) = bench.leader_and_others(flock)?;
+fn follower_and_leader(bench: &Bench, cluster: &ClusterStatus) -> Result<(usize, usize)> {
+    let (leader, others) = bench.leader_and_others(cluster)?;
     Ok((others.first().context("no follower")?.index(), leader.index()))
 }
 
@@ -18,8 +18,8 @@ fn replicas_are_replaced(
     kill: impl FnOnce(&Desktop) -> Result<()>,
 ) {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (follower, leader) = follower_and_leader(bench, &flock)?;
+        let cluster = bench.up()?;
+        let (follower, leader) = follower_and_leader(bench, &cluster)?;
         let victim = victim(follower, leader);
         let survivor = bench.desktop(if victim == 1 { 2 } else { 1 });
         survivor.apply(&deployment("web", 6))?;
@@ -82,8 +82,8 @@ fn full_a_leader_that_crashes_is_replaced() {
 fn writes_are_answered_while_the_leader_dies(kill: impl FnOnce(&Desktop) -> Result<()>) {
     const WRITES: usize = 40;
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (follower, leader) = follower_and_leader(bench, &flock)?;
+        let cluster = bench.up()?;
+        let (follower, leader) = follower_and_leader(bench, &cluster)?;
         let survivor = bench.desktop(follower);
         survivor.make_kubeconfig()?;
         let kubectl = "kubectl create configmap written-$i --from-literal=n=$i";
@@ -118,8 +118,8 @@ fn full_writes_are_answered_while_the_leader_crashes() {
 #[test]
 fn full_a_job_goes_on_without_doing_finished_work_again() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (victim, leader) = follower_and_leader(bench, &flock)?;
+        let cluster = bench.up()?;
+        let (victim, leader) = follower_and_leader(bench, &cluster)?;
         let survivor = bench.desktop(leader);
         let dir = bench.layout().dir.join("indexes");
         std::fs::create_dir_all(&dir)?;
@@ -290,8 +290,8 @@ fn full_a_minority_reads_keeps_writes_and_schedules_nothing() {
         three.replicas("web", 3, SOON)?;
         bench.cut(&[&[1, 2], &[3]])?;
         bench.wait_until(SOON, "the minority to notice", || {
-            let flock = three.status()?;
-            ensure!(!flock.quorum, "{flock:?}");
+            let cluster = three.status()?;
+            ensure!(!cluster.quorum, "{cluster:?}");
             Ok(Some(()))
         })?;
         ensure!(three.kubectl("get pods -o name")?.ok()?.lines().count() >= 3, "reads go on");
@@ -353,8 +353,8 @@ fn full_an_engine_may_be_absent_at_the_start() {
         two.on_without_engine()?;
         bench.each(|desktop| desktop.start_daemon(&Up::default()))?;
         bench.wait_until(SOON, "the second one to be there, but not ready", || {
-            let flock = one.status()?;
-            let node = flock.nodes.iter().find(|node| node.name == "d2").context("it is not there")?;
+            let cluster = one.status()?;
+            let node = cluster.nodes.iter().find(|node| node.name == "d2").context("it is not there")?;
             ensure!(!node.ready, "ready without an engine");
             Ok(Some(()))
         })?;
@@ -382,8 +382,8 @@ fn an_engine_may_die_and_come_back() {
         let before = containers(two)?;
         two.kill_engine()?;
         bench.wait_until(SOON, "the desktop without an engine to be said not ready", || {
-            let flock = one.status()?;
-            Ok(flock.nodes.iter().any(|node| node.name == "d2" && !node.ready).then_some(()))
+            let cluster = one.status()?;
+            Ok(cluster.nodes.iter().any(|node| node.name == "d2" && !node.ready).then_some(()))
         })?;
         two.start_engine()?;
         bench.assembled(&[1, 2])?;
@@ -397,16 +397,16 @@ fn an_engine_may_die_and_come_back() {
 #[test]
 fn full_a_suspended_desktop_comes_back() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (sleeper, leader) = follower_and_leader(bench, &flock)?;
+        let cluster = bench.up()?;
+        let (sleeper, leader) = follower_and_leader(bench, &cluster)?;
         let awake = bench.desktop(leader);
         awake.apply(&deployment("web", 3))?;
         awake.replicas("web", 3, SOON)?;
         bench.desktop(sleeper).suspend()?;
         let name = bench.desktop(sleeper).name();
         bench.wait_until(RECOVERS, "the sleeper to be missed", || {
-            let flock = awake.status()?;
-            Ok(flock.nodes.iter().any(|node| node.name == name && !node.ready).then_some(()))
+            let cluster = awake.status()?;
+            Ok(cluster.nodes.iter().any(|node| node.name == name && !node.ready).then_some(()))
         })?;
         bench.desktop(sleeper).resume()?;
         bench.assembled(&[1, 2, 3])?;
@@ -419,7 +419,7 @@ fn full_a_suspended_desktop_comes_back() {
 fn full_a_data_directory_of_another_cluster_is_refused() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
-        two.start_daemon(&Up::phrase("velvet-thunder-orchid-basalt-nimble-harbor"))?;
+        two.start_daemon(&Up::passphrase("velvet-thunder-orchid-basalt-nimble-harbor"))?;
         bench.assembled(&[2])?;
         // A cluster that was never used would give way to the other passphrase.
         two.write("used")?;

@@ -1,7 +1,7 @@
 //! A flock acts when more than half of it is there, whoever votes; and with less when people say so.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Flock, Up, on_bench};
+use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Up, on_bench};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, node_of, summary};
 use std::time::{Duration, Instant};
 
@@ -15,11 +15,11 @@ pub fn again() -> Up {
 }
 
 /// Waits until these desktops are one acting flock with so many voters, as each of them sees it.
-fn together(bench: &Bench, members: &[usize], voters: usize, deadline: Duration) -> Result<Flock> {
+fn together(bench: &Bench, members: &[usize], voters: usize, deadline: Duration) -> Result<ClusterStatus> {
     let mut names: Vec<_> = members.iter().map(|&index| bench.desktop(index).name()).collect();
     names.sort();
     bench.wait_until(deadline, &format!("{names:?} to be one flock"), || {
-        let mut first: Option<Flock> = None;
+        let mut first: Option<ClusterStatus> = None;
         for &index in members {
             let seen = bench.desktop(index).status()?;
             // One that has just died may be taken for the leader for as long as a lease lasts.
@@ -39,9 +39,9 @@ fn together(bench: &Bench, members: &[usize], voters: usize, deadline: Duration)
     })
 }
 
-pub fn five_with_three_voters(bench: &Bench) -> Result<Flock> {
+pub fn five_with_three_voters(bench: &Bench) -> Result<ClusterStatus> {
     bench.each(|desktop| desktop.start_daemon(&up()))?;
-    let flock = together(bench, &[1, 2, 3, 4, 5], 3, Duration::from_secs(90))?;
+    let cluster = together(bench, &[1, 2, 3, 4, 5], 3, Duration::from_secs(90))?;
     // While the roster grows, more than half of the smaller one is needed as well: each is to know that this is over.
     bench.wait_until(SOON, "a roster of five", || {
         let over = |desktop: &Desktop| {
@@ -51,13 +51,13 @@ pub fn five_with_three_voters(bench: &Bench) -> Result<Flock> {
     })?;
     bench.desktop(1).write("five")?;
     bench.everywhere(&[1, 2, 3, 4, 5], &["five".to_owned()])?;
-    Ok(flock)
+    Ok(cluster)
 }
 
 /// The numbers of the leader and another voter, and of the other three.
-fn two_voters(bench: &Bench, flock: &Flock) -> Result<([usize; 2], [usize; 3])> {
-    let leader = flock.leader.as_deref().context("no leader")?;
-    let second = flock.voters.iter().find(|voter| *voter != leader).context("no other voter")?;
+fn two_voters(bench: &Bench, cluster: &ClusterStatus) -> Result<([usize; 2], [usize; 3])> {
+    let leader = cluster.leader.as_deref().context("no leader")?;
+    let second = cluster.voters.iter().find(|voter| *voter != leader).context("no other voter")?;
     let (leader, second) = (bench.named(leader)?.index(), bench.named(second)?.index());
     let rest: Vec<usize> = (1..=5).filter(|index| *index != leader && *index != second).collect();
     Ok(([leader, second], rest.try_into().map_err(|rest| anyhow::anyhow!("{rest:?}"))?))
@@ -350,10 +350,10 @@ fn founder_after(bench: &Bench, rest: &[usize], logs: &[usize], step: &str) -> R
 #[test]
 fn full_a_founder_that_is_killed_after_any_of_its_steps_loses_nothing() {
     on_bench(5, |bench| {
-        let mut flock = five_with_three_voters(bench)?;
+        let mut cluster = five_with_three_voters(bench)?;
         let mut names = Vec::new();
         for (round, step) in STEPS.into_iter().enumerate() {
-            let (lost, rest) = two_voters(bench, &flock)?;
+            let (lost, rest) = two_voters(bench, &cluster)?;
             for &index in &rest[..2] {
                 names.push(format!("kept-{index}-{round}"));
                 bench.desktop(index).write(&names[names.len() - 1])?;
@@ -366,16 +366,19 @@ fn full_a_founder_that_is_killed_after_any_of_its_steps_loses_nothing() {
             eprintln!("d{founder} was killed after {step:?}");
             bench.desktop(founder).start_daemon(&again())?;
             let after = together(bench, &rest, 3, RECOVERS)?;
-            ensure!(after.group == flock.group, "another group: {flock:?}, then {after:?}");
-            ensure!(after.epoch.as_u64() > flock.epoch.as_u64(), "no new epoch: {flock:?}, then {after:?}");
+            ensure!(after.group == cluster.group, "another group: {cluster:?}, then {after:?}");
+            ensure!(
+                after.epoch.as_u64() > cluster.epoch.as_u64(),
+                "no new epoch: {cluster:?}, then {after:?}"
+            );
             bench.everywhere(&rest, &names)?;
             names.push(format!("after-{round}"));
             bench.desktop(founder).write(&names[names.len() - 1])?;
             bench.each_of(&lost, |desktop| desktop.start_daemon(&again()))?;
-            flock = together(bench, &[1, 2, 3, 4, 5], 3, RECOVERS)?;
+            cluster = together(bench, &[1, 2, 3, 4, 5], 3, RECOVERS)?;
             ensure!(
-                (&flock.group, &flock.epoch) == (&after.group, &after.epoch),
-                "{after:?}, then {flock:?}"
+                (&cluster.group, &cluster.epoch) == (&after.group, &after.epoch),
+                "{after:?}, then {cluster:?}"
             );
         }
         bench.everywhere(&[1, 2, 3, 4, 5], &names)

@@ -201,11 +201,14 @@ fn full_the_service_survives_restart_upgrade_and_reboot() -> Result<()> {
         };
         let mistaken = up("marble-tunnel-orchard-velvet-harbor-quiz")?;
         ensure!(mistaken.success() && mistaken.stderr.contains("no other node found"), "{mistaken}");
-        let phrase = Up::default().phrase.unwrap_or_default();
-        ensure!(up(&format!("--label room=12 {phrase}"))?.ok()?.contains("d2 is ready, in a cluster of 3"));
+        let passphrase = Up::default().passphrase.unwrap_or_default();
+        ensure!(
+            up(&format!("--label room=12 {passphrase}"))?.ok()?.contains("d2 is ready, in a cluster of 3")
+        );
         let verified = two.exec("systemd-analyze verify /etc/systemd/system/gaggle.service")?;
         ensure!(verified.success() && !verified.stderr.contains("gaggle.service"), "{verified}");
-        let search = format!("grep -rlF -D skip {phrase} /etc/systemd/system {}", two.data_dir().display());
+        let search =
+            format!("grep -rlF -D skip {passphrase} /etc/systemd/system {}", two.data_dir().display());
         // The daemon may remove a file under grep, which then exits with 2.
         let mut found = String::new();
         bench.wait_until(Duration::from_secs(20), "a complete search for the passphrase", || {

@@ -36,7 +36,7 @@ fn two_edits_of_one_object_are_both_there_and_of_one_field_one_is_and_it_is_said
             replicas.push(found);
         }
         ensure!(replicas.windows(2).all(|pair| pair[0] == pair[1]), "{replicas:?}");
-        ensure!([2, 3].iter().any(|wished| replicas[0] == *wished), "{replicas:?}");
+        ensure!([2, 3].iter().any(|desired| replicas[0] == *desired), "{replicas:?}");
         let told = |about: &str, needle: &str| -> Result<String> {
             bench.wait_until(SOON, &format!("an event about {about}"), || {
                 let events = one.list("events", "")?;

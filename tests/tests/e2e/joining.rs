@@ -8,10 +8,10 @@ const GENERATED: &str = "marble-tunnel-orchard-velvet-harbor-quiz";
 const SPACED: &str = "marble tunnel orchard velvet harbor quiz";
 
 #[track_caller]
-fn says(bench: &Bench, node: &Desktop, phrases: &[&str]) -> Result<()> {
-    bench.wait_until(SOON, &format!("{} to say {phrases:?}", node.name()), || {
+fn says(bench: &Bench, node: &Desktop, passphrases: &[&str]) -> Result<()> {
+    bench.wait_until(SOON, &format!("{} to say {passphrases:?}", node.name()), || {
         let log = node.daemon_log();
-        Ok(phrases.iter().all(|phrase| log.contains(phrase)).then_some(()))
+        Ok(passphrases.iter().all(|passphrase| log.contains(passphrase)).then_some(()))
     })
 }
 
@@ -23,8 +23,8 @@ fn a_mistyped_passphrase_is_pointed_out_and_gives_way_and_reset_starts_over() {
             "ip link add virbr0 type bridge && ip addr add 10.0.0.1/24 dev virbr0 && ip link set virbr0 up",
         )?
         .ok()?;
-        one.start_daemon(&Up::phrase(GENERATED))?;
-        two.start_daemon(&Up::phrase("marble-tunnel-orchad-velvet-harbor-quiz"))?;
+        one.start_daemon(&Up::passphrase(GENERATED))?;
+        two.start_daemon(&Up::passphrase("marble-tunnel-orchad-velvet-harbor-quiz"))?;
         says(
             bench,
             two,
@@ -32,7 +32,7 @@ fn a_mistyped_passphrase_is_pointed_out_and_gives_way_and_reset_starts_over() {
         )?;
         ensure!(!two.daemon_log().contains("orchad"), "a word of the passphrase is in the log");
         two.stop_daemon()?;
-        two.start_daemon(&Up::phrase("\u{feff}Marble  tunnel orchard velvet harbor quiz\r\n"))?;
+        two.start_daemon(&Up::passphrase("\u{feff}Marble  tunnel orchard velvet harbor quiz\r\n"))?;
         let joined = bench.assembled(&[1, 2])?;
         ensure!(joined.nodes[1].addresses[0] == two.address().to_string(), "{joined:?}");
         ensure!(one.gaggle("status")?.ok()?.contains("no more nodes may fail"));
@@ -73,7 +73,7 @@ fn a_lone_cluster_with_objects_does_not_give_way_and_reset_stops_its_daemon() {
         node.get("configmap", "precious")?;
         node.gaggle("reset --yes")?.ok()?;
         node.daemon().wait_end(SOON)?;
-        node.start_daemon(&Up::phrase(GENERATED))?;
+        node.start_daemon(&Up::passphrase(GENERATED))?;
         ensure!(bench.assembled(&[1])?.cluster != before.cluster);
         Ok(())
     });
@@ -84,12 +84,12 @@ fn full_every_spelling_joins() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         let own = "walnut glacier trumpet saddle orchid pepper";
-        one.start_daemon(&Up::phrase(own))?;
+        one.start_daemon(&Up::passphrase(own))?;
         two.start_daemon(&Up::bare().arg(own.replacen(' ', "  ", 1)))?;
         bench.assembled(&[1, 2])?;
         bench.each(|node| node.gaggle("reset --yes")?.ok().and_then(|_| node.daemon().wait_end(SOON)))?;
 
-        one.start_daemon(&Up::phrase(GENERATED))?;
+        one.start_daemon(&Up::passphrase(GENERATED))?;
         let utf16: Vec<u8> =
             format!("\u{feff}{GENERATED}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let file = two.dir().join("typed");
@@ -112,7 +112,7 @@ fn full_a_cluster_created_with_an_unusual_spelling_keeps_its_key() {
     const KEY: &str = "92f32e4b0c430df304a239693b4a6e9a1feeec5b646c7eb76b418e0d75c913e9";
     on_bench(3, |bench| {
         let (old, early, late) = (bench.desktop(1), bench.desktop(2), bench.desktop(3));
-        early.start_daemon(&Up::phrase(SPACED))?;
+        early.start_daemon(&Up::passphrase(SPACED))?;
         let alone = bench.assembled(&[2])?;
         let key =
             (0..32).map(|at| u8::from_str_radix(&KEY[2 * at..][..2], 16)).collect::<Result<Vec<_>, _>>()?;
@@ -120,9 +120,9 @@ fn full_a_cluster_created_with_an_unusual_spelling_keeps_its_key() {
         for (name, bytes) in [("lock", &[][..]), ("cluster.key", &key), ("cluster.json", belongs)] {
             std::fs::write(old.data_dir().join(name), bytes)?;
         }
-        old.start_daemon(&Up::phrase(SPACED))?;
+        old.start_daemon(&Up::passphrase(SPACED))?;
         ensure!(bench.assembled(&[1, 2])?.cluster != alone.cluster);
-        late.start_daemon(&Up::phrase(SPACED))?;
+        late.start_daemon(&Up::passphrase(SPACED))?;
         bench.assembled(&[1, 2, 3])?;
         ensure!(!late.daemon_log().contains("restarting to join"), "{}", late.daemon_log());
         ensure!(std::fs::read(late.data_dir().join("cluster.key"))? == key);

@@ -65,7 +65,7 @@ fn a_local_volume_stays_without_the_key(bench: &Bench) -> Result<()> {
 
     bench.assembled(&[1])?;
     let (passphrase, _) = crate::rekey::rekey(one)?;
-    two.start_daemon(&Up::phrase(&passphrase))?;
+    two.start_daemon(&Up::passphrase(&passphrase))?;
     bench.assembled(&[1, 2])?;
     one.apply(&gaggle_lab::testing::shared_volume::volume_pod("again", two, "db", "cat rows")?.to_string())?;
     says(&one.log_of_succeeded("again")?, "precious")

@@ -1,7 +1,7 @@
 //! Who belongs, who is alive, and who is removed for good.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Flock, on_bench};
+use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, on_bench};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, node_of, summary};
 use std::time::{Duration, Instant};
 
@@ -13,17 +13,17 @@ fn deaths(desktop: &Desktop) -> usize {
     desktop.daemon_log().matches(DEAD).count()
 }
 
-fn follower(bench: &Bench, flock: &Flock) -> Result<usize> {
-    let found = bench.desktops().iter().find(|desktop| Some(desktop.name()) != flock.leader);
-    found.map(Desktop::index).ok_or_else(|| anyhow::anyhow!("everybody leads: {flock:?}"))
+fn follower(bench: &Bench, cluster: &ClusterStatus) -> Result<usize> {
+    let found = bench.desktops().iter().find(|desktop| Some(desktop.name()) != cluster.leader);
+    found.map(Desktop::index).ok_or_else(|| anyhow::anyhow!("everybody leads: {cluster:?}"))
 }
 
 #[test]
 fn a_starved_desktop_is_not_taken_for_dead_and_takes_nobody_for_dead() {
     const STARVES: Duration = Duration::from_secs(20);
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let victim = follower(bench, &flock)?;
+        let cluster = bench.up()?;
+        let victim = follower(bench, &cluster)?;
         let witness = bench.desktop(if victim == 1 { 2 } else { 1 });
         let before: Vec<usize> = bench.desktops().iter().map(deaths).collect();
         // What is left of one processor is fought over.
@@ -50,8 +50,8 @@ fn a_starved_desktop_is_not_taken_for_dead_and_takes_nobody_for_dead() {
 #[test]
 fn full_a_suspended_desktop_is_dead_to_others_and_takes_nobody_for_dead_when_it_wakes() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let victim = follower(bench, &flock)?;
+        let cluster = bench.up()?;
+        let victim = follower(bench, &cluster)?;
         let witness = bench.desktop(if victim == 1 { 2 } else { 1 });
         let (sleeper, before) = (bench.desktop(victim), deaths(bench.desktop(victim)));
         sleeper.suspend()?;
@@ -69,8 +69,8 @@ fn full_a_suspended_desktop_is_dead_to_others_and_takes_nobody_for_dead_when_it_
 #[test]
 fn full_a_dead_desktop_and_a_living_one_are_evicted_for_good() {
     on_bench(4, |bench| {
-        let flock = bench.up()?;
-        let leader = bench.desktops().iter().find(|desktop| Some(desktop.name()) == flock.leader);
+        let cluster = bench.up()?;
+        let leader = bench.desktops().iter().find(|desktop| Some(desktop.name()) == cluster.leader);
         let leader = leader.map(Desktop::index).unwrap_or(1);
         let others: Vec<usize> = (1..=4).filter(|index| *index != leader).collect();
         let (dead, living, witness) =

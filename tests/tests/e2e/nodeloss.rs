@@ -165,8 +165,8 @@ fn an_identity_never_runs_on_both_sides_of_a_cut() {
 #[test]
 fn full_a_desktop_that_slept_stops_its_identity_before_anything_else() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (awake, others) = bench.leader_and_others(&flock)?;
+        let status = bench.up()?;
+        let (awake, others) = bench.leader_and_others(&status)?;
         let sleeper = others[0];
         let out = shared(bench, "identities")?;
         awake.apply(&stateful_set("db", 3, &out))?;
@@ -274,8 +274,8 @@ spec:
 #[test]
 fn full_a_power_cut_costs_an_identity_no_more_than_the_hold() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (asked, others) = bench.leader_and_others(&flock)?;
+        let status = bench.up()?;
+        let (asked, others) = bench.leader_and_others(&status)?;
         let victim = others[0];
         let out = shared(bench, "identities")?;
         asked.apply(&stateful_set("db", 3, &out))?;
@@ -302,8 +302,8 @@ fn full_a_power_cut_costs_an_identity_no_more_than_the_hold() {
 /// The daemon of a desktop stops doing its work, alone: its engine lives, and its containers go on by themselves.
 fn never_twice_although(fails: fn(&Desktop) -> Result<()>, comes_back: fn(&Desktop) -> Result<()>) {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (asked, others) = bench.leader_and_others(&flock)?;
+        let status = bench.up()?;
+        let (asked, others) = bench.leader_and_others(&status)?;
         let victim = others[0];
         let out = shared(bench, "identities")?;
         asked.apply(&stateful_set("db", 3, &out))?;
@@ -348,8 +348,8 @@ fn guards(desktop: &Desktop) -> Vec<u32> {
 #[test]
 fn full_a_daemon_that_is_soon_back_keeps_its_identity_and_has_one_guard() {
     on_bench(3, |bench| {
-        let flock = bench.up()?;
-        let (asked, others) = bench.leader_and_others(&flock)?;
+        let status = bench.up()?;
+        let (asked, others) = bench.leader_and_others(&status)?;
         let victim = others[0];
         let out = shared(bench, "identities")?;
         asked.apply(&stateful_set("db", 3, &out))?;

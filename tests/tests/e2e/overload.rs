@@ -2,7 +2,7 @@
 
 use crate::founding::{again, five_with_three_voters};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Flock, Image, Outcome, Running, on_bench, poll};
+use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Image, Outcome, Running, on_bench, poll};
 use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use nix::libc;
 use std::fs;
@@ -84,7 +84,7 @@ fn raft_time_slices(node: &Desktop) -> Result<u64> {
     slices.max().context("no Raft thread")
 }
 
-fn has_same_leader(node: &Desktop, before: &Flock) -> Result<()> {
+fn has_same_leader(node: &Desktop, before: &ClusterStatus) -> Result<()> {
     let now = node.status()?;
     ensure!(
         now.quorum && (&now.epoch, &now.term) == (&before.epoch, &before.term),

@@ -27,10 +27,10 @@ fn goes_on(bench: &Bench, side: &[usize], round: usize) -> Result<()> {
     for index in side {
         let desktop = bench.desktop(*index);
         bench.wait_until(RECOVERS, &format!("{} to act", desktop.name()), || {
-            let flock = desktop.status()?;
+            let cluster = desktop.status()?;
             ensure!(
-                flock.quorum && flock.leader.as_ref().is_some_and(|leader| names.contains(leader)),
-                "{flock:?}"
+                cluster.quorum && cluster.leader.as_ref().is_some_and(|leader| names.contains(leader)),
+                "{cluster:?}"
             );
             Ok(Some(()))
         })?;
@@ -57,8 +57,8 @@ fn holds_still(bench: &Bench, side: &[usize], round: usize) -> Result<()> {
     for index in side {
         let desktop = bench.desktop(*index);
         bench.wait_until(SOON, &format!("{} to notice", desktop.name()), || {
-            let flock = desktop.status()?;
-            ensure!(!flock.quorum, "{flock:?}");
+            let cluster = desktop.status()?;
+            ensure!(!cluster.quorum, "{cluster:?}");
             Ok(Some(()))
         })?;
     }
@@ -163,14 +163,14 @@ fn full_a_desktop_that_flaps_does_not_unseat_the_leader() {
         for flap in 0..FLAPS {
             bench.cut(&[&order[..2], &order[2..]])?;
             bench.wait_until(SOON, "the one to be missed", || {
-                let flock = bench.desktop(order[2]).status()?;
-                ensure!(!flock.quorum, "{flock:?}");
+                let cluster = bench.desktop(order[2]).status()?;
+                ensure!(!cluster.quorum, "{cluster:?}");
                 Ok(Some(()))
             })?;
             bench.heal()?;
             bench.wait_until(SOON, "the one to be back", || {
-                let flock = bench.desktop(order[2]).status()?;
-                ensure!(flock.quorum, "{flock:?}");
+                let cluster = bench.desktop(order[2]).status()?;
+                ensure!(cluster.quorum, "{cluster:?}");
                 Ok(Some(()))
             })?;
             leader.kubectl(&format!("create configmap flap-{flap} --from-literal=a=b"))?.ok()?;
@@ -194,8 +194,11 @@ fn a_leader_that_is_not_heard_gives_way_to_one_that_is() {
         bench.cut_one_way(order[0], order[1])?;
         bench.cut_one_way(order[0], order[2])?;
         bench.wait_until(RECOVERS, "another leader", || {
-            let flock = bench.desktop(order[1]).status()?;
-            ensure!(flock.quorum && flock.leader.as_ref().is_some_and(|leader| *leader != deaf), "{flock:?}");
+            let cluster = bench.desktop(order[1]).status()?;
+            ensure!(
+                cluster.quorum && cluster.leader.as_ref().is_some_and(|leader| *leader != deaf),
+                "{cluster:?}"
+            );
             Ok(Some(()))
         })?;
         bench.desktop(order[1]).kubectl("create configmap heard --from-literal=a=b")?.ok()?;

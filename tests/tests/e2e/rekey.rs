@@ -146,7 +146,7 @@ fn work_and_data_outlast_a_rekey_and_no_credential_does() {
         ensure!(starts() == before, "it served for a while");
         let stranger = off.gaggle("up orbit-canal-seven-lantern-otter-maple")?.refused()?;
         ensure!(stranger.contains("belongs to another cluster"), "{stranger}");
-        off.start_daemon(&Up::phrase(&passphrase))?;
+        off.start_daemon(&Up::passphrase(&passphrase))?;
         // Its command line still has the old one.
         two.kill_daemon()?;
         two.start_daemon(&Up::default())?;
@@ -200,7 +200,7 @@ fn miss_a_rekey(bench: &Bench, meanwhile: &str) -> Result<()> {
     bench.cut(&[&[1, 2], &[3]])?;
     ensure!(three.gaggle("up")?.refused()?.contains("serves nobody"));
     bench.heal()?;
-    three.start_daemon(&Up::phrase(&passphrase))?;
+    three.start_daemon(&Up::passphrase(&passphrase))?;
     bench.assembled(&[1, 2, 3])?;
     script(three, "rejoined", REJOINED).map(drop)
 }
@@ -282,7 +282,7 @@ fn a_rekey_is_finished_after_power_cuts_and_a_hostile_one_is_overruled() {
         begin(one, 2, &[])?;
         ensure!(post(one, "prepare").is_err(), "the nodes took a former key");
 
-        let own = Up::phrase("orbit-canal-seven-lantern-otter-maple");
+        let own = Up::passphrase("orbit-canal-seven-lantern-otter-maple");
         bench.each(Desktop::kill_daemon)?;
         one.start_daemon(&own.clone().arg("--replace-passphrase"))?;
         bench.wait_until(SOON, "the first node", || one.status().map(Some))?;

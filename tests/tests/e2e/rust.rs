@@ -191,7 +191,7 @@ async fn informs(maps: &Api<ConfigMap>) -> Result<()> {
 
 /// Server-side apply: fields have managers, who are told when another one wants theirs.
 async fn applies(deployments: &Api<Deployment>) -> Result<()> {
-    let wish = |spec: Value| json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "rs"}, "spec": spec});
+    let request = |spec: Value| json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "rs"}, "spec": spec});
     let whole = |replicas: Option<i32>| {
         let mut spec = json!({
             "selector": {"matchLabels": {"app": "rs"}},
@@ -201,12 +201,12 @@ async fn applies(deployments: &Api<Deployment>) -> Result<()> {
         if let Some(replicas) = replicas {
             spec["replicas"] = replicas.into();
         }
-        Patch::Apply(wish(spec))
+        Patch::Apply(request(spec))
     };
     let replicas = |deployment: &Deployment| deployment.spec.as_ref().and_then(|spec| spec.replicas);
     let (one, two) = (PatchParams::apply("one"), PatchParams::apply("two"));
     ensure!(replicas(&deployments.patch("rs", &one, &whole(Some(0))).await?) == Some(0));
-    let more = Patch::Apply(wish(json!({"replicas": 1})));
+    let more = Patch::Apply(request(json!({"replicas": 1})));
     is_refused(deployments.patch("rs", &two, &more).await, 409)?;
     let taken = deployments.patch("rs", &two.clone().force(), &more).await?;
     ensure!(replicas(&taken) == Some(1), "{taken:?}");

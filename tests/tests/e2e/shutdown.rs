@@ -42,10 +42,10 @@ fn finish_work(bench: &Bench, node: &Desktop, finished: &BTreeSet<String>) -> Re
 }
 
 #[track_caller]
-fn status_says(node: &Desktop, phrases: &[&str]) -> Result<()> {
-    poll(SOON, &format!("the status of {} to say {phrases:?}", node.name()), || {
+fn status_says(node: &Desktop, passphrases: &[&str]) -> Result<()> {
+    poll(SOON, &format!("the status of {} to say {passphrases:?}", node.name()), || {
         let status = node.gaggle("status")?.ok()?;
-        ensure!(phrases.iter().all(|phrase| status.contains(phrase)), "{status}");
+        ensure!(passphrases.iter().all(|passphrase| status.contains(passphrase)), "{status}");
         Ok(Some(()))
     })
 }
@@ -119,7 +119,7 @@ fn a_closed_terminal_switches_a_node_off_and_only_down_forgets_it() {
             let line = format!(
                 "exec env --{hangup}-signal=HUP '{}' up {} --data-dir='{}' {options}",
                 bench.layout().binary.display(),
-                Up::default().phrase.unwrap_or_default(),
+                Up::default().passphrase.unwrap_or_default(),
                 dir.display()
             );
             desktop.daemon().start(&["sh", "-c", &line], &[])

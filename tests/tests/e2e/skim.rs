@@ -159,9 +159,9 @@ fn full_skim_counts_as_the_direct_run_does() {
 fn skim_survives_a_desktop_that_loses_its_power() {
     on_bench(3, |bench| {
         let (data, work) = generate(bench, 36)?;
-        let flock = bench.up()?;
+        let cluster = bench.up()?;
         // Not the one that submits; the leader if it is another.
-        let victim = if flock.leader.as_deref() == Some("d2") { 2 } else { 3 };
+        let victim = if cluster.leader.as_deref() == Some("d2") { 2 } else { 3 };
         let skim = submit(bench, &data, &work)?;
         poll(SKIMMED_WITHIN, "a third of the files to be done", || {
             let parts = parts(bench).with_context(|| skim.stderr())?;

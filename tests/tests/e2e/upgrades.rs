@@ -38,10 +38,10 @@ fn write_through_each(bench: &Bench, name: &str) -> Result<()> {
 }
 
 #[test]
-fn a_flock_is_upgraded_desktop_by_desktop_under_its_pods() {
+fn a_cluster_is_upgraded_desktop_by_desktop_under_its_pods() {
     on_bench(3, |bench| {
         bench.each(|desktop| start(desktop, THIS))?;
-        let flock = bench.assembled(&[1, 2, 3])?;
+        let cluster = bench.assembled(&[1, 2, 3])?;
         let one = bench.desktop(1);
         one.apply(&patient_deployment("web", 3))?;
         let pods = one.replicas("web", 3, SOON)?;
@@ -49,7 +49,7 @@ fn a_flock_is_upgraded_desktop_by_desktop_under_its_pods() {
             for desktop in bench.desktops() {
                 installs(desktop, formats)?;
                 let after = bench.assembled(&[1, 2, 3])?;
-                ensure!(after.group == flock.group, "{flock:?} became {after:?}");
+                ensure!(after.group == cluster.group, "{cluster:?} became {after:?}");
                 write_through_each(bench, &format!("{step}-on-{}", desktop.name()))?;
             }
         }

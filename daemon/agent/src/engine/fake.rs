@@ -327,7 +327,7 @@ impl Engine for FakeEngine {
         Ok(())
     }
 
-    async fn talk(&self, id: &str, command: &[String], stdio: Stdio) -> Result<Process, EngineError> {
+    async fn interactive(&self, id: &str, command: &[String], stdio: Stdio) -> Result<Process, EngineError> {
         self.here()?.calls.push(format!("talk {id} {}", command.join(" ")));
         let command = Some(command.to_vec());
         Ok(fake::process(&ProcessOptions { container: id.into(), command, stdio }))

@@ -428,7 +428,7 @@ pub trait Engine: Send + Sync + 'static {
     async fn remove_volume(&self, name: &str) -> Result<(), EngineError>;
     async fn exec(&self, id: &str, command: &[String], timeout: Duration) -> Result<ExecResult, EngineError>;
     /// Runs a command in a container and talks with it, for as long as both sides like.
-    async fn talk(&self, id: &str, command: &[String], stdio: Stdio) -> Result<Process, EngineError>;
+    async fn interactive(&self, id: &str, command: &[String], stdio: Stdio) -> Result<Process, EngineError>;
     /// Talks with a container's own process.
     async fn attach(&self, id: &str, how: Attachment) -> Result<Process, EngineError>;
     /// A connection to a port on a running container's own loopback.

@@ -3,7 +3,7 @@
 use crate::Agent;
 use crate::engine::Credentials;
 use crate::shell::Question;
-use crate::spec::ImageWish;
+use crate::spec::PullSpec;
 use tokio::sync::{mpsc, oneshot};
 
 impl Agent {
@@ -34,11 +34,11 @@ impl Agent {
         let (answer, answered) = oneshot::channel();
         let pulls =
             self.ask(Question::Pulls { answer }, answered).await.map_err(|error| error.to_string())?;
-        let wish = ImageWish { image: name.to_owned(), credentials };
+        let request = PullSpec { image: name.to_owned(), credentials };
         // No pod waits for the progress.
         let (reports, _) = mpsc::channel(1);
         let _permit = pulls.at_once.acquire().await.map_err(|error| error.to_string())?;
-        pulls.find(&wish, policy, &reports).await?;
+        pulls.find(&request, policy, &reports).await?;
         self.builds.publish_now(&*pulls.engine).await.map_err(|error| error.to_string())
     }
 }

@@ -1,7 +1,7 @@
 //! The planner's output.
 
 use crate::engine::ContainerSpec;
-use crate::spec::{ImageWish, Needs, Volume};
+use crate::spec::{Needs, PullSpec, Volume};
 use k8s_openapi::api::core::v1::{LifecycleHandler, PodStatus};
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub enum Action {
         has_hook: bool,
     },
     /// Get an image for one start of a container. `unusable_secrets`: of those that the pod has for that.
-    Pull { container: String, restart_count: u32, wish: ImageWish, unusable_secrets: Vec<String> },
+    Pull { container: String, restart_count: u32, request: PullSpec, unusable_secrets: Vec<String> },
     /// Run a container's `preStop` hook, ask it to end, and kill it after `grace`.
     Stop {
         id: String,

@@ -6,7 +6,7 @@ use super::draft::{Draft, Waiting};
 use super::input::Input;
 use super::memory::PullState;
 use crate::images::is_tracked;
-use crate::spec::ImageWish;
+use crate::spec::PullSpec;
 use gaggle_sched::images::{self, PINS, Pins, names, pinned_name};
 use gaggle_sched::scheduler::familiar;
 use k8s_openapi::api::core::v1::Container;
@@ -67,7 +67,7 @@ fn local_tag(input: &Input, image: &str) -> Result<String, Waiting> {
     }
     // The plain tag is only for what a registry gives to anybody, and only if the desktop's users do not have it.
     let is_public = id.map_or(is_tracked(&tag), |id| catalog.is_shared(&tag, id))
-        && ImageWish::of(&input.context, &tag).0.credentials.is_empty()
+        && PullSpec::of(&input.context, &tag).0.credentials.is_empty()
         && images::current(store, &tag, &catalog.architecture).is_none_or(|current| !current.build.required);
     Ok(if is_public { tag } else { names::private(namespace, &tag) })
 }
@@ -122,9 +122,9 @@ fn fetch(
         && (restart_count > 0
             || input.images.catalog.missing(input.context.store, &familiar(image), id).is_none());
     let pull = |draft: &mut Draft| {
-        let (wish, unusable_secrets) = ImageWish::of(&input.context, image);
+        let (request, unusable_secrets) = PullSpec::of(&input.context, image);
         let container = container.name.clone();
-        draft.actions.push(Action::Pull { container, restart_count, wish, unusable_secrets });
+        draft.actions.push(Action::Pull { container, restart_count, request, unusable_secrets });
     };
     let follows_source = || input.images.catalog.follows_source(input.context.store, &familiar(image));
     let known = input.memory.pulls.get(&(container.name.clone(), restart_count));

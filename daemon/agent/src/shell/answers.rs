@@ -4,8 +4,8 @@ use super::entry::Entry;
 use super::question::Question;
 use super::state::Shell;
 use crate::engine::Attachment;
+use crate::interactive::{self, Running};
 use crate::logs::{self};
-use crate::talk::{self, Running};
 use gaggle_base::pods::{PodRef, Stdio, StreamError};
 
 impl Shell {
@@ -46,14 +46,15 @@ impl Shell {
                 let _ = answer.send(found);
             }
             Question::Running { pod, container, answer } => {
-                let found = self
-                    .entry_for(&pod)
-                    .and_then(|entry| talk::running(entry.pod(), &entry.id, &entry.containers, &container));
+                let found = self.entry_for(&pod).and_then(|entry| {
+                    interactive::running(entry.pod(), &entry.id, &entry.containers, &container)
+                });
                 let _ = answer.send(found);
             }
             Question::Attach { pod, container, stdio, answer } => {
                 let found = self.entry_for(&pod).and_then(|entry| {
-                    let running = talk::running(entry.pod(), &entry.id, &entry.containers, &container)?;
+                    let running =
+                        interactive::running(entry.pod(), &entry.id, &entry.containers, &container)?;
                     let Running { id, tty, end, listens } = running;
                     // What is short says all it has to say before anybody is there.
                     let replays = entry.joined.insert(container, id.clone()).as_ref() != Some(&id) && listens;
@@ -63,10 +64,10 @@ impl Shell {
                 let _ = answer.send(found);
             }
             Question::Address { pod, reach, answer } => {
-                let own = talk::own_address(&self.desktop.host_ips, self.desktop.gateway);
-                let found = self
-                    .entry_for(&pod)
-                    .and_then(|entry| talk::address(entry.pod(), &entry.id, &entry.containers, reach, own));
+                let own = interactive::own_address(&self.desktop.host_ips, self.desktop.gateway);
+                let found = self.entry_for(&pod).and_then(|entry| {
+                    interactive::address(entry.pod(), &entry.id, &entry.containers, reach, own)
+                });
                 let _ = answer.send(found);
             }
         }

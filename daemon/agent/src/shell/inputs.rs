@@ -13,7 +13,7 @@ use crate::EngineState;
 use crate::engine::{EngineError, EngineEvent, Exit, Found, Image, RunState, WAS_STOPPED};
 use crate::identity::{Observed, Role};
 use crate::planner::{Hook, ImageIndex, PodNote, note_for};
-use crate::spec::ImageWish;
+use crate::spec::PullSpec;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,11 @@ const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 impl Shell {
     /// Starts looking for the engine.
     pub fn link(&mut self) {
-        self.tasks.spawn(link::link(self.inputs.connector.clone(), self.hands_for(), self.reports.clone()));
+        self.tasks.spawn(link::link(
+            self.inputs.connector.clone(),
+            self.executor_for(),
+            self.reports.clone(),
+        ));
     }
 
     fn linked(&mut self, listing: Listing) {
@@ -210,7 +214,7 @@ impl Shell {
     fn conclude(&mut self, id: String, code: i32, at: Timestamp) {
         let oom_killed = self.out_of_memory.remove(&id);
         let dir = self.pod_of.get(&id).map(|uid| self.pod_dir(uid)).unwrap_or_default();
-        let (Some(hands), Some(entry)) = (self.hands(), self.entry_of(&id)) else { return };
+        let (Some(executor), Some(entry)) = (self.executor(), self.entry_of(&id)) else { return };
         let Some(observed) = entry.containers.get(&id) else { return };
         let started_at = match &observed.state {
             RunState::Running { started_at } => Some(*started_at),
@@ -228,8 +232,8 @@ impl Shell {
             tells
         });
         match is_work {
-            true => self.tasks.spawn(hands.conclude_work(observed, exit, memory_ran_out, dir)),
-            false => self.tasks.spawn(hands.conclude(observed, exit, memory_ran_out, dir)),
+            true => self.tasks.spawn(executor.conclude_work(observed, exit, memory_ran_out, dir)),
+            false => self.tasks.spawn(executor.conclude(observed, exit, memory_ran_out, dir)),
         };
     }
 
@@ -340,12 +344,12 @@ impl Shell {
             Report::Changed { uid, id, outcome } => self.changed(uid, &id, outcome),
             Report::ImagesChanged => self.list_images(),
             Report::Images(images) => self.listed_images(images),
-            Report::PullProgress { wish, current, total } => self.pull_progress(&wish, current, total),
-            Report::PullEnded { wish, result, images, took, with_waiting } => {
+            Report::PullProgress { request, current, total } => self.pull_progress(&request, current, total),
+            Report::PullEnded { request, result, images, took, with_waiting } => {
                 let mut size = String::new();
                 if let Some(images) = images {
                     self.know_images(&images);
-                    let id = self.images.find(&wish.image);
+                    let id = self.images.find(&request.image);
                     if let Some(image) = images.iter().find(|listed| Some(listed.id.as_str()) == id) {
                         size = format!(" Image size: {} bytes.", image.bytes);
                     }
@@ -353,7 +357,7 @@ impl Shell {
                 let seconds = |duration: Duration| format!("{:.3}s", duration.as_secs_f64());
                 let how =
                     format!("in {} ({} including waiting).{size}", seconds(took), seconds(with_waiting));
-                self.pull_ended(&wish, &result, &how);
+                self.pull_ended(&request, &result, &how);
             }
             Report::Probed { id, health } => {
                 if let Some(entry) = self.entry_of(&id) {
@@ -442,15 +446,15 @@ impl Shell {
         }
     }
 
-    fn pull_progress(&mut self, wish: &ImageWish, current: u64, total: u64) {
+    fn pull_progress(&mut self, request: &PullSpec, current: u64, total: u64) {
         const MEGABYTE: f64 = 1e6;
         let (current, total) = (current as f64 / MEGABYTE, total as f64 / MEGABYTE);
-        let message = format!("Pulling image \"{}\": {current:.1} of {total:.1} MB", wish.origin());
-        self.note_waiters(wish, &[PodNote::normal("Pulling", message)]);
+        let message = format!("Pulling image \"{}\": {current:.1} of {total:.1} MB", request.origin());
+        self.note_waiters(request, &[PodNote::normal("Pulling", message)]);
     }
 
-    fn note_waiters(&self, wish: &ImageWish, notes: &[PodNote]) {
-        for (uid, ..) in self.awaited.get(wish).into_iter().flatten() {
+    fn note_waiters(&self, request: &PullSpec, notes: &[PodNote]) {
+        for (uid, ..) in self.awaited.get(request).into_iter().flatten() {
             let Some(entry) = self.entries.get(uid) else { continue };
             for note in notes {
                 self.note(note_for(&entry.id, note.clone()));
@@ -459,8 +463,8 @@ impl Shell {
     }
 
     /// `how`: the times and the size, as the kubelet words them.
-    fn pull_ended(&mut self, wish: &ImageWish, result: &Result<Source, String>, how: &str) {
-        let image = wish.origin();
+    fn pull_ended(&mut self, request: &PullSpec, result: &Result<Source, String>, how: &str) {
+        let image = request.origin();
         let notes = match result {
             Ok(Source::Registry) => {
                 vec![PodNote::normal("Pulled", format!("Successfully pulled image \"{image}\" {how}"))]
@@ -486,9 +490,9 @@ impl Shell {
                 PodNote::warning("Failed", "Error: ErrImagePull"),
             ],
         };
-        self.note_waiters(wish, &notes);
+        self.note_waiters(request, &notes);
         let now = Timestamp::now();
-        for (uid, container, restart_count) in self.awaited.remove(wish).unwrap_or_default() {
+        for (uid, container, restart_count) in self.awaited.remove(request).unwrap_or_default() {
             if let Some(entry) = self.entries.get_mut(&uid) {
                 let result = result.as_ref().map(drop).map_err(Clone::clone);
                 entry.memory.pull_ended(&container, restart_count, result, now);

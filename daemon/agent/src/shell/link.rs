@@ -1,7 +1,7 @@
 //! Finding the engine, and finding out what it has: tried again until it answers.
 
 use super::reports::{Listing, Report};
-use super::work::Hands;
+use super::work::Executor;
 use crate::engine::{Engine, EngineError, PAUSE_IMAGE, RunState};
 use crate::planner::ImageIndex;
 use futures::future::BoxFuture;
@@ -18,12 +18,12 @@ const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 pub async fn link(
     connect: Connector,
-    hands_for: impl Fn(Arc<dyn Engine>) -> Hands,
+    executor_for: impl Fn(Arc<dyn Engine>) -> Executor,
     reports: mpsc::Sender<Report>,
 ) {
     let mut wait = FIRST_WAIT;
     loop {
-        match list(&connect, &hands_for).await {
+        match list(&connect, &executor_for).await {
             Ok(listing) => {
                 let _ = reports.send(Report::Linked(Box::new(listing))).await;
                 return;
@@ -41,7 +41,7 @@ pub async fn link(
 
 async fn list(
     connect: &Connector,
-    hands_for: &impl Fn(Arc<dyn Engine>) -> Hands,
+    executor_for: &impl Fn(Arc<dyn Engine>) -> Executor,
 ) -> Result<Listing, EngineError> {
     let engine = connect().await?;
     let facts = engine.facts().await?;
@@ -50,16 +50,16 @@ async fn list(
         engine.import_pause_image(&facts.arch).await?;
         images = engine.images().await?;
     }
-    let hands = hands_for(engine.clone());
-    hands.reset_placeholders().await?;
-    hands.reattach().await?;
-    let owner = &hands.owner;
+    let executor = executor_for(engine.clone());
+    executor.reset_placeholders().await?;
+    executor.reattach().await?;
+    let owner = &executor.owner;
     let mut containers = Vec::new();
     for found in engine.list(&owner.labels()).await? {
-        containers.extend(hands.restore_placeholder(&found));
+        containers.extend(executor.restore_placeholder(&found));
         let Some(mut observed) = owner.recognise(found) else { continue };
         if let RunState::Exited(exit) = observed.state.clone() {
-            observed.message = hands.last_words(&observed, &exit, hands.pod_dir(&observed.pod)).await;
+            observed.message = executor.last_words(&observed, &exit, executor.pod_dir(&observed.pod)).await;
         }
         containers.push(observed);
     }

@@ -119,7 +119,7 @@ impl Shell {
         };
         if let Some(network) = &shell.inputs.network {
             let engine = shell.inputs.engine.subscribe();
-            shell.tasks.spawn(network::follow_subnet(network.subnet(), engine, shell.hands_for()));
+            shell.tasks.spawn(network::follow_subnet(network.subnet(), engine, shell.executor_for()));
         }
         shell.link();
         shell.follow();
@@ -257,18 +257,18 @@ impl Shell {
         self.inputs.dir.join("pods").join(uid)
     }
 
-    fn hands(&self) -> Option<work::Hands> {
-        Some(self.hands_for()(self.linked.as_ref()?.engine.clone()))
+    fn executor(&self) -> Option<work::Executor> {
+        Some(self.executor_for()(self.linked.as_ref()?.engine.clone()))
     }
 
     /// Makes the executor for an engine.
-    fn hands_for(&self) -> impl Fn(Arc<dyn Engine>) -> work::Hands + Send + Sync + use<> {
+    fn executor_for(&self) -> impl Fn(Arc<dyn Engine>) -> work::Executor + Send + Sync + use<> {
         let Inputs { owner, hold, tokens, network, .. } = &self.inputs;
         let (owner, hold, tokens, network) = (owner.clone(), hold.clone(), tokens.clone(), network.clone());
         let (reports, limits) = (self.reports.clone(), self.limits.clone());
         let dir = self.inputs.dir.clone();
         let placeholders = self.placeholders.clone();
-        move |engine| work::Hands {
+        move |engine| work::Executor {
             engine,
             dir: dir.clone(),
             placeholders: placeholders.clone(),

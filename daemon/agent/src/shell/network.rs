@@ -2,7 +2,7 @@
 
 use super::placeholders::{Mark, Reservation, is_solo};
 use super::state::Shell;
-use super::work::Hands;
+use super::work::Executor;
 use crate::engine::{ContainerSpec, Engine, EngineError, Network, ROUTED_ADDRESS, RunState};
 use crate::files::network::open_gate;
 use crate::identity::{self, pod_and_role};
@@ -66,7 +66,7 @@ pub fn complete_resolvers(actions: &mut [Action], pod: &Pod, desktop: &Desktop) 
     }
 }
 
-impl Hands {
+impl Executor {
     /// Gives an address to a sandbox that was planned for the pod network.
     pub(super) fn reserve_address(
         &self,
@@ -151,7 +151,7 @@ impl Hands {
 pub async fn follow_subnet(
     mut subnet: watch::Receiver<Option<Ipv4Addr>>,
     engine: watch::Receiver<Option<Arc<dyn Engine>>>,
-    hands_for: impl Fn(Arc<dyn Engine>) -> Hands,
+    executor_for: impl Fn(Arc<dyn Engine>) -> Executor,
 ) {
     if subnet.changed().await.is_err() {
         return;
@@ -160,10 +160,10 @@ pub async fn follow_subnet(
     loop {
         let (current, linked) = (*subnet.borrow_and_update(), engine.borrow().clone());
         if let (Some(current), Some(engine)) = (current, linked) {
-            let hands = hands_for(engine);
-            for running in hands.engine.running(&hands.owner.labels()).await.unwrap_or_default() {
+            let executor = executor_for(engine);
+            for running in executor.engine.running(&executor.owner.labels()).await.unwrap_or_default() {
                 if address_of(&running.labels).is_some_and(|address| !in_subnet(current, address))
-                    && let Err(error) = hands.stop_detached(&running.id, &running.labels).await
+                    && let Err(error) = executor.stop_detached(&running.id, &running.labels).await
                 {
                     tracing::warn!(%error, container = running.id, "cannot stop a sandbox in the old subnet");
                 }

@@ -1,8 +1,8 @@
 //! Requests to the loop, which alone knows the pods' containers.
 
 use crate::engine::Attachment;
+use crate::interactive::{Address, Running};
 use crate::logs::LogTarget;
-use crate::talk::{Address, Running};
 use gaggle_base::pods::{LogOptions, PodRef, Reach, Stdio, StreamError};
 use tokio::sync::oneshot;
 

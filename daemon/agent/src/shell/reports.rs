@@ -4,7 +4,7 @@ use crate::engine::Facts;
 use crate::engine::{Engine, EngineError, Exit, Image};
 use crate::identity::{Observed, PodId};
 use crate::planner::{Health, PodNote};
-use crate::spec::ImageWish;
+use crate::spec::PullSpec;
 use gaggle_base::storage::DrainError;
 use gaggle_sched::images::Published;
 use k8s_openapi::api::core::v1::ResourceRequirements;
@@ -91,12 +91,12 @@ pub enum Report {
     ImagesChanged,
     Images(Option<Vec<Image>>),
     PullProgress {
-        wish: ImageWish,
+        request: PullSpec,
         current: u64,
         total: u64,
     },
     PullEnded {
-        wish: ImageWish,
+        request: PullSpec,
         result: Result<Source, String>,
         /// What is here now, where that changed.
         images: Option<Vec<Image>>,

@@ -10,7 +10,7 @@ use crate::mounts::PodMounts;
 use crate::offer::{self, Offer};
 use crate::planner::{self, Action, Hook, Input, PodNote, note_for, notes_between};
 use crate::removal;
-use crate::spec::{self, Context, ImageWish, Source};
+use crate::spec::{self, Context, PullSpec, Source};
 use futures::FutureExt;
 use gaggle_common::panics::contain;
 use gaggle_sched::confinement::check_claims;
@@ -164,7 +164,7 @@ impl Shell {
             })
         });
         if tokens_due {
-            let shortest = files::token_wishes(&volumes).map(|wish| wish.seconds).min();
+            let shortest = files::token_specs(&volumes).map(|request| request.seconds).min();
             let wait =
                 Duration::from_secs(shortest.map_or(LOOK_AGAIN_S, |seconds| u64::from(seconds) * 2 / 5))
                     .min(LONGEST_RENEWAL);
@@ -298,13 +298,13 @@ impl Shell {
                 Action::Stop { id, container, grace, pre_stop, why } => {
                     self.stop_container(uid, id, &container, grace, pre_stop, why, now);
                 }
-                Action::Pull { container, restart_count, wish, unusable_secrets } => {
-                    self.pull(uid, container, restart_count, wish, &unusable_secrets);
+                Action::Pull { container, restart_count, request, unusable_secrets } => {
+                    self.pull(uid, container, restart_count, request, &unusable_secrets);
                 }
                 other => in_order.push(other),
             }
         }
-        let (Some(hands), Some(entry)) = (self.hands(), self.entries.get_mut(uid)) else { return };
+        let (Some(executor), Some(entry)) = (self.executor(), self.entries.get_mut(uid)) else { return };
         let resting = entry.is_resting();
         in_order.retain(|action| match action {
             Action::Remove { .. } => !resting,
@@ -332,7 +332,7 @@ impl Shell {
         let mounts = self.inputs.view.read(|store| PodMounts::new(mounter, store, entry.pod(), cancel));
         let solo = entry.pod().and_then(spec::solo::container);
         notes.into_iter().for_each(|note| self.note(note));
-        self.tasks.spawn(hands.perform(id, solo, upkeep, mounts, in_order));
+        self.tasks.spawn(executor.perform(id, solo, upkeep, mounts, in_order));
     }
 
     #[allow(clippy::too_many_arguments)]
@@ -347,7 +347,7 @@ impl Shell {
         now: Timestamp,
     ) {
         let pre_stop = pre_stop.and_then(|handler| Some((self.subject(uid, &id)?, handler)));
-        let (Some(hands), Some(entry)) = (self.hands(), self.entries.get_mut(uid)) else { return };
+        let (Some(executor), Some(entry)) = (self.executor(), self.entries.get_mut(uid)) else { return };
         let at_once = grace.is_zero();
         let waits = if at_once { entry.stop_after } else { entry.retry_at };
         if entry.concluding.contains(&id) || waits.is_some_and(|at| Instant::now() < at) {
@@ -360,7 +360,7 @@ impl Shell {
         tracing::debug!(container, pod = %entry.id.name, %why, "stopping a container");
         let note = note_for(&entry.id, PodNote::normal("Killing", why));
         self.note(note);
-        self.tasks.spawn(hands.stop(id, grace, pre_stop));
+        self.tasks.spawn(executor.stop(id, grace, pre_stop));
     }
 
     fn pull(
@@ -368,14 +368,14 @@ impl Shell {
         uid: &str,
         container: String,
         restart_count: u32,
-        wish: ImageWish,
+        request: PullSpec,
         unusable_secrets: &[String],
     ) {
         let Some(entry) = self.entries.get_mut(uid) else { return };
         let policy = entry.pod().and_then(|pod| spec::find_container(pod.spec.as_ref()?, &container));
         let policy = policy.map(|container| planner::pull_policy(&container).to_owned()).unwrap_or_default();
         entry.memory.pull_begun(&container, restart_count);
-        let mut notes = vec![PodNote::normal("Pulling", format!("Pulling image \"{}\"", wish.origin()))];
+        let mut notes = vec![PodNote::normal("Pulling", format!("Pulling image \"{}\"", request.origin()))];
         if !unusable_secrets.is_empty() {
             let message = format!(
                 "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not succeed.",
@@ -386,13 +386,13 @@ impl Shell {
         let notes: Vec<_> = notes.into_iter().map(|note| note_for(&entry.id, note)).collect();
         notes.into_iter().for_each(|note| self.note(note));
         let waiter = (uid.to_owned(), container, restart_count);
-        if let Some(waiters) = self.awaited.get_mut(&wish) {
+        if let Some(waiters) = self.awaited.get_mut(&request) {
             waiters.push(waiter);
             return;
         }
         let Some(linked) = &self.linked else { return };
-        self.tasks.spawn(linked.pulls.clone().get(wish.clone(), policy, self.reports.clone()));
-        self.awaited.insert(wish, vec![waiter]);
+        self.tasks.spawn(linked.pulls.clone().get(request.clone(), policy, self.reports.clone()));
+        self.awaited.insert(request, vec![waiter]);
     }
 
     /// Sends a pod's status, or its removal, if the view does not show it yet and nothing of it is under way.

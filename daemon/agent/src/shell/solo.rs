@@ -6,7 +6,7 @@
 use super::placeholders::{INCARNATION, Mark, PLACEHOLDER, Unstarted, placeholder_of};
 use super::placeholders::{Reservation, State};
 use super::reports::Report;
-use super::work::Hands;
+use super::work::Executor;
 use crate::engine::{ContainerSpec, EngineError, Exit, Found, Network, ROUTED_ADDRESS, RunState};
 use crate::files::network;
 use crate::hold::May;
@@ -28,7 +28,7 @@ pub enum Namespaces {
     Replan,
 }
 
-impl Hands {
+impl Executor {
     /// Before the engine's containers are listed.
     pub(super) async fn reset_placeholders(&self) -> Result<(), EngineError> {
         let is_possible = self.network.is_some() && network::can_run_gate(&self.dir);

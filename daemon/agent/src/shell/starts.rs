@@ -2,7 +2,7 @@
 
 use super::reports::Report;
 use super::solo::Namespaces;
-use super::work::Hands;
+use super::work::Executor;
 use crate::engine::{ContainerSpec, EngineError, Exit, Found, Mount, Network, RunState};
 use crate::files::pins::{self, Pin};
 use crate::files::{self, Upkeep};
@@ -27,7 +27,7 @@ enum NotMade {
     Engine(EngineError),
 }
 
-impl Hands {
+impl Executor {
     pub(super) async fn start_container(
         &self,
         pod: &PodId,

@@ -16,7 +16,7 @@ use crate::identity::{Owner, PodId};
 use crate::images::Builds;
 use crate::mounts::Mounter;
 use crate::planner::ImageIndex;
-use crate::spec::{ApiPlace, Desktop, ImageWish};
+use crate::spec::{ApiPlace, Desktop, PullSpec};
 use crate::{EngineState, ImagePeers, PodTokens};
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -106,7 +106,7 @@ pub struct Shell {
     /// A listing of images is under way; `true`: another is wanted after it.
     pub images_listing: Option<bool>,
     /// By image and credentials: the starts that wait for it.
-    pub awaited: BTreeMap<ImageWish, Vec<(String, String, u32)>>,
+    pub awaited: BTreeMap<PullSpec, Vec<(String, String, u32)>>,
     /// By container, as `hooks`.
     pub probes: BTreeMap<String, AbortHandle>,
     /// `postStart` hooks that run: other than probes they are not begun anew with another engine, so they outlive the

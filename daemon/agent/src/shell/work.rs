@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// What the hands have to work with.
 #[derive(Clone)]
-pub struct Hands {
+pub struct Executor {
     pub engine: Arc<dyn Engine>,
     /// The agent's.
     pub dir: PathBuf,
@@ -49,7 +49,7 @@ pub(super) const KILLED: i32 = 137;
 /// sources, in either order. Who does not hear of it by then is told that the container was killed.
 const OUT_OF_MEMORY_WITHIN: Duration = Duration::from_millis(500);
 
-impl Hands {
+impl Executor {
     pub(super) async fn report(&self, report: Report) {
         // The loop ended: nobody is left to tell.
         let _ = self.reports.send(report).await;
@@ -226,7 +226,7 @@ impl Hands {
         self.report(Report::StopEnded { id, ok: result.is_ok() }).await;
     }
 
-    /// Learns how a container that runs to completion ended, as [`Hands::conclude`]. An engine that is stopped answers nobody any more before
+    /// Learns how a container that runs to completion ended, as [`Executor::conclude`]. An engine that is stopped answers nobody any more before
     /// it ends what it runs, and may still tell of those ends: whose doing they are is seen when it is back.
     pub async fn conclude_work(
         self,

@@ -175,7 +175,7 @@ impl Shell {
         uid: &str,
         work: impl Future<Output = Result<TaskProgress, ArtifactError>> + Send + 'static,
     ) {
-        let (Some(hands), Some(entry)) = (self.hands(), self.entries.get_mut(uid)) else { return };
+        let (Some(executor), Some(entry)) = (self.executor(), self.entries.get_mut(uid)) else { return };
         if std::mem::replace(&mut entry.workflow.is_busy, true) {
             return;
         }
@@ -186,9 +186,9 @@ impl Shell {
                 while waiting.changed().await.is_ok() {
                     let why = waiting.borrow_and_update().clone();
                     if let Some(why) = why {
-                        hands.note(&pod, PodNote::warning(UNAVAILABLE, why)).await;
+                        executor.note(&pod, PodNote::warning(UNAVAILABLE, why)).await;
                     }
-                    hands
+                    executor
                         .report(Report::Workflow { uid: pod.uid.clone(), progress: TaskProgress::Waits })
                         .await;
                 }
@@ -201,7 +201,7 @@ impl Shell {
                 Some(Ok(progress)) => progress,
                 None => TaskProgress::TryAgain,
                 Some(Err(ArtifactError::Unavailable(why))) => {
-                    hands.note(&pod, PodNote::warning(UNAVAILABLE, format!("{why}; will retry"))).await;
+                    executor.note(&pod, PodNote::warning(UNAVAILABLE, format!("{why}; will retry"))).await;
                     tokio::time::sleep(RETRY_AFTER).await;
                     TaskProgress::TryAgain
                 }
@@ -210,7 +210,7 @@ impl Shell {
                         .to_string(),
                 ),
             };
-            hands.report(Report::Workflow { uid: pod.uid, progress }).await;
+            executor.report(Report::Workflow { uid: pod.uid, progress }).await;
         });
     }
 

@@ -4,7 +4,7 @@
 use super::volumes::{Content, File, Source, VOLUMES, Volume};
 use super::{Context, SpecError, all_containers};
 use crate::engine::Mount;
-pub use gaggle_base::accounts::TokenWish;
+pub use gaggle_base::accounts::TokenSpec;
 use gaggle_base::accounts::{Account, BoundTo};
 use gaggle_sched::admission::{TOKEN_PATH, account_name};
 use k8s_openapi::api::core::v1::{Container, ServiceAccount};
@@ -89,7 +89,7 @@ pub fn token_file(
         name: id.name.clone().unwrap_or_default(),
         uid: id.uid.clone().unwrap_or_default(),
     };
-    let wish = TokenWish {
+    let request = TokenSpec {
         account: Account {
             namespace: context.namespace().to_owned(),
             name: name.to_owned(),
@@ -102,7 +102,7 @@ pub fn token_file(
             .unwrap_or(LIFETIME_S)
             .clamp(SHORTEST_S, LONGEST_S),
     };
-    Ok(File { path, content: Content::Token(wish), mode })
+    Ok(File { path, content: Content::Token(request), mode })
 }
 
 /// The volume of containers that should have a token, and state no volume for it: they were added to their pod, or that

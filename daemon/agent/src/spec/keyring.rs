@@ -24,14 +24,14 @@ const DOCKER_HUB_KEY: &str = "index.docker.io";
 
 /// An image that is wanted, and what its registry is shown for it: two that want the same share a pull.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ImageWish {
+pub struct PullSpec {
     /// The [tag](names) to keep it under.
     pub image: String,
     /// One after the other until one is let in; with none it is asked as by anybody.
     pub credentials: Vec<Credentials>,
 }
 
-impl ImageWish {
+impl PullSpec {
     /// What the pod and the registry call it.
     pub fn origin(&self) -> String {
         names::origin(&self.image)

@@ -18,10 +18,10 @@ pub(crate) mod solo;
 mod user;
 mod volumes;
 
-pub use account::{ApiPlace, TokenWish};
+pub use account::{ApiPlace, TokenSpec};
 pub use container::{MessageFile, Needs, container};
 pub use ephemeral::{all_containers, as_container, find_container, is_ephemeral, process_target};
-pub use keyring::{ImageWish, place_of};
+pub use keyring::{PullSpec, place_of};
 pub(crate) use options::refusal;
 pub(crate) use resources::apply as apply_resources;
 pub use resources::qos_class;

@@ -305,9 +305,9 @@ fn a_program_finds_the_api_and_its_token() {
     let Some(Volume { source: Source::Files { files, .. }, .. }) = volumes.last() else {
         panic!("{volumes:?}")
     };
-    let Content::Token(wish) = &files[0].content else { panic!("{files:?}") };
-    let bound = wish.account.bound.as_ref().unwrap();
-    assert_eq!((wish.account.name.as_str(), wish.account.uid.as_str()), ("bot", "bot"));
+    let Content::Token(request) = &files[0].content else { panic!("{files:?}") };
+    let bound = request.account.bound.as_ref().unwrap();
+    assert_eq!((request.account.name.as_str(), request.account.uid.as_str()), ("bot", "bot"));
     assert_eq!((bound.kind.as_str(), bound.uid.as_str()), ("Pod", "u-1"));
     assert!(files[1].content == "PEM".into() && files[2].content == "default".into());
 
@@ -341,8 +341,8 @@ fn a_pod_that_states_its_token_has_the_same_and_only_once() {
     let [Volume { source: Source::Files { dir, files }, .. }] = volumes.as_slice() else {
         panic!("{volumes:?}")
     };
-    let Content::Token(wish) = &files[0].content else { panic!("{files:?}") };
-    assert_eq!((wish.account.name.as_str(), wish.seconds), ("default", 3607));
+    let Content::Token(request) = &files[0].content else { panic!("{files:?}") };
+    assert_eq!((request.account.name.as_str(), request.seconds), ("default", 3607));
     assert!(files[1].content == "PEM".into() && files[2].content == "default".into());
     let names: Vec<_> = files.iter().map(|file| file.path.to_str().unwrap()).collect();
     assert_eq!(names, ["token", "ca.crt", "namespace"]);
@@ -362,8 +362,8 @@ fn a_token_for_others_is_projected() {
     let setting = Setting::new(spec, json!([["serviceaccounts", "default", {}]]));
     let volumes = setting.with(volumes).unwrap();
     let Source::Files { files, .. } = &volumes[0].source else { panic!("{volumes:?}") };
-    let Content::Token(wish) = &files[0].content else { panic!("{files:?}") };
-    assert_eq!((wish.audiences.as_slice(), wish.seconds), (&["vault".to_owned()][..], 700));
+    let Content::Token(request) = &files[0].content else { panic!("{files:?}") };
+    assert_eq!((request.audiences.as_slice(), request.seconds), (&["vault".to_owned()][..], 700));
 }
 
 #[test]
@@ -377,5 +377,5 @@ fn what_a_running_pod_lacks_later_costs_only_its_own_volume() {
     let names: Vec<&str> = present.iter().map(|volume| volume.name.as_str()).collect();
     assert_eq!(names.len(), 2, "{names:?}");
     assert_eq!(names[0], "v");
-    assert_eq!(crate::files::token_wishes(&present).count(), 1, "its token is renewed as before");
+    assert_eq!(crate::files::token_specs(&present).count(), 1, "its token is renewed as before");
 }

@@ -4,7 +4,7 @@ use super::env::{config_map, field_value, secret};
 use super::persistent::{self, Backing};
 use super::quantity::scaled;
 use super::resources::resource_field;
-use super::{Context, SpecError, TokenWish, account};
+use super::{Context, SpecError, TokenSpec, account};
 use crate::engine::Mount;
 use gaggle_workflow::task::INPUTS_VOLUME;
 use k8s_openapi::api::core::v1::{
@@ -75,7 +75,7 @@ pub struct File {
 pub enum Content {
     Bytes(Vec<u8>),
     /// Signed when it is written, and again before it expires.
-    Token(TokenWish),
+    Token(TokenSpec),
 }
 
 impl Content {

@@ -1,6 +1,6 @@
 //! A group of one: proposals are applied to the view at once.
 
-use crate::{Agent, ImagePeers, TokenWish};
+use crate::{Agent, ImagePeers, TokenSpec};
 use crate::{AgentConfig, Dependencies, ImageArchive, ImageOffer, ImageRequest, LocalLayers};
 use futures::TryStreamExt;
 use gaggle_base::accounts::PodTokens;
@@ -152,7 +152,7 @@ impl Group {
 pub struct NoTokens;
 
 impl PodTokens for NoTokens {
-    fn sign(&self, _: &TokenWish) -> String {
+    fn sign(&self, _: &TokenSpec) -> String {
         String::new()
     }
 }

@@ -49,7 +49,7 @@ pub async fn guard(State(state): State<ApiState>, mut request: Request, next: Ne
 
 fn admitted(state: &ApiState, request: &Request) -> Result<(User, Attributes), ApiError> {
     let user = request.extensions().get::<User>().cloned().ok_or_else(ApiError::unauthorized)?;
-    let user = impersonation::wished(state, user, request.headers())?;
+    let user = impersonation::desired(state, user, request.headers())?;
     let path = request.uri().path();
     if ["/api/", "/apis/"].iter().any(|root| path.starts_with(root)) && segments(path).is_none() {
         // What cannot be read as an object's path must not reach a route that reads it otherwise.

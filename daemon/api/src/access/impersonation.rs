@@ -14,10 +14,10 @@ const GROUP: &str = "impersonate-group";
 const UID: &str = "impersonate-uid";
 const EXTRA: &str = "impersonate-extra-";
 /// Groups and further values that one request may ask for.
-const WISHES: usize = 256;
+const MAX_REQUESTS: usize = 256;
 
 /// Whom the request is to be taken for: `user` itself, or whom it names and `user` may be.
-pub fn wished(state: &ApiState, user: User, headers: &HeaderMap) -> Result<User, ApiError> {
+pub fn desired(state: &ApiState, user: User, headers: &HeaderMap) -> Result<User, ApiError> {
     let all = |name: &str| -> Result<Vec<String>, ApiError> {
         headers.get_all(name).iter().map(|value| readable(name, value.to_str().ok())).collect()
     };
@@ -38,8 +38,8 @@ pub fn wished(state: &ApiState, user: User, headers: &HeaderMap) -> Result<User,
             )),
         };
     }
-    if groups.len() + extra.len() > WISHES {
-        return Err(ApiError::bad_request(format!("more than {WISHES} Impersonate-* headers")));
+    if groups.len() + extra.len() > MAX_REQUESTS {
+        return Err(ApiError::bad_request(format!("more than {MAX_REQUESTS} Impersonate-* headers")));
     }
     let may = |group: &str, resource: &str, part: &str, namespace: &str, name: &str| {
         let mut attributes = Attributes::object("impersonate", group, resource, namespace, name);
@@ -72,11 +72,11 @@ pub fn wished(state: &ApiState, user: User, headers: &HeaderMap) -> Result<User,
         groups.push(own.to_owned());
     }
     tracing::info!(user = %user.name, r#as = %name, "a request impersonates another user");
-    let mut wished = User { name, groups, uid, ..User::default() };
+    let mut desired = User { name, groups, uid, ..User::default() };
     for (key, value) in extra {
-        wished.extra.entry(key).or_default().push(value);
+        desired.extra.entry(key).or_default().push(value);
     }
-    Ok(wished)
+    Ok(desired)
 }
 
 fn readable(header: &str, value: Option<&str>) -> Result<String, ApiError> {

@@ -219,7 +219,7 @@ async fn rescale(state: &ApiState, scaled: &Scaled, replicas: i32) -> Result<(),
     scale["spec"]["replicas"] = replicas.into();
     let write = async {
         let query = Query::of(&Uri::from_static("/?fieldManager=horizontal-pod-autoscaler"))?;
-        scale::change(state, &scaled.target, &query, scale::Wish::Whole(scale)).await
+        scale::change(state, &scaled.target, &query, scale::Desired::Whole(scale)).await
     };
     write.await.map(drop).map_err(|error| error.to_string())
 }

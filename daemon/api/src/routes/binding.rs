@@ -101,7 +101,7 @@ pub async fn bind(
             base: Some(current.value()),
             expect: Expect::Revision(current.revision()),
             // A later merge would take its new labels and annotations away, if they were no wish.
-            intent: Intent::Wish,
+            intent: Intent::Desired,
             charges: Vec::new(),
             // Two sides could give it two nodes.
             is_judged: true,

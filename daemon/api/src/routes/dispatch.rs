@@ -1,7 +1,7 @@
 //! From a request to the function that answers it.
 
 use super::argo::StandIn;
-use super::scale::{self, Wish};
+use super::scale::{self, Desired};
 use super::{account_token, binding, discovery, log, proxy, stream, watch};
 use crate::access::verb_of;
 use crate::http::auth::User;
@@ -119,13 +119,13 @@ async fn answer(state: &ApiState, request: Request) -> Result<Response, ApiError
             Ok(show(done, made.code(), warnings))
         }
         (Method::PUT, false, Some(Subresource::Scale)) => {
-            let wish = Wish::Whole(body::decode(&media, &bytes, Typing::FieldNames)?.value);
-            let done = scale::change(state, &target, &query, wish).await?;
+            let desired = Desired::Whole(body::decode(&media, &bytes, Typing::FieldNames)?.value);
+            let done = scale::change(state, &target, &query, desired).await?;
             Ok(with_warnings(json_response(200, &done.object), done.warning))
         }
         (Method::PATCH, false, Some(Subresource::Scale)) => {
-            let wish = Wish::Patch(Patch::parse(&media, &bytes)?.0);
-            let done = scale::change(state, &target, &query, wish).await?;
+            let desired = Desired::Patch(Patch::parse(&media, &bytes)?.0);
+            let done = scale::change(state, &target, &query, desired).await?;
             Ok(with_warnings(json_response(200, &done.object), done.warning))
         }
         (Method::DELETE, is_collection, None) => {

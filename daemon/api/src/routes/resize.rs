@@ -66,23 +66,23 @@ pub fn target(namespace: String, name: String) -> Result<Target, ApiError> {
     Ok(Target { kind, namespace, name, subresource: None })
 }
 
-/// Gives the pod the resources of the pod that `wish` makes of it. `wish` also returns warnings.
+/// Gives the pod the resources of the pod that `desired` makes of it. `desired` also returns warnings.
 pub async fn resize(
     state: &ApiState,
     target: &Target,
     query: &Query,
-    wish: impl Fn(&Value) -> Result<(Value, Vec<String>), ApiError>,
+    desired: impl Fn(&Value) -> Result<(Value, Vec<String>), ApiError>,
 ) -> Result<(Done, Vec<String>), ApiError> {
     let (kind, run, patience) = (&*target.kind, query.run()?, Patience::new());
     let key = kind.key(&target.namespace, &target.name);
     loop {
         let current = read::current(state, target)?;
-        let (wished, warnings) = wish(current.value())?;
-        let is_other = |field: &str| ![text(current.value(), field), ""].contains(&text(&wished, field));
+        let (desired, warnings) = desired(current.value())?;
+        let is_other = |field: &str| ![text(current.value(), field), ""].contains(&text(&desired, field));
         if is_other("/metadata/resourceVersion") || is_other("/metadata/uid") {
             return Err(ApiError::modified(kind, &target.name));
         }
-        let mut object = with_resources(current.value(), &wished)?;
+        let mut object = with_resources(current.value(), &desired)?;
         if object == *current.value() {
             return Ok((Done { object, warning: None }, warnings));
         }
@@ -96,7 +96,7 @@ pub async fn resize(
             before: None,
             base: Some(current.value()),
             expect: Expect::Revision(current.revision()),
-            intent: if current.is_terminating() { Intent::None } else { Intent::Wish },
+            intent: if current.is_terminating() { Intent::None } else { Intent::Desired },
             charges,
             // Only the leader can judge quotas.
             is_judged: true,
@@ -110,11 +110,11 @@ pub async fn resize(
     }
 }
 
-fn with_resources(current: &Value, wished: &Value) -> Result<Value, ApiError> {
+fn with_resources(current: &Value, desired: &Value) -> Result<Value, ApiError> {
     let mut object = current.clone();
     for list in ["containers", "initContainers"] {
         let (own, given) =
-            (items_mut(child(&mut object, "spec"), list), items(wished, &format!("/spec/{list}")));
+            (items_mut(child(&mut object, "spec"), list), items(desired, &format!("/spec/{list}")));
         if own.len() != given.len() || own.iter().zip(given).any(|(own, given)| own["name"] != given["name"])
         {
             return Err(ApiError::bad_request(format!(

@@ -85,26 +85,31 @@ pub fn get(state: &ApiState, target: &Target, form: Form) -> Result<Value, ApiEr
 }
 
 /// How the new scale is given.
-pub enum Wish {
+pub enum Desired {
     Whole(Value),
     Patch(Patch),
 }
 
 /// `PUT` or `PATCH` of a scale: changes the number of replicas that the object wishes for, and nothing else.
-pub async fn change(state: &ApiState, target: &Target, query: &Query, wish: Wish) -> Result<Done, ApiError> {
+pub async fn change(
+    state: &ApiState,
+    target: &Target,
+    query: &Query,
+    request: Desired,
+) -> Result<Done, ApiError> {
     let main = Target { subresource: None, ..target.clone() };
     let author = update::author(target, query, Operation::Update)?;
     let (mut done, _) = update::change(state, &main, query, &author, |current| {
         let scale = scale_of(&target.kind, current);
-        let wished = match &wish {
-            Wish::Whole(wished) => wished.clone(),
-            Wish::Patch(patch) => patch.apply(&scale, None)?,
+        let desired = match &request {
+            Desired::Whole(desired) => desired.clone(),
+            Desired::Patch(patch) => patch.apply(&scale, None)?,
         };
-        let revision = read::revision_of(&wished);
+        let revision = read::revision_of(&desired);
         if !revision.is_empty() && revision != read::revision_of(current) {
             return Err(ApiError::modified(&target.kind, &target.name));
         }
-        let replicas = match wished.pointer("/spec/replicas") {
+        let replicas = match desired.pointer("/spec/replicas") {
             None | Some(Value::Null) => 0,
             Some(replicas) => replicas.as_i64().and_then(|n| i32::try_from(n).ok()).ok_or_else(|| {
                 ApiError::bad_request(format!("spec.replicas: {replicas} is not a number of replicas"))

@@ -39,7 +39,7 @@ impl Drop for Asked {
 }
 
 /// The most memory that this process has had so far.
-fn most_kib() -> u64 {
+fn max_kib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     line.trim().trim_end_matches(" kB").parse().unwrap()
@@ -75,7 +75,7 @@ async fn whatever_comes_is_answered_as_clients_understand_it() {
     let Definitions { schemas, kinds, .. } = schema::definitions();
     let mut source = Source { random: StdRng::seed_from_u64(first), schemas, kinds };
     assert_eq!(source.kinds.len(), kinds::all().count(), "every kind has a schema to make objects by");
-    let before = most_kib();
+    let before = max_kib();
     for (path, body) in GOOD {
         assert_eq!(server.call("POST", path, "application/json", body).await.code, 201, "{path}: {body}");
     }
@@ -95,7 +95,7 @@ async fn whatever_comes_is_answered_as_clients_understand_it() {
     for (method, code) in [("POST", 201), ("PUT", 200), ("PATCH", 200), ("GET", 200), ("DELETE", 200)] {
         assert!(answers.contains_key(&(method.to_owned(), code)), "no {method} was ever taken: {answers:?}");
     }
-    let grown = most_kib() - before;
+    let grown = max_kib() - before;
     assert!(grown < GROWTH_KIB, "{grown} KiB more");
 }
 
@@ -125,7 +125,7 @@ fn what_was_read_is_the_same_when_it_is_read_again() {
 async fn small_bodies_that_become_large_ones_are_refused() {
     let server = Server::start().await;
     server.config_map("a", json!({"color": "red"})).await;
-    let before = most_kib();
+    let before = max_kib();
     let nested =
         |open: &str, close: &str| [open.repeat(400_000), close.repeat(400_000)].concat().into_bytes();
     let names = "bcdefghijk";
@@ -160,6 +160,6 @@ async fn small_bodies_that_become_large_ones_are_refused() {
         assert!((400..500).contains(&answer.code), "{method} {media}: {} {}", answer.code, answer.json());
         drop(asked);
     }
-    let grown = most_kib() - before;
+    let grown = max_kib() - before;
     assert!(grown < GROWTH_KIB, "{grown} KiB more");
 }

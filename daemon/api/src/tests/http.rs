@@ -102,7 +102,7 @@ async fn a_list_is_of_the_revision_that_was_asked_for() {
 }
 
 #[tokio::test]
-async fn a_watch_begins_with_what_is_there_only_where_that_is_wished_for() {
+async fn a_watch_begins_with_what_is_there_only_where_that_is_desired_for() {
     let server = Server::start().await;
     server.config_map("a", json!({"color": "red"})).await;
     let watch = format!("{CONFIG_MAPS}?watch=true&timeoutSeconds=1&allowWatchBookmarks=true");
@@ -266,7 +266,7 @@ async fn bad_bodies_change_nothing_and_say_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn without_a_quorum_wishes_are_kept_and_the_rest_is_refused() {
+async fn without_a_quorum_requests_are_kept_and_the_rest_is_refused() {
     let server = Server::start().await;
     server.config_map("before", json!({"color": "red"})).await;
     server.quorum.send(false).unwrap();
@@ -283,8 +283,8 @@ async fn without_a_quorum_wishes_are_kept_and_the_rest_is_refused() {
     let key = |name: &str| Key::new(Resource::fixed("configmaps"), "default", name);
     assert_eq!(kept.len(), 2);
     assert_eq!((&kept[0].0, &kept[1]), (&key("a"), &(key("before"), None)));
-    let wish = kept[0].1.clone().unwrap();
-    assert!(wish["metadata"].get("resourceVersion").is_none() && wish["metadata"]["uid"].is_string());
+    let desired = kept[0].1.clone().unwrap();
+    assert!(desired["metadata"].get("resourceVersion").is_none() && desired["metadata"]["uid"].is_string());
     let status = json!({"status": {"phase": "Active"}, "metadata": {"name": "default"}}).to_string();
     let path = "/api/v1/namespaces/default/status";
     let refused = server.call("PUT", path, "application/json", status.replace("Active", "Terminating")).await;

@@ -230,8 +230,8 @@ async fn another_scheduler_binds_its_pods() {
     let pod = server.get(&format!("{PODS}/a")).await.json();
     assert_eq!(pod["spec"]["nodeName"], "d1");
     assert_eq!(pod["metadata"]["annotations"], json!({"why": "free"}), "who leads is for the leader to say");
-    let wished = server.documents.prepared.lock().unwrap().last().cloned().unwrap().1.unwrap();
-    assert_eq!(wished["metadata"]["annotations"], json!({"why": "free"}), "a later merge would lose them");
+    let desired = server.documents.prepared.lock().unwrap().last().cloned().unwrap().1.unwrap();
+    assert_eq!(desired["metadata"]["annotations"], json!({"why": "free"}), "a later merge would lose them");
     let condition = &pod["status"]["conditions"][0];
     assert_eq!((&condition["type"], &condition["status"]), (&json!("PodScheduled"), &json!("True")));
     let raw = [sized(1, &sized(1, b"b")), sized(2, &[sized(1, b"Node"), sized(3, b"d2")].concat())].concat();

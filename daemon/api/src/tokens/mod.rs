@@ -18,7 +18,7 @@ pub use signed::SigningKey;
 pub use user::{ANONYMOUS, AUTHENTICATED, Authenticate, MASTERS, Tokens, UNAUTHENTICATED, User};
 
 use claims::Claims;
-use gaggle_base::accounts::{PodTokens, TokenWish};
+use gaggle_base::accounts::{PodTokens, TokenSpec};
 use gaggle_sched::controller::token::SignTokens;
 use gaggle_sched::state::{Key, Store, View};
 use k8s_openapi::api::core::v1::{Pod, Secret, ServiceAccount};
@@ -132,8 +132,8 @@ impl SignTokens for TokenKeeper {
 }
 
 impl PodTokens for TokenKeeper {
-    fn sign(&self, wish: &TokenWish) -> String {
-        let TokenWish { account, audiences, seconds } = wish.clone();
+    fn sign(&self, request: &TokenSpec) -> String {
+        let TokenSpec { account, audiences, seconds } = request.clone();
         self.for_account(account, audiences, seconds).token
     }
 }

@@ -39,8 +39,8 @@ pub fn note_requester(kind: &Kind, user: &User, object: &mut Value) {
     }
 }
 
-/// The status that `wished` has of the part that is answered, and `current` of the other one, checked.
-pub fn answered(answer: Answer, current: &Value, wished: &Value, problems: &mut Problems) -> Value {
+/// The status that `desired` has of the part that is answered, and `current` of the other one, checked.
+pub fn answered(answer: Answer, current: &Value, desired: &Value, problems: &mut Problems) -> Value {
     let mut object = current.clone();
     let status = child(&mut object, "status");
     let written: &[&str] = match answer {
@@ -48,7 +48,7 @@ pub fn answered(answer: Answer, current: &Value, wished: &Value, problems: &mut 
         Answer::Certificate => &["certificate", "conditions"],
     };
     for field in written {
-        match wished.get("status").and_then(|status| status.get(field)) {
+        match desired.get("status").and_then(|status| status.get(field)) {
             Some(given) => set(status, field, given.clone()),
             None => drop(remove(status, field)),
         }

@@ -4,7 +4,7 @@
 use crate::http::body::BODY_BYTES;
 use crate::http::query::Run;
 use crate::state::ApiState;
-use gaggle_base::documents::wish_of;
+use gaggle_base::documents::request_of;
 use gaggle_model::kinds::{Keeping, Kind};
 use gaggle_model::status::ApiError;
 use gaggle_model::value::{flag, items, set};
@@ -40,7 +40,7 @@ pub struct Pending<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Intent {
     /// Somebody wishes the object to be so.
-    Wish,
+    Desired,
     /// Somebody wishes the object to be gone.
     Drop,
     /// Not a wish: a status, or the last steps of a removal.
@@ -88,7 +88,7 @@ pub async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Done, Comm
     if run == Run::Dry {
         return Ok(Done { object: shown, warning: None });
     }
-    let wish = object.as_ref().filter(|_| intent == Intent::Wish).map(wish_of);
+    let request = object.as_ref().filter(|_| intent == Intent::Desired).map(request_of);
     let failed = |error| CommitError::Failed(ApiError::from_documents(&error));
     let bears_intent = bears_intent(state, kind, &key, &shown, intent);
     // A removal that something is charged for may only happen if it can be: kept as intent, it would happen anyhow.
@@ -96,10 +96,10 @@ pub async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Done, Comm
     let refuse = |unavailable: &Unavailable| Err(ApiError::from_unavailable(unavailable).into());
     // The same wish where nobody orders it: the object may have been edited since what is shown of it was ordered.
     let unordered = async |prepared: Option<Adopted>| {
-        let change = match (base.map(wish_of), &wish) {
+        let change = match (base.map(request_of), &request) {
             _ if !bears_intent => return Ok(prepared),
-            (Some(base), Some(wish)) => state.documents.prepare_edit(&key, &base, wish).await,
-            (None, Some(wish)) => state.documents.prepare_made(&key, wish).await,
+            (Some(base), Some(request)) => state.documents.prepare_edit(&key, &base, request).await,
+            (None, Some(request)) => state.documents.prepare_made(&key, request).await,
             (_, None) if prepared.is_some() => return Ok(prepared),
             (_, None) => state.documents.prepare(&key, None).await,
         };
@@ -115,7 +115,7 @@ pub async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Done, Comm
     }
     let adopted = match bears_intent {
         false => None,
-        true => Some(state.documents.prepare(&key, wish.as_ref()).await.map_err(failed)?),
+        true => Some(state.documents.prepare(&key, request.as_ref()).await.map_err(failed)?),
     };
     let write = match object {
         Some(value) => Write::Put { key: key.clone(), value, expect, intent: adopted.clone() },

@@ -131,7 +131,7 @@ async fn attempt(
     access::privilege::check(state, user, kind, &Value::Null, &object)?;
     images::enter(state, query, &target.namespace, &object).await?;
     let object = Some(kind.stored(object));
-    let (expect, intent) = (Expect::Absent, Intent::Wish);
+    let (expect, intent) = (Expect::Absent, Intent::Desired);
     // A program that makes what it does not find would make it again, or hold the same lock as another one elsewhere.
     let is_judged = access::is_judged(user, kind) || access::is_program(user);
     let pending =

@@ -8,7 +8,7 @@ use crate::http::target::Target;
 use crate::state::ApiState;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use gaggle_model::aside::aside;
+use gaggle_model::blocking::blocking;
 use gaggle_model::kinds::Kind;
 use gaggle_model::selector::Selector;
 use gaggle_model::status::{ApiError, json_response};
@@ -130,7 +130,7 @@ pub async fn list(
         let shown = form.list(&target.kind, objects, metadata, gaggle_model::now());
         json_response(200, &with_nodes(&state.view, &target.kind, form, shown))
     };
-    Ok(if page.len() > LONG { aside(written) } else { written() })
+    Ok(if page.len() > LONG { blocking(written) } else { written() })
 }
 
 fn is_matched(query: &Query) -> bool {

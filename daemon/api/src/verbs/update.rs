@@ -54,7 +54,7 @@ fn part_of(target: &Target) -> Part {
 }
 
 /// What a request makes of an object.
-pub struct Wished {
+pub struct Desired {
     pub object: Value,
     pub warnings: Vec<String>,
     /// Who manages what afterwards, where that is decided with the object.
@@ -63,7 +63,7 @@ pub struct Wished {
     pub compares: bool,
 }
 
-impl From<(Value, Vec<String>)> for Wished {
+impl From<(Value, Vec<String>)> for Desired {
     fn from((object, warnings): (Value, Vec<String>)) -> Self {
         Self { object, warnings, managers: None, compares: false }
     }
@@ -109,14 +109,14 @@ pub async fn replace(
             result => return result.map(|(done, warnings)| (done, warnings, Made::New)),
         }
     }
-    let (wished, warnings) = body::check(kind, decoded, query.field_validation()?)?;
+    let (desired, warnings) = body::check(kind, decoded, query.field_validation()?)?;
     let author = author(target, query, Operation::Update)?;
     let (done, _) = change(state, target, query, &author, |_| {
-        let compares = !read::revision_of(&wished).is_empty();
+        let compares = !read::revision_of(&desired).is_empty();
         if !kind.strategy.updates_unconditionally && !compares {
             return Err(ApiError::unconditional(kind, &target.name));
         }
-        Ok(Wished { compares, ..(wished.clone(), Vec::new()).into() })
+        Ok(Desired { compares, ..(desired.clone(), Vec::new()).into() })
     })
     .await?;
     Ok((done, warnings, Made::Changed))
@@ -165,7 +165,7 @@ pub async fn patch(
         let decoded = Decoded { value, twice: twice.clone() };
         let checked = body::check(kind, decoded, validation);
         let checked = checked.map_err(|error| as_invalid_patch(error, validation))?;
-        Ok(Wished { compares, ..checked.into() })
+        Ok(Desired { compares, ..checked.into() })
     })
     .await?;
     Ok((done, warnings, Made::Changed))
@@ -221,7 +221,7 @@ async fn apply(
         let (object, managers) = applied.map_err(ApiError::from_apply)?;
         let (object, _) =
             body::check(kind, Decoded { value: object, twice: Vec::new() }, FieldValidation::Ignore)?;
-        Ok(Wished { object, warnings: Vec::new(), managers: Some(managers), compares })
+        Ok(Desired { object, warnings: Vec::new(), managers: Some(managers), compares })
     })
     .await?;
     Ok((done, warnings, Made::Changed))
@@ -280,7 +280,7 @@ pub async fn change(
     target: &Target,
     query: &Query,
     author: &Author,
-    wish: impl Fn(&Value) -> Result<Wished, ApiError>,
+    request: impl Fn(&Value) -> Result<Desired, ApiError>,
 ) -> Result<(Done, Vec<String>), ApiError> {
     let (kind, run) = (&*target.kind, query.run()?);
     let key = kind.key(&target.namespace, &target.name);
@@ -288,11 +288,11 @@ pub async fn change(
     loop {
         let current = read::current(state, target)?;
         let shown = kind.shown(current.value());
-        let Wished { object: mut wished, warnings, managers, compares } = wish(&shown)?;
-        access::privilege::keep_mark(state, query.user(), kind, &shown, &mut wished);
+        let Desired { object: mut desired, warnings, managers, compares } = request(&shown)?;
+        access::privilege::keep_mark(state, query.user(), kind, &shown, &mut desired);
         // With a part of an object a client has no say in who manages it.
-        let sent = if part_of(target) == Part::Main { apply::wished(&wished) } else { None };
-        let (before, mut object) = prepare(target, &shown, wished)?;
+        let sent = if part_of(target) == Part::Main { apply::desired(&desired) } else { None };
+        let (before, mut object) = prepare(target, &shown, desired)?;
         if part_of(target) == Part::Main {
             access::privilege::mark(state, query.user(), kind, &target.namespace, &before, &mut object);
         }
@@ -334,7 +334,7 @@ pub async fn change(
         }
         let terminating = current.is_terminating();
         let intent = match part_of(target) {
-            Part::Main | Part::EphemeralContainers if !terminating => Intent::Wish,
+            Part::Main | Part::EphemeralContainers if !terminating => Intent::Desired,
             // What is on its way out is no longer wished for; its last steps are not either.
             _ => Intent::None,
         };
@@ -407,17 +407,17 @@ fn is_running_identity(pod: &Value) -> bool {
         && !is_final_phase(text(pod, "/status/phase"))
 }
 
-/// What was there, with its defaults, and the object to store: what the client may change from `wished`, the rest from
+/// What was there, with its defaults, and the object to store: what the client may change from `desired`, the rest from
 /// `current`; checked.
-fn prepare(target: &Target, current: &Value, wished: Value) -> Result<(Value, Value), ApiError> {
+fn prepare(target: &Target, current: &Value, desired: Value) -> Result<(Value, Value), ApiError> {
     let kind = &*target.kind;
-    identity_matches(target, current, &wished)?;
+    identity_matches(target, current, &desired)?;
     let mut problems = Problems::default();
     let mut object = match part_of(target) {
-        Part::Answer(answer) => certificates::answered(answer, current, &wished, &mut problems),
+        Part::Answer(answer) => certificates::answered(answer, current, &desired, &mut problems),
         Part::Status => {
             let mut object = current.clone();
-            match wished.get("status") {
+            match desired.get("status") {
                 Some(status) => set(&mut object, "status", status.clone()),
                 None if kind.definition().is_none() => set(&mut object, "status", serde_json::json!({})),
                 None => drop(remove(&mut object, "status")),
@@ -426,7 +426,7 @@ fn prepare(target: &Target, current: &Value, wished: Value) -> Result<(Value, Va
         }
         Part::Finalizers => {
             let mut object = current.clone();
-            let finalizers = wished.pointer("/spec/finalizers").cloned();
+            let finalizers = desired.pointer("/spec/finalizers").cloned();
             set(
                 child(&mut object, "spec"),
                 "finalizers",
@@ -437,13 +437,13 @@ fn prepare(target: &Target, current: &Value, wished: Value) -> Result<(Value, Va
         Part::EphemeralContainers => {
             let mut object = current.clone();
             let spec = child(&mut object, "spec");
-            match wished.pointer("/spec/ephemeralContainers") {
+            match desired.pointer("/spec/ephemeralContainers") {
                 Some(containers) => set(spec, "ephemeralContainers", containers.clone()),
                 None => drop(remove(spec, "ephemeralContainers")),
             }
             object
         }
-        Part::Main => main_part(kind, current, wished),
+        Part::Main => main_part(kind, current, desired),
     };
     // A controller may have stored the object without the defaults, and filling them in is no change.
     let mut before = current.clone();
@@ -497,8 +497,8 @@ fn causes_against(target: &Target, object: &Value, before: &Value, known: Vec<Ca
     problems.into_causes()
 }
 
-fn main_part(kind: &Kind, current: &Value, wished: Value) -> Value {
-    let mut object = wished;
+fn main_part(kind: &Kind, current: &Value, desired: Value) -> Value {
+    let mut object = desired;
     let metadata = child(&mut object, "metadata");
     remove(metadata, "selfLink");
     for field in [
@@ -552,19 +552,19 @@ fn not_the_urls(field: &str, given: &str, on_url: &str) -> String {
     format!("the {field} of the object ({given}) does not match the {field} on the URL ({on_url})")
 }
 
-fn identity_matches(target: &Target, current: &Value, wished: &Value) -> Result<(), ApiError> {
+fn identity_matches(target: &Target, current: &Value, desired: &Value) -> Result<(), ApiError> {
     for (field, on_url) in [("name", &target.name), ("namespace", &target.namespace)] {
-        let given = text(wished, &format!("/metadata/{field}"));
+        let given = text(desired, &format!("/metadata/{field}"));
         if !given.is_empty() && given != on_url {
             return Err(ApiError::bad_request(not_the_urls(field, given, on_url)));
         }
     }
-    let (uid, is) = (text(wished, "/metadata/uid"), text(current, "/metadata/uid"));
+    let (uid, is) = (text(desired, "/metadata/uid"), text(current, "/metadata/uid"));
     if !uid.is_empty() && uid != is {
         let why = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {is}");
         return Err(ApiError::conflict(&target.kind, &target.name, &why));
     }
-    let revision = read::revision_of(wished);
+    let revision = read::revision_of(desired);
     if !revision.is_empty() && revision != read::revision_of(current) {
         return Err(ApiError::modified(&target.kind, &target.name));
     }

@@ -4,7 +4,7 @@ use crate::http::body::{self, Decoded};
 use crate::http::negotiate::Form;
 use crate::http::query::FieldValidation;
 use crate::state::ApiState;
-use gaggle_model::aside::aside;
+use gaggle_model::blocking::blocking;
 use gaggle_model::kinds::{self, Kind, argo};
 use gaggle_model::patch::Patch;
 use gaggle_model::status::{ApiError, Cause};
@@ -69,7 +69,8 @@ pub fn admit_change(
         return Ok(Vec::new());
     }
     let now = gaggle_model::now().as_millisecond();
-    aside(|| state.view.read(|store| action::update(store, key, object, now))).map_err(ApiError::bad_request)
+    blocking(|| state.view.read(|store| action::update(store, key, object, now)))
+        .map_err(ApiError::bad_request)
 }
 
 /// What a written object asks for in vain. A Workflow that has started no longer follows its spec.
@@ -77,7 +78,7 @@ pub fn warnings(state: &ApiState, kind: &Kind, object: &Value) -> Vec<String> {
     if !argo::is_built_in(kind) || (kind.kind == "Workflow" && !text(object, "/status/phase").is_empty()) {
         return Vec::new();
     }
-    aside(|| state.view.read(|store| Validation::new(store, object)).warnings())
+    blocking(|| state.view.read(|store| Validation::new(store, object)).warnings())
 }
 
 /// Whether answers in this form get `status.nodes`.
@@ -96,7 +97,7 @@ pub fn with_nodes(view: &View, kind: &Kind, form: Form, mut answer: Value) -> Va
         snapshot.into_iter().for_each(|snapshot| snapshot.join(workflow));
     };
     if has_nodes(kind, form) {
-        aside(|| match answer.get_mut("items").and_then(Value::as_array_mut) {
+        blocking(|| match answer.get_mut("items").and_then(Value::as_array_mut) {
             Some(workflows) => workflows.iter_mut().for_each(join),
             None => join(&mut answer),
         });
@@ -105,7 +106,7 @@ pub fn with_nodes(view: &View, kind: &Kind, form: Form, mut answer: Value) -> Va
 }
 
 fn check(state: &ApiState, kind: &Kind, object: &Value) -> Result<(), ApiError> {
-    let checked = aside(|| state.view.read(|store| Validation::new(store, object)).run(check_pod_fields));
+    let checked = blocking(|| state.view.read(|store| Validation::new(store, object)).run(check_pod_fields));
     checked.map_err(|invalid| refusal(kind, object, invalid))
 }
 

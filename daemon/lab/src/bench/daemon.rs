@@ -1,16 +1,16 @@
 //! gaggle on a desktop: the daemon in the background, its commands, and kubectl against it.
 
 use super::desktop::Desktop;
-use super::flock::Flock;
 use super::outcome::Outcome;
 use super::service::Service;
+use super::status::ClusterStatus;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Strong enough for gaggle's check, the same for all desktops of a bench unless a test says otherwise.
-pub const PHRASE: &str = "walrus-copper-lantern-meadow-quartz-violin";
+pub const PASSPHRASE: &str = "walrus-copper-lantern-meadow-quartz-violin";
 const LOG_VARIABLE: &str = "GAGGLE_LOG";
 /// Tests and failure reports need the protocol steps, which the daemon hides by default.
 const LOG_FILTER: &str = "info,automerge=warn,libp2p=warn,chitchat=warn,openraft=off";
@@ -21,7 +21,7 @@ const LEAVES_WITHIN: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 pub struct Up {
     /// The phrase, handed over in a file that only root can read; none for a bare `gaggle up`.
-    pub phrase: Option<String>,
+    pub passphrase: Option<String>,
     /// More arguments.
     pub arguments: Vec<String>,
     /// More environment.
@@ -30,21 +30,21 @@ pub struct Up {
 
 impl Default for Up {
     fn default() -> Self {
-        Self { phrase: Some(PHRASE.to_owned()), arguments: Vec::new(), environment: Vec::new() }
+        Self { passphrase: Some(PASSPHRASE.to_owned()), arguments: Vec::new(), environment: Vec::new() }
     }
 }
 
 impl Up {
     /// With another phrase.
     #[must_use]
-    pub fn phrase(phrase: &str) -> Self {
-        Self { phrase: Some(phrase.to_owned()), ..Self::default() }
+    pub fn passphrase(passphrase: &str) -> Self {
+        Self { passphrase: Some(passphrase.to_owned()), ..Self::default() }
     }
 
     /// `gaggle up` and nothing else that says which cluster.
     #[must_use]
     pub fn bare() -> Self {
-        Self { phrase: None, ..Self::default() }
+        Self { passphrase: None, ..Self::default() }
     }
 
     /// With one more argument.
@@ -88,9 +88,9 @@ impl Desktop {
             format!("--data-dir={}", self.data_dir().display()),
             "--docker-host=unix:///var/run/docker.sock".to_owned(),
         ];
-        if let Some(phrase) = &up.phrase {
+        if let Some(passphrase) = &up.passphrase {
             let file = self.dir().join("phrase");
-            write_secret(&file, phrase)?;
+            write_secret(&file, passphrase)?;
             program.push(format!("--passphrase-file={}", file.display()));
         }
         program.extend(up.arguments.iter().cloned());
@@ -177,7 +177,7 @@ impl Desktop {
     }
 
     /// `gaggle status`, as scripts read it.
-    pub fn status(&self) -> Result<Flock> {
+    pub fn status(&self) -> Result<ClusterStatus> {
         let outcome = self.gaggle("status -o json")?;
         let value = outcome.json()?;
         serde_json::from_value(value.clone()).with_context(|| format!("status of {}: {value}", self.name()))

@@ -1,7 +1,7 @@
 //! Typed requests that go to whichever node answers. They are for a healthy cluster, since a replica may lag.
 
 use super::access::{Access, Answer};
-use crate::bench::Flock;
+use crate::bench::ClusterStatus;
 use anyhow::{Result, anyhow, ensure};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -25,7 +25,7 @@ impl Answer {
 
 impl Access {
     /// The cluster as one node sees it.
-    pub(crate) fn status(&self, node: usize) -> Result<Flock> {
+    pub(crate) fn status(&self, node: usize) -> Result<ClusterStatus> {
         self.ask_within(STATUS_TIMEOUT, node, "GET", "/gaggle/v1/status", None)?.parse()
     }
 

@@ -3,7 +3,7 @@
 use super::fault::{Fault, Who};
 use super::plan::{Fitting, Plan};
 use super::repair::{Repairs, heal};
-use crate::bench::{Bench, DISK_MEGABYTES, Desktop, Flock, poll};
+use crate::bench::{Bench, ClusterStatus, DISK_MEGABYTES, Desktop, poll};
 use crate::cluster::{Cluster, Setup};
 use crate::history::clients::Stop;
 use anyhow::{Result, ensure};
@@ -22,7 +22,7 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(90);
 ///
 /// # Errors
 /// If the machine cannot provide that, or the nodes do not form one cluster.
-pub fn fit(bench: &Bench, fitting: Fitting) -> Result<Flock> {
+pub fn fit(bench: &Bench, fitting: Fitting) -> Result<ClusterStatus> {
     let setup = Setup {
         own_clock: fitting.own_clock,
         disk_mib: fitting.own_disk.then_some(DISK_MEGABYTES),

@@ -10,7 +10,7 @@ const UPDATERS: usize = 10;
 /// Letters of a manager's name, its subresource or version: twice as many as a Kubernetes API server takes for a name.
 const LETTERS: usize = 256;
 /// Managers that a client may say there are. They are compared with each other.
-const WISHED: usize = 1000;
+const MAX_REQUESTED: usize = 1000;
 /// The manager of what was set by those that are not told apart any more.
 const ANCIENT: &str = "ancient-changes";
 
@@ -67,7 +67,7 @@ pub fn read(object: &Value) -> Vec<Manager> {
 }
 
 /// What a client wishes the managers to be: `None` where it does not say, or nothing that can be understood.
-pub fn wished(object: &Value) -> Option<Vec<Manager>> {
+pub fn desired(object: &Value) -> Option<Vec<Manager>> {
     let entries = items(object, "/metadata/managedFields");
     // One entry with nothing in it takes all managers away.
     if let [Value::Object(only)] = entries
@@ -75,7 +75,7 @@ pub fn wished(object: &Value) -> Option<Vec<Manager>> {
     {
         return Some(Vec::new());
     }
-    if entries.len() > WISHED {
+    if entries.len() > MAX_REQUESTED {
         return None;
     }
     let managers: Option<Vec<Manager>> = entries.iter().map(manager).collect();

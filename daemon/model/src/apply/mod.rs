@@ -13,7 +13,7 @@ mod fields;
 mod managers;
 mod typed;
 
-pub use managers::{Author, Manager, Operation, read, unmoved, wished, write};
+pub use managers::{Author, Manager, Operation, desired, read, unmoved, write};
 pub use typed::Malformed;
 
 use super::definition::kinds_of;
@@ -191,15 +191,15 @@ impl Writing<'_> {
         force: Force,
         allowed: &Fields,
     ) -> Result<(Value, Vec<Manager>), ApplyError> {
-        let (merged, wished) = (merge(live, config, self.of)?, fields_of(config, self.of)?);
+        let (merged, desired) = (merge(live, config, self.of)?, fields_of(config, self.of)?);
         let (own, others): (Vec<&Manager>, Vec<&Manager>) =
             managers.iter().partition(|manager| self.author.is(&manager.author));
         let last = own.first().map(|own| own.fields.clone()).unwrap_or_default();
-        let managed = others.iter().fold(wished.clone(), |all, manager| all.union(&manager.fields));
+        let managed = others.iter().fold(desired.clone(), |all, manager| all.union(&manager.fields));
         let object = self.pruned(merged, &last, &managed)?;
         let difference = compare(live, &object, self.of)?;
         let change = if difference == Difference::default() { Change::None } else { Change::Values };
-        self.note(&mut managers, wished.without(&self.nobodys()), change);
+        self.note(&mut managers, desired.without(&self.nobodys()), change);
         let set = difference.set();
         let others = |manager: &&mut Manager| self.is_comparable(manager) && !self.author.is(&manager.author);
         let (mut shown, mut count, mut room) = (Vec::new(), 0, CONFLICTS_LETTERS);

@@ -250,7 +250,7 @@ fn of_long_paths_the_first_is_cut() {
 #[test]
 fn a_manager_has_a_short_name() {
     let named = |length: usize| {
-        wished(&json!({"metadata": {"managedFields": [{"manager": "x".repeat(length), "operation": "Apply",
+        desired(&json!({"metadata": {"managedFields": [{"manager": "x".repeat(length), "operation": "Apply",
             "apiVersion": "v1", "fieldsV1": {"f:data": {}}}]}}))
     };
     assert!(named(128).is_some() && named(300).is_none());
@@ -277,13 +277,13 @@ fn many_updaters_are_put_together() {
 fn managers_are_read_as_clients_write_them() {
     let given = json!({"metadata": {"managedFields": [{"manager": "x", "operation": "Update", "apiVersion": "v1",
         "fieldsV1": {"f:a": {".": {}, "k:{\"b\": 2, \"a\":1}": {}, "v:\"x\"": {}, "i:3": {}}}}]}});
-    let managers = wished(&given).unwrap();
+    let managers = desired(&given).unwrap();
     assert_eq!(managers[0].fields.paths(&mut 99), [".a", ".a[3]", ".a[a=1,b=2]", ".a[=\"x\"]"]);
-    assert_eq!(wished(&json!({"metadata": {"managedFields": [{}]}})), Some(Vec::new()));
+    assert_eq!(desired(&json!({"metadata": {"managedFields": [{}]}})), Some(Vec::new()));
     for nothing in
         [json!([]), json!([{"manager": "x"}]), json!([{"operation": "Update", "fieldsV1": {"a": 1}}])]
     {
-        assert_eq!(wished(&json!({"metadata": {"managedFields": nothing}})), None, "{nothing}");
+        assert_eq!(desired(&json!({"metadata": {"managedFields": nothing}})), None, "{nothing}");
     }
 }
 

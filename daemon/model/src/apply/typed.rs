@@ -223,36 +223,36 @@ fn compare_elements(
     Ok(())
 }
 
-/// The object with what `wished` says.
+/// The object with what `desired` says.
 ///
 /// # Errors
 /// A list whose elements cannot be told apart, or that wishes for one twice.
-pub fn merge(object: &Value, wished: &Value, of: Of<'_>) -> Result<Value, Malformed> {
-    merge_at(Some(object), wished, of, &mut Vec::new())
+pub fn merge(object: &Value, desired: &Value, of: Of<'_>) -> Result<Value, Malformed> {
+    merge_at(Some(object), desired, of, &mut Vec::new())
 }
 
 fn merge_at(
     object: Option<&Value>,
-    wished: &Value,
+    desired: &Value,
     of: Of<'_>,
     path: &mut Vec<Step>,
 ) -> Result<Value, Malformed> {
-    match (parts(of), wished) {
-        (Parts::Object, Value::Object(wished)) => {
+    match (parts(of), desired) {
+        (Parts::Object, Value::Object(desired)) => {
             let mut merged = object.and_then(Value::as_object).cloned().unwrap_or_default();
-            for (key, wished) in wished {
+            for (key, desired) in desired {
                 path.push(Step::field(key));
-                let value = merge_at(merged.get(key), wished, of.and_then(|of| of.child(key)), path)?;
+                let value = merge_at(merged.get(key), desired, of.and_then(|of| of.child(key)), path)?;
                 merged.insert(key.clone(), value);
                 path.pop();
             }
             Ok(Value::Object(merged))
         }
-        (Parts::List(elements), Value::Array(wished)) => {
+        (Parts::List(elements), Value::Array(desired)) => {
             let object = object.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-            merge_lists(object, wished, elements, of, path).map(Value::Array)
+            merge_lists(object, desired, elements, of, path).map(Value::Array)
         }
-        _ => Ok(wished.clone()),
+        _ => Ok(desired.clone()),
     }
 }
 
@@ -262,7 +262,7 @@ fn merge_at(
 /// These are the steps of Kubernetes' structured merge, so that two servers make the same list of the same wish.
 fn merge_lists(
     object: &[Value],
-    wished: &[Value],
+    desired: &[Value],
     elements: &Elements,
     of: Of<'_>,
     path: &mut Vec<Step>,
@@ -271,7 +271,7 @@ fn merge_lists(
         list.iter().map(|element| step_of(element, elements, of)).collect()
     };
     let live = steps(object).map_err(malformed(path))?;
-    let wanted = steps(wished).map_err(malformed(path))?;
+    let wanted = steps(desired).map_err(malformed(path))?;
     let mut asked = BTreeSet::new();
     if let Some(step) = wanted.iter().find(|step| !asked.insert(*step)) {
         return Err(malformed(path)(format!("duplicate entries for key {step}")));
@@ -283,7 +283,7 @@ fn merge_lists(
     }
     let mut shared = wanted.iter().filter(|step| values.contains_key(step)).peekable();
     let mut done = BTreeSet::new();
-    let mut merged = Vec::with_capacity(object.len().max(wished.len()));
+    let mut merged = Vec::with_capacity(object.len().max(desired.len()));
     let (mut l, mut r) = (0, 0);
     while l < live.len() || r < wanted.len() {
         if let Some(step) = live.get(l) {
@@ -305,7 +305,7 @@ fn merge_lists(
         let Some(step) = wanted.get(r) else { continue };
         path.push(step.clone());
         let value = values.get(step).copied().flatten();
-        merged.push(merge_at(value, &wished[r], of.and_then(Node::items), path)?);
+        merged.push(merge_at(value, &desired[r], of.and_then(Node::items), path)?);
         path.pop();
         done.insert(step);
         shared.next_if_eq(&step);

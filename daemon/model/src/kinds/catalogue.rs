@@ -2,7 +2,7 @@
 
 use super::argo;
 use super::{Kind, TABLE, extensions, find, version, vertical};
-use crate::aside::aside;
+use crate::blocking::blocking;
 use crate::definition::{self, DEFINITIONS};
 use gaggle_sched::state::{Object, Resource, Revision, Store, View};
 use std::any::Any;
@@ -114,7 +114,7 @@ impl Kinds {
 
     /// The catalogue of what the view holds now.
     pub fn now(&self) -> Arc<Catalogue> {
-        self.known().unwrap_or_else(|| aside(|| self.read()))
+        self.known().unwrap_or_else(|| blocking(|| self.read()))
     }
 
     fn last(&self) -> MutexGuard<'_, Option<Arc<Catalogue>>> {

@@ -148,9 +148,9 @@ fn set_orders(
     Ok(())
 }
 
-/// A list with the elements that `wished` names in its order. Those that only the server has stay in theirs, each before
+/// A list with the elements that `desired` names in its order. Those that only the server has stay in theirs, each before
 /// whatever it stood before; what was not there `before` goes first.
-fn in_order(list: Vec<Value>, wished: &[Value], before: &[Value], elements: &Elements) -> Vec<Value> {
+fn in_order(list: Vec<Value>, desired: &[Value], before: &[Value], elements: &Elements) -> Vec<Value> {
     let identity = |item: &Value| match elements {
         Elements::Atomic => None,
         Elements::Set => Some(item.clone()),
@@ -165,14 +165,14 @@ fn in_order(list: Vec<Value>, wished: &[Value], before: &[Value], elements: &Ele
         }
         places
     };
-    let (wished, before) = (places_of(wished), places_of(before));
+    let (desired, before) = (places_of(desired), places_of(before));
     let placed = list.into_iter().map(|item| {
         let identity = identity(&item);
         let place_in = |places: &HashMap<Value, usize>| places.get(identity.as_ref()?).copied();
-        (place_in(&wished), place_in(&before), item)
+        (place_in(&desired), place_in(&before), item)
     });
-    let (mut named, servers): (Vec<_>, Vec<_>) = placed.partition(|(wished, ..)| wished.is_some());
-    named.sort_by_key(|(wished, ..)| *wished);
+    let (mut named, servers): (Vec<_>, Vec<_>) = placed.partition(|(desired, ..)| desired.is_some());
+    named.sort_by_key(|(desired, ..)| *desired);
     let mut ordered = Vec::with_capacity(named.len() + servers.len());
     let (mut named, mut servers) = (named.into_iter().peekable(), servers.into_iter().peekable());
     loop {

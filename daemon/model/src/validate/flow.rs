@@ -7,7 +7,7 @@ use serde_json::Value;
 /// The one schema and the one level that hold nobody up have this name.
 const EXEMPT: &str = "exempt";
 const LOWEST_PRECEDENCE: i64 = 10_000;
-const MOST_QUEUES: i64 = 10_000_000;
+const MAX_QUEUES: i64 = 10_000_000;
 
 pub fn schema(object: &Value, problems: &mut Problems) {
     let at = "spec.matchingPrecedence";
@@ -133,8 +133,8 @@ fn limited(object: &Value, problems: &mut Problems) {
             problems.invalid(&format!("{at}.queuing.{field}"), &number(field).into(), "must be positive");
         }
     }
-    if queues > MOST_QUEUES {
-        let why = format!("must not be greater than {MOST_QUEUES}");
+    if queues > MAX_QUEUES {
+        let why = format!("must not be greater than {MAX_QUEUES}");
         problems.invalid(&format!("{at}.queuing.queues"), &queues.into(), &why);
     }
     if hand > queues {

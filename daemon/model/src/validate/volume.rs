@@ -11,7 +11,7 @@ pub(super) type Volumes<'a> = BTreeSet<&'a str>;
 const HOST_PATH_TYPES: &[&str] =
     &["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
 /// Permissions of a file that nobody may execute as somebody else.
-const MOST_MODE: i64 = 0o777;
+const MAX_MODE: i64 = 0o777;
 
 /// Checks the volumes and returns their names, for the mounts.
 pub(super) fn check<'a>(field: &str, spec: &'a Value, problems: &mut Problems) -> Volumes<'a> {
@@ -169,7 +169,7 @@ fn account_token(field: &str, token: &Value, problems: &mut Problems) {
 }
 
 fn mode(field: &str, mode: Option<&Value>, problems: &mut Problems) {
-    let mode = mode.filter(|mode| mode.as_i64().is_some_and(|mode| !(0..=MOST_MODE).contains(&mode)));
+    let mode = mode.filter(|mode| mode.as_i64().is_some_and(|mode| !(0..=MAX_MODE).contains(&mode)));
     if let Some(mode) = mode {
         problems.invalid(field, mode, "must be a number between 0 and 0777 (octal), both inclusive");
     }

@@ -27,15 +27,15 @@ impl Daemon {
         suspend: Suspend,
         report: &impl Fn(Milestone),
     ) -> AfterSuspend {
-        let can_hand_over = || self.flock.can_hand_over(self.options.name.as_str());
-        let has_quorum = self.flock.status.borrow().quorum;
+        let can_hand_over = || self.consensus.can_hand_over(self.options.name.as_str());
+        let has_quorum = self.consensus.status.borrow().quorum;
         let leaves = has_quorum && can_hand_over();
         report(Milestone::Step("the machine is suspending: freezing pods".into()));
         let leaving = async {
             if leaves {
                 self.announce(Departure::SwitchOff);
             }
-            while leaves && self.flock.counts_toward_quorum() && can_hand_over() {
+            while leaves && self.consensus.counts_toward_quorum() && can_hand_over() {
                 sleep(POLL_EVERY).await;
             }
         };

@@ -67,24 +67,25 @@ impl Endpoint {
         workloads: &Workloads,
     ) -> anyhow::Result<Server> {
         let Self { listener, address, certificate } = self;
-        let Cluster { view, flock, .. } = cluster;
+        let Cluster { view, consensus, .. } = cluster;
         let data_dir = &setup.options.data_dir;
         let state = ApiState {
             view: view.clone(),
             kinds: gaggle_model::kinds::Kinds::new(view.clone()),
-            propose: Arc::new(MarkUsed::new(flock.propose.clone(), data_dir)),
+            propose: Arc::new(MarkUsed::new(consensus.propose.clone(), data_dir)),
             documents: Arc::new(cluster.start_documents()),
             images: Arc::new(workloads.agent.clone()),
             usages: workloads.pods.clone(),
             pods: workloads.storage.logs.clone(),
             tokens: cluster.tokens.clone(),
             node: setup.node(),
-            quorum: lasting_quorum(flock.status.clone()),
+            quorum: lasting_quorum(consensus.status.clone()),
         };
         let (leave_sender, leave) = mpsc::channel(1);
         let own = own_routes(setup, cluster, workloads, address, leave_sender);
-        let status = flock.status.clone();
-        let majority = gaggle_api::MajorityConnected(derived(flock.status.clone(), |status| status.gathered));
+        let status = consensus.status.clone();
+        let majority =
+            gaggle_api::MajorityConnected(derived(consensus.status.clone(), |status| status.gathered));
         let leaving = CancellationToken::new();
         let router =
             gaggle_api::router(state.clone(), own, move |page| control::measure(&status.borrow(), page))
@@ -92,14 +93,17 @@ impl Endpoint {
                 .layer(axum::middleware::from_fn_with_state(leaving.clone(), control::refuse_writes));
         tokio::task::spawn_blocking(gaggle_model::schema::warm);
 
-        let autoscalers =
-            gaggle_api::autoscale::autoscale_forever(state.clone(), flock.lead.clone(), flock.paused.clone());
+        let autoscalers = gaggle_api::autoscale::autoscale_forever(
+            state.clone(),
+            consensus.lead.clone(),
+            consensus.paused.clone(),
+        );
         tasks::spawn_forever("autoscalers", autoscalers);
         let stop = CancellationToken::new();
         let router = workflows::start(
             state,
             router,
-            flock.lead.clone(),
+            consensus.lead.clone(),
             workloads.network.network.as_ref().map(gaggle_network::Network::pods),
             setup.options.workflow_loopback,
             ((!setup.options.is_private).then_some(address.ip()), certificate.tls_config()),
@@ -138,17 +142,17 @@ fn own_routes(
     api: SocketAddr,
     leave: mpsc::Sender<LeaveRequest>,
 ) -> Router {
-    let Cluster { transport, data_port, membership, view, flock, .. } = cluster;
+    let Cluster { transport, data_port, membership, view, consensus, .. } = cluster;
     let state = ControlState {
         cluster: setup.key.cluster_id(),
         node: setup.node(),
-        flock: flock.status.clone(),
+        consensus: consensus.status.clone(),
         members: membership.members(),
         view: view.clone(),
         agent: workloads.agent.clone(),
-        propose: flock.propose.clone(),
+        propose: consensus.propose.clone(),
         leave,
-        recover: flock.clone(),
+        recover: consensus.clone(),
     };
     let tcp_ports = firewall::tcp_ports(setup.options.listen, data_port.port(), api);
     let problems = vec![

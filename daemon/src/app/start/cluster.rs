@@ -4,7 +4,7 @@ use super::Setup;
 
 use crate::app::watches::{derived, runner_inputs};
 use crate::app::{Milestone, notes, progress, revocations, workflows};
-use crate::flock::{self, Flock, FlockConfig, FlockDocuments, Threads};
+use crate::consensus::{self, Consensus, ConsensusConfig, OfflineDocuments, Threads};
 use crate::invitation::Host;
 use crate::rekey::notices::Notices;
 use crate::rekey::{Rekey, set_aside, watch_other_keys};
@@ -31,7 +31,7 @@ pub struct Cluster {
     pub membership: Membership,
     pub intent: Intent,
     pub view: View,
-    pub flock: Flock,
+    pub consensus: Consensus,
     pub tokens: Arc<TokenKeeper>,
     pub rekey: Rekey,
     pub key_problems: watch::Receiver<Vec<String>>,
@@ -59,7 +59,7 @@ impl Cluster {
         let intent = open_documents(setup, &transport)?;
         let view = View::default();
         let (events, waiting_events) = mpsc::channel(EVENTS_WAITING);
-        let config = FlockConfig {
+        let config = ConsensusConfig {
             raft: dir.path("raft"),
             view: dir.path("view"),
             word: dir.path("word"),
@@ -68,7 +68,7 @@ impl Cluster {
             voters: options.voters.0,
             notes: events.clone(),
         };
-        let flock = Flock::start(
+        let consensus = Consensus::start(
             threads.runtimes.clone(),
             config,
             transport.clone(),
@@ -76,8 +76,8 @@ impl Cluster {
             view.clone(),
             intent.clone(),
         );
-        let flock = threads.runtimes.consensus.spawn(supervised("consensus start", flock));
-        let flock = progress::while_loading(flock, report).await??;
+        let consensus = threads.runtimes.consensus.spawn(supervised("consensus start", consensus));
+        let consensus = progress::while_loading(consensus, report).await??;
 
         let revoked = Revocations::default();
         // Before the first request, so that a revocation holds over a restart, with or without quorum.
@@ -92,12 +92,12 @@ impl Cluster {
         let rekey = Rekey::start(options.data_dir.clone(), transport.clone());
         let (problems, key_problems) = watch::channel(Vec::new());
         let named = options.peers.iter().map(ToString::to_string).collect();
-        spawn("other keys", watch_other_keys(rekey.clone(), named, flock.status.clone(), problems));
+        spawn("other keys", watch_other_keys(rekey.clone(), named, consensus.status.clone(), problems));
         let (listed, set_aside) = watch::channel(Vec::new());
         let state = (view.clone(), intent.clone());
         spawn(
             "set-aside writes",
-            set_aside::list(options.data_dir.clone(), state, flock.status.clone(), listed),
+            set_aside::list(options.data_dir.clone(), state, consensus.status.clone(), listed),
         );
         let cluster = Self {
             threads,
@@ -106,7 +106,7 @@ impl Cluster {
             membership,
             intent,
             view,
-            flock,
+            consensus,
             tokens,
             rekey,
             key_problems,
@@ -117,24 +117,27 @@ impl Cluster {
     }
 
     /// Starts the replication of documents, and returns the API's access to them.
-    pub fn start_documents(&self) -> FlockDocuments {
-        let Self { transport, intent, view, flock, .. } = self;
-        let (keeper, exchange) = flock::exchange(transport.clone(), intent.clone());
+    pub fn start_documents(&self) -> OfflineDocuments {
+        let Self { transport, intent, view, consensus, .. } = self;
+        let (keeper, exchange) = consensus::exchange(transport.clone(), intent.clone());
         let hurry = Arc::new(Notify::new());
         spawn_forever("document exchange", exchange);
-        spawn_forever("document updates", flock::apply_forever(view.clone(), intent.clone(), hurry.clone()));
-        spawn_forever("document compaction", flock::compact_forever(intent.clone()));
-        spawn_forever("document rewriting", flock::rewrite_forever(intent.clone()));
-        let quorum = derived(flock.status.clone(), |status| status.quorum);
-        FlockDocuments::new(intent.clone(), keeper, view.clone(), quorum, hurry)
+        spawn_forever(
+            "document updates",
+            consensus::apply_forever(view.clone(), intent.clone(), hurry.clone()),
+        );
+        spawn_forever("document compaction", consensus::compact_forever(intent.clone()));
+        spawn_forever("document rewriting", consensus::rewrite_forever(intent.clone()));
+        let quorum = derived(consensus.status.clone(), |status| status.quorum);
+        OfflineDocuments::new(intent.clone(), keeper, view.clone(), quorum, hurry)
     }
 
     pub fn spawn_tasks(&self, setup: &Setup<'_>, authority_pem: Arc<str>, events: mpsc::Receiver<Note>) {
-        let Self { transport, membership, intent, view, flock, .. } = self;
-        let Flock { propose, status, lead, paused, .. } = flock;
+        let Self { transport, membership, intent, view, consensus, .. } = self;
+        let Consensus { propose, status, lead, paused, .. } = consensus;
         spawn_forever(
             "evicted peers",
-            flock::refuse_forever(view.clone(), transport.clone(), status.clone()),
+            consensus::refuse_forever(view.clone(), transport.clone(), status.clone()),
         );
         if let Some(invitees) = transport.take_invitees() {
             let host = Host {
@@ -142,27 +145,40 @@ impl Cluster {
                 kind: setup.options.kind,
                 data_dir: setup.options.data_dir.clone(),
                 view: view.clone(),
-                flock: flock.clone(),
+                consensus: consensus.clone(),
                 counting: Default::default(),
             };
             spawn("invitations", host.serve(invitees));
         }
         let record = (setup.node(), setup.dir.path("evicted.json"));
-        let evictions =
-            flock::bring_forever(view.clone(), propose.clone(), membership.members(), status.clone(), record);
+        let evictions = consensus::bring_forever(
+            view.clone(),
+            propose.clone(),
+            membership.members(),
+            status.clone(),
+            record,
+        );
         spawn_forever("eviction records", evictions);
-        let adopt =
-            flock::adopt_forever(view.clone(), intent.clone(), propose.clone(), lead.clone(), paused.clone());
+        let adopt = consensus::adopt_forever(
+            view.clone(),
+            intent.clone(),
+            propose.clone(),
+            lead.clone(),
+            paused.clone(),
+        );
         spawn_forever("offline writes", adopt);
-        let restate = flock::restate_forever(view.clone(), intent.clone(), propose.clone(), lead.clone());
+        let restate = consensus::restate_forever(view.clone(), intent.clone(), propose.clone(), lead.clone());
         spawn_forever("history of Secrets", restate);
         spawn_forever(
             "cluster events",
             notes::store_forever(view.clone(), propose.clone(), events, setup.node()),
         );
 
-        let inputs =
-            runner_inputs(flock, membership, Settings { authority_pem, signer: Some(self.tokens.clone()) });
+        let inputs = runner_inputs(
+            consensus,
+            membership,
+            Settings { authority_pem, signer: Some(self.tokens.clone()) },
+        );
         let more = || workflows::controllers().into_iter().chain(gaggle_network::controllers()).collect();
         spawn_forever(
             "controllers",

@@ -62,7 +62,7 @@ impl Daemon {
         workloads.spawn_tasks(&setup, &cluster);
         let tending = super::janitor::tend_forever(
             cluster.view.clone(),
-            cluster.flock.clone(),
+            cluster.consensus.clone(),
             options.data_dir.clone(),
             api.stop.clone(),
         );
@@ -91,7 +91,7 @@ impl Daemon {
             membership: cluster.membership,
             view: cluster.view,
             intent: cluster.intent,
-            flock: cluster.flock,
+            consensus: cluster.consensus,
             rekey: cluster.rekey,
             key_problems: cluster.key_problems,
             agent: workloads.agent,

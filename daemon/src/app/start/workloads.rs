@@ -7,7 +7,7 @@ use crate::app::watches::derived;
 use crate::app::{Milestone, network, notes, sharing, sleep, storage};
 use crate::control;
 use crate::guard::{Guard, agent_dir};
-use crate::remote::{self, ClusterImages, FlockPods};
+use crate::remote::{self, ClusterImages, ClusterPods};
 use axum::Router;
 use gaggle_agent::engine::{Caps, Processes};
 use gaggle_agent::{Agent, AgentConfig, ApiPlace};
@@ -20,7 +20,7 @@ pub struct Workloads {
     pub storage: storage::Service,
     pub agent: Agent,
     pub images: ClusterImages,
-    pub pods: Arc<FlockPods>,
+    pub pods: Arc<ClusterPods>,
     pub availability: watch::Receiver<sharing::Availability>,
     /// For volumes, artifacts, pausing and usage.
     pub routes: Router,
@@ -34,7 +34,7 @@ impl Workloads {
         guard: &Guard,
     ) -> anyhow::Result<Self> {
         let Setup { options, dir, .. } = *setup;
-        let Cluster { transport, data_port, membership, view, flock, events, .. } = cluster;
+        let Cluster { transport, data_port, membership, view, consensus, events, .. } = cluster;
         let node = setup.node();
         let peer = transport.local().to_string();
 
@@ -49,8 +49,8 @@ impl Workloads {
             let problems = network.problems.borrow().clone();
             problems.into_iter().for_each(|problem| (setup.report)(Milestone::Problem(problem)));
         }
-        let nodes = storage::Nodes::new(view, membership, flock, data_port);
-        let (store, mounts) = storage::start(nodes, flock, (&node, &peer), dir, events.clone())?;
+        let nodes = storage::Nodes::new(view, membership, consensus, data_port);
+        let (store, mounts) = storage::start(nodes, consensus, (&node, &peer), dir, events.clone())?;
 
         let images = ClusterImages {
             transport: transport.clone(),
@@ -60,9 +60,9 @@ impl Workloads {
         let pause = control::pause::PauseState::load(node.clone(), dir.path("pause.json"));
         let dependencies = gaggle_agent::Dependencies {
             view: view.clone(),
-            current: derived(flock.status.clone(), |status| status.current),
-            heard: guard.pass_on(flock.led.clone()).await,
-            propose: flock.propose_for_agent(),
+            current: derived(consensus.status.clone(), |status| status.current),
+            heard: guard.pass_on(consensus.led.clone()).await,
+            propose: consensus.propose_for_agent(),
             peers: Arc::new(images.clone()),
             tokens: cluster.tokens.clone(),
             storage: Some(mounts.clone()),
@@ -75,7 +75,7 @@ impl Workloads {
         let availability = sharing::watch(policy, pause.pause.subscribe(), agent.clone()).await;
         images.serve(agent.clone())?;
 
-        let pods = Arc::new(FlockPods {
+        let pods = Arc::new(ClusterPods {
             node,
             agent: agent.clone(),
             transport: transport.clone(),
@@ -90,7 +90,7 @@ impl Workloads {
     }
 
     pub fn spawn_tasks(&self, setup: &Setup<'_>, cluster: &Cluster) {
-        let Cluster { transport, view, flock, .. } = cluster;
+        let Cluster { transport, view, consensus, .. } = cluster;
         let agent = &self.agent;
         spawn_forever("log server", remote::serve_logs(transport.clone(), agent.clone()));
         spawn_forever("stream server", remote::serve_streams(transport.clone(), agent.clone()));
@@ -100,12 +100,12 @@ impl Workloads {
         let store = self.storage.store.clone();
         spawn_forever(
             "waking for data",
-            sleep::wake_for_data_forever(view.clone(), flock.clone(), store, setup.node()),
+            sleep::wake_for_data_forever(view.clone(), consensus.clone(), store, setup.node()),
         );
         if let Some(events) = agent.take_notes() {
             spawn_forever(
                 "pod events",
-                notes::store_forever(view.clone(), flock.propose.clone(), events, setup.node()),
+                notes::store_forever(view.clone(), consensus.propose.clone(), events, setup.node()),
             );
         }
     }

@@ -3,7 +3,7 @@
 use super::directory::Directory;
 use crate::app::{self, Milestone};
 use crate::cli::doctor;
-use crate::node::options::{DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, UpOptions, Voters, WeakPhrase};
+use crate::node::options::{DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, UpOptions, Voters, WeakPassphrase};
 use anyhow::{Context, Result, anyhow};
 use gaggle_client_base::Place;
 use gaggle_map::Runs;
@@ -54,7 +54,7 @@ async fn serve(path: &Path) -> Result<()> {
     let announce = ready.clone();
     let report = move |milestone| match milestone {
         // No other node ever joins.
-        Milestone::MadePhrase { .. } | Milestone::Stopped => {}
+        Milestone::MadePassphrase { .. } | Milestone::Stopped => {}
         Milestone::Ready { .. } => announce.notify_one(),
         Milestone::Step(line) | Milestone::Leaving(line) => tracing::info!("{line}"),
         Milestone::Problem(line) => {
@@ -72,8 +72,8 @@ fn options(path: &Path) -> Result<UpOptions> {
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let docker = std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty());
     Ok(UpOptions {
-        phrase: None,
-        weak_phrase: WeakPhrase::Refuse,
+        passphrase: None,
+        weak_passphrase: WeakPassphrase::Refuse,
         name: NAME.parse()?,
         data_dir: path.into(),
         docker_host: docker.as_deref().unwrap_or(DEFAULT_DOCKER_HOST).parse().context("DOCKER_HOST")?,

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use axum::http::Method;
 use gaggle_client_base::connection::{Connection, JSON, RequestError};
 use gaggle_client_base::failure::Usage;
-use gaggle_gossip::identity::{ClusterKey, Phrase, Strength, spellings};
+use gaggle_gossip::identity::{ClusterKey, Passphrase, Strength, spellings};
 use recipients::{Guests, Status};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -57,8 +57,8 @@ pub async fn run(place: &Place, args: RekeyArgs) -> Result<()> {
     let connection = Connection::open(place).await?;
     let current = peek_key(dir).context("cannot read this node's cluster key: run this as root")?;
     let chosen = args.new_passphrase_file.as_ref().map(read_passphrase).transpose()?;
-    let phrase = chosen.clone().unwrap_or_else(Phrase::generate);
-    let key = ClusterKey::stretch(&phrase)?;
+    let passphrase = chosen.clone().unwrap_or_else(Passphrase::generate);
+    let key = ClusterKey::stretch(&passphrase)?;
 
     if let Some(earlier) = Plan::read(dir)? {
         let taken = keys::committed(dir)?.unwrap_or_else(|| current.clone());
@@ -97,7 +97,7 @@ pub async fn run(place: &Place, args: RekeyArgs) -> Result<()> {
         return Err(error.into());
     }
     if chosen.is_none() {
-        say(&format!("The new passphrase is stored nowhere. Save it now:\n\n  {}\n", phrase.as_str()));
+        say(&format!("The new passphrase is stored nowhere. Save it now:\n\n  {}\n", passphrase.as_str()));
     }
     match connection.write(Method::POST, COMMIT_PATH, JSON, &Value::Null).await {
         // The daemon may restart before its answer is out.
@@ -106,8 +106,8 @@ pub async fn run(place: &Place, args: RekeyArgs) -> Result<()> {
     }
 }
 
-fn read_passphrase(file: &PathBuf) -> Result<Phrase> {
-    let typed = hand_over::read_phrase_file(file)?;
+fn read_passphrase(file: &PathBuf) -> Result<Passphrase> {
+    let typed = hand_over::read_passphrase_file(file)?;
     Ok(spellings(typed.expose(), Strength::Checked)?.swap_remove(0))
 }
 

@@ -4,13 +4,13 @@
 //! and what to write instead. This module must never know clap, the network or the cluster's state.
 
 mod address;
-mod flock;
+mod cluster;
 mod quantity;
 #[cfg(test)]
 mod tests;
 
 pub use address::{DEFAULT_PEER_PORT, PeerAddress, parse_api_listen, parse_listen};
-pub use flock::{Autonomy, MOST_VOTERS, Voters};
+pub use cluster::{Autonomy, MAX_VOTERS, Voters};
 pub use gaggle_base::paths::{DEFAULT_API_PORT, ROOT_DATA_DIR, admin_kubeconfig};
 pub use quantity::{CpuMillis, MemoryBytes};
 
@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 /// A passphrase longer than this is a mistaken file, not a phrase.
-pub const MAX_PHRASE_BYTES: usize = 1024;
+pub const MAX_PASSPHRASE_BYTES: usize = 1024;
 /// Where Docker listens unless told otherwise.
 pub const DEFAULT_DOCKER_HOST: &str = "unix:///var/run/docker.sock";
 /// What Kubernetes offers per node unless told otherwise.
@@ -32,11 +32,11 @@ pub const DEFAULT_MAX_PODS: u32 = 110;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
     #[error("the passphrase is empty: give at least five words, or leave it out and gaggle makes one")]
-    EmptyPhrase,
-    #[error("the passphrase has {0} bytes, more than {MAX_PHRASE_BYTES}: is it the wrong file?")]
-    LongPhrase(usize),
+    EmptyPassphrase,
+    #[error("the passphrase has {0} bytes, more than {MAX_PASSPHRASE_BYTES}: is it the wrong file?")]
+    LongPassphrase(usize),
     #[error("the passphrase contains a control character: use plain words in one line")]
-    UnprintablePhrase,
+    UnprintablePassphrase,
     #[error(
         "{0:?} cannot name a node: use lower-case letters, digits, '-' and '.', beginning and ending with \
              a letter or digit, at most 253 characters"
@@ -77,22 +77,22 @@ pub enum OptionError {
 
 /// The cluster's passphrase. It never shows in `Debug`, so that no log can contain it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Phrase(String);
+pub struct Passphrase(String);
 
-impl Phrase {
+impl Passphrase {
     /// Takes a phrase as it was typed or read: white space around it is no part of it.
     pub fn new(text: &str) -> Result<Self, OptionError> {
         let text = text.trim();
         if text.is_empty() {
-            return Err(OptionError::EmptyPhrase);
+            return Err(OptionError::EmptyPassphrase);
         }
-        if text.len() > MAX_PHRASE_BYTES {
-            return Err(OptionError::LongPhrase(text.len()));
+        if text.len() > MAX_PASSPHRASE_BYTES {
+            return Err(OptionError::LongPassphrase(text.len()));
         }
         if text.chars().any(char::is_control) {
             // A generated passphrase may have been wrapped on its way.
             let generated = gaggle_gossip::identity::as_generated(text);
-            return generated.map(|text| Self(text.to_string())).ok_or(OptionError::UnprintablePhrase);
+            return generated.map(|text| Self(text.to_string())).ok_or(OptionError::UnprintablePassphrase);
         }
         Ok(Self(text.to_owned()))
     }
@@ -103,7 +103,7 @@ impl Phrase {
     }
 }
 
-impl fmt::Debug for Phrase {
+impl fmt::Debug for Passphrase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Phrase(…)")
     }
@@ -111,7 +111,7 @@ impl fmt::Debug for Phrase {
 
 /// What to do with a phrase that can be guessed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum WeakPhrase {
+pub enum WeakPassphrase {
     #[default]
     Refuse,
     /// `--force-weak-passphrase`: for trials on one's own machine.
@@ -289,8 +289,8 @@ pub enum NodeKind {
 #[derive(Clone, Debug)]
 pub struct UpOptions {
     /// `None`: rejoin the cluster that the data directory remembers, or make a phrase and found one.
-    pub phrase: Option<Phrase>,
-    pub weak_phrase: WeakPhrase,
+    pub passphrase: Option<Passphrase>,
+    pub weak_passphrase: WeakPassphrase,
     pub name: NodeName,
     /// Absolute.
     pub data_dir: PathBuf,

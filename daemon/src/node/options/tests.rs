@@ -3,13 +3,13 @@ use proptest::prelude::*;
 use std::path::Path;
 
 #[test]
-fn a_phrase_is_trimmed_bounded_and_never_shown() {
-    let phrase = Phrase::new("  correct horse battery staple lamp\n").unwrap();
-    assert_eq!(phrase.expose(), "correct horse battery staple lamp");
-    assert!(!format!("{phrase:?}").contains("horse"));
-    assert_eq!(Phrase::new(" \n"), Err(OptionError::EmptyPhrase));
-    assert_eq!(Phrase::new(&"a".repeat(2000)), Err(OptionError::LongPhrase(2000)));
-    assert_eq!(Phrase::new("two\nlines"), Err(OptionError::UnprintablePhrase));
+fn a_passphrase_is_trimmed_bounded_and_never_shown() {
+    let passphrase = Passphrase::new("  correct horse battery staple lamp\n").unwrap();
+    assert_eq!(passphrase.expose(), "correct horse battery staple lamp");
+    assert!(!format!("{passphrase:?}").contains("horse"));
+    assert_eq!(Passphrase::new(" \n"), Err(OptionError::EmptyPassphrase));
+    assert_eq!(Passphrase::new(&"a".repeat(2000)), Err(OptionError::LongPassphrase(2000)));
+    assert_eq!(Passphrase::new("two\nlines"), Err(OptionError::UnprintablePassphrase));
 }
 
 #[test]

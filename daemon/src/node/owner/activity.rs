@@ -14,7 +14,7 @@ const LASTS: Duration = Duration::from_secs(120);
 /// at takes less, and so does a daemon that was started from a shell.
 const BUSY: f64 = 0.2;
 /// Terminals that are looked at.
-const MOST_TERMINALS: usize = 256;
+const MAX_TERMINALS: usize = 256;
 
 /// What the last looks saw.
 #[derive(Debug, Default)]
@@ -61,7 +61,7 @@ fn terminal_idle(devices: &Path, wall: SystemTime) -> Option<Duration> {
     let consoles = entries(devices).filter(|path| is_numbered(path, "tty"));
     let logins = entries(&devices.join("pts")).filter(|path| is_numbered(path, ""));
     let typed =
-        consoles.chain(logins).take(MOST_TERMINALS).filter_map(|path| path.metadata().ok()?.accessed().ok());
+        consoles.chain(logins).take(MAX_TERMINALS).filter_map(|path| path.metadata().ok()?.accessed().ok());
     // A time in the future is a clock that was put back: nothing is known.
     typed.filter_map(|typed| wall.duration_since(typed).ok()).min()
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 /// More entries than any machine has.
-const MOST_SUPPLIES: usize = 64;
+const MAX_SUPPLIES: usize = 64;
 
 /// `None` when the machine has no battery, or no such directory.
 ///
@@ -11,7 +11,7 @@ const MOST_SUPPLIES: usize = 64;
 /// discharged while the mains are connected (a weak charger under load) will end as well, but not today.
 pub(super) fn on_battery(root: &Path) -> Option<bool> {
     let (mut battery, mut discharging, mut mains) = (false, false, false);
-    for entry in std::fs::read_dir(root).ok()?.flatten().take(MOST_SUPPLIES) {
+    for entry in std::fs::read_dir(root).ok()?.flatten().take(MAX_SUPPLIES) {
         let read = |name: &str| std::fs::read_to_string(entry.path().join(name)).unwrap_or_default();
         match read("type").trim() {
             "Battery" if read("scope").trim() != "Device" => {

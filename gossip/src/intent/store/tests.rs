@@ -2,8 +2,8 @@
 
 use crate::intent::held::Held;
 use crate::intent::samples::{deployment, with};
-use crate::intent::state::{BURIAL_KEPT_MS, BURY_AFTER_MS};
 use crate::intent::state::{Standing, State};
+use crate::intent::state::{TOMBSTONE_AFTER_MS, TOMBSTONE_KEPT_MS};
 use crate::intent::store::{Store, Summary};
 use crate::intent::{Intent, IntentError, KubernetesLists, Noted, PrepareError, StoreError, Want, now_ms};
 use serde_json::{Value, json};
@@ -93,7 +93,7 @@ async fn what_was_deleted_elsewhere_is_made_anew_after_that_and_nothing_else_is_
     set(&there, KEY, None).await;
     let ended = Noted { heads: there.heads(KEY).unwrap(), gone: true };
     let again = there.prepare_on(KEY, Some(&deployment()), Some(&ended)).await.unwrap();
-    assert_eq!((again.base, there.is_buried(KEY)), (Some(ended.heads), false));
+    assert_eq!((again.base, there.is_tombstoned(KEY)), (Some(ended.heads), false));
 }
 
 #[tokio::test]
@@ -123,7 +123,7 @@ async fn one_bad_change_does_not_hold_up_the_others_and_all_ring_once() {
 }
 
 #[tokio::test]
-async fn the_dead_are_buried_and_then_forgotten() {
+async fn the_dead_are_tombstoned_and_then_forgotten() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("intent.redb");
     let intent = open(&path).unwrap();
@@ -131,13 +131,13 @@ async fn the_dead_are_buried_and_then_forgotten() {
     set(&intent, KEY, Some(&deployment())).await;
     set(&intent, KEY, None).await;
     assert_eq!(intent.compact(now_ms()).await.unwrap(), 0);
-    assert_eq!(intent.compact(now_ms() + BURY_AFTER_MS).await.unwrap(), 1);
+    assert_eq!(intent.compact(now_ms() + TOMBSTONE_AFTER_MS).await.unwrap(), 1);
     assert!(intent.is_deleted(KEY));
     drop(intent);
     let intent = open(&path).unwrap();
     assert!(intent.is_deleted(KEY));
     assert_eq!(intent.heads(KEY), Some(vec![]));
-    assert_eq!(intent.compact(now_ms() + BURIAL_KEPT_MS).await.unwrap(), 1);
+    assert_eq!(intent.compact(now_ms() + TOMBSTONE_KEPT_MS).await.unwrap(), 1);
     assert!(!intent.is_deleted(KEY));
     assert_eq!(intent.keys(), ["live"]);
 }
@@ -243,14 +243,14 @@ fn what_is_written_is_read_from_then_on() {
     let held = Held::new(store, summaries);
     let write = |at_ms: u64| {
         let next = |key: usize| {
-            let standing = Standing::Buried { at_ms };
+            let standing = Standing::Tombstoned { at_ms };
             let summary = Summary { incarnation: 1, heads: vec![], standing, saved_bytes: 0 };
-            (key.to_string(), Some((Arc::new(State::Buried { incarnation: 1, at_ms }), summary)))
+            (key.to_string(), Some((Arc::new(State::Tombstoned { incarnation: 1, at_ms }), summary)))
         };
         held.write((0..KEYS).map(next).collect()).unwrap();
     };
     let read = |key: usize| match held.state(&key.to_string()).unwrap().as_deref() {
-        Some(State::Buried { at_ms, .. }) => *at_ms,
+        Some(State::Tombstoned { at_ms, .. }) => *at_ms,
         state => panic!("{state:?}"),
     };
     write(0);

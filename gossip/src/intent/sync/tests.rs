@@ -154,7 +154,7 @@ async fn three_nodes_with_a_lossy_network_come_to_hold_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn objects_of_megabytes_and_burials_arrive_too() {
+async fn objects_of_megabytes_and_tombstones_arrive_too() {
     let bench = Bench::new(&["a", "b"], false);
     for n in 0..3 {
         let object = json!({"data": {"big": format!("{n}").repeat(2 << 20)}});

@@ -3,7 +3,9 @@
 use super::*;
 use crate::intent::document::MAX_PENDING;
 use crate::intent::frame::Body;
-use crate::intent::state::{Ageing, BURIAL_COUNTS_MS, BURIAL_KEPT_MS, BURY_AFTER_MS, Standing, ageing};
+use crate::intent::state::{
+    Ageing, Standing, TOMBSTONE_AFTER_MS, TOMBSTONE_COUNTS_MS, TOMBSTONE_KEPT_MS, ageing,
+};
 
 #[test]
 fn delete_wins_over_a_concurrent_edit() {
@@ -198,30 +200,30 @@ fn what_is_not_intent_never_enters() {
 }
 
 #[test]
-fn a_deleted_object_is_buried_and_stays_so_until_everybody_forgot() {
+fn a_deleted_object_is_tombstoned_and_stays_so_until_everybody_forgot() {
     let (mut left, mut right) = apart(&deployment());
     left.delete();
     let standing = left.state.as_ref().unwrap().standing();
-    assert_eq!(ageing(standing, BURY_AFTER_MS - 1), Ageing::Stays);
-    assert_eq!(ageing(standing, BURY_AFTER_MS), Ageing::Bury { at_ms: 0 });
-    let burial = Frame { incarnation: 1, body: Body::Burial { at_ms: 0 } }.encode();
-    left.take(&burial);
+    assert_eq!(ageing(standing, TOMBSTONE_AFTER_MS - 1), Ageing::Stays);
+    assert_eq!(ageing(standing, TOMBSTONE_AFTER_MS), Ageing::Tombstone { at_ms: 0 });
+    let retirement = Frame { incarnation: 1, body: Body::Retirement { at_ms: 0 } }.encode();
+    left.take(&retirement);
     let late = right.set(&with(&deployment(), "/spec/replicas", json!(9)));
     left.take(&late);
     assert_eq!(left.value(), None, "a copy from before the deletion does not come back");
-    right.take(&burial);
+    right.take(&retirement);
     assert_eq!((left.identity(), right.value()), (right.identity(), None));
     let created = left.clone().set(&deployment());
     right.take(&created);
     assert_eq!((right.identity().unwrap().0, right.value()), (2, Some(deployment())));
 
-    let forgotten = Side { now_ms: BURIAL_COUNTS_MS, ..Side::named("new") }.set(&deployment());
-    left.now_ms = BURIAL_COUNTS_MS;
+    let forgotten = Side { now_ms: TOMBSTONE_COUNTS_MS, ..Side::named("new") }.set(&deployment());
+    left.now_ms = TOMBSTONE_COUNTS_MS;
     left.take(&forgotten);
     assert_eq!(left.value(), Some(deployment()), "what another node forgot may be begun again");
-    let buried = Standing::Buried { at_ms: 0 };
-    assert_eq!(ageing(buried, BURIAL_KEPT_MS - 1), Ageing::Stays);
-    assert_eq!(ageing(buried, BURIAL_KEPT_MS), Ageing::Forget);
+    let tombstoned = Standing::Tombstoned { at_ms: 0 };
+    assert_eq!(ageing(tombstoned, TOMBSTONE_KEPT_MS - 1), Ageing::Stays);
+    assert_eq!(ageing(tombstoned, TOMBSTONE_KEPT_MS), Ageing::Forget);
 }
 
 #[test]

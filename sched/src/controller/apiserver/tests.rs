@@ -72,7 +72,7 @@ fn the_desktops_that_are_ready_are_listed_at_the_port_that_most_of_them_have() {
 }
 
 #[test]
-fn a_large_flock_is_not_listed_as_a_whole() {
+fn a_large_cluster_is_not_listed_as_a_whole() {
     let mut world = World::with_nodes(3, LISTED + 20);
     world.run();
     assert_eq!(listed(&world).len(), LISTED);

@@ -4,9 +4,9 @@
 //! CronJob's revision: no time happens twice. Times that passed while nobody led are not made up for, but the last one
 //! is, if it is not too late for it.
 
-mod birth;
+mod creation;
 
-use super::birth::{FORBIDDEN_WAIT, charged};
+use super::creation::{FORBIDDEN_WAIT, charged};
 use super::deletion::{self, Grace};
 use super::instant::seconds;
 use super::loaded::{Loaded, set, to_json};
@@ -60,7 +60,7 @@ impl Controller for CronJobController {
         let Some(owner) = Loaded::<CronJob>::get(store, key) else { return Plan::default() };
         let Some(spec) = owner.spec.clone() else { return Plan::default() };
         let status = owner.status.clone().unwrap_or_default();
-        Work { store, owner: &owner, spec: &spec, now, status, birth: Vec::new(), plan: Plan::default() }
+        Work { store, owner: &owner, spec: &spec, now, status, creation: Vec::new(), plan: Plan::default() }
             .run()
     }
 }
@@ -91,7 +91,7 @@ struct Work<'a> {
     now: &'a Time,
     status: CronJobStatus,
     /// The Job to make, and what is charged for it.
-    birth: Vec<Write>,
+    creation: Vec<Write>,
     plan: Plan,
 }
 
@@ -109,9 +109,9 @@ impl Work<'_> {
             self.status.active = None;
         }
         let mut writes = Vec::new();
-        if self.owner.status.clone().unwrap_or_default() != self.status || !self.birth.is_empty() {
+        if self.owner.status.clone().unwrap_or_default() != self.status || !self.creation.is_empty() {
             writes.push(self.owner.edit(|value| set(value, &["status"], to_json(&self.status))));
-            writes.append(&mut self.birth);
+            writes.append(&mut self.creation);
         }
         self.plan.transaction(writes);
         self.plan
@@ -254,7 +254,7 @@ impl Work<'_> {
     }
 
     fn start(&mut self, schedule: &Schedule, due: Timestamp, jobs: &[Loaded<Job>]) {
-        let name = birth::name(&self.owner.key.name, due);
+        let name = creation::name(&self.owner.key.name, due);
         let active = self.status.active.clone().unwrap_or_default();
         if active.iter().any(|one| one.name.as_ref() == Some(&name)) {
             return;
@@ -290,9 +290,9 @@ impl Work<'_> {
             return;
         }
         let told = schedule.in_zone(due);
-        let job = birth::job(self.store, self.owner, &self.spec.job_template, due, told, self.now);
+        let job = creation::job(self.store, self.owner, &self.spec.job_template, due, told, self.now);
         match charged(self.store, &job) {
-            Ok(writes) => self.birth = writes,
+            Ok(writes) => self.creation = writes,
             // Not noted as done: it is made when it is allowed, if that is not too late.
             Err(why) => {
                 let message = format!("Error creating job: {why}");

@@ -4,10 +4,10 @@
 //! a roll-out that waited for each of them would end on Monday. Its pod stays bound to it, goes on when it comes back,
 //! and is counted and replaced then.
 
-mod birth;
+mod creation;
 mod rollout;
 
-use super::birth::Births;
+use super::creation::Creations;
 use super::deletion::{self, Grace};
 use super::history::{History, REVISION, hash_in};
 use super::instant::elapsed;
@@ -99,7 +99,7 @@ struct Work<'a> {
     history: History,
     /// Of the template as it is now.
     hash: String,
-    births: Births<'a>,
+    creations: Creations<'a>,
     plan: Plan,
 }
 
@@ -108,14 +108,14 @@ impl<'a> Work<'a> {
         let collisions = owner.status.as_ref().and_then(|status| status.collision_count);
         let history = History::of(store, owner, &spec.template, collisions, now);
         let hash = hash_in(&owner.key.name, &history.update).unwrap_or_default().to_owned();
-        let births = Births::new(store, &owner.key, NAME);
-        Self { store, owner, spec, now, history, hash, births, plan: Plan::default() }
+        let creations = Creations::new(store, &owner.key, NAME);
+        Self { store, owner, spec, now, history, hash, creations, plan: Plan::default() }
     }
 
     fn run(mut self) -> Plan {
         std::mem::take(&mut self.history.writes).into_iter().for_each(|write| self.plan.write(write));
-        if let Some(revision) = self.history.birth.take()
-            && !self.births.add_revision(&revision, &mut self.plan)
+        if let Some(revision) = self.history.creation.take()
+            && !self.creations.add_revision(&revision, &mut self.plan)
         {
             return self.plan;
         }
@@ -128,15 +128,15 @@ impl<'a> Work<'a> {
         if !pods::is_going(self.owner) {
             self.manage(&places);
             // Counted in the transaction that makes them: a plan of the same state cannot make them again.
-            status.current_number_scheduled += i32::try_from(self.births.pods()).unwrap_or(i32::MAX);
+            status.current_number_scheduled += i32::try_from(self.creations.pods()).unwrap_or(i32::MAX);
             // What was deleted a moment ago must not be taken for what is still to be replaced.
-            if self.plan.writes.len() == before && self.births.pods() == 0 {
+            if self.plan.writes.len() == before && self.creations.pods() == 0 {
                 self.roll(&places);
             }
         }
-        if self.owner.status.as_ref() != Some(&status) || !self.births.is_empty() {
+        if self.owner.status.as_ref() != Some(&status) || !self.creations.is_empty() {
             let mut writes = vec![self.owner.edit(|value| set(value, &["status"], to_json(&status)))];
-            writes.extend(self.births.into_writes());
+            writes.extend(self.creations.into_writes());
             self.plan.transaction(writes);
         }
         self.plan
@@ -158,11 +158,11 @@ impl<'a> Work<'a> {
         // What has ended and is on its way out holds up no successor.
         for pod in dependents.into_iter().filter(|pod| !(pods::is_finished(pod) && pods::is_terminating(pod)))
         {
-            let node = birth::target(&pod).unwrap_or_default().to_owned();
+            let node = creation::target(&pod).unwrap_or_default().to_owned();
             of_node.entry(node).or_default().push(pod);
         }
         let mut spec = self.spec.template.spec.clone().unwrap_or_default();
-        birth::tolerate(&mut spec);
+        creation::tolerate(&mut spec);
         let daemon = Daemon::new(Pod { spec: Some(spec), ..Pod::default() });
         let mut places = Vec::new();
         let mut refusal = None;
@@ -195,13 +195,13 @@ impl<'a> Work<'a> {
         // What is forbidden on one node is forbidden on all, but those that have a daemon are still set right.
         let mut allowed = true;
         for place in places {
-            if self.births.is_full() || self.births.pods() + self.plan.writes.len() >= BURST {
+            if self.creations.is_full() || self.creations.pods() + self.plan.writes.len() >= BURST {
                 self.plan.requeue(Duration::ZERO);
                 return;
             }
             match place.hosting {
                 Hosting::Wanted if place.pods.is_empty() => {
-                    allowed = allowed && self.give_birth(&place.node);
+                    allowed = allowed && self.create_pod(&place.node);
                 }
                 Hosting::Unwanted => place.pods.iter().for_each(|pod| self.delete(pod)),
                 Hosting::Wanted | Hosting::Kept => self.tidy(place),
@@ -254,11 +254,11 @@ impl<'a> Work<'a> {
     }
 
     /// Whether the namespace allows it.
-    fn give_birth(&mut self, node: &str) -> bool {
-        let ordinal = self.births.pods() as u64;
+    fn create_pod(&mut self, node: &str) -> bool {
+        let ordinal = self.creations.pods() as u64;
         let template = &self.spec.template;
-        let pod = birth::pod(self.store, self.owner, template, &self.hash, node, ordinal, self.now);
-        self.births.add(pod, &mut self.plan)
+        let pod = creation::pod(self.store, self.owner, template, &self.hash, node, ordinal, self.now);
+        self.creations.add(pod, &mut self.plan)
     }
 
     fn delete(&mut self, pod: &Loaded<Pod>) {

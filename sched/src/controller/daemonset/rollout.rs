@@ -88,7 +88,7 @@ impl Work<'_> {
         }
         let left = allowed.saturating_sub(doubled + at_once.len());
         for place in at_once.into_iter().chain(candidates.into_iter().take(left)) {
-            if !self.give_birth(&place.node) {
+            if !self.create_pod(&place.node) {
                 return;
             }
         }

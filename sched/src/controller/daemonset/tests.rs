@@ -264,7 +264,7 @@ fn a_node_without_a_daemon_is_no_surge() {
     // No agent does anything: the pod takes its time to stop.
     while world.reconcile_one() {}
     let new = world.pods().into_iter().filter(|(_, pod)| pods::node_of(pod).is_none());
-    let aims: Vec<String> = new.filter_map(|(_, pod)| birth::target(&pod).map(str::to_owned)).collect();
+    let aims: Vec<String> = new.filter_map(|(_, pod)| creation::target(&pod).map(str::to_owned)).collect();
     assert_eq!(aims, ["desk-1"]);
 }
 

@@ -1,6 +1,6 @@
 //! A Deployment's history: which ReplicaSet is which revision, making a new one, forgetting old ones.
 
-use super::super::birth::{FORBIDDEN_WAIT, charged};
+use super::super::creation::{FORBIDDEN_WAIT, charged};
 use super::super::deletion::{self, Grace};
 use super::super::loaded::Loaded;
 use super::super::names::{Origin, POD_TEMPLATE_HASH, template_hash};

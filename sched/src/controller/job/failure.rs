@@ -3,7 +3,7 @@
 use super::super::instant::remaining;
 use super::super::loaded::Loaded;
 use super::super::pods;
-use super::birth::failures_before;
+use super::creation::failures_before;
 use k8s_openapi::api::batch::v1::{JobSpec, PodFailurePolicyRule};
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

@@ -6,7 +6,7 @@
 use super::super::loaded::Loaded;
 use super::super::owners::{self, Claimed, controller_of};
 use super::super::{deletion, pods, selector};
-use super::birth::{self, TRACKING};
+use super::creation::{self, TRACKING};
 use super::failure::{finished_at, restarts};
 use super::indexes::Indexes;
 use super::tally::is_indexed;
@@ -164,7 +164,7 @@ fn classify(job: &Job, pod: &Loaded<Pod>, ledger: &Ledger) -> Entry {
     if !is_waiting || !is_tracked || restarts(pod) > 0 {
         return Entry::Open;
     }
-    match birth::index_of(pod) {
+    match creation::index_of(pod) {
         _ if !job.spec.as_ref().is_some_and(is_indexed) => Entry::Queued(None),
         Some(index) if !ledger.queued_indexes.contains(index) => Entry::Queued(Some(index)),
         _ => Entry::Open,

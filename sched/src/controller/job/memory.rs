@@ -1,6 +1,6 @@
 //! What a Job knows by its pods alone: how often an index has failed is told by the last of its pods that did.
 
-use super::birth::index_of;
+use super::creation::index_of;
 use super::failure::failures_after;
 use super::indexes::Indexes;
 use super::{Loaded, PODS, is_finished};

@@ -5,7 +5,7 @@
 //! The status covers pods that no longer exist.
 
 use super::super::loaded::{Loaded, set, to_json, unless_empty, unset};
-use super::birth::TRACKING;
+use super::creation::TRACKING;
 use super::indexes::Indexes;
 use super::tally::is_indexed;
 use super::{PODS, condition, deletion, is_finished, pods};

@@ -6,7 +6,7 @@
 //! are single; here they happen together or not at all, so that field stays empty. An index that is in
 //! `status.completedIndexes` never runs again, whatever becomes of its pods.
 
-mod birth;
+mod creation;
 mod failure;
 mod finish;
 mod indexes;
@@ -120,7 +120,7 @@ fn is_finished(status: Option<&JobStatus>) -> bool {
 /// Whether a pod is held for counting though nobody will count it: its Job let go of it, or is gone, or there
 /// is another one of the same name.
 fn is_stray(store: &Store, key: &Key, pod: &Object) -> bool {
-    if !deletion::has_finalizer(pod, birth::TRACKING) {
+    if !deletion::has_finalizer(pod, creation::TRACKING) {
         return false;
     }
     let Some(typed) = pod.typed::<Pod>() else { return false };
@@ -132,7 +132,7 @@ fn is_stray(store: &Store, key: &Key, pod: &Object) -> bool {
 fn release_stray(store: &Store, key: &Key) -> Plan {
     let mut plan = Plan::default();
     let pod = store.get(key).filter(|pod| is_stray(store, key, pod));
-    let write = pod.and_then(|pod| deletion::without_finalizer(key, pod, birth::TRACKING));
+    let write = pod.and_then(|pod| deletion::without_finalizer(key, pod, creation::TRACKING));
     write.into_iter().for_each(|write| plan.write(write));
     plan
 }
@@ -140,7 +140,7 @@ fn release_stray(store: &Store, key: &Key) -> Plan {
 fn release(pods: &[Loaded<Pod>]) -> Plan {
     let mut plan = Plan::default();
     for pod in pods {
-        let write = deletion::without_finalizer(&pod.key, &pod.object, birth::TRACKING);
+        let write = deletion::without_finalizer(&pod.key, &pod.object, creation::TRACKING);
         write.into_iter().for_each(|write| plan.write_apart(write, None));
     }
     plan
@@ -150,9 +150,9 @@ fn release(pods: &[Loaded<Pod>]) -> Plan {
 fn after_the_end(job: &Loaded<Job>, spec: &JobSpec, dependents: &[Loaded<Pod>], now: &Time) -> Plan {
     let mut plan = Plan::default();
     for pod in dependents {
-        let tracked = deletion::has_finalizer(&pod.object, birth::TRACKING);
+        let tracked = deletion::has_finalizer(&pod.object, creation::TRACKING);
         let write = if pods::is_finished(pod) || (tracked && pods::is_terminating(pod)) {
-            deletion::without_finalizer(&pod.key, &pod.object, birth::TRACKING)
+            deletion::without_finalizer(&pod.key, &pod.object, creation::TRACKING)
         } else {
             deletion::delete(&pod.key, &pod.object, Grace::AsSpecified, now)
         };

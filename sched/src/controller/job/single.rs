@@ -8,7 +8,7 @@ use super::super::deletion::{self, Grace};
 use super::super::loaded::{Loaded, set, set_list};
 use super::super::{Note, owners, pods};
 use super::NAME;
-use super::birth::{JOB_NAME, TRACKING};
+use super::creation::{JOB_NAME, TRACKING};
 use super::failure::was_ended;
 use super::tally::{Groups, was_stopped};
 use crate::state::{Key, Object, Store, Write};

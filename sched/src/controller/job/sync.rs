@@ -1,11 +1,11 @@
 //! One reconciliation of a Job that is not over: count, decide, delete what is too much, make what is missing.
 
-use super::super::birth::Births;
+use super::super::creation::Creations;
 use super::super::deletion::{self, Grace};
 use super::super::loaded::{Loaded, edit_object, set, to_json, unless_empty};
 use super::super::replicaset::deletion_order;
 use super::super::{Note, Plan, pods};
-use super::birth::{self, Place, TRACKING};
+use super::creation::{self, Place, TRACKING};
 use super::finish::End;
 use super::indexes::Indexes;
 use super::ledger::Ledger;
@@ -78,7 +78,7 @@ impl<'a> Sync<'a> {
         let queued = &self.ledger.queued_indexes;
         queued.last().is_some_and(|last| last >= self.spec.completions.unwrap_or(0))
             || queued.common_with(&tally.completed) + queued.common_with(&tally.failed_indexes) > 0
-            || self.groups.active.iter().filter_map(birth::index_of).any(|index| queued.contains(index))
+            || self.groups.active.iter().filter_map(creation::index_of).any(|index| queued.contains(index))
     }
 
     pub(super) fn run(mut self) -> Plan {
@@ -97,20 +97,20 @@ impl<'a> Sync<'a> {
             let notes = single::remove_disrupted(&self.job.key, &self.groups, &mut tally.releases, self.now);
             self.plan.events.extend(notes);
         }
-        let mut births = Vec::new();
+        let mut creations = Vec::new();
         if let Some(end) = end {
             self.end(&end, tally.unfinished);
         } else if suspended {
             self.suspend();
         } else {
             self.resume();
-            births = self.manage(&tally);
+            creations = self.manage(&tally);
         }
         if tally.unfinished {
             self.plan.requeue(Duration::ZERO);
         }
         let mut writes = std::mem::take(&mut tally.releases);
-        writes.extend(births);
+        writes.extend(creations);
         self.finish(writes)
     }
 
@@ -223,7 +223,7 @@ impl<'a> Sync<'a> {
         if missing == 0 || tally.unfinished {
             return Vec::new();
         }
-        self.give_birth(tally, missing)
+        self.create_pods(tally, missing)
     }
 
     /// `podReplacementPolicy: Failed`, which is the default of Jobs with a `podFailurePolicy`.
@@ -250,7 +250,7 @@ impl<'a> Sync<'a> {
             let completions = self.spec.completions.unwrap_or(0);
             // Backwards: of two pods of an index the better one is met first and stays.
             for pod in pods.into_iter().rev() {
-                let index = birth::index_of(&pod).filter(|index| {
+                let index = creation::index_of(&pod).filter(|index| {
                     *index < completions
                         && !tally.completed.contains(*index)
                         && !tally.failed_indexes.contains(*index)
@@ -283,7 +283,7 @@ impl<'a> Sync<'a> {
         self.plan.write_apart(write, Note::normal(&self.job.key, NAME, "SuccessfulDelete", message));
     }
 
-    fn give_birth(&mut self, tally: &Tally, missing: usize) -> Vec<Write> {
+    fn create_pods(&mut self, tally: &Tally, missing: usize) -> Vec<Write> {
         let streaks = Streaks::new(&self.spec, &self.groups, self.ledger.last_success());
         let of_each_index = self.spec.backoff_limit_per_index.is_some();
         if !of_each_index && let Some(wait) = streaks.job.wait(self.now) {
@@ -295,30 +295,30 @@ impl<'a> Sync<'a> {
         } else {
             vec![None; missing.min(BURST)]
         };
-        let mut births = Births::new(self.store, &self.job.key, NAME);
+        let mut creations = Creations::new(self.store, &self.job.key, NAME);
         for (ordinal, place) in places.into_iter().enumerate() {
-            if births.is_full() {
+            if creations.is_full() {
                 break;
             }
-            let pod = birth::pod(self.store, &self.job, &self.spec, place, ordinal as u64, self.now);
-            if !births.add(pod, &mut self.plan) {
+            let pod = creation::pod(self.store, &self.job, &self.spec, place, ordinal as u64, self.now);
+            if !creations.add(pod, &mut self.plan) {
                 break;
             }
         }
         // Fewer were made where the namespace forbids more: asking again at once would not help.
-        if births.is_full() && births.pods() < missing {
+        if creations.is_full() && creations.pods() < missing {
             self.plan.requeue(Duration::ZERO);
         }
-        let born = i32::try_from(births.pods()).unwrap_or(i32::MAX);
+        let born = i32::try_from(creations.pods()).unwrap_or(i32::MAX);
         self.status.active = unless_empty(self.status.active.unwrap_or(0) + born);
-        births.into_writes()
+        creations.into_writes()
     }
 
     /// The lowest indexes that have no pod, are not done, and need not wait.
     fn open_places(&mut self, tally: &Tally, streaks: &Streaks, missing: usize) -> Vec<Place> {
         let mut taken = self.ledger.queued_indexes.with(&tally.completed).with(&tally.failed_indexes);
         let terminating = self.groups.terminating.iter().filter(|_| self.waits_for_the_terminating());
-        for index in self.groups.active.iter().chain(terminating).filter_map(birth::index_of) {
+        for index in self.groups.active.iter().chain(terminating).filter_map(creation::index_of) {
             taken.insert(index);
         }
         let mut places = Vec::new();

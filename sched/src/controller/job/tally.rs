@@ -3,7 +3,7 @@
 use super::super::deletion;
 use super::super::loaded::Loaded;
 use super::super::pods;
-use super::birth::{self, TRACKING};
+use super::creation::{self, TRACKING};
 use super::failure::{Streak, Verdict, failures_after, finished_at, verdict, was_ended};
 use super::indexes::Indexes;
 use crate::state::Write;
@@ -81,7 +81,7 @@ impl Tally {
     }
 
     fn count(&mut self, spec: &JobSpec, groups: &Groups, ending: bool) {
-        let valid = |pod| birth::index_of(pod).filter(|index| *index < spec.completions.unwrap_or(0));
+        let valid = |pod| creation::index_of(pod).filter(|index| *index < spec.completions.unwrap_or(0));
         for pod in groups.succeeded.iter().chain(&groups.failed) {
             let Some(write) = deletion::without_finalizer(&pod.key, &pod.object, TRACKING) else { continue };
             if self.releases.len() == COUNT_LIMIT {
@@ -108,7 +108,7 @@ impl Tally {
                     self.failed += 1;
                     let per_index = spec.backoff_limit_per_index.and_then(|limit| u32::try_from(limit).ok());
                     if let (Some(index), Some(limit)) = (index, per_index)
-                        && birth::failures_before(pod) + 1 > limit
+                        && creation::failures_before(pod) + 1 > limit
                         && !self.completed.contains(index)
                     {
                         self.failed_indexes.insert(index);
@@ -150,7 +150,7 @@ impl Streaks {
         let mut of_index: BTreeMap<i32, Vec<&Loaded<Pod>>> = BTreeMap::new();
         if spec.backoff_limit_per_index.is_some() {
             for pod in &groups.failed {
-                if let Some(index) = birth::index_of(pod) {
+                if let Some(index) = creation::index_of(pod) {
                     of_index.entry(index).or_default().push(pod);
                 }
             }

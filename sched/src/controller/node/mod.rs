@@ -35,7 +35,7 @@ use super::identity::{self, IDENTITY_FREED_AFTER};
 use super::instant::elapsed;
 use super::loaded::{Loaded, create, edit_object};
 use super::{Note, Plan, pods};
-use crate::electorate::roster::Roster;
+use crate::quorum::roster::Roster;
 use crate::state::{Expect, Key, Resource, Store, Write};
 use eviction::Eviction;
 use k8s_openapi::api::core::v1::{Node, Pod};

@@ -5,7 +5,7 @@
 
 use super::super::loaded::{Loaded, set, set_list, to_json, unset};
 use super::{PEER, object, shutdown};
-use crate::electorate::roster::Roster;
+use crate::quorum::roster::Roster;
 use crate::results::includes;
 use crate::state::{Expect, Key, Resource, Store, Txn, Write};
 use k8s_openapi::api::core::v1::{Node, Taint};

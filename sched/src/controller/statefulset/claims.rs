@@ -7,7 +7,7 @@
 use super::{Members, Work, member};
 use crate::claims::binding::Claim;
 use crate::claims::{CLAIMS, name};
-use crate::controller::birth::{Births, claim_from_template};
+use crate::controller::creation::{Creations, claim_from_template};
 use crate::controller::loaded::set_list;
 use crate::controller::owners::{controller_key, controller_reference};
 use crate::controller::pods;
@@ -45,7 +45,7 @@ pub(super) fn add_volumes(set: &StatefulSetSpec, pod_name: &str, pod: &mut PodSp
 
 impl Work<'_> {
     /// Creates the missing claims of one ordinal. Returns whether its pod may be created.
-    pub(super) fn ensure_claims(&mut self, number: i64, births: &mut Births<'_>) -> bool {
+    pub(super) fn ensure_claims(&mut self, number: i64, creations: &mut Creations<'_>) -> bool {
         let set = &self.owner.key;
         self.spec.volume_claim_templates.iter().flatten().all(|template| {
             let name = format!("{}-{}-{number}", name(&template.metadata), set.name);
@@ -65,18 +65,18 @@ impl Work<'_> {
                 claim.metadata.labels.get_or_insert_default().extend(labels);
             }
             claim.metadata.owner_references = self.claim_owner(None).map(|owner| vec![owner]);
-            births.add_claim(self.store, &claim, &mut self.plan)
+            creations.add_claim(self.store, &claim, &mut self.plan)
         })
     }
 
     /// Replaces claims that were deleted under a pending pod, and applies the retention policy.
-    pub(super) fn sync_claims(&mut self, members: &Members, births: &mut Births<'_>) {
+    pub(super) fn sync_claims(&mut self, members: &Members, creations: &mut Creations<'_>) {
         if self.spec.volume_claim_templates.as_ref().is_none_or(Vec::is_empty) {
             return;
         }
         for (number, pod) in members.range(self.range()) {
             if pods::is_active(pod) && pods::phase(pod) == "Pending" {
-                self.ensure_claims(*number, births);
+                self.ensure_claims(*number, creations);
             }
         }
         let set_uid = self.owner.object.uid();

@@ -7,7 +7,7 @@ mod claims;
 mod member;
 mod revisions;
 
-use super::birth::Births;
+use super::creation::Creations;
 use super::deletion::{self, Grace};
 use super::loaded::{Loaded, set, to_json, unless_empty};
 use super::owners::{self, claim};
@@ -86,23 +86,23 @@ enum Turn {
 impl Work<'_> {
     fn run(mut self) -> Plan {
         self.revisions.writes.drain(..).for_each(|write| self.plan.write(write));
-        let mut births = Births::new(self.store, &self.owner.key, NAME);
-        if let Some(revision) = self.revisions.birth.take()
-            && !births.add_revision(&revision, &mut self.plan)
+        let mut creations = Creations::new(self.store, &self.owner.key, NAME);
+        if let Some(revision) = self.revisions.creation.take()
+            && !creations.add_revision(&revision, &mut self.plan)
         {
             return self.plan;
         }
         let members = self.members();
         let status = self.status(&members);
         if !pods::is_going(self.owner) {
-            self.sync_claims(&members, &mut births);
-            if self.steps(&members, &mut births) == Turn::Next {
+            self.sync_claims(&members, &mut creations);
+            if self.steps(&members, &mut creations) == Turn::Next {
                 self.roll(&members);
             }
         }
-        if self.owner.status.as_ref() != Some(&status) || !births.is_empty() {
+        if self.owner.status.as_ref() != Some(&status) || !creations.is_empty() {
             let mut writes = vec![self.owner.edit(|value| set(value, &["status"], to_json(&status)))];
-            writes.extend(births.into_writes());
+            writes.extend(creations.into_writes());
             self.plan.transaction(writes);
         }
         self.plan
@@ -156,19 +156,20 @@ impl Work<'_> {
 
     /// Makes what is missing and removes what is too much, one after the other unless the order is of no
     /// matter: then nobody waits for another that is not ready, or a broken template could never be replaced.
-    fn steps(&mut self, members: &Members, births: &mut Births<'_>) -> Turn {
+    fn steps(&mut self, members: &Members, creations: &mut Creations<'_>) -> Turn {
         let (range, parallel) = (self.range(), self.is_parallel());
         // What is forbidden to one is forbidden to all.
         let mut allowed = true;
         for number in range.clone() {
             let ready = match members.get(&number) {
                 None => {
-                    if births.is_full() {
+                    if creations.is_full() {
                         self.plan.requeue(Duration::ZERO);
                         return Turn::Wait;
                     }
-                    allowed =
-                        allowed && self.ensure_claims(number, births) && self.give_birth(number, births);
+                    allowed = allowed
+                        && self.ensure_claims(number, creations)
+                        && self.create_pod(number, creations);
                     false
                 }
                 Some(pod) if pods::is_finished(pod) && !pods::is_terminating(pod) => {
@@ -209,7 +210,7 @@ impl Work<'_> {
     }
 
     /// Whether the namespace allows it.
-    fn give_birth(&mut self, number: i64, births: &mut Births<'_>) -> bool {
+    fn create_pod(&mut self, number: i64, creations: &mut Creations<'_>) -> bool {
         let newest = self.partition().is_none_or(|partition| number >= partition);
         let (revision, template) = match newest {
             true => (self.revisions.update.clone(), self.spec.template.clone()),
@@ -221,7 +222,7 @@ impl Work<'_> {
             pod.metadata.name.as_deref().unwrap_or_default(),
             self.owner.key.name
         );
-        births.add_told(pod, message, &mut self.plan)
+        creations.add_told(pod, message, &mut self.plan)
     }
 
     fn delete(&mut self, pod: &Loaded<Pod>, why: &str) {

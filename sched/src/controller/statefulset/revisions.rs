@@ -17,10 +17,10 @@ pub(super) struct Revisions {
     pub collisions: i32,
     /// The template of `current`, if it is another one.
     old: Option<PodTemplateSpec>,
-    /// What makes the history so, beside `birth`.
+    /// What makes the history so, beside `creation`.
     pub writes: Vec<Write>,
     /// The revision of the template as it is now, if it is to be made.
-    pub birth: Option<ControllerRevision>,
+    pub creation: Option<ControllerRevision>,
 }
 
 impl Revisions {
@@ -38,8 +38,8 @@ impl Revisions {
         let forgotten = history.forget(spec.revision_history_limit, now, is_live);
         let mut writes = std::mem::take(&mut history.writes);
         writes.extend(forgotten);
-        let History { update, collisions, birth, .. } = history;
-        Self { current, update, collisions, old, writes, birth }
+        let History { update, collisions, creation, .. } = history;
+        Self { current, update, collisions, old, writes, creation }
     }
 
     /// The name and the template that pods below the partition are made from.

@@ -1,7 +1,7 @@
 //! Generic ephemeral volumes: one claim per `ephemeral` volume, owned by the pod and collected with it.
 
 use crate::claims::{self, CLAIMS};
-use crate::controller::birth::{Births, claim_from_template};
+use crate::controller::creation::{Creations, claim_from_template};
 use crate::controller::loaded::Loaded;
 use crate::controller::{Controller, Plan, owners, pods};
 use crate::state::{Change, Key, Object, Resource, Store};
@@ -45,7 +45,7 @@ impl Controller for EphemeralVolumeController {
         let Some(pod) = Loaded::<Pod>::get(store, key).filter(|pod| pods::is_active(pod)) else {
             return plan;
         };
-        let mut births = Births::new(store, key, NAME);
+        let mut creations = Creations::new(store, key, NAME);
         for volume in claims::pod_volumes(&pod) {
             let template = volume.ephemeral.as_ref().and_then(|source| source.volume_claim_template.as_ref());
             let missing = claims::claim_key(&pod, volume).filter(|key| store.get(key).is_none());
@@ -53,9 +53,9 @@ impl Controller for EphemeralVolumeController {
             let template = (template.metadata.clone().unwrap_or_default(), template.spec.clone());
             let mut claim = claim_from_template(store, pod.object.uid(), &key, template, now);
             claim.metadata.owner_references = Some(vec![owners::controller_reference(&*pod)]);
-            births.add_claim(store, &claim, &mut plan);
+            creations.add_claim(store, &claim, &mut plan);
         }
-        plan.transaction(births.into_writes());
+        plan.transaction(creations.into_writes());
         plan
     }
 }

@@ -165,7 +165,7 @@ async fn lose(bench: &mut Bench, peer: &str, leader: &str) -> Group {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_lost_its_log_is_not_counted_before_it_was_voted_out_and_in() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     let leader = groups["a"].clone();
     // b and the leader have it; c will have forgotten.
     let kept = write(&leader, "kept").await;

@@ -26,9 +26,9 @@ async fn a_restart_keeps_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flock_that_was_switched_off_comes_back() {
+async fn a_cluster_that_was_switched_off_comes_back() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b", "c"]).await;
+    let groups = bench.cluster(&["b", "c"]).await;
     let last = write(&groups["a"], "x").await;
     for peer in ["a", "b", "c"] {
         bench.kill(peer).await;
@@ -49,7 +49,7 @@ async fn a_flock_that_was_switched_off_comes_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_log_becomes_a_snapshot_and_a_laggard_gets_it() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     bench.kill("c").await;
     groups.remove("c");
     let mut last = Revision::default();

@@ -77,7 +77,7 @@ async fn a_follower_gets_the_state_and_then_every_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_changes_voters_without_a_gap() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     let follower = View::default();
     let first = write(&groups["a"], "first").await;
     let (task, _status) = following(&groups["a"], &bench.views["a"], &follower);
@@ -101,7 +101,7 @@ async fn a_follower_changes_voters_without_a_gap() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leaders_first_entry_gives_its_term_to_every_copy() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     let last = write(&groups["a"], "x").await;
     bench.kill("a").await;
     groups.remove("a");

@@ -30,7 +30,7 @@ fn append(peer: &str, committed: bool, entries: Vec<Entry<super::super::types::T
 #[tokio::test(flavor = "multi_thread")]
 async fn only_members_of_this_group_are_listened_to() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b", "c"]).await;
+    let groups = bench.cluster(&["b", "c"]).await;
     let (a, id) = (&groups["a"], group_id());
     let term = a.status().borrow().term;
     let other: GroupId = "ffffffffffffffff".parse().unwrap();
@@ -70,7 +70,7 @@ async fn a_newcomer_listens_only_to_whom_it_was_told_of() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_voted_out_follows_no_leader_of_an_earlier_term_when_it_is_invited_again() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     let early = groups["a"].status().borrow().term;
     bench.kill("a").await;
     groups.remove("a");
@@ -106,7 +106,7 @@ async fn who_was_voted_out_follows_no_leader_of_an_earlier_term_when_it_is_invit
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_votes_once_in_a_term_whoever_else_stands() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     for gone in ["a", "c"] {
         bench.kill(gone).await;
         groups.remove(gone);

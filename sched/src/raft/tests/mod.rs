@@ -188,7 +188,7 @@ impl Bench {
     }
 
     /// `a` and the others as voters, `a` leading.
-    pub async fn flock(&mut self, others: &[&str]) -> BTreeMap<String, Group> {
+    pub async fn cluster(&mut self, others: &[&str]) -> BTreeMap<String, Group> {
         let leader = self.found("a").await;
         let mut groups = BTreeMap::from([("a".to_owned(), leader.clone())]);
         for peer in others {

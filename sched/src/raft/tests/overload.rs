@@ -7,7 +7,7 @@ use super::*;
 async fn a_new_leader_changes_the_voters_before_its_first_commit() {
     let mut bench = Bench::new();
     bench.hub.overload(Duration::from_millis(100));
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     bench.kill("a").await;
     groups.remove("a");
     let heir = leader(groups.values()).await;
@@ -22,7 +22,7 @@ async fn a_new_leader_changes_the_voters_before_its_first_commit() {
 async fn voters_that_need_seconds_for_a_vote_elect_a_leader() {
     for others in [&["b", "c"][..], &["b", "c", "d", "e", "f", "g"]] {
         let mut bench = Bench::new();
-        let mut groups = bench.flock(others).await;
+        let mut groups = bench.cluster(others).await;
         write(&groups["a"], "before").await;
         bench.hub.overload(Duration::from_secs(2));
         bench.kill("a").await;
@@ -38,7 +38,7 @@ async fn voters_that_need_seconds_for_a_vote_elect_a_leader() {
 #[tokio::test(start_paused = true)]
 async fn voters_that_need_seconds_for_an_append_commit_and_keep_their_leader() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b", "c"]).await;
+    let groups = bench.cluster(&["b", "c"]).await;
     let term = groups["a"].status().borrow().term;
     bench.hub.overload(2 * config::APPEND_PATIENCE);
     for name in ["x", "y"] {
@@ -60,7 +60,7 @@ fn lock(view: View) -> std::sync::mpsc::SyncSender<()> {
 #[tokio::test]
 async fn a_voter_with_a_locked_store_acknowledges_entries_and_applies_them_before_it_stops() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b"]).await;
+    let groups = bench.cluster(&["b"]).await;
     let view = bench.view("b");
     let before = write(&groups["a"], "before").await.revision;
     reached(&view, before).await;
@@ -82,7 +82,7 @@ async fn a_voter_with_a_locked_store_acknowledges_entries_and_applies_them_befor
 #[tokio::test(start_paused = true)]
 async fn a_stuck_node_whose_raft_still_runs_is_not_elected_and_takes_no_entries() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     let last = write(&groups["a"], "x").await.revision;
     reached(&bench.view("c"), last).await;
     let term = groups["a"].status().borrow().term;

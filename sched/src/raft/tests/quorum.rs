@@ -3,7 +3,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_acknowledged_survives_the_leader() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     let writes = (0..50).map(|n| {
         let group = groups["a"].clone();
         async move { group.propose(put(&format!("x{n}"), "1")).await.unwrap().unwrap() }
@@ -31,7 +31,7 @@ async fn what_was_acknowledged_survives_the_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_electorate_grows_and_shrinks() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     for peer in ["d", "e"] {
         groups.insert(peer.into(), bench.join(peer, "a").await);
     }
@@ -65,7 +65,7 @@ async fn the_electorate_grows_and_shrinks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_nothing_is_written_and_it_is_said_soon() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b", "c"]).await;
+    let groups = bench.cluster(&["b", "c"]).await;
     write(&groups["a"], "before").await;
     bench.hub.cut("b");
     bench.hub.cut("c");
@@ -89,7 +89,7 @@ async fn without_a_quorum_nothing_is_written_and_it_is_said_soon() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_in_flight_when_the_quorum_goes_is_of_unknown_outcome() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b", "c"]).await;
+    let groups = bench.cluster(&["b", "c"]).await;
     bench.hub.cut("b");
     bench.hub.cut("c");
     // The loss has not been noticed yet, or just so.
@@ -101,7 +101,7 @@ async fn a_transaction_in_flight_when_the_quorum_goes_is_of_unknown_outcome() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_was_away_does_not_depose_the_leader() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b", "c"]).await;
+    let groups = bench.cluster(&["b", "c"]).await;
     let term = until(&groups["a"], |status| status.quorum).await.term;
     bench.hub.cut("c");
     until(&groups["c"], |status| !status.quorum).await;

@@ -1,13 +1,13 @@
 //! Founding anew from what is left, a leader that is not allowed to act, and one that resigns.
 
 use super::*;
-use crate::electorate::founding::Position;
+use crate::quorum::founding::Position;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_quorum_acknowledged_is_in_each_voters_files_and_founds_the_next_epoch() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     write(&groups["a"], "early").await;
     bench.hub.cut("c");
     let mut last = Revision::default();
@@ -56,7 +56,7 @@ async fn what_a_quorum_acknowledged_is_in_each_voters_files_and_founds_the_next_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_of_a_new_epoch_keeps_its_objects_until_it_has_the_new_state() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b"]).await;
+    let groups = bench.cluster(&["b"]).await;
     let committed = write(&groups["a"], "workflow").await;
     reached(&bench.view("b"), committed.revision).await;
     for peer in ["a", "b"] {
@@ -87,7 +87,7 @@ async fn a_voter_of_a_new_epoch_keeps_its_objects_until_it_has_the_new_state() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_running_voters_log_holds_beyond_its_view_counts() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b", "c"]).await;
+    let groups = bench.cluster(&["b", "c"]).await;
     let seen = write(&groups["a"], "seen").await;
     assert_eq!(groups["a"].has_tail(), None);
     assert_eq!(groups["a"].salvage().await.unwrap().position().revision, seen.revision);
@@ -140,7 +140,7 @@ async fn a_leader_behind_a_closed_gate_orders_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_resigns_is_followed_by_another_and_alone_goes_on() {
     let mut bench = Bench::new();
-    let groups = bench.flock(&["b", "c"]).await;
+    let groups = bench.cluster(&["b", "c"]).await;
     write(&groups["a"], "before").await;
     groups["a"].resign(PATIENCE);
     let others = [groups["b"].clone(), groups["c"].clone()];
@@ -154,7 +154,7 @@ async fn a_leader_that_resigns_is_followed_by_another_and_alone_goes_on() {
     let mut bench = Bench::new();
     bench.timings =
         Timings { lease: Duration::from_secs(10), quorum_timeout: Duration::from_secs(20), ..Timings::lan() };
-    let groups = bench.flock(&["b", "c"]).await;
+    let groups = bench.cluster(&["b", "c"]).await;
     let term = until(&groups["a"], |status| status.quorum).await.term;
     // Too short for anybody to miss it.
     groups["a"].resign(Duration::from_millis(200));

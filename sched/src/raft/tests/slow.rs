@@ -9,7 +9,7 @@ const ONE_WAY: Duration = Duration::from_millis(200);
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_are_ordered_and_a_leader_is_replaced_where_answers_are_slow() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     bench.hub.delay(ONE_WAY);
     for name in ["x", "y"] {
         write(&groups["a"], name).await;
@@ -98,7 +98,7 @@ async fn a_newcomer_whose_snapshot_takes_longer_than_the_deadline_becomes_a_vote
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_waits_for_silent_peers_closes_its_log_when_it_stops() {
     let mut bench = Bench::new();
-    let mut groups = bench.flock(&["b", "c"]).await;
+    let mut groups = bench.cluster(&["b", "c"]).await;
     write(&groups["a"], "x").await;
     bench.hub.delay(10 * PATIENCE);
     // The first append has timed out by then, and the second waits for longer.

@@ -5,21 +5,21 @@
 mod affinity;
 mod architecture;
 mod fit;
+mod preferences;
 mod spread;
 mod taints;
 mod terms;
 mod topology;
 mod volumes;
-mod wishes;
 
 pub(super) use affinity::preference;
 pub(super) use architecture::Architectures;
+pub(super) use preferences::Preferences;
 pub(crate) use taints::tolerates;
 pub(super) use taints::{intolerable_preferences, strongest_objection};
 pub(super) use topology::Topology;
 pub use volumes::volume_allows_node;
 pub(super) use volumes::{PodClaims, can_mount};
-pub(super) use wishes::Wishes;
 
 use super::cluster::Machine;
 use super::demand::Demand;

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Affinity, PodAffinityTerm};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 /// What a required affinity of a pod that runs weighs as a wish to have another one near.
-const REQUIRED_AS_WISH: i64 = 1;
+const REQUIRED_AS_PREFERENCE: i64 = 1;
 
 /// Beside whom a pod has to be.
 pub(super) fn near(demand: &Demand) -> &[PodAffinityTerm] {
@@ -26,20 +26,27 @@ pub(super) fn away(demand: &Demand) -> &[PodAffinityTerm] {
 }
 
 /// Beside whom it would rather be, with a weight, and rather not, with a negative one.
-pub(super) fn wishes(demand: &Demand) -> impl Iterator<Item = (i64, &PodAffinityTerm)> {
+pub(super) fn preferences(demand: &Demand) -> impl Iterator<Item = (i64, &PodAffinityTerm)> {
     let affinity = affinity_of(demand);
     let near = affinity.and_then(|affinity| affinity.pod_affinity.as_ref());
     let near = near.and_then(|near| near.preferred_during_scheduling_ignored_during_execution.as_ref());
     let away = affinity.and_then(|affinity| affinity.pod_anti_affinity.as_ref());
     let away = away.and_then(|away| away.preferred_during_scheduling_ignored_during_execution.as_ref());
-    let near = near.into_iter().flatten().map(|wish| (i64::from(wish.weight), &wish.pod_affinity_term));
-    near.chain(away.into_iter().flatten().map(|wish| (-i64::from(wish.weight), &wish.pod_affinity_term)))
+    let near = near
+        .into_iter()
+        .flatten()
+        .map(|preference| (i64::from(preference.weight), &preference.pod_affinity_term));
+    near.chain(
+        away.into_iter()
+            .flatten()
+            .map(|preference| (-i64::from(preference.weight), &preference.pod_affinity_term)),
+    )
 }
 
 /// What a pod that runs wishes of one that is to come: also its required terms say whom it likes to have
 /// near.
-pub(super) fn wishes_of_placed(placed: &Demand) -> impl Iterator<Item = (i64, &PodAffinityTerm)> {
-    wishes(placed).chain(near(placed).iter().map(|term| (REQUIRED_AS_WISH, term)))
+pub(super) fn preferences_of_placed(placed: &Demand) -> impl Iterator<Item = (i64, &PodAffinityTerm)> {
+    preferences(placed).chain(near(placed).iter().map(|term| (REQUIRED_AS_PREFERENCE, term)))
 }
 
 fn affinity_of(demand: &Demand) -> Option<&Affinity> {

@@ -73,7 +73,7 @@ pub struct Cluster {
     pub now: i64,
     /// The node name and the argument of each pod that ran to its end.
     pub ran: Vec<(String, String)>,
-    pub most_pods: usize,
+    pub max_pods: usize,
     /// The messages of the warning Events.
     pub warnings: Vec<String>,
     /// Pods with `fail` succeed.
@@ -92,7 +92,7 @@ impl Cluster {
             store,
             now: START,
             ran: Vec::new(),
-            most_pods: 0,
+            max_pods: 0,
             warnings: Vec::new(),
             is_repaired: false,
             controllers,
@@ -267,7 +267,7 @@ impl Cluster {
     pub fn pass(&mut self, seconds: i64) {
         for _ in 0..seconds {
             let pods = self.open_pods();
-            self.most_pods = self.most_pods.max(pods.len());
+            self.max_pods = self.max_pods.max(pods.len());
             pods.into_iter().for_each(|(key, pod)| self.run_pod(key, pod));
             let asking = self
                 .store

@@ -85,7 +85,7 @@ fn parallelism_and_locks_bound_the_pods_of_two_workflows() {
         let mut cluster =
             Cluster::with([yaml("{kind: ConfigMap, metadata: {name: c}, data: {k: '3'}}"), first, second]);
         cluster.finish("Succeeded");
-        assert_eq!((cluster.ran.len(), cluster.most_pods), (10, most));
+        assert_eq!((cluster.ran.len(), cluster.max_pods), (10, most));
     }
 }
 

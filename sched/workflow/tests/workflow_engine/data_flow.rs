@@ -106,7 +106,7 @@ fn a_large_loop_keeps_a_bounded_number_of_pods() {
         "Succeeded",
         "templates: [{name: main, steps: [[{name: a, RUN({{item}}), withSequence: {count: 1100}}]]}]",
     );
-    assert_eq!((cluster.ran.len(), cluster.most_pods), (1100, 1000));
+    assert_eq!((cluster.ran.len(), cluster.max_pods), (1100, 1000));
 }
 
 #[test]

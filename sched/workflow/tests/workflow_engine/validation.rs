@@ -155,5 +155,5 @@ fn a_workflow_that_argo_has_started_is_left_alone() {
     started["status"] = yaml("{phase: Running, nodes: {w: {phase: Running}}}");
     let mut cluster = Cluster::with([started.clone()]);
     cluster.pass(5);
-    assert_eq!((&cluster.get("w")["status"], cluster.most_pods), (&started["status"], 0));
+    assert_eq!((&cluster.get("w")["status"], cluster.max_pods), (&started["status"], 0));
 }

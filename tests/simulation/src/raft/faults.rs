@@ -139,27 +139,27 @@ pub async fn begin(world: &Arc<World>, fault: &Fault) {
             }
         }
         What::Partition(side) => {
-            cut_for(world, world.wires.bend(|network| network.between(side)), fault.lasts)
+            cut_for(world, world.wires.bug(|network| network.between(side)), fault.lasts)
         }
         What::Isolate(node) => {
             if let Some(node) = who(*node) {
-                cut_for(world, world.wires.bend(|network| network.between(&[node].into())), fault.lasts);
+                cut_for(world, world.wires.bug(|network| network.between(&[node].into())), fault.lasts);
             }
         }
         What::OneWay(node, out) => {
             if let Some(node) = who(*node) {
-                let mut links = world.wires.bend(|network| network.between(&[node].into()));
+                let mut links = world.wires.bug(|network| network.between(&[node].into()));
                 links.retain(|(from, _)| (*from == node) == *out);
                 cut_for(world, links, fault.lasts);
             }
         }
         What::Loss(permille) => {
-            world.wires.bend(|network| network.lost_permille = *permille);
-            later(world, fault.lasts, |world| world.wires.bend(|network| network.lost_permille = 0));
+            world.wires.bug(|network| network.lost_permille = *permille);
+            later(world, fault.lasts, |world| world.wires.bug(|network| network.lost_permille = 0));
         }
         What::SlowNetwork(ms) => {
-            world.wires.bend(|network| network.delay = (1_000, ms * 1_000));
-            later(world, fault.lasts, |world| world.wires.bend(|network| network.delay = (100, 4_000)));
+            world.wires.bug(|network| network.delay = (1_000, ms * 1_000));
+            later(world, fault.lasts, |world| world.wires.bug(|network| network.delay = (100, 4_000)));
         }
         What::SlowDisks(nodes, ms) => {
             for node in nodes {
@@ -193,16 +193,16 @@ fn later(world: &Arc<World>, after: Duration, then: impl FnOnce(&World) + Send +
 }
 
 fn cut_for(world: &Arc<World>, links: Vec<(usize, usize)>, lasts: Duration) {
-    world.wires.bend(|network| links.iter().for_each(|(from, to)| network.cut(*from, *to)));
+    world.wires.bug(|network| links.iter().for_each(|(from, to)| network.cut(*from, *to)));
     later(world, lasts, move |world| {
-        world.wires.bend(|network| links.iter().for_each(|(from, to)| network.mend(*from, *to)));
+        world.wires.bug(|network| links.iter().for_each(|(from, to)| network.mend(*from, *to)));
     });
 }
 
 /// Whatever was wrong is over.
 pub async fn heal(world: &Arc<World>) {
     world.judge.note("-", || "the network is whole, and everybody is on".into());
-    world.wires.bend(super::super::network::Network::heal);
+    world.wires.bug(super::super::network::Network::heal);
     for node in 0..NODES {
         let machine = world.machines[node].lock().await;
         machine.disk.set_latency(NORMAL);

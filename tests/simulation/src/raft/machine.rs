@@ -6,8 +6,8 @@
 use super::super::random::Random;
 use super::disk::{Disk, End, Mount};
 use super::wires::Invitation;
-use super::{Bend, NODES, Plan, TICK, World, name};
-use gaggle_sched::electorate::{Own, Tenure, TenureRules, Theirs};
+use super::{Bug, NODES, Plan, TICK, World, name};
+use gaggle_sched::quorum::{Own, Tenure, TenureRules, Theirs};
 use gaggle_sched::raft::{
     Gate, Group, GroupConfig, GroupId, Retention, Role, Status, Storage, Timings, follow,
 };
@@ -94,7 +94,7 @@ impl Machine {
         Self {
             me,
             group: super::group_id(plan.seed),
-            disk: Disk::new(random, plan.bend == Bend::LyingDisk),
+            disk: Disk::new(random, plan.bug == Bug::LyingDisk),
             view: View::default(),
             gate: Arc::default(),
             on: false,
@@ -117,8 +117,8 @@ impl Machine {
     }
 
     fn config(&self, world: &World, mount: Mount) -> GroupConfig {
-        let gate = match world.bend {
-            Bend::GateIgnored => Gate::default(),
+        let gate = match world.bug {
+            Bug::GateIgnored => Gate::default(),
             _ => {
                 let permit = self.gate.clone();
                 Gate::new(move |_, _| permit.closed_times().is_none())
@@ -232,7 +232,7 @@ impl Machine {
             return;
         }
         let mount = self.disk.mount();
-        if world.bend == Bend::TermForgotten {
+        if world.bug == Bug::TermForgotten {
             let _ = mount.remove(&dir().join("raft.left"));
         }
         let mut voters = known.voters.clone();

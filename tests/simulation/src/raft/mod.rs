@@ -39,7 +39,7 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// A rule that is bent, to see that the checks notice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Bend {
+pub enum Bug {
     #[default]
     None,
     /// The disk says that votes and entries are flushed, and they are not.
@@ -56,14 +56,14 @@ pub struct Plan {
     pub seed: u64,
     pub until: Duration,
     pub faults: Vec<Fault>,
-    pub bend: Bend,
+    pub bug: Bug,
 }
 
 impl Plan {
     pub fn of_seed(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0x4a47_0000);
         let until = Duration::from_millis(random.within(10_000, 40_000));
-        Self { seed, until, faults: faults::draw(&mut random, NODES, until), bend: Bend::None }
+        Self { seed, until, faults: faults::draw(&mut random, NODES, until), bug: Bug::None }
     }
 }
 
@@ -77,7 +77,7 @@ pub struct Failure {
 
 /// What all parts of a run share.
 struct World {
-    bend: Bend,
+    bug: Bug,
     wires: Wires,
     judge: Judge,
     machines: Vec<Mutex<Machine>>,
@@ -118,7 +118,7 @@ async fn play(plan: &Plan) -> Result<Stats, Box<Failure>> {
     let (wires, invitations) = Wires::new(NODES, random.split());
     let machines = (0..NODES).map(|node| Mutex::new(Machine::new(node, plan, random.split())));
     let world = Arc::new(World {
-        bend: plan.bend,
+        bug: plan.bug,
         wires,
         judge: Judge::new(),
         machines: machines.collect(),

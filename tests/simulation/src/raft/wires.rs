@@ -48,8 +48,8 @@ impl Wires {
     }
 
     /// Changes what passes.
-    pub fn bend<T>(&self, bend: impl FnOnce(&mut network::Network) -> T) -> T {
-        bend(&mut self.lock().network)
+    pub fn bug<T>(&self, bug: impl FnOnce(&mut network::Network) -> T) -> T {
+        bug(&mut self.lock().network)
     }
 
     pub fn passes(&self, one: usize, other: usize) -> bool {

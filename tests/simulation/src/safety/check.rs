@@ -3,9 +3,9 @@
 use super::super::faults::Moment;
 use super::ledger::{Content, Entry, Id};
 use super::world::{World, index, name};
-use gaggle_sched::electorate::founding::Position;
-use gaggle_sched::electorate::roster::Roster;
-use gaggle_sched::electorate::size_for;
+use gaggle_sched::quorum::founding::Position;
+use gaggle_sched::quorum::roster::Roster;
+use gaggle_sched::quorum::size_for;
 use gaggle_sched::state::Lineage;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -129,7 +129,7 @@ impl World<'_> {
         let lost =
             (machine.disk.word_lost || word.unsure) && (word.given.is_none() || machine.process.is_none());
         let given = lost || word.given.as_ref() == Some(&**lineage);
-        let passed = word.pledge.as_ref().is_some_and(|pledge| pledge.epoch > lineage.epoch);
+        let passed = word.promise.as_ref().is_some_and(|promise| promise.epoch > lineage.epoch);
         // One that is off holds still for a while when it comes back.
         let held = machine.process.as_ref().is_none_or(|process| process.grants.is_held(self.ms(node)));
         given && !passed && held

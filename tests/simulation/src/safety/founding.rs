@@ -2,23 +2,23 @@
 
 use super::super::faults::Moment;
 use super::Mutation;
+use super::lease::counted;
 use super::ledger::Id;
 use super::message::Message;
 use super::node::{Campaign, Place};
-use super::presence::counted;
 use super::world::{World, index, name};
-use gaggle_sched::electorate::attempts::Attempts;
-use gaggle_sched::electorate::consent::{Prospect, Tally};
-use gaggle_sched::electorate::founding::{
-    self, Ask, FoundingRules, NoPledge, Position, Situation, Step, Survivor,
+use gaggle_sched::quorum::attempts::Attempts;
+use gaggle_sched::quorum::consent::{Prospect, Tally};
+use gaggle_sched::quorum::founding::{
+    self, Ask, FoundingRules, NoPromise, Position, Situation, Step, Survivor,
 };
-use gaggle_sched::electorate::roster::Roster;
+use gaggle_sched::quorum::roster::Roster;
 use gaggle_sched::state::{Lineage, Revision};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 const PREVIEW_WITHIN_MS: u64 = 3_000;
-const PLEDGE_WITHIN_MS: u64 = 15_000;
+const PROMISE_WITHIN_MS: u64 = 15_000;
 
 /// What a node knows best of its group.
 pub struct Best {
@@ -141,10 +141,10 @@ impl World<'_> {
         for peer in &waits_for {
             let ask = asked.clone();
             let message =
-                if pledging { Message::Pledge { number, ask } } else { Message::Preview { number, ask } };
+                if pledging { Message::Promise { number, ask } } else { Message::Preview { number, ask } };
             self.send(node, *peer, message);
         }
-        let until_ms = now_ms + if pledging { PLEDGE_WITHIN_MS } else { PREVIEW_WITHIN_MS };
+        let until_ms = now_ms + if pledging { PROMISE_WITHIN_MS } else { PREVIEW_WITHIN_MS };
         let granted = BTreeSet::new();
         self.process(node).campaign =
             Some(Campaign { number, ask, roster, pledging, granted, tally, unled_ms, waits_for, until_ms });
@@ -168,8 +168,8 @@ impl World<'_> {
     }
 
     /// The answer to a preview, in which a voter may object.
-    pub fn consent(&self, node: usize, from: usize, ask: &Ask) -> Result<(), NoPledge> {
-        self.would_pledge(node, from, ask)?;
+    pub fn consent(&self, node: usize, from: usize, ask: &Ask) -> Result<(), NoPromise> {
+        self.would_promise(node, from, ask)?;
         let (Some(part), Some(process)) = (self.part(node), &self.machines[node].process) else {
             return Ok(());
         };
@@ -182,42 +182,42 @@ impl World<'_> {
             has_leader: self.raft_leader(node).is_some() && self.ledger.get(part.commit).term == part.term,
             unled_ms: self.ms(node).saturating_sub(process.given_ms),
         };
-        if prospect.objects() && self.needs_consent() { Err(NoPledge::Led) } else { Ok(()) }
+        if prospect.objects() && self.needs_consent() { Err(NoPromise::Led) } else { Ok(()) }
     }
 
     /// What this node would say, as far as its view goes; nothing is promised.
-    pub fn would_pledge(&self, node: usize, from: usize, ask: &Ask) -> Result<(), NoPledge> {
-        let Some(process) = &self.machines[node].process else { return Err(NoPledge::OtherGroup) };
+    pub fn would_promise(&self, node: usize, from: usize, ask: &Ask) -> Result<(), NoPromise> {
+        let Some(process) = &self.machines[node].process else { return Err(NoPromise::OtherGroup) };
         let position = match self.plan.mutation {
-            Mutation::PledgeToOlder => Position::default(),
+            Mutation::PromiseToOlder => Position::default(),
             _ => self.position_in(&ask.lineage.group, process.view),
         };
         let mut grants = process.grants.clone();
-        founding::pledge(&mut grants, ask, &name(from), process.of.as_deref(), position, self.ms(node))
+        founding::promise(&mut grants, ask, &name(from), process.of.as_deref(), position, self.ms(node))
     }
 
-    fn pledge(&mut self, node: usize, from: usize, ask: &Ask, position: Position) -> Result<(), NoPledge> {
+    fn promise(&mut self, node: usize, from: usize, ask: &Ask, position: Position) -> Result<(), NoPromise> {
         let now_ms = self.ms(node);
         let mutation = self.plan.mutation;
         let view = self.process(node).view;
         let process = self.process(node);
         let mine = process.of.clone();
-        let position = if mutation == Mutation::PledgeToOlder { Position::default() } else { position };
+        let position = if mutation == Mutation::PromiseToOlder { Position::default() } else { position };
         let roster = if mutation == Mutation::NobodyNotes { Revision(u64::MAX) } else { ask.roster };
         let asked = Ask { roster, ..ask.clone() };
-        founding::pledge(&mut process.grants, &asked, &name(from), mine.as_deref(), position, now_ms)?;
+        founding::promise(&mut process.grants, &asked, &name(from), mine.as_deref(), position, now_ms)?;
         process.given_ms = now_ms;
         self.keep_word(node);
-        self.stats.pledges += 1;
+        self.stats.promises += 1;
         self.note(node, || format!("pledges itself to epoch {} of {}", ask.lineage.epoch, name(from)));
-        self.pledges.insert((ask.lineage.clone(), node), (from, view));
-        self.moments.push((Moment::Pledged, node));
+        self.promises.insert((ask.lineage.clone(), node), (from, view));
+        self.moments.push((Moment::Promised, node));
         Ok(())
     }
 
-    pub fn on_pledge(&mut self, from: usize, node: usize, number: u64, ask: &Ask) {
-        if let Err(no_pledge) = self.would_pledge(node, from, ask) {
-            return self.send(node, from, Message::Answer { number, answer: Some(Err(no_pledge)) });
+    pub fn on_promise(&mut self, from: usize, node: usize, number: u64, ask: &Ask) {
+        if let Err(no_promise) = self.would_promise(node, from, ask) {
+            return self.send(node, from, Message::Answer { number, answer: Some(Err(no_promise)) });
         }
         let may_ask = |known: Best| founding::may_ask(&name(from), ask, &known.roster, known.revision);
         if !self.best_known(node).is_none_or(may_ask) {
@@ -225,14 +225,20 @@ impl World<'_> {
         }
         self.set_aside(node);
         let position = self.best_known(node).map(|known| known.position).unwrap_or_default();
-        let answer = self.pledge(node, from, ask, position);
+        let answer = self.promise(node, from, ask, position);
         if answer.is_err() {
             self.take_up_again_unless_passed(node);
         }
         self.send_synced(node, from, Message::Answer { number, answer: Some(answer) });
     }
 
-    pub fn on_answer(&mut self, from: usize, node: usize, number: u64, answer: Option<Result<(), NoPledge>>) {
+    pub fn on_answer(
+        &mut self,
+        from: usize,
+        node: usize,
+        number: u64,
+        answer: Option<Result<(), NoPromise>>,
+    ) {
         self.note(node, || format!("hears from {} about its founding: {answer:?}", name(from)));
         let now_ms = self.ms(node);
         let process = self.process(node);
@@ -243,8 +249,8 @@ impl World<'_> {
         campaign.tally.note(&name(from), answer.as_ref().map(|answer| answer.as_ref().copied()));
         match answer {
             Some(Ok(())) => _ = campaign.granted.insert(from),
-            Some(Err(NoPledge::Newer(position))) => _ = process.corrected.insert(from, position),
-            Some(Err(NoPledge::Passed(epoch))) => process.attempts.passed(epoch, now_ms),
+            Some(Err(NoPromise::Newer(position))) => _ = process.corrected.insert(from, position),
+            Some(Err(NoPromise::Passed(epoch))) => process.attempts.passed(epoch, now_ms),
             Some(Err(_)) | None => {}
         }
     }
@@ -261,7 +267,7 @@ impl World<'_> {
         self.set_aside(node);
         let Some(known) = self.best_known(node) else { return };
         let ask = Ask { position: known.position, roster: known.revision, ..done.ask };
-        match self.pledge(node, node, &ask, known.position) {
+        match self.promise(node, node, &ask, known.position) {
             Ok(()) => self.campaign(node, ask, known.roster, (true, done.unled_ms)),
             Err(_) => self.take_up_again_unless_passed(node),
         }
@@ -297,7 +303,7 @@ impl World<'_> {
         self.stats.foundings += 1;
         self.check_stalled_voters(known.id);
         for peer in done.granted.iter().copied().chain([node]) {
-            let Some((to, Some(seen))) = self.pledges.get(&(lineage.clone(), peer)).copied() else {
+            let Some((to, Some(seen))) = self.promises.get(&(lineage.clone(), peer)).copied() else {
                 continue;
             };
             // What was seen of an epoch that others have gone on from without this node is kept by its intent.

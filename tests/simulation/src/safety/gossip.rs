@@ -3,7 +3,7 @@
 use super::message::Message;
 use super::node::{Facts, Place, Role};
 use super::world::World;
-use gaggle_sched::electorate::assembly::Muster;
+use gaggle_sched::quorum::assembly::Muster;
 use std::rc::Rc;
 
 const GOSSIP_EVERY_MS: u64 = 300;
@@ -36,7 +36,7 @@ impl World<'_> {
                 let answer = Some(self.consent(node, from, &ask));
                 self.send(node, from, Message::Answer { number, answer });
             }
-            Message::Pledge { number, ask } => self.on_pledge(from, node, number, &ask),
+            Message::Promise { number, ask } => self.on_promise(from, node, number, &ask),
             Message::Answer { number, answer } => self.on_answer(from, node, number, answer),
             Message::Evict(peer) => self.order_eviction(node, &peer),
             Message::Work(message) => self.receive_work(from, node, &message),

@@ -3,8 +3,8 @@
 //! A log is its last entry, and so is a view. That one log holds all of another is then a question that can be asked,
 //! also across foundings.
 
-use gaggle_sched::electorate::founding::Position;
-use gaggle_sched::electorate::roster::Roster;
+use gaggle_sched::quorum::founding::Position;
+use gaggle_sched::quorum::roster::Roster;
 use gaggle_sched::state::{Lineage, Revision, Txn};
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -2,7 +2,7 @@
 
 use super::ledger::{Id, Voters};
 use super::node::Facts;
-use gaggle_sched::electorate::founding::{Ask, NoPledge};
+use gaggle_sched::quorum::founding::{Ask, NoPromise};
 use gaggle_sched::state::{Lineage, Revision};
 use std::rc::Rc;
 
@@ -66,14 +66,14 @@ pub enum Message {
         number: u64,
         ask: Rc<Ask>,
     },
-    Pledge {
+    Promise {
         number: u64,
         ask: Rc<Ask>,
     },
     /// `None`: it does not know the founder.
     Answer {
         number: u64,
-        answer: Option<Result<(), NoPledge>>,
+        answer: Option<Result<(), NoPromise>>,
     },
     /// To a leader: a group of the cluster has decided it.
     Evict(String),

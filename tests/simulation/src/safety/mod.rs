@@ -7,11 +7,11 @@ mod check;
 mod evictions;
 mod founding;
 mod gossip;
+mod lease;
 pub(super) mod ledger;
 pub(super) mod message;
 mod nemesis;
 pub(super) mod node;
-mod presence;
 mod raft;
 mod shell;
 mod stall;
@@ -40,7 +40,7 @@ pub enum Mutation {
     /// A node that restarts does not wait until what it granted has run out.
     NoHoldAfterRestart,
     /// Nodes pledge themselves also to a founder that holds less.
-    PledgeToOlder,
+    PromiseToOlder,
     /// Promises are said before they are on the disk.
     WordNotSynced,
     /// The roster changes in one step.
@@ -113,7 +113,7 @@ pub struct Stats {
     pub checked: u64,
     pub voter_changes: u64,
     pub roster_changes: u64,
-    pub pledges: u64,
+    pub promises: u64,
     pub foundings: u64,
     pub yields: u64,
     pub left: u64,

@@ -331,7 +331,7 @@ impl World<'_> {
     pub fn begin_change(
         &mut self,
         node: usize,
-        change: gaggle_sched::electorate::VoterChange,
+        change: gaggle_sched::quorum::VoterChange,
         voters: &BTreeSet<usize>,
     ) {
         let new: BTreeSet<usize> = change.voters.iter().map(|peer| super::world::index(peer)).collect();

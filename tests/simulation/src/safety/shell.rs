@@ -6,11 +6,11 @@ use super::ledger::{Content, Id, Voters};
 use super::message::Message;
 use super::node::{Disk, Part, Place, Role, Told};
 use super::world::{World, index};
-use gaggle_sched::electorate::assembly::{
+use gaggle_sched::quorum::assembly::{
     self, AssemblyRules, Claim, Contest, Decision, Mine, Muster, Seen, Situation,
 };
-use gaggle_sched::electorate::attempts::Attempts;
-use gaggle_sched::electorate::{Candidate, Input, Own, Tenure, TenureRules, Theirs, VoterRules, next_change};
+use gaggle_sched::quorum::attempts::Attempts;
+use gaggle_sched::quorum::{Candidate, Input, Own, Tenure, TenureRules, Theirs, VoterRules, next_change};
 use gaggle_sched::state::Lineage;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -77,7 +77,7 @@ impl World<'_> {
         self.keep_following(node);
         self.drop_unnamed_part(node);
         if self.acts(node) {
-            self.tend_electorate(node);
+            self.tend_voters(node);
         }
         if now_ms.saturating_sub(self.process(node).saved_ms) >= SAVE_EVERY_MS && self.part(node).is_none() {
             self.process(node).saved_ms = now_ms;
@@ -422,7 +422,7 @@ impl World<'_> {
         }
     }
 
-    fn tend_electorate(&mut self, node: usize) {
+    fn tend_voters(&mut self, node: usize) {
         let now_ms = self.ms(node);
         let Some(voters) = self.voters(node).filter(|voters| voters.before.is_none()) else { return };
         let Some(leading) = self.leading(node) else { return };

@@ -11,11 +11,11 @@ use super::ledger::{Id, Ledger};
 use super::message::Message;
 use super::node::{Disk, Facts, Known, Lead, Machine, NextDue, Process, Role};
 use super::{Mutation, Plan, Stall, Stats, Violation};
-use gaggle_sched::electorate::Tenure;
-use gaggle_sched::electorate::assembly::Muster;
-use gaggle_sched::electorate::attempts::Attempts;
-use gaggle_sched::electorate::founding::Position;
-use gaggle_sched::electorate::presence::{Grants, Word};
+use gaggle_sched::quorum::Tenure;
+use gaggle_sched::quorum::assembly::Muster;
+use gaggle_sched::quorum::attempts::Attempts;
+use gaggle_sched::quorum::founding::Position;
+use gaggle_sched::quorum::lease::{Grants, Word};
 use gaggle_sched::state::Lineage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -77,7 +77,7 @@ pub struct World<'a> {
     /// Who founded what.
     pub founders: BTreeMap<Lineage, usize>,
     /// Who pledged itself to which epoch: to whom, and what it had seen by then.
-    pub pledges: BTreeMap<(Lineage, usize), (usize, Option<Id>)>,
+    pub promises: BTreeMap<(Lineage, usize), (usize, Option<Id>)>,
     pub committed: BTreeMap<Lineage, Id>,
     pub healed_at: Option<Micros>,
     pub work: Work,
@@ -104,7 +104,7 @@ impl<'a> World<'a> {
             lurking: Vec::new(),
             moments: Vec::new(),
             founders: BTreeMap::new(),
-            pledges: BTreeMap::new(),
+            promises: BTreeMap::new(),
             committed: BTreeMap::new(),
             healed_at: None,
             stall: None,

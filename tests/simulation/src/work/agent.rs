@@ -2,7 +2,7 @@
 
 use super::engine::{Engine, owner};
 use super::propose::Purpose;
-use super::{Bend, Later, objects};
+use super::{Bug, Later, objects};
 use crate::safety::MS;
 use crate::safety::world::{World, name};
 use gaggle_agent::engine::{Image, RunState};
@@ -207,7 +207,7 @@ impl World<'_> {
     fn look(&mut self, node: usize, everything: bool) {
         let knows_all = self.knows_all_wanted(node);
         let now = self.work.wall(node, self.queue.now());
-        let any_attempt = self.plan.work.as_ref().is_some_and(|load| load.bend == Bend::AnyAttempt);
+        let any_attempt = self.plan.work.as_ref().is_some_and(|load| load.bug == Bug::AnyAttempt);
         let me = name(node);
         let life = self.work.life(node);
         let (store, agent) = (&life.store, &mut life.agent);
@@ -255,7 +255,7 @@ impl World<'_> {
 
     fn heed_the_hold(&mut self, node: usize) {
         let now_ms = self.ms(node);
-        let ignored = self.plan.work.as_ref().is_some_and(|load| load.bend == Bend::NoHold);
+        let ignored = self.plan.work.as_ref().is_some_and(|load| load.bug == Bug::NoHold);
         let super::desk::Desk { engine, life: Some(life), .. } = &mut self.work.desks[node] else { return };
         let agent = &mut life.agent;
         let singles: Vec<String> = agent

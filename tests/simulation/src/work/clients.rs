@@ -4,10 +4,10 @@
 use super::objects::{self, Kind};
 use super::propose::{Purpose, Unavailable};
 use super::record::{Did, Op, Outcome, field_of};
-use super::{Bend, Later, Message, documents};
+use super::{Bug, Later, Message, documents};
 use crate::safety::world::{World, name};
 use gaggle::adoption::{agree, doc_key, noted};
-use gaggle_base::documents::wish_of;
+use gaggle_base::documents::request_of;
 use gaggle_gossip::intent::{KubernetesLists, PrepareError, Wanted, replica};
 use gaggle_sched::state::{Adopted, Applied, Expect, Refused, Txn, Write};
 use serde_json::{Value, json};
@@ -172,11 +172,11 @@ impl World<'_> {
             (Did::Delete, Some(_)) => None,
             _ => return self.end_request(node, request.op, request.refused()),
         };
-        let wish = object.as_ref().map(wish_of);
+        let desired = object.as_ref().map(request_of);
         if !quorum {
-            return self.keep_unordered(node, request, base, wish);
+            return self.keep_unordered(node, request, base, desired);
         }
-        let Some(adopted) = self.prepare(node, &request, &Wanted::Whole(wish)) else {
+        let Some(adopted) = self.prepare(node, &request, &Wanted::Whole(desired)) else {
             return self.end_request(node, request.op, Outcome::Failed);
         };
         let expect = match &current {
@@ -211,8 +211,8 @@ impl World<'_> {
     }
 
     /// Where nobody orders the write, it goes into this desktop's documents.
-    fn keep_unordered(&mut self, node: usize, request: Request, base: Option<Value>, wish: Option<Value>) {
-        let wanted = match (base.as_ref().map(wish_of), wish) {
+    fn keep_unordered(&mut self, node: usize, request: Request, base: Option<Value>, desired: Option<Value>) {
+        let wanted = match (base.as_ref().map(request_of), desired) {
             (Some(before), Some(after)) => Wanted::Edit { before, after },
             (None, Some(made)) => Wanted::Made(made),
             (_, None) => Wanted::Whole(None),
@@ -229,8 +229,8 @@ impl World<'_> {
 
     fn keep(&mut self, node: usize, op: usize, adopted: &Adopted) {
         let doc = doc_key(&self.work.record.ops[op].key);
-        let bent = self.plan.work.as_ref().is_some_and(|load| load.bend == Bend::NotKept);
-        if !bent || self.work.random().permille(500) {
+        let buggy = self.plan.work.as_ref().is_some_and(|load| load.bug == Bug::NotKept);
+        if !buggy || self.work.random().permille(500) {
             self.apply_change(node, &doc, &adopted.change);
             for peer in self.connected_peers(node) {
                 self.send_work(node, peer, Message::Push(doc.clone(), adopted.change.clone()));
@@ -278,7 +278,7 @@ impl World<'_> {
                     _ => return self.end_request(node, op, Outcome::Failed),
                 };
                 let base = base.filter(|_| request.made.is_none());
-                self.keep_unordered(node, request, base, object.as_ref().map(wish_of));
+                self.keep_unordered(node, request, base, object.as_ref().map(request_of));
             }
         }
     }

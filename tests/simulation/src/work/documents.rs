@@ -60,7 +60,7 @@ pub fn adopted(change: Change) -> Adopted {
 
 pub fn said(held: Option<&Held>) -> Said {
     Said {
-        buried: replica::is_buried(held),
+        tombstoned: replica::is_tombstoned(held),
         deleted: replica::is_deleted(held),
         heads: held.and_then(replica::heads),
     }

@@ -1,10 +1,10 @@
 //! What whoever acts does: orders what it is brought, takes the runner's turns, and adopts what was kept without an order.
 
-use super::{Bend, Message, documents};
+use super::{Bug, Message, documents};
 use crate::safety::ledger::{Content, Id};
 use crate::safety::world::{World, name};
-use gaggle::adoption::{self, Ahead, Burial};
-use gaggle_base::documents::wish_of;
+use gaggle::adoption::{self, Ahead, Retirement};
+use gaggle_base::documents::request_of;
 use gaggle_gossip::intent::{Beyond, Conflict, KubernetesLists, Wanted, replica};
 use gaggle_sched::controller::node::{NodeConfig, NodeReport};
 use gaggle_sched::controller::{Note, Settings, notes};
@@ -234,7 +234,7 @@ impl World<'_> {
     /// Orders a transaction, which the others that it is carried with wait for.
     fn carry(&mut self, node: usize, first: Txn, carried: Carried) {
         let number = self.work.number();
-        let first = self.bent(first);
+        let first = self.buggy(first);
         let Some((acting, incoming)) = self.acting_now(node) else { return };
         acting.plans.insert(number, carried);
         incoming.push((first, Waiter::Plan(number)));
@@ -248,8 +248,8 @@ impl World<'_> {
     }
 
     /// A Job's controller that forgets what is finished.
-    fn bent(&self, mut txn: Txn) -> Txn {
-        if self.plan.work.as_ref().is_some_and(|load| load.bend == Bend::Rerun) {
+    fn buggy(&self, mut txn: Txn) -> Txn {
+        if self.plan.work.as_ref().is_some_and(|load| load.bug == Bug::Rerun) {
             for write in &mut txn.writes {
                 let (Write::Put { value, .. } | Write::Status { status: value, .. }) = write else {
                     continue;
@@ -323,7 +323,7 @@ impl World<'_> {
     fn adopt(&mut self, node: usize) {
         let (now_ms, now) = (self.ms(node), self.queue.now());
         let time = self.work.time(node, now);
-        let no_base = self.plan.work.as_ref().is_some_and(|load| load.bend == Bend::NoBase);
+        let no_base = self.plan.work.as_ref().is_some_and(|load| load.bug == Bug::NoBase);
         let number = self.work.numbers;
         let author = name(node);
         let super::desk::Desk { documents, life, .. } = &mut self.work.desks[node];
@@ -340,9 +340,11 @@ impl World<'_> {
         let store = &life.store;
         for key in store.gone_but_adopted(None) {
             let held = documents.get(&adoption::doc_key(key));
-            let ended = match adoption::burial(&documents::said(held), store.adopted(key)) {
-                Some(Burial::Forget) => Some(Adopted { change: Vec::new(), heads: Vec::new(), base: None }),
-                Some(Burial::End) => {
+            let ended = match adoption::retirement(&documents::said(held), store.adopted(key)) {
+                Some(Retirement::Forget) => {
+                    Some(Adopted { change: Vec::new(), heads: Vec::new(), base: None })
+                }
+                Some(Retirement::End) => {
                     let (wanted, now_ms) = (Wanted::Whole(None), documents::now_ms(now));
                     let change = replica::prepare(held, &author, &wanted, None, &KubernetesLists, now_ms);
                     change.ok().map(documents::adopted)
@@ -376,7 +378,7 @@ impl World<'_> {
             }
             let object = replica::value(held, &KubernetesLists);
             if let Some(there) = adoption::outlives(store, &key, object.as_ref(), &found) {
-                let wanted = Wanted::Whole(Some(wish_of(there.value())));
+                let wanted = Wanted::Whole(Some(request_of(there.value())));
                 let change = replica::prepare(
                     Some(held),
                     &author,

@@ -43,18 +43,18 @@ pub struct Load {
     /// How long, on average, until some client writes again.
     pub every: Micros,
     pub writes: usize,
-    pub bend: Bend,
+    pub bug: Bug,
 }
 
 impl Default for Load {
     fn default() -> Self {
-        Self { every: 500 * MS, writes: 40, bend: Bend::None }
+        Self { every: 500 * MS, writes: 40, bug: Bug::None }
     }
 }
 
 /// A rule that is bent, to see that the checks notice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Bend {
+pub enum Bug {
     #[default]
     None,
     /// The store takes every write, whatever it was made for.

@@ -1,11 +1,11 @@
 //! What is ordered: transactions in the entries of the logs, applied by every voter and followed by everybody else.
 
-use super::Bend;
+use super::Bug;
 use super::desk::Life;
 use super::lead::Waiter;
 use crate::safety::ledger::{Content, Entry, Id, Ledger};
 use crate::safety::world::{World, name};
-use gaggle_sched::electorate::roster::Roster;
+use gaggle_sched::quorum::roster::Roster;
 use gaggle_sched::state::{
     Adopted, Applied, Change, Expect, Frozen, Key, Lineage, Refused, Resource, Store, Txn, Write,
 };
@@ -41,7 +41,7 @@ impl Archive {
     }
 
     /// The state that holds everything up to an entry.
-    pub fn state_at(&self, ledger: &Ledger, id: Id, bend: Bend) -> Store {
+    pub fn state_at(&self, ledger: &Ledger, id: Id, bug: Bug) -> Store {
         let mut path = Vec::new();
         let mut store = None;
         for (at, entry) in ledger.back_from(id) {
@@ -53,16 +53,16 @@ impl Archive {
         }
         let mut store = store.unwrap_or_default();
         for entry in path.into_iter().rev() {
-            apply(&mut store, entry, bend);
+            apply(&mut store, entry, bug);
         }
         store
     }
 }
 
 /// What an entry does to a state.
-fn apply(store: &mut Store, entry: &Entry, bend: Bend) -> Vec<Result<Applied, Refused>> {
+fn apply(store: &mut Store, entry: &Entry, bug: Bug) -> Vec<Result<Applied, Refused>> {
     let results = match &entry.what {
-        Content::Txns(txns) if bend == Bend::NoCompare => {
+        Content::Txns(txns) if bug == Bug::NoCompare => {
             txns.iter().map(|txn| store.apply(&without_compare(txn))).collect()
         }
         Content::Txns(txns) => txns.iter().map(|txn| store.apply(txn)).collect(),
@@ -101,12 +101,12 @@ pub fn held_by(world: &World<'_>, id: Id) -> BTreeSet<usize> {
 }
 
 impl World<'_> {
-    fn bend(&self) -> Bend {
-        self.plan.work.as_ref().map_or(Bend::None, |load| load.bend)
+    fn bug(&self) -> Bug {
+        self.plan.work.as_ref().map_or(Bug::None, |load| load.bug)
     }
 
     pub fn state_at(&self, id: Id) -> Store {
-        self.work.archive.state_at(&self.ledger, id, self.bend())
+        self.work.archive.state_at(&self.ledger, id, self.bug())
     }
 
     /// A group begins at this entry, with what `before` holds.
@@ -158,7 +158,7 @@ impl World<'_> {
     /// A follower gets what a voter made of an entry.
     fn follow_entry(&mut self, node: usize, id: Id, came: &Came) {
         let term = self.ledger.get(id).term;
-        let gaps = self.bend() == Bend::Gaps;
+        let gaps = self.bug() == Bug::Gaps;
         let missed = gaps && self.work.random().permille(20);
         let Life { store, knows_ordered, .. } = self.work.life(node);
         *knows_ordered = false;
@@ -177,11 +177,11 @@ impl World<'_> {
     }
 
     fn apply_entry(&mut self, node: usize, id: Id) {
-        let bend = self.bend();
+        let bug = self.bug();
         let entry = self.ledger.get(id);
         let store = &mut self.work.desks[node].life.as_mut().expect("checked by the caller").store;
         let before = store.revision();
-        let results = apply(store, entry, bend);
+        let results = apply(store, entry, bug);
         let changes = store.changes_after(before).unwrap_or_default();
         let (lineage, what, deep) = (entry.lineage.clone(), entry.what.clone(), entry.depth);
         match self.work.archive.came.get(&id).cloned() {
@@ -288,14 +288,14 @@ impl World<'_> {
         let mut kept: Vec<(Key, Vec<u8>)> = known.iter().filter_map(|change| intent_of(change)).collect();
         if let Some(part) = &self.machines[node].disk.part {
             let mut store = self.state_at(part.base);
-            let (from, bend) = (store.revision(), self.bend());
+            let (from, bug) = (store.revision(), self.bug());
             let log: Vec<&Entry> = self
                 .ledger
                 .back_from(part.head)
                 .take_while(|(id, _)| *id != part.base)
                 .map(|(_, e)| e)
                 .collect();
-            log.into_iter().rev().for_each(|entry| drop(apply(&mut store, entry, bend)));
+            log.into_iter().rev().for_each(|entry| drop(apply(&mut store, entry, bug)));
             kept.extend(store.changes_after(from).unwrap_or_default().iter().filter_map(|c| intent_of(c)));
         }
         for (key, change) in kept {

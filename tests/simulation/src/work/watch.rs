@@ -1,7 +1,7 @@
 //! Clients that watch: one at every desktop, for ever, and one that goes from desktop to desktop with the revision that it
 //! was shown last. What they know by watching is what the views hold.
 
-use super::Bend;
+use super::Bug;
 use crate::random::Random;
 use crate::safety::ledger::{Id, Ledger};
 use crate::safety::world::{World, name};
@@ -152,7 +152,7 @@ impl World<'_> {
         if !self.work.roamer.random.permille(ROAMS_PERMILLE) {
             return;
         }
-        let believed = self.plan.work.as_ref().is_some_and(|load| load.bend == Bend::Believed);
+        let believed = self.plan.work.as_ref().is_some_and(|load| load.bug == Bug::Believed);
         let view = self.machines[node].process.as_ref().and_then(|process| process.view);
         let (Some(life), Some(view)) = (&self.work.desks[node].life, view) else { return };
         let view = self.work.archive.last_seen(&self.ledger, view);

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Args;
-use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Flock, Image, Up, poll};
+use gaggle_lab::bench::{Bench, BenchConfig, ClusterStatus, Desktop, Image, Up, poll};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -73,7 +73,7 @@ fn run(bench: &Bench, arguments: &Arguments, number: usize) -> Result<()> {
     let seconds = began.elapsed().as_secs_f64();
     let cpu = (cpu_seconds()? - cpu_before) / f64::from(tasks);
     let after = led()?;
-    let since = |of: fn(&Flock) -> &Value| {
+    let since = |of: fn(&ClusterStatus) -> &Value| {
         of(&after).as_u64().zip(of(&before).as_u64()).map(|(now, then)| now.saturating_sub(then))
     };
     let epochs = since(|status| &status.epoch).context("no epoch")?;

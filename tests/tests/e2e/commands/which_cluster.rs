@@ -37,7 +37,7 @@ fn a_command_acts_only_on_the_cluster_that_is_named() {
     on_bench(2, |bench| {
         let [own, other] = [1, 2].map(|index| bench.desktop(index));
         own.start_daemon(&Up::default())?;
-        other.start_daemon(&Up::phrase("velvet-thunder-orchid-basalt-nimble-harbor"))?;
+        other.start_daemon(&Up::passphrase("velvet-thunder-orchid-basalt-nimble-harbor"))?;
         for node in [own, other] {
             bench.assembled(&[node.index()])?;
             node.write("twin")?;

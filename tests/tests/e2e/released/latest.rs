@@ -29,7 +29,7 @@ pub fn store(bench: &Bench, released: &Path) -> Result<()> {
     run(bench, released, "store")?;
     let node = bench.desktop(2);
     let lock = node.mount_volume("holder", "data")?.join("lock");
-    // The image has no `flock`. The child keeps the locked file open until the node ends.
+    // The image has no `cluster`. The child keeps the locked file open until the node ends.
     node.exec(&format!("exec 9> '{}'; flock 9 && setsid -f sleep 3600 > /dev/null 2>&1", lock.display()))?
         .ok()
         .map(drop)
@@ -38,11 +38,11 @@ pub fn store(bench: &Bench, released: &Path) -> Result<()> {
 pub fn the_lock_holds_until_its_pod_is_deleted(bench: &Bench) -> Result<()> {
     let node = bench.desktop(1);
     let lock = node.mount_volume("rival", "data")?.join("lock");
-    let flock =
+    let cluster =
         |options: &str| node.exec(&format!("flock {options} -E 9 '{}' true; echo $?", lock.display()))?.ok();
-    ensure!(flock("-n")? == "9\n", "the lock of the released build is lost");
+    ensure!(cluster("-n")? == "9\n", "the lock of the released build is lost");
     node.kubectl("delete pod holder --force")?.ok()?;
-    ensure!(flock("-w 30")? == "0\n", "the lock outlasts its pod");
+    ensure!(cluster("-w 30")? == "0\n", "the lock outlasts its pod");
     Ok(())
 }
 
@@ -67,7 +67,7 @@ fn open_fixtures(bench: &Bench, release: &str) -> Result<()> {
 
 fn former_passphrase(bench: &Bench) -> Result<PathBuf> {
     let file = bench.desktop(1).dir().join("former");
-    std::fs::write(&file, Up::default().phrase.unwrap_or_default())?;
+    std::fs::write(&file, Up::default().passphrase.unwrap_or_default())?;
     Ok(file)
 }
 

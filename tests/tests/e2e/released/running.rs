@@ -171,7 +171,7 @@ fn full_an_invitation_outlasts_the_upgrade() -> Result<()> {
         let code = said.split_whitespace().skip_while(|word| *word != "--invitation").nth(1);
         upgrade(host)?;
         bench.assembled(&[1])?;
-        guest.start_daemon(&Up::phrase(code.context("no code")?).arg("--invitation").arg("--guest"))?;
+        guest.start_daemon(&Up::passphrase(code.context("no code")?).arg("--invitation").arg("--guest"))?;
         says(bench, host, "1 of 1 hosts and 1 guest are up")
     });
     Ok(())

@@ -181,14 +181,14 @@ fn data_stays_readable_while_nodes_are_switched_off() {
         one.kubectl("delete pod writer reader sparse --grace-period=1 --wait=false")?.ok()?;
 
         bench.each_of(&[2, 3], Desktop::stop_daemon)?;
-        let flock = bench.assembled(&[1, 4])?;
+        let cluster = bench.assembled(&[1, 4])?;
         let check = one.gaggle("volume check data")?;
         ensure!(!check.success() && check.stdout.contains("55 checked, 0 unreadable"), "{check}");
         at_home(four, "gaggle volume get data:in back; diff -r in back/in")?.ok()?;
         ensure!([two, three].iter().all(|node| !node.daemon_log().contains("no running node has a copy")));
 
         // The only copy of a file is on a node that is off.
-        let (leader, other) = if flock.leader.as_deref() == Some("d1") { (one, four) } else { (four, one) };
+        let (leader, other) = if cluster.leader.as_deref() == Some("d1") { (one, four) } else { (four, one) };
         let put = "gaggle volume put lone data:";
         let hash =
             at_home(leader, &format!("seq 99999 > lone; {put} >&2; gaggle volume ls data:lone -o json"))?

@@ -99,7 +99,7 @@ impl Lab<'_> {
 
     /// As the README says.
     fn join(&self, options: &str) -> Result<()> {
-        let passphrase = Up::default().phrase.unwrap_or_default();
+        let passphrase = Up::default().passphrase.unwrap_or_default();
         self.vm.run(&format!("sudo gaggle up --service {passphrase} {options}"))?;
         self.has_members(&["d1", "vm"])
     }

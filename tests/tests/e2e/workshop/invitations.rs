@@ -63,7 +63,7 @@ fn number(code: &str) -> &str {
 }
 
 fn invited(code: &str) -> Up {
-    Up::phrase(code).arg("--invitation")
+    Up::passphrase(code).arg("--invitation")
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
         refuses(&code, "add --guest")?;
         refuses("", "needs the code")?;
         // Without the flag, any text is a passphrase.
-        third.start_daemon(&Up::phrase("7391-0458-2216-8803"))?;
+        third.start_daemon(&Up::passphrase("7391-0458-2216-8803"))?;
         wait_for_line(bench, third, "stop and add --invitation")?;
         wait_for_line(bench, third, "d3 is ready")?;
         third.kill_daemon()?;

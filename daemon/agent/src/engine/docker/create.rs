@@ -140,9 +140,9 @@ fn apply(options: &Options, api_version: (usize, usize), host: &mut HostConfig) 
             }
             continue;
         }
-        let wish =
+        let request =
             options.recursive_read_only.iter().find(|(target, _)| Some(target) == mount.target.as_ref());
-        match wish {
+        match request {
             Some((_, is_recursive)) if api_version >= RECURSIVE_READ_ONLY_SINCE => {
                 let bind = mount.bind_options.get_or_insert_default();
                 bind.read_only_force_recursive = Some(*is_recursive);

@@ -384,7 +384,7 @@ impl Engine for Docker {
             .unwrap_or_else(|_| Err(EngineError::Refused(format!("command timed out after {seconds}s"))))
     }
 
-    async fn talk(&self, id: &str, command: &[String], stdio: Stdio) -> Result<Process, EngineError> {
+    async fn interactive(&self, id: &str, command: &[String], stdio: Stdio) -> Result<Process, EngineError> {
         process::run(self, id, command, stdio).await
     }
 

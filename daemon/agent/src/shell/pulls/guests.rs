@@ -1,7 +1,7 @@
 //! Copies the images that only a guest has to a host, before the guest leaves with them.
 
 use super::Pulls;
-use crate::spec::ImageWish;
+use crate::spec::PullSpec;
 use gaggle_common::ticks;
 use gaggle_sched::images;
 use gaggle_sched::state::View;
@@ -18,11 +18,15 @@ impl Pulls {
             ticks::tick(LOOK_EVERY).await;
             let mut pause = Duration::ZERO;
             for image in view.read(|store| images::to_copy_from_guests(store, &node)) {
-                let wish = ImageWish { image, credentials: Vec::new() };
+                let request = PullSpec { image, credentials: Vec::new() };
                 // No pod waits for the progress.
                 let (reports, _) = mpsc::channel(1);
-                if let Err(why) = self.find(&wish, "Never", &reports).await {
-                    tracing::warn!(image = wish.image, why, "cannot copy an image from a guest; will retry");
+                if let Err(why) = self.find(&request, "Never", &reports).await {
+                    tracing::warn!(
+                        image = request.image,
+                        why,
+                        "cannot copy an image from a guest; will retry"
+                    );
                     pause = RETRY_AFTER;
                 }
             }

@@ -23,7 +23,7 @@ use crate::images::{
     Arrival, BUILT_FOR, Builds, Stage, check_architecture, digest_alias, is_tracked, remove_tag,
 };
 use crate::planner::ImageIndex;
-use crate::spec::{ImageWish, place_of};
+use crate::spec::{PullSpec, place_of};
 use gaggle_sched::environments;
 use gaggle_sched::images::{NO_BUILD, Published, names};
 use gaggle_sched::scheduler::familiar;
@@ -57,7 +57,7 @@ pub struct Pulls {
 /// One attempt to get an image.
 struct Pull<'a> {
     pulls: &'a Pulls,
-    wish: &'a ImageWish,
+    request: &'a PullSpec,
     /// As the engine lists it.
     name: &'a str,
     /// `imagePullPolicy`.
@@ -87,17 +87,17 @@ impl Pulls {
     }
 
     /// Gets an image, and reports how that went.
-    pub async fn get(self: Arc<Self>, wish: ImageWish, policy: String, reports: mpsc::Sender<Report>) {
+    pub async fn get(self: Arc<Self>, request: PullSpec, policy: String, reports: mpsc::Sender<Report>) {
         let waited = Instant::now();
         let Ok(_permit) = self.at_once.acquire().await else { return };
         let begun = Instant::now();
-        let result = match self.find(&wish, &policy, &reports).await {
-            Err(why) => Err(self.report_architecture(&familiar(&wish.image), why).await),
+        let result = match self.find(&request, &policy, &reports).await {
+            Err(why) => Err(self.report_architecture(&familiar(&request.image), why).await),
             found => found,
         };
         let images = if result.is_ok() { self.engine.images().await.ok() } else { None };
         let (took, with_waiting) = (begun.elapsed(), waited.elapsed());
-        let _ = reports.send(Report::PullEnded { wish, result, images, took, with_waiting }).await;
+        let _ = reports.send(Report::PullEnded { request, result, images, took, with_waiting }).await;
     }
 
     /// Reports a failure to the scheduler if nodes of another architecture may succeed, and then says so in the message.
@@ -111,11 +111,11 @@ impl Pulls {
 
     pub async fn find(
         &self,
-        wish: &ImageWish,
+        request: &PullSpec,
         policy: &str,
         reports: &mpsc::Sender<Report>,
     ) -> Result<Source, String> {
-        let name = &familiar(&wish.image);
+        let name = &familiar(&request.image);
         if let Some(seed) = Seed::named(name) {
             self.seeds.make(&*self.engine, seed).await.map_err(|error| error.to_string())?;
             return Ok(Source::Present("not asked, since each node makes this image".to_owned()));
@@ -138,7 +138,7 @@ impl Pulls {
             }
             let _transfer = self.builds.transfer(name);
             let present = id.is_some() && foreign.is_none();
-            let pull = Pull { pulls: self, wish, name, policy, present, missing, reports };
+            let pull = Pull { pulls: self, request, name, policy, present, missing, reports };
             done = Some((pull.run().await?, pull.missing));
             self.builds.fetches().succeed(name);
         }
@@ -196,7 +196,7 @@ impl Pull<'_> {
             None => "Without a registry, run the command on the desktop that has the image, or use `gaggle image load FILE`"
                 .to_owned(),
         };
-        let image = self.wish.origin();
+        let image = self.request.origin();
         Err(format!(
             "failed to pull image \"{image}\": the registry: {refused}; the other nodes: {peers}. {remedy}"
         ))
@@ -218,14 +218,14 @@ impl Pull<'_> {
 
     /// Pulls the image from its registry.
     async fn download(&self, answer_within: Duration) -> Result<(), String> {
-        let (registry, _) = place_of(&self.wish.origin());
+        let (registry, _) = place_of(&self.request.origin());
         if self.policy == "Never" {
             return Err("not asked, since imagePullPolicy is Never".to_owned());
         }
         if names::is_for_all(self.name) {
             return Err("not asked, since the administrator has loaded the image".to_owned());
         }
-        if names::is_internal(&self.wish.origin()) {
+        if names::is_internal(&self.request.origin()) {
             return Err("not asked, since the image was made in this cluster".to_owned());
         }
         if self.present && self.required().is_none() && self.pulls.is_silent(&registry) {
@@ -234,7 +234,7 @@ impl Pull<'_> {
         self.check_tag_is_free().await?;
         let before = self.pulls.engine.image_details(self.name).await.ok();
         self.reach(Stage::Asking);
-        let pulled = self.pulls.ask_with_each(self.wish, &registry, answer_within, self.reports).await;
+        let pulled = self.pulls.ask_with_each(self.request, &registry, answer_within, self.reports).await;
         let pulled = pulled.inspect_err(|_| self.reach(Stage::Searching))?;
         if pulled != self.tag() {
             self.pulls.engine.tag_image(&pulled, &self.tag()).await.map_err(|error| error.to_string())?;

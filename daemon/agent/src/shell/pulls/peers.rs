@@ -91,14 +91,14 @@ impl Pull<'_> {
     }
 
     fn with_progress(&self, bytes: ByteStream, total: u64) -> ByteStream {
-        let (wish, reports) = (self.wish.clone(), self.reports.clone());
+        let (desired, reports) = (self.request.clone(), self.reports.clone());
         let (mut current, mut reported) = (0, Instant::now());
         let counted = bytes.inspect_ok(move |part| {
             current += part.len() as u64;
             if reported.elapsed() >= PROGRESS_EVERY {
                 reported = Instant::now();
                 let _ = reports.try_send(Report::PullProgress {
-                    wish: wish.clone(),
+                    request: desired.clone(),
                     current,
                     total: total.max(current),
                 });

@@ -3,7 +3,7 @@
 use super::{PROGRESS_EVERY, Pulls, Report};
 use crate::engine::{Credentials, EngineError};
 use crate::images::Stage;
-use crate::spec::ImageWish;
+use crate::spec::PullSpec;
 use futures::StreamExt;
 use gaggle_sched::images::names;
 use gaggle_sched::scheduler::repository;
@@ -29,24 +29,25 @@ impl Pulls {
     /// Shows the registry one credential after the other until it gives the image. Returns what Docker calls that.
     pub(super) async fn ask_with_each(
         &self,
-        wish: &ImageWish,
+        request: &PullSpec,
         registry: &str,
         answer_within: Duration,
         reports: &mpsc::Sender<Report>,
     ) -> Result<String, String> {
-        let Some((first, others)) = wish.credentials.split_first() else {
-            return self.ask_registry(wish, None, registry, answer_within, reports).await;
+        let Some((first, others)) = request.credentials.split_first() else {
+            return self.ask_registry(request, None, registry, answer_within, reports).await;
         };
-        let mut refused = match self.ask_registry(wish, Some(first), registry, answer_within, reports).await {
-            Ok(name) => return Ok(name),
-            Err(why) => vec![why],
-        };
+        let mut refused =
+            match self.ask_registry(request, Some(first), registry, answer_within, reports).await {
+                Ok(name) => return Ok(name),
+                Err(why) => vec![why],
+            };
         for credentials in others {
             // One that does not answer will not do so for somebody else.
             if self.is_silent(registry) {
                 break;
             }
-            match self.ask_registry(wish, Some(credentials), registry, answer_within, reports).await {
+            match self.ask_registry(request, Some(credentials), registry, answer_within, reports).await {
                 Ok(name) => return Ok(name),
                 Err(why) if refused.contains(&why) => {}
                 Err(why) => refused.push(why),
@@ -57,15 +58,15 @@ impl Pulls {
 
     async fn ask_registry(
         &self,
-        wish: &ImageWish,
+        request: &PullSpec,
         credentials: Option<&Credentials>,
         registry: &str,
         answer_within: Duration,
         reports: &mpsc::Sender<Report>,
     ) -> Result<String, String> {
-        let mut name = wish.origin();
+        let mut name = request.origin();
         // A pull by tag would move that tag. A lab's nodes have no tags but gaggle's.
-        if name != wish.image && names::digest_of(&name).is_none() && !self.builds.catalog().has_source {
+        if name != request.image && names::digest_of(&name).is_none() && !self.builds.catalog().has_source {
             let digest =
                 tokio::time::timeout(answer_within, self.engine.registry_digest(&name, credentials)).await;
             let digest = digest.map_err(|_| self.note_silence(registry, answer_within))?;
@@ -87,7 +88,7 @@ impl Pulls {
             match line {
                 Ok(progress) => {
                     patience = REGISTRY_SILENCE;
-                    self.builds.fetches().reach(&wish.image, Stage::Receiving);
+                    self.builds.fetches().reach(&request.image, Stage::Receiving);
                     if let (Some(current), Some(total)) = (progress.current_bytes, progress.total_bytes)
                         && progress.status == "Downloading"
                     {
@@ -102,8 +103,8 @@ impl Pulls {
                         noted = Instant::now();
                         let (current, total) =
                             layers.values().fold((0, 0), |sum, layer| (sum.0 + layer.0, sum.1 + layer.1));
-                        let wish = wish.clone();
-                        let _ = reports.send(Report::PullProgress { wish, current, total }).await;
+                        let request = request.clone();
+                        let _ = reports.send(Report::PullProgress { request, current, total }).await;
                     }
                 }
                 Err(error) => return Err(self.note_failure(registry, &error)),

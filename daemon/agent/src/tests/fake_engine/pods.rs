@@ -409,15 +409,15 @@ async fn people_talk_with_what_runs_and_with_nothing_else() {
     let container = json!({"name": "main", "image": "app:1", "tty": true, "stdin": true, "stdinOnce": true});
     let pod = bench.group.pod("web", json!({"restartPolicy": "Never", "containers": [container]}));
     bench.group.until_phase("web", "Running").await;
-    let talk = async |pod: &PodRef, container: &str, command: Option<&[&str]>| {
+    let interactive = async |pod: &PodRef, container: &str, command: Option<&[&str]>| {
         let command = command.map(|words| words.iter().map(|&word| word.to_owned()).collect());
         let stdio = Stdio { stdout: true, ..Stdio::default() };
         bench.agent.process(pod, &ProcessOptions { container: container.into(), command, stdio }).await
     };
-    let mut process = talk(&pod, "main", Some(&["exit", "3"])).await.unwrap();
+    let mut process = interactive(&pod, "main", Some(&["exit", "3"])).await.unwrap();
     assert_eq!(process.output.recv().await, Some(Output::Ended(Ended::Exited(3))));
     for _ in 0..2 {
-        talk(&pod, "main", None).await.unwrap();
+        interactive(&pod, "main", None).await.unwrap();
     }
     let id = bench.engine.ids("web", "main").pop().unwrap();
     let calls = bench.engine.state().calls.clone();
@@ -430,12 +430,12 @@ async fn people_talk_with_what_runs_and_with_nothing_else() {
             format!("attach {id} tty=true Closes replays=false"),
         ]
     );
-    let missing = talk(&pod, "other", None).await.unwrap_err();
+    let missing = interactive(&pod, "other", None).await.unwrap_err();
     assert_eq!(missing, StreamError::NotFound("container not found (\"other\")".into()));
     let elsewhere = PodRef { uid: "another".into(), ..pod.clone() };
-    assert!(matches!(talk(&elsewhere, "main", None).await, Err(StreamError::NotFound(_))));
+    assert!(matches!(interactive(&elsewhere, "main", None).await, Err(StreamError::NotFound(_))));
     bench.engine.exit(&id, 2);
     bench.group.until_phase("web", "Failed").await;
-    let ended = talk(&pod, "main", Some(&["cat"])).await.unwrap_err().to_string();
+    let ended = interactive(&pod, "main", Some(&["cat"])).await.unwrap_err().to_string();
     assert!(ended.ends_with("is not running: it ended with exit code 2"), "{ended}");
 }

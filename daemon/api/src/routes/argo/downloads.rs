@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::{TryStreamExt, stream};
-use gaggle_model::aside::aside;
+use gaggle_model::blocking::blocking;
 use gaggle_model::value::{items, text};
 use gaggle_workflow::submit::collection;
 use serde_json::Value;
@@ -137,7 +137,7 @@ fn gzip(content: Body) -> Body {
         let Some(piece) = pieces.try_next().await.map_err(io::Error::other)? else {
             return Ok(Some((encoder.finish()?, None)));
         };
-        aside(|| encoder.write_all(&piece))?;
+        blocking(|| encoder.write_all(&piece))?;
         Ok(Some((std::mem::take(encoder.get_mut()), Some((pieces, encoder)))))
     }))
 }

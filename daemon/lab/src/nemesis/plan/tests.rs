@@ -26,7 +26,7 @@ fn no_more_than_a_minority_is_taken_unless_all_are() {
 }
 
 #[test]
-fn everybody_named_is_in_the_flock_and_in_one_group() {
+fn everybody_named_is_in_the_cluster_and_in_one_group() {
     for (desktops, _, step) in many() {
         for fault in &step.faults {
             let named: Vec<Who> = match fault {

@@ -18,10 +18,10 @@ pub(super) fn check(field: &str, spec: &Value, problems: &mut Problems) {
         for (i, wanted) in items(affinity, &format!("/{kind}/{REQUIRED}")).iter().enumerate() {
             term(&format!("{field}.{REQUIRED}[{i}]"), wanted, problems);
         }
-        for (i, wish) in items(affinity, &format!("/{kind}/{PREFERRED}")).iter().enumerate() {
+        for (i, request) in items(affinity, &format!("/{kind}/{PREFERRED}")).iter().enumerate() {
             let field = format!("{field}.{PREFERRED}[{i}]");
-            weight(&field, wish, problems);
-            let wanted = wish.get("podAffinityTerm").unwrap_or(&Value::Null);
+            weight(&field, request, problems);
+            let wanted = request.get("podAffinityTerm").unwrap_or(&Value::Null);
             term(&format!("{field}.podAffinityTerm"), wanted, problems);
         }
     }
@@ -31,10 +31,14 @@ fn of_nodes(field: &str, affinity: &Value, problems: &mut Problems) {
     if let Some(required) = affinity.get(REQUIRED).filter(|required| !required.is_null()) {
         node_selector(&format!("{field}.{REQUIRED}"), required, problems);
     }
-    for (i, wish) in items(affinity, &format!("/{PREFERRED}")).iter().enumerate() {
+    for (i, request) in items(affinity, &format!("/{PREFERRED}")).iter().enumerate() {
         let field = format!("{field}.{PREFERRED}[{i}]");
-        weight(&field, wish, problems);
-        node_term(&format!("{field}.preference"), wish.get("preference").unwrap_or(&Value::Null), problems);
+        weight(&field, request, problems);
+        node_term(
+            &format!("{field}.preference"),
+            request.get("preference").unwrap_or(&Value::Null),
+            problems,
+        );
     }
 }
 
@@ -50,8 +54,8 @@ pub(in crate::validate) fn node_selector(field: &str, selector: &Value, problems
     }
 }
 
-fn weight(field: &str, wish: &Value, problems: &mut Problems) {
-    let weight = int(wish, "/weight").unwrap_or(0);
+fn weight(field: &str, request: &Value, problems: &mut Problems) {
+    let weight = int(request, "/weight").unwrap_or(0);
     if !(1..=100).contains(&weight) {
         problems.invalid(&format!("{field}.weight"), &weight.into(), "must be in the range 1-100");
     }

@@ -44,7 +44,7 @@ fn an_indexed_job_completes() {
     assert_eq!((status.get("active"), status.get("failed")), (None, None));
     assert_eq!(ended(&world, &key), Some(("Complete", "CompletionsReached")));
     let (_, pod) = &world.pods()[0];
-    let index = pod.metadata.annotations.as_ref().unwrap()[birth::INDEX].clone();
+    let index = pod.metadata.annotations.as_ref().unwrap()[creation::INDEX].clone();
     assert_eq!(pod.spec.as_ref().unwrap().hostname, Some(format!("sum-{index}")));
     assert!(pod.metadata.finalizers.as_ref().is_none_or(Vec::is_empty), "a counted pod is held no longer");
     assert_eq!(world.said("Completed"), ["Job completed"]);
@@ -184,7 +184,7 @@ fn an_index_that_fails_too_often_does_not_stop_the_others() {
     let key = world.create::<Job>("default", "some", manifest(spec));
     for _ in 0..4 {
         run(&mut world, |pod| {
-            let index = &pod.metadata.annotations.as_ref().unwrap()[birth::INDEX];
+            let index = &pod.metadata.annotations.as_ref().unwrap()[creation::INDEX];
             if index == "2" { Act::Fail(1) } else { Act::Succeed }
         });
         world.advance(60);
@@ -202,7 +202,7 @@ fn an_index_that_failed_is_remembered_though_other_pods_push_its_own_out() {
     spec["backoffLimitPerIndex"] = json!(1);
     let key = world.create::<Job>("default", "some", manifest(spec));
     let act = |pod: &Pod| {
-        let index = pod.metadata.annotations.as_ref().and_then(|notes| notes.get(birth::INDEX));
+        let index = pod.metadata.annotations.as_ref().and_then(|notes| notes.get(creation::INDEX));
         if index.is_some_and(|index| index == "0") { Act::Fail(1) } else { Act::Serve }
     };
     run(&mut world, act);
@@ -236,7 +236,7 @@ fn a_success_policy_that_names_nothing_is_met_by_nothing() {
     run(&mut world, |_| Act::Serve);
     assert!(jobs.iter().all(|job| ended(&world, job).is_none()));
     run(&mut world, |pod| {
-        let index = &pod.metadata.annotations.as_ref().unwrap()[birth::INDEX];
+        let index = &pod.metadata.annotations.as_ref().unwrap()[creation::INDEX];
         if index == "1" { Act::Succeed } else { Act::Serve }
     });
     assert!(jobs.iter().all(|job| ended(&world, job) == Some(("Complete", "SuccessPolicy"))));
@@ -356,7 +356,7 @@ fn a_pod_that_its_job_lets_go_of_can_be_deleted() {
 fn what_a_job_left_held_is_let_go_of_by_whoever_finds_it() {
     let mut world = World::with_nodes(23, 1);
     // As an orphan is left whose status was written at the moment when its Job let go of it.
-    let held = json!({"metadata": {"finalizers": [birth::TRACKING, "x/y"]}, "spec": {"containers": []}});
+    let held = json!({"metadata": {"finalizers": [creation::TRACKING, "x/y"]}, "spec": {"containers": []}});
     let orphan = world.create::<Pod>("default", "orphan", held);
     assert!(
         JobController::default().all(&world.store).contains(&orphan),
@@ -417,7 +417,7 @@ proptest! {
             prop_assert!(now.contains_all(&done), "{now} forgets some of {done}");
             for (pod_key, pod) in world.pods() {
                 let Some(loaded) = Loaded::<Pod>::get(&world.store, &pod_key) else { continue };
-                let Some(index) = birth::index_of(&loaded) else { continue };
+                let Some(index) = creation::index_of(&loaded) else { continue };
                 let uid = pod.metadata.uid.clone().unwrap_or_default();
                 if pods::is_active(&pod) && !done.contains(index) {
                     made.insert(index, uid);

@@ -1,0 +1,132 @@
+//! What `gaggle status -o json` promises to scripts, and waiting for a flock to assemble.
+
+use super::{Bench, Desktop, Up};
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use std::time::Duration;
+
+/// Assembling takes seconds; this is for nine daemons on a machine that is busy with another bench.
+pub const ASSEMBLES_WITHIN: Duration = Duration::from_secs(90);
+
+/// The flock as one of its desktops sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct ClusterStatus {
+    pub cluster: String,
+    pub group: serde_json::Value,
+    pub epoch: serde_json::Value,
+    pub term: serde_json::Value,
+    pub revision: serde_json::Value,
+    /// The leader's name.
+    pub leader: Option<String>,
+    /// Whether more than half is there.
+    pub quorum: bool,
+    /// How many belong.
+    pub roster: usize,
+    /// The names of those who vote.
+    pub voters: Vec<String>,
+    pub nodes: Vec<NodeStatus>,
+}
+
+/// One desktop of the flock.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct NodeStatus {
+    pub name: String,
+    pub id: serde_json::Value,
+    pub addresses: Vec<String>,
+    pub ready: bool,
+    pub role: String,
+    pub revision: serde_json::Value,
+}
+
+impl ClusterStatus {
+    /// The names of the desktops that are ready, in order.
+    #[must_use]
+    pub fn ready(&self) -> Vec<String> {
+        let mut names: Vec<_> =
+            self.nodes.iter().filter(|node| node.ready).map(|node| node.name.clone()).collect();
+        names.sort();
+        names
+    }
+
+    /// The voters in order.
+    #[must_use]
+    pub fn sorted_voters(&self) -> Vec<String> {
+        let mut voters = self.voters.clone();
+        voters.sort();
+        voters
+    }
+
+    /// What all desktops must agree on, whatever the moment in which they are asked.
+    fn agreed(&self) -> (&str, &serde_json::Value, Option<&str>, Vec<String>, Vec<String>) {
+        (&self.cluster, &self.group, self.leader.as_deref(), self.sorted_voters(), self.ready())
+    }
+}
+
+/// How many of so many desktops vote: the largest odd number up to seven that they can fill.
+#[must_use]
+pub fn voter_count(desktops: usize) -> usize {
+    match desktops {
+        0..=2 => 1,
+        3 | 4 => 3,
+        5 | 6 => 5,
+        _ => 7,
+    }
+}
+
+impl Bench {
+    /// The desktop of this name.
+    pub fn named(&self, name: &str) -> Result<&Desktop> {
+        self.desktops.iter().find(|desktop| desktop.name() == name).with_context(|| format!("no {name}"))
+    }
+
+    /// The leader of a flock, and the others in order.
+    pub fn leader_and_others(&self, formed: &ClusterStatus) -> Result<(&Desktop, Vec<&Desktop>)> {
+        let leader = self.named(formed.leader.as_deref().context("no leader")?)?;
+        Ok((leader, self.desktops.iter().filter(|desktop| desktop.index != leader.index).collect()))
+    }
+
+    /// Starts all daemons at once and waits until they are one flock.
+    #[track_caller]
+    pub fn up(&self) -> Result<ClusterStatus> {
+        self.each(|desktop| desktop.start_daemon(&Up::default()))?;
+        self.assembled(&(1..=self.desktops.len()).collect::<Vec<_>>())
+    }
+
+    /// Waits until exactly these desktops are one flock with a full electorate, as each of them sees it.
+    #[track_caller]
+    pub fn assembled(&self, members: &[usize]) -> Result<ClusterStatus> {
+        let mut names: Vec<_> = members.iter().map(|&index| self.desktop(index).name()).collect();
+        names.sort();
+        self.wait_until(ASSEMBLES_WITHIN, &format!("{names:?} to be one flock"), || {
+            agree(members, members.len(), |index| self.desktop(index).status()).map(Some)
+        })
+    }
+}
+
+/// Succeeds if every member sees the same leader, exactly the members as ready, and a full voter set for so many hosts.
+pub(crate) fn agree(
+    members: &[usize],
+    hosts: usize,
+    status: impl Fn(usize) -> Result<ClusterStatus>,
+) -> Result<ClusterStatus> {
+    let mut names: Vec<_> = members.iter().map(|index| format!("d{index}")).collect();
+    names.sort();
+    let mut first: Option<ClusterStatus> = None;
+    for &index in members {
+        let seen = status(index).with_context(|| format!("d{index} does not answer"))?;
+        ensure!(seen.quorum, "d{index} sees no quorum");
+        ensure!(seen.leader.is_some(), "d{index} sees no leader");
+        // Dead nodes are still members.
+        ensure!(seen.roster >= hosts, "d{index} counts {} of {hosts} members", seen.roster);
+        ensure!(seen.ready() == names, "d{index} sees {:?} as ready", seen.ready());
+        ensure!(seen.voters.len() == voter_count(hosts), "d{index} sees the voters {:?}", seen.voters);
+        let first = first.get_or_insert_with(|| seen.clone());
+        ensure!(
+            first.agreed() == seen.agreed(),
+            "d{index} sees {:?}, another node {:?}",
+            seen.agreed(),
+            first.agreed()
+        );
+    }
+    first.context("no nodes")
+}

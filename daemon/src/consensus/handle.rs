@@ -1,0 +1,373 @@
+//! The flock as the rest of the daemon holds it.
+
+use super::carry_over::{AfterMerge, CarryOver, Merger};
+use super::erasure::Eraser;
+use super::lease::{Leader, Leading, Promises, serve_leases};
+use super::raft_net::{RaftNetwork, serve_proposals, serve_raft};
+use super::shell::{Inlets, Outlets, Shell, Surroundings};
+use super::tell::Tell;
+use super::{ConsensusStatus, NodeKind, Part, Runtimes, ToLeader, follow, is_guest};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use gaggle_common::tasks;
+use gaggle_gossip::intent::Intent;
+use gaggle_gossip::membership::{Member, Membership, Topology};
+use gaggle_gossip::transport::Transport;
+use gaggle_sched::controller::{Note, node};
+use gaggle_sched::quorum::roster::Roster;
+use gaggle_sched::raft;
+use gaggle_sched::runner::Lead;
+use gaggle_sched::state::{Key, Lineage, Object, Propose, Resource, View};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// What peers ask the shell to decide at once; more wait.
+const ERRANDS: usize = 64;
+
+const STILL_A_HOST: &str = "this node cannot be a guest, because it still counts toward the quorum of its cluster. \
+                            Start it with --guest=false and run `gaggle down`, then join again. If it was the only node, erase its state \
+                            with `gaggle reset`";
+
+#[derive(Clone)]
+pub struct ConsensusConfig {
+    /// Where the Raft log and snapshots are kept.
+    pub raft: PathBuf,
+    /// Where a follower keeps what it has seen. Unmerged replicas are kept in the same directory.
+    pub view: PathBuf,
+    /// Where this node writes down what it promised.
+    pub word: PathBuf,
+    pub kind: NodeKind,
+    /// After this long with less than half of the desktops those that are here go on by themselves, if the owner said so.
+    pub autonomy: Option<Duration>,
+    /// The largest electorate; the leader's counts.
+    pub voters: usize,
+    /// Takes what becomes of the group and its electorate, to be stored as events.
+    pub notes: mpsc::Sender<Note>,
+}
+
+/// What [`Consensus::leave`] waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LeaveProgress {
+    /// No other host is of the group: it stays on this disk.
+    Last,
+    /// Still a voter.
+    Voting,
+    /// Out of the electorate, still in the roster.
+    InRoster,
+    Left,
+}
+
+/// The handle on the shell.
+#[derive(Clone)]
+pub struct Consensus {
+    pub status: watch::Receiver<ConsensusStatus>,
+    /// `Some` while this node leads and may act.
+    pub lead: watch::Receiver<Option<Lead>>,
+    /// See `Promises::led`: when a leader that acts, and counts on this node, was heard last.
+    pub led: watch::Receiver<u64>,
+    /// True while this node leads and waits for results from other nodes. Nothing may be started or
+    /// garbage-collected then.
+    pub paused: watch::Receiver<bool>,
+    pub(crate) kind: NodeKind,
+    carry_over: CarryOver,
+    leading: watch::Receiver<Leading>,
+    pub propose: Arc<ToLeader>,
+    view: View,
+    membership: Membership,
+    stop: mpsc::Sender<Stop>,
+    recover: mpsc::Sender<RecoverOrder>,
+}
+
+/// People want this group to go on with those who are here.
+pub(super) struct RecoverOrder {
+    pub answer: oneshot::Sender<Result<String, String>>,
+}
+
+/// What stays on disk when the node stops.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Keep {
+    Everything,
+    /// The replica, without the Raft log.
+    Replica,
+    Nothing,
+}
+
+pub(super) struct Stop {
+    pub keep: Keep,
+    pub done: oneshot::Sender<()>,
+}
+
+impl Consensus {
+    /// Takes up what the disk remembers and begins to look for the others.
+    /// To be run on the consensus runtime.
+    pub async fn start(
+        runtimes: Runtimes,
+        config: ConsensusConfig,
+        transport: Transport,
+        membership: Membership,
+        view: View,
+        intent: Intent,
+    ) -> anyhow::Result<Self> {
+        let kind = config.kind;
+        let network = Arc::new(RaftNetwork::new(transport.clone(), runtimes.clone()));
+        match raft::load_view(&config.view) {
+            Ok(Some(saved)) => view.write(|store| *store = saved),
+            Ok(None) => {}
+            // A copy of what others hold: it is fetched again.
+            Err(error) => tracing::warn!(%error, "the saved replica is unreadable; fetching it from peers"),
+        }
+        let tell = Tell::new(transport.local(), view.clone(), config.notes.clone());
+        let (leader, leases) = Leader::new(
+            transport.clone(),
+            view.clone(),
+            membership.clone(),
+            tell.clone(),
+            config.voters,
+            runtimes.clone(),
+        );
+        let (of_tx, of) = watch::channel(view.read(|store| store.lineage().cloned()));
+        let (status_tx, status) = watch::channel(ConsensusStatus::default());
+        let carry_over = CarryOver::open(config.view.with_file_name("."))?;
+        let promises =
+            Promises::open(config.word.clone(), view.clone(), of, status.clone(), carry_over.clone());
+
+        // A node that has promised not to go on with its part's epoch keeps the part's files for whoever founds the next.
+        let salvaged = raft::salvage(&config.raft).await;
+        if kind == NodeKind::Guest {
+            let me = transport.local().to_string();
+            let is_listed = view.read(Roster::of).is_some_and(|(roster, _)| roster.names(&me));
+            anyhow::ensure!(matches!(salvaged, Ok(None)) && !is_listed, STILL_A_HOST);
+        }
+        let aside = match salvaged {
+            Ok(Some(left)) if promises.has_passed(&left.lineage).await => Some(left),
+            // Damage is told by resuming. What cannot be read now may hold an epoch that was promised away.
+            Err(error) if !error.is_damage() => return Err(error.into()),
+            _ => None,
+        };
+        let resumed = match &aside {
+            Some(_) => None,
+            None => {
+                let (me, gate) = (transport.local(), leases.gate());
+                super::shell::take_up(&config, me, gate, network.clone(), &view).await?
+            }
+        };
+        let of = match (&resumed, &aside) {
+            (Some(group), _) => Some(Lineage { group: group.id().to_string(), epoch: group.epoch() }),
+            (None, Some(aside)) => Some(aside.lineage.clone()),
+            // The group of a desktop that has always been alone, and that it has no log of any more, nobody else
+            // can go on with: another is founded on what the view still shows.
+            (None, None) => view.read(|store| {
+                let me = transport.local().to_string();
+                let mut nodes = store.list(&Resource::fixed("nodes"), None);
+                let alone = nodes.all(|(_, object)| object.annotation(node::PEER) == Some(&me));
+                store.lineage().filter(|_| !alone).cloned()
+            }),
+        };
+        of_tx.send_replace(of);
+
+        let (part_tx, part) = watch::channel(resumed);
+        let (lead_tx, lead) = watch::channel(None);
+        let (invitations_tx, invitations) = mpsc::channel(16);
+        let (stop_tx, stop) = mpsc::channel(1);
+        let (recover_tx, recover) = mpsc::channel(1);
+        let (errands_tx, errands) = mpsc::channel(ERRANDS);
+
+        let on_gossip =
+            |name, task: BoxFuture<'static, ()>| runtimes.gossip.spawn(tasks::supervised(name, task));
+        on_gossip(
+            "raft server",
+            serve_raft(transport.clone(), part.clone(), invitations_tx, runtimes.clone()).boxed(),
+        );
+        tasks::spawn("proposal server", serve_proposals(transport.clone(), view.clone(), part.clone()));
+        tasks::spawn(
+            "replica server",
+            follow::serve_followers(transport.clone(), view.clone(), part.clone(), membership.members()),
+        );
+        on_gossip(
+            "lease server",
+            serve_leases(transport.clone(), promises.clone(), errands_tx, runtimes.clone()).boxed(),
+        );
+        tasks::spawn("clone detection", super::clones::serve_witness(transport.clone()));
+        let paused = leader.paused();
+        on_gossip("leader leases", leader.run(promises.clone(), part.clone()).boxed());
+        let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), part.clone()));
+        let merger = Merger {
+            carry_over: carry_over.clone(),
+            view: view.clone(),
+            intent: intent.clone(),
+            propose: propose.clone(),
+            status: status.clone(),
+            of: of_tx.subscribe(),
+        };
+        runtimes.main.spawn(tasks::supervised("result merging", merger.run()));
+        let outlets = Outlets { part: part_tx, of: of_tx, status: status_tx, lead: lead_tx };
+        let inlets = Inlets { invitations, errands, recover, stop };
+        let surroundings = Surroundings {
+            kind,
+            transport,
+            membership: membership.clone(),
+            view: view.clone(),
+            network,
+            tell,
+        };
+        let (led, leading) = (promises.led(), leases.leading());
+        let dir = config.view.with_file_name(".");
+        let shell = Shell::new(config, surroundings, intent.clone(), promises, leases, outlets, aside);
+        let eraser = Eraser { view: view.clone(), intent, part, replica: shell.replica_file(), dir };
+        runtimes.main.spawn(tasks::supervised("erasure of Secrets", eraser.run()));
+        tasks::spawn("consensus", shell.run(inlets));
+        Ok(Self {
+            status,
+            lead,
+            led,
+            paused,
+            kind,
+            carry_over,
+            leading,
+            propose,
+            view,
+            membership,
+            stop: stop_tx,
+            recover: recover_tx,
+        })
+    }
+
+    /// Whether this node holds results that the view may lack. Local data that the view does not refer to
+    /// must not be deleted then.
+    pub fn has_unmerged_results(&self) -> bool {
+        self.carry_over.is_pending()
+    }
+
+    /// See [`AfterMerge`].
+    pub(crate) fn propose_for_agent(&self) -> Arc<dyn Propose> {
+        Arc::new(AfterMerge(self.carry_over.clone(), self.propose.clone()))
+    }
+
+    pub(crate) fn topology(&self) -> Arc<Topology> {
+        self.membership.topology()
+    }
+
+    /// The peers that stand behind this node while it leads.
+    pub fn held(&self) -> Arc<BTreeSet<String>> {
+        self.leading.borrow().held.clone()
+    }
+
+    /// Waits until [`Self::held`] may have changed.
+    pub(crate) async fn held_changed(&mut self) -> Result<(), watch::error::RecvError> {
+        self.leading.changed().await
+    }
+
+    /// Goes on with those who are here although they are less than half, because people say so. Tells what was done.
+    ///
+    /// # Errors
+    /// In words: why not, and what to do.
+    pub async fn recover(&self) -> Result<String, String> {
+        if self.kind == NodeKind::Guest {
+            return Err("a guest cannot recover the cluster: run `gaggle recover` on a host".into());
+        }
+        let (awaited, release) =
+            self.view.read(|store| (node::awaited(store).join(", "), node::stop_awaiting(store)));
+        if !awaited.is_empty() && self.status.borrow().quorum {
+            let failed = |why: String| format!("cannot stop waiting for {awaited}: {why}. Try again");
+            let outcome = self.propose.propose(release).await.map_err(|error| failed(error.to_string()))?;
+            outcome.map_err(|refused| failed(refused.to_string()))?;
+            return Ok(format!("at-most-once pods no longer wait for {awaited}"));
+        }
+        let (answer, answered) = oneshot::channel();
+        let order = RecoverOrder { answer };
+        if self.recover.try_send(order).is_err() {
+            return Err("a recovery is under way already, or this node is stopping".into());
+        }
+        answered.await.unwrap_or_else(|_| Err("this node is stopping".into()))
+    }
+
+    /// How far a leave has come, once this node's facts say that it is leaving.
+    pub fn leave_progress(&self, node: &str) -> LeaveProgress {
+        let status = self.status.borrow().clone();
+        if self.other_hosts().is_empty() {
+            return LeaveProgress::Last;
+        }
+        if status.part != Part::Follower {
+            return LeaveProgress::Voting;
+        }
+        let members = self.membership.members().borrow().clone();
+        let mut own =
+            members.iter().filter(|member| self.is_me(member)).filter_map(|member| member.node.as_ref());
+        let returns = own.any(|facts| facts.problem == node::SWITCHED_OFF);
+        let is_listed = self.is_listed(&self.propose.me().to_string(), node, returns);
+        if is_listed { LeaveProgress::InRoster } else { LeaveProgress::Left }
+    }
+
+    /// Whether no other host could take over. One that has just left is still alive to gossip, and does not count.
+    pub(crate) fn is_last_host(&self) -> bool {
+        self.other_hosts().iter().all(|member| {
+            member.node.as_ref().is_some_and(|facts| {
+                let returns = facts.problem == node::SWITCHED_OFF;
+                facts.leaving && !self.is_listed(&member.peer.to_string(), &facts.name, returns)
+            })
+        })
+    }
+
+    /// The other hosts of this node's group that gossip reports alive.
+    fn other_hosts(&self) -> Vec<Member> {
+        let own = self.status.borrow().group.clone();
+        let members = self.membership.members().borrow().clone();
+        let is_other_host = |member: &&Member| {
+            let of_group = !own.is_empty() && member.group.as_ref().is_some_and(|group| group.group == own);
+            member.alive && !self.is_me(member) && !is_guest(member) && of_group
+        };
+        members.iter().filter(is_other_host).cloned().collect()
+    }
+
+    /// Whether the cluster has yet to record a leaving node's departure. The Node of one that `returns` is kept.
+    fn is_listed(&self, peer: &str, name: &str, returns: bool) -> bool {
+        let key = Key::new(Resource::fixed("nodes"), "", name);
+        let is_settled = |object: &Object| {
+            object.annotation(node::PEER) != Some(peer) || (returns && node::is_switched_off(object))
+        };
+        self.view.read(|store| {
+            let counts = Roster::of(store).is_some_and(|(roster, _)| roster.names(peer));
+            counts || store.get(&key).is_some_and(|object| !is_settled(object))
+        })
+    }
+
+    /// Whether this node votes or is on the member list, as far as it knows.
+    pub(crate) fn counts_toward_quorum(&self) -> bool {
+        let me = self.propose.me().to_string();
+        self.status.borrow().part != Part::Follower
+            || self.view.read(|store| Roster::of(store).is_some_and(|(roster, _)| roster.names(&me)))
+    }
+
+    /// Whether the cluster could go on without this node. One that has just left is still alive to gossip.
+    pub(crate) fn can_hand_over(&self, node: &str) -> bool {
+        let me = self.propose.me().to_string();
+        let has_others = |roster: Roster| roster.members.iter().any(|peer| *peer != me);
+        self.view.read(Roster::of).is_some_and(|(roster, _)| has_others(roster))
+            && self.leave_progress(node) != LeaveProgress::Last
+    }
+
+    fn is_me(&self, member: &Member) -> bool {
+        self.propose.me() == member.peer
+    }
+
+    /// Ends this node's part; with `forget`, also on disk (it has left, or yields to another cluster).
+    pub async fn stop(&self, forget: bool) {
+        self.stop_keeping(if forget { Keep::Nothing } else { Keep::Everything }).await;
+    }
+
+    /// Stops a node that no longer counts toward quorum. It keeps its replica, so that it never starts
+    /// an empty group when it returns.
+    pub async fn retire(&self) {
+        self.stop_keeping(Keep::Replica).await;
+    }
+
+    async fn stop_keeping(&self, keep: Keep) {
+        let (done, finished) = oneshot::channel();
+        if self.stop.send(Stop { keep, done }).await.is_ok() {
+            let _ = finished.await;
+        }
+    }
+}
