@@ -1,4 +1,4 @@
-//! What desktops and their pods take of processors and memory, as the agents measure it.
+//! What desktops and their pods take of CPUs and memory, as the agents measure it.
 
 use crate::pods::StreamError;
 use k8s_openapi::jiff::Timestamp;
@@ -10,7 +10,7 @@ pub const CONTAINERS: usize = 4096;
 /// Processor time and memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// Billionths of one processor, on average over the window.
+    /// Billionths of one CPU, on average over the window.
     pub nanocores: u64,
     /// What is in use and cannot be taken away at once: file pages that were not used lately do not count.
     pub memory_bytes: u64,
@@ -31,7 +31,7 @@ pub struct ContainerUsage {
 pub struct Measured {
     /// By the clock of the desktop that was measured.
     pub at: Timestamp,
-    /// Over which time processors were measured.
+    /// Over which time CPUs were measured.
     pub window_ms: u64,
     pub node: Usage,
     /// Of the containers that run.

@@ -40,7 +40,7 @@ enum StatusFormat {
     Yaml,
 }
 
-/// What a daemon says of its cluster. What an older daemon does not say is left empty.
+/// What a daemon says of its cluster.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct ClusterStatus {

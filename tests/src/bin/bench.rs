@@ -71,7 +71,7 @@ struct UpArguments {
     /// How many desktops.
     #[arg(short = 'n', long, default_value_t = 3)]
     desktops: usize,
-    /// The cluster's phrase; without one the bench has its own.
+    /// The cluster's passphrase; without one the bench has its own.
     #[arg(long)]
     passphrase_file: Option<PathBuf>,
     /// The gaggle binary; by default the one built beside this program.

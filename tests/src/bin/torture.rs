@@ -1,4 +1,4 @@
-//! `torture`: clients, watchers and work on a flock while a nemesis does its worst to it, and the judgement of what
+//! `torture`: clients, watchers and work on a cluster while a nemesis does its worst to it, and the judgement of what
 //! was answered. A trial a seed, until the time is over.
 
 use anyhow::{Context, Result, ensure};
@@ -15,7 +15,7 @@ use std::time::Duration;
 const DESKTOPS: std::ops::RangeInclusive<usize> = 3..=9;
 const MINUTES: std::ops::RangeInclusive<u64> = 1..=120;
 
-/// Tries a flock with faults by a seed and checks that it kept what it promised.
+/// Tries a cluster with faults by a seed and checks that it kept what it promised.
 #[derive(Parser)]
 struct Arguments {
     /// How many desktops: 3 to 9.

@@ -89,7 +89,7 @@ fn users_may_what_their_roles_say_until_they_are_revoked_or_their_time_is_over()
             bench.layout().binary.display(),
             viewer.display()
         ))?;
-        ensure!(status.success(), "a viewer sees the flock: {status}");
+        ensure!(status.success(), "a viewer sees the cluster: {status}");
         let down = one.exec(&format!(
             "'{}' down --kubeconfig '{}'",
             bench.layout().binary.display(),

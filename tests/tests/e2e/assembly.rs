@@ -1,4 +1,4 @@
-//! Desktops become a flock: at once, one by one, apart and together again, and only those who know the phrase.
+//! Desktops become a cluster: at once, one by one, apart and together again, and only those who know the passphrase.
 
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Up, on_bench};
@@ -199,7 +199,7 @@ fn a_wrong_passphrase_gets_nothing_and_is_told_so() {
         })?;
         let cluster = bench.assembled(&[1])?;
         ensure!(cluster.nodes.len() == 1, "the stranger got in: {cluster:?}");
-        // What it may have founded alone holds nothing of the flock's.
+        // What it may have founded alone holds nothing of the cluster's.
         if let Ok(seen) = two.status() {
             ensure!(seen.cluster != cluster.cluster && seen.nodes.len() <= 1, "{seen:?}");
             let outcome = two.kubectl("get configmap private")?;

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, Desktop, on_bench};
 use gaggle_lab::testing::kube::{as_yaml, pod};
 
-/// A flock of two; afterwards the same daemons must still be one, without a panic and without swollen memory.
+/// A cluster of two; afterwards the same daemons must still be one, without a panic and without swollen memory.
 fn unharmed(scenarios: &[Scenario]) {
     on_bench(2, |bench| {
         bench.up()?;

@@ -399,7 +399,7 @@ fn full_a_disk_that_turned_read_only_is_told_of_and_loses_nothing() {
     });
 }
 
-/// People write through every desktop of a flock whose network has become bad, and scale; afterwards all of it is there.
+/// People write through every desktop of a cluster whose network has become bad, and scale; afterwards all of it is there.
 fn slow_and_not_wrong<T>(
     worsen: impl FnOnce(&Bench) -> Result<T>,
     mend: impl FnOnce(&Bench, T) -> Result<()>,

@@ -434,7 +434,7 @@ fn full_a_data_directory_of_another_cluster_is_refused() {
             log.contains(&two.data_dir().display().to_string()),
             "the error must name the directory: {log}"
         );
-        // It changed nothing: with its own phrase it is what it was.
+        // It changed nothing: with its own passphrase it is what it was.
         two.restart_daemon()?;
         bench.assembled(&[2])?;
         Ok(())

@@ -1,4 +1,4 @@
-//! A flock acts when more than half of it is there, whoever votes; and with less when people say so.
+//! A cluster acts when more than half of it is there, whoever votes; and with less when people say so.
 
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Up, on_bench};
@@ -14,11 +14,11 @@ pub fn again() -> Up {
     Up::bare().arg("--voters=3")
 }
 
-/// Waits until these desktops are one acting flock with so many voters, as each of them sees it.
+/// Waits until these desktops are one acting cluster with so many voters, as each of them sees it.
 fn together(bench: &Bench, members: &[usize], voters: usize, deadline: Duration) -> Result<ClusterStatus> {
     let mut names: Vec<_> = members.iter().map(|&index| bench.desktop(index).name()).collect();
     names.sort();
-    bench.wait_until(deadline, &format!("{names:?} to be one flock"), || {
+    bench.wait_until(deadline, &format!("{names:?} to be one cluster"), || {
         let mut first: Option<ClusterStatus> = None;
         for &index in members {
             let seen = bench.desktop(index).status()?;
@@ -195,7 +195,7 @@ fn full_a_leader_that_is_cut_off_with_the_voters_schedules_nothing_and_the_large
         for index in cut {
             let desktop = bench.desktop(index);
             let pods = desktop.kubectl("get pods -l app=minor -o name")?.ok()?;
-            ensure!(pods.trim().is_empty(), "{} has made pods without the flock: {pods}", desktop.name());
+            ensure!(pods.trim().is_empty(), "{} has made pods without the cluster: {pods}", desktop.name());
             let revision = desktop.status()?.revision;
             ensure!(revision == stopped_at, "{} has gone on to {revision}", desktop.name());
         }

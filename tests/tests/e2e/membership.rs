@@ -26,7 +26,7 @@ fn a_starved_desktop_is_not_taken_for_dead_and_takes_nobody_for_dead() {
         let victim = follower(bench, &cluster)?;
         let witness = bench.desktop(if victim == 1 { 2 } else { 1 });
         let before: Vec<usize> = bench.desktops().iter().map(deaths).collect();
-        // What is left of one processor is fought over.
+        // What is left of one CPU is fought over.
         let starved = bench.desktop(victim);
         let busy = [starved.start("while :; do :; done")?, starved.start("while :; do :; done")?];
         let waited = starved.throttled()?;

@@ -78,7 +78,7 @@ fn holds_still(bench: &Bench, side: &[usize], round: usize) -> Result<()> {
     Ok(())
 }
 
-/// After the cable is back: one flock, both sides' edits, each pod's container once and no other.
+/// After the cable is back: one cluster, both sides' edits, each pod's container once and no other.
 fn is_whole(bench: &Bench, sides: &[&[usize]], round: usize) -> Result<()> {
     bench.assembled(&[1, 2, 3, 4, 5])?;
     let acted = sides.iter().find(|side| side.len() * 2 > bench.desktops().len());

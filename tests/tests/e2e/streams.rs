@@ -199,7 +199,7 @@ fn ports_of_pods_are_forwarded() {
         let closed = one.kubectl("get --raw /api/v1/namespaces/default/pods/web:81/proxy/")?;
         ensure!(closed.code != 0 && closed.stderr.contains("error trying to reach service"), "{closed}");
         let metrics = one.kubectl("get --raw /metrics")?.ok()?;
-        ensure!(metrics.contains("\ngaggle_flock_desktops 2\n"), "the flock is not measured: {metrics}");
+        ensure!(metrics.contains("\ngaggle_flock_desktops 2\n"), "the cluster is not measured: {metrics}");
         // A port that nobody listens on, and then no desktop: said, and not waited for.
         let closed = one.start("kubectl port-forward pod/web 18083:81")?;
         closed.wait_for("Forwarding from", SOON)?;

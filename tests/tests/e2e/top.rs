@@ -5,7 +5,7 @@ use gaggle_lab::bench::{Desktop, on_bench, poll};
 use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use serde_json::json;
 
-/// The columns of a line that `kubectl top` prints about `name`: its name, thousandths of a processor, MiB.
+/// The columns of a line that `kubectl top` prints about `name`: its name, thousandths of a CPU, MiB.
 fn taken(desktop: &Desktop, what: &str, name: &str) -> Result<(u64, u64)> {
     let printed = desktop.kubectl(&format!("top {what}"))?.ok()?;
     let line = printed.lines().find(|line| line.split_whitespace().any(|word| word == name));
@@ -33,7 +33,7 @@ fn what_pods_and_desktops_take_is_seen_from_any_desktop() {
         for desktop in [one, two] {
             poll(SOON, "a busy container to be seen as such", || {
                 let (millis, mebibytes) = taken(desktop, "pods --containers", "loop")?;
-                // A fifth of a processor by its limit, on a machine that may be busy with others.
+                // A fifth of a CPU by its limit, on a machine that may be busy with others.
                 ensure!((50..=300).contains(&millis), "{millis} thousandths of a processor");
                 ensure!((40..=60).contains(&mebibytes), "{mebibytes} MiB");
                 let (millis, _) = taken(desktop, "pods --containers", "rest")?;

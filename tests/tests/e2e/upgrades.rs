@@ -12,7 +12,7 @@ const NEXT: &str = "1-2/1";
 const AFTER_NEXT: &str = "1-2/2";
 const FAR: &str = "2-2/2";
 
-/// Starts a daemon as the build that knows these formats; with a phrase where it has none yet.
+/// Starts a daemon as the build that knows these formats; with a passphrase where it has none yet.
 fn start(desktop: &Desktop, formats: &str) -> Result<()> {
     let mut up = if desktop.data_dir().join("cluster.json").exists() { Up::bare() } else { Up::default() };
     up.environment.push(("GAGGLE_FORMATS".to_owned(), formats.to_owned()));

@@ -115,7 +115,7 @@ fn assembly(config: &dyn Fn() -> BenchConfig) -> Result<Figure> {
     })
 }
 
-/// Memory and processor time of daemons that have nothing to do; the worst of the three counts.
+/// Memory and CPU time of daemons that have nothing to do; the worst of the three counts.
 fn idle(bench: &Bench) -> Result<Vec<Figure>> {
     std::thread::sleep(SETTLES);
     let before = bench.desktops().iter().map(Desktop::cpu_seconds).collect::<Result<Vec<_>>>()?;

@@ -76,7 +76,7 @@ impl Side {
         Ok(Rate { writes: f64::from(counts.iter().sum::<u32>()) / seconds, cpu: cpu / seconds })
     }
 
-    /// Seconds of processor time that its processes have taken so far.
+    /// Seconds of CPU time that its processes have taken so far.
     fn cpu(&self) -> Result<f64> {
         // proc_pid_stat(5); the clock of these numbers ticks a hundred times a second on every Linux.
         const TICKS: f64 = 100.0;
