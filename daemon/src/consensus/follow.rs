@@ -69,20 +69,20 @@ pub(super) async fn follow_peer(
 pub(super) async fn serve_followers(
     transport: Transport,
     view: View,
-    part: watch::Receiver<Option<Group>>,
+    instance: watch::Receiver<Option<Group>>,
     members: watch::Receiver<Members>,
 ) {
     let name_of = move |peer| {
         let members = members.borrow();
         Some(members.iter().find(|member| member.peer == peer)?.node.as_ref()?.name.clone())
     };
-    serve(transport, view, part, Group::status, name_of).await;
+    serve(transport, view, instance, Group::status, name_of).await;
 }
 
 async fn serve<P: Send + Sync + 'static>(
     transport: Transport,
     view: View,
-    part: watch::Receiver<Option<P>>,
+    instance: watch::Receiver<Option<P>>,
     status_of: fn(&P) -> watch::Receiver<raft::Status>,
     name_of: impl Fn(PeerId) -> Option<String> + Clone + Send + Sync + 'static,
 ) {
@@ -93,9 +93,9 @@ async fn serve<P: Send + Sync + 'static>(
     let places = Arc::new(Semaphore::new(FOLLOWERS));
     while let Some((peer, stream)) = acceptor.next().await {
         // Not a voter, or too many: the stream ends, and the follower chooses again.
-        let Some(status) = part.borrow().as_ref().map(status_of) else { continue };
+        let Some(status) = instance.borrow().as_ref().map(status_of) else { continue };
         let Ok(place) = places.clone().try_acquire_owned() else { continue };
-        let (view, mut ends) = (view.clone(), part.clone());
+        let (view, mut ends) = (view.clone(), instance.clone());
         let places = places.clone();
         let name_of = name_of.clone();
         tokio::spawn(async move {
@@ -132,7 +132,7 @@ mod tests {
         peer: PeerId,
         view: View,
         _status: watch::Sender<raft::Status>,
-        _part: watch::Sender<Option<watch::Receiver<raft::Status>>>,
+        _instance: watch::Sender<Option<watch::Receiver<raft::Status>>>,
     }
 
     async fn voter() -> Voter {
@@ -154,12 +154,12 @@ mod tests {
             failed: None,
             caught_up: true,
         });
-        let part = watch::Sender::new(Some(status.subscribe()));
-        tokio::spawn(serve(hub.transport(voter), view.clone(), part.subscribe(), Clone::clone, |_| {
+        let instance = watch::Sender::new(Some(status.subscribe()));
+        tokio::spawn(serve(hub.transport(voter), view.clone(), instance.subscribe(), Clone::clone, |_| {
             Some("here".into())
         }));
         tokio::task::yield_now().await;
-        Voter { hub, peer: voter, view, _status: status, _part: part }
+        Voter { hub, peer: voter, view, _status: status, _instance: instance }
     }
 
     impl Voter {

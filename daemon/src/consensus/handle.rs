@@ -5,7 +5,7 @@ use super::erasure::Eraser;
 use super::lease::{Leader, Leading, Promises, serve_leases};
 use super::raft_net::{RaftNetwork, serve_proposals, serve_raft};
 use super::shell::{Inlets, Outlets, Shell, Surroundings};
-use super::tell::Tell;
+use super::events::Tell;
 use super::{ConsensusStatus, NodeKind, Part, Runtimes, ToLeader, follow, is_guest};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -38,7 +38,7 @@ pub struct ConsensusConfig {
     /// Where a follower keeps what it has seen. Unmerged replicas are kept in the same directory.
     pub view: PathBuf,
     /// Where this node writes down what it promised.
-    pub word: PathBuf,
+    pub promise_file: PathBuf,
     pub kind: NodeKind,
     /// After this long with less than half of the desktops those that are here go on by themselves, if the owner said so.
     pub autonomy: Option<Duration>,
@@ -132,7 +132,7 @@ impl Consensus {
         let (status_tx, status) = watch::channel(ConsensusStatus::default());
         let carry_over = CarryOver::open(config.view.with_file_name("."))?;
         let promises =
-            Promises::open(config.word.clone(), view.clone(), of, status.clone(), carry_over.clone());
+            Promises::open(config.promise_file.clone(), view.clone(), of, status.clone(), carry_over.clone());
 
         // A node that has promised not to go on with its part's epoch keeps the part's files for whoever founds the next.
         let salvaged = raft::salvage(&config.raft).await;
@@ -168,7 +168,7 @@ impl Consensus {
         };
         of_tx.send_replace(of);
 
-        let (part_tx, part) = watch::channel(resumed);
+        let (instance_tx, instance) = watch::channel(resumed);
         let (lead_tx, lead) = watch::channel(None);
         let (invitations_tx, invitations) = mpsc::channel(16);
         let (stop_tx, stop) = mpsc::channel(1);
@@ -179,12 +179,12 @@ impl Consensus {
             |name, task: BoxFuture<'static, ()>| runtimes.gossip.spawn(tasks::supervised(name, task));
         on_gossip(
             "raft server",
-            serve_raft(transport.clone(), part.clone(), invitations_tx, runtimes.clone()).boxed(),
+            serve_raft(transport.clone(), instance.clone(), invitations_tx, runtimes.clone()).boxed(),
         );
-        tasks::spawn("proposal server", serve_proposals(transport.clone(), view.clone(), part.clone()));
+        tasks::spawn("proposal server", serve_proposals(transport.clone(), view.clone(), instance.clone()));
         tasks::spawn(
             "replica server",
-            follow::serve_followers(transport.clone(), view.clone(), part.clone(), membership.members()),
+            follow::serve_followers(transport.clone(), view.clone(), instance.clone(), membership.members()),
         );
         on_gossip(
             "lease server",
@@ -192,8 +192,8 @@ impl Consensus {
         );
         tasks::spawn("clone detection", super::clones::serve_witness(transport.clone()));
         let paused = leader.paused();
-        on_gossip("leader leases", leader.run(promises.clone(), part.clone()).boxed());
-        let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), part.clone()));
+        on_gossip("leader leases", leader.run(promises.clone(), instance.clone()).boxed());
+        let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), instance.clone()));
         let merger = Merger {
             carry_over: carry_over.clone(),
             view: view.clone(),
@@ -203,7 +203,7 @@ impl Consensus {
             of: of_tx.subscribe(),
         };
         runtimes.main.spawn(tasks::supervised("result merging", merger.run()));
-        let outlets = Outlets { part: part_tx, of: of_tx, status: status_tx, lead: lead_tx };
+        let outlets = Outlets { instance: instance_tx, of: of_tx, status: status_tx, lead: lead_tx };
         let inlets = Inlets { invitations, errands, recover, stop };
         let surroundings = Surroundings {
             kind,
@@ -216,7 +216,7 @@ impl Consensus {
         let (led, leading) = (promises.led(), leases.leading());
         let dir = config.view.with_file_name(".");
         let shell = Shell::new(config, surroundings, intent.clone(), promises, leases, outlets, aside);
-        let eraser = Eraser { view: view.clone(), intent, part, replica: shell.replica_file(), dir };
+        let eraser = Eraser { view: view.clone(), intent, instance, replica: shell.replica_file(), dir };
         runtimes.main.spawn(tasks::supervised("erasure of Secrets", eraser.run()));
         tasks::spawn("consensus", shell.run(inlets));
         Ok(Self {

@@ -10,6 +10,7 @@ pub mod adoption;
 mod carry_over;
 mod clones;
 mod erasure;
+mod events;
 mod evicted;
 pub mod eviction;
 mod follow;
@@ -27,7 +28,6 @@ mod roster;
 mod rpc;
 mod shell;
 mod sync;
-mod tell;
 mod threads;
 
 pub(crate) use adopt::uncommitted;

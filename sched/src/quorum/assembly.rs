@@ -71,10 +71,10 @@ pub struct AssemblyRules {
     /// Nobody joined or left for this long: then whoever starts at the same time has been heard.
     pub founding_quiet_ms: u64,
     /// Two leaders' counts must tell the same story for this long before a group yields.
-    pub yield_hold_ms: u64,
+    pub merge_hold_ms: u64,
     /// Who hears a leader waits this long for it to yield first. It counts its group best, and who leaves before it is still
     /// counted there: what the others then lack to act.
-    pub led_yield_hold_ms: u64,
+    pub led_merge_hold_ms: u64,
     /// How long a remembered group is waited for before another one is joined: others may be switched on a little
     /// later, and hold its newest state.
     pub rejoin_grace_ms: u64,
@@ -82,7 +82,7 @@ pub struct AssemblyRules {
 
 impl Default for AssemblyRules {
     fn default() -> Self {
-        Self { founding_quiet_ms: 700, yield_hold_ms: 500, led_yield_hold_ms: 3_000, rejoin_grace_ms: 10_000 }
+        Self { founding_quiet_ms: 700, merge_hold_ms: 500, led_merge_hold_ms: 3_000, rejoin_grace_ms: 10_000 }
     }
 }
 
@@ -108,7 +108,7 @@ pub enum Decision {
     /// Follow this peer, a voter of that group.
     Follow { peer: String, lineage: Lineage, why: String },
     /// Leave the present group (forget it, follow the other one).
-    Yield { to: Lineage, why: String },
+    Merge { to: Lineage, why: String },
     /// Nothing to change.
     Stay,
 }
@@ -117,7 +117,7 @@ pub enum Decision {
 pub fn decide(situation: &Situation) -> Decision {
     match situation.mine {
         None => assemble(situation),
-        Some(mine) => keep_or_yield(situation, mine),
+        Some(mine) => stay_or_merge(situation, mine),
     }
 }
 
@@ -285,10 +285,10 @@ fn waits_for_its_leader(situation: &Situation, mine: &Mine) -> bool {
     !claims(situation).any(left)
 }
 
-fn keep_or_yield(situation: &Situation, mine: &Mine) -> Decision {
+fn stay_or_merge(situation: &Situation, mine: &Mine) -> Decision {
     if let Some(to) = way_out(situation, mine) {
         let why = "this node's Raft group never started, and none of its voters is reachable".into();
-        return Decision::Yield { to, why };
+        return Decision::Merge { to, why };
     }
     if let Some(to) = gathering(situation, mine) {
         let why = match mine.muster {
@@ -297,16 +297,16 @@ fn keep_or_yield(situation: &Situation, mine: &Mine) -> Decision {
                 "the members of this node's Raft group have joined other groups"
             }
         };
-        return Decision::Yield { to, why: why.into() };
+        return Decision::Merge { to, why: why.into() };
     }
     let Some(to) = rival(situation) else { return Decision::Stay };
     if to.group == mine.lineage.group {
         let why = "the cluster recovered into a new epoch while this node was away".into();
-        return Decision::Yield { to, why };
+        return Decision::Merge { to, why };
     }
     let rules = situation.rules;
     let hold_ms =
-        if waits_for_its_leader(situation, mine) { rules.led_yield_hold_ms } else { rules.yield_hold_ms };
+        if waits_for_its_leader(situation, mine) { rules.led_merge_hold_ms } else { rules.merge_hold_ms };
     let held = situation.contest.is_some_and(|c| c.lineage == to && c.for_ms >= hold_ms);
     let outranked = living_groups(situation)
         .filter(|group| *group.lineage == to)
@@ -317,7 +317,7 @@ fn keep_or_yield(situation: &Situation, mine: &Mine) -> Decision {
     let given_up = mine.acting.is_none() && mine.without_quorum_ms >= rules.rejoin_grace_ms;
     if held && (lost || given_up) {
         let why = if lost { "it is the larger group" } else { "this node's own group did not come back" };
-        return Decision::Yield { to, why: why.into() };
+        return Decision::Merge { to, why: why.into() };
     }
     Decision::Stay
 }

@@ -189,8 +189,8 @@ pub fn promise(
     now_ms: u64,
 ) -> Result<(), NoPromise> {
     let mine = mine.filter(|mine| mine.group == ask.lineage.group).ok_or(NoPromise::OtherGroup)?;
-    let word = grants.word();
-    let given = word.given.as_ref().filter(|given| given.group == mine.group);
+    let record = grants.record();
+    let given = record.given.as_ref().filter(|given| given.group == mine.group);
     let promised = grants.promised(&mine.group);
     let begun = mine.epoch.max(promised.as_ref().map_or(0, |promised| promised.given));
     if begun >= ask.lineage.epoch {
@@ -198,7 +198,7 @@ pub fn promise(
     }
     // The same founder may ask again, but not whoever has been in another group since: it does not remember whom it was.
     let is_again = given.is_some()
-        && word
+        && record
             .promise
             .as_ref()
             .is_some_and(|promise| promise.epoch == ask.lineage.epoch && promise.to == from);
@@ -206,7 +206,7 @@ pub fn promise(
     if reached >= ask.lineage.epoch && !is_again {
         return Err(NoPromise::Passed(reached));
     }
-    if word.unsure {
+    if record.unsure {
         return Err(NoPromise::Unsure);
     }
     if grants.is_held(now_ms) {
@@ -226,7 +226,7 @@ pub fn promise(
 
 #[cfg(test)]
 mod tests {
-    use super::super::lease::Word;
+    use super::super::lease::PromiseRecord;
     use super::*;
 
     /// Or the two would wait for each other for ever: nobody else may found where the leader holds the newest state.
@@ -341,7 +341,7 @@ mod tests {
     #[test]
     fn a_node_promises_once_per_epoch_and_only_upwards() {
         let mine = lineage(1);
-        let mut grants = Grants::new(Word::default(), 0);
+        let mut grants = Grants::new(PromiseRecord::default(), 0);
         let mut answer = |ask: &Ask, from: &str| promise(&mut grants, ask, from, Some(&mine), at(5), 9_000);
         assert_eq!(answer(&ask(1, 5), "a"), Err(NoPromise::Passed(1)));
         assert_eq!(answer(&ask(3, 4), "a"), Err(NoPromise::Newer(at(5))));
@@ -361,7 +361,7 @@ mod tests {
     #[test]
     fn a_node_that_is_led_or_knows_a_newer_roster_does_not_promise() {
         let mine = lineage(1);
-        let mut grants = Grants::new(Word::default(), 0);
+        let mut grants = Grants::new(PromiseRecord::default(), 0);
         grants.grant(&mine, Some(&mine), 1_000).unwrap();
         let held = 1_000 + HOLD_MS;
         assert_eq!(promise(&mut grants, &ask(2, 9), "a", Some(&mine), at(5), held - 1), Err(NoPromise::Led));

@@ -127,7 +127,8 @@ pub fn may_order(voters: usize, there: usize, max_voters: usize, leads_for_ms: u
 
 /// What a node must remember of its word, also through a crash: it is on disk before an answer that rests on it is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Word {
+#[serde(rename = "Word")]
+pub struct PromiseRecord {
     /// Whose leader gets leases; `None` until the first one is given.
     pub given: Option<Lineage>,
     /// The founding that this node has pledged itself to, of the same group.
@@ -159,7 +160,7 @@ pub struct Left {
     pub roster: Revision,
 }
 
-impl Word {
+impl PromiseRecord {
     /// What was promised in this group, the present one or one that was left.
     fn of(&self, group: &str) -> Option<Left> {
         match self.given.as_ref().filter(|given| given.group == group) {
@@ -210,7 +211,7 @@ pub enum NoLease {
 /// Whoever drives this writes [`Grants::word`] to disk, when it has changed, before the answer that changed it is sent.
 #[derive(Clone, Debug)]
 pub struct Grants {
-    word: Word,
+    record: PromiseRecord,
     /// Until then a leader of `word.given` may count on this node. From the start on, since what was granted right before a
     /// restart is not known.
     held_until_ms: u64,
@@ -218,24 +219,24 @@ pub struct Grants {
 
 impl Grants {
     /// A node that starts at `now_ms` with the word that it finds on its disk.
-    pub fn new(word: Word, now_ms: u64) -> Self {
-        Self { word, held_until_ms: now_ms + HOLD_MS }
+    pub fn new(record: PromiseRecord, now_ms: u64) -> Self {
+        Self { record, held_until_ms: now_ms + HOLD_MS }
     }
 
     /// A node that starts at `now_ms` and finds a word on its disk that it cannot read. Its view says nothing about that
     /// word: it may be older, and of another lineage. So it waits out whatever it may have granted, to everybody.
     pub fn lost(now_ms: u64) -> Self {
-        let word = Word { unsure: true, ..Word::default() };
-        Self { word, held_until_ms: now_ms + HOLD_MS }
+        let record = PromiseRecord { unsure: true, ..PromiseRecord::default() };
+        Self { record, held_until_ms: now_ms + HOLD_MS }
     }
 
-    pub fn word(&self) -> &Word {
-        &self.word
+    pub fn record(&self) -> &PromiseRecord {
+        &self.record
     }
 
     /// Whether some leader may still count on this node.
     pub fn is_held(&self, now_ms: u64) -> bool {
-        (self.word.given.is_some() || self.word.unsure) && now_ms < self.held_until_ms
+        (self.record.given.is_some() || self.record.unsure) && now_ms < self.held_until_ms
     }
 
     /// Whether this node has pledged itself beyond this lineage, or given leases beyond it: it takes no part in it.
@@ -245,12 +246,12 @@ impl Grants {
 
     /// The highest epoch of a group that this node has promised anything to; 0 if none.
     pub fn reached(&self, group: &str) -> u64 {
-        self.word.of(group).map_or(0, |promised| promised.reached)
+        self.record.of(group).map_or(0, |promised| promised.reached)
     }
 
     /// What was promised in a group.
     pub(super) fn promised(&self, group: &str) -> Option<Left> {
-        self.word.of(group)
+        self.record.of(group)
     }
 
     /// The roster of this revision is in force in that lineage, as this node's view of it says; 0 if it has no such view yet.
@@ -260,12 +261,12 @@ impl Grants {
     ///
     /// Nothing is noted of a group that got no lease yet, while the word is about another one.
     pub fn note_roster(&mut self, of: &Lineage, roster: Revision) {
-        if self.word.given.as_ref().is_some_and(|given| given.group != of.group) {
+        if self.record.given.as_ref().is_some_and(|given| given.group != of.group) {
             return;
         }
-        let noted = self.word.roster;
-        let is_history = self.word.given.as_ref() == Some(of) && noted.epoch() < of.epoch;
-        self.word.roster =
+        let noted = self.record.roster;
+        let is_history = self.record.given.as_ref() == Some(of) && noted.epoch() < of.epoch;
+        self.record.roster =
             if is_history && roster > Revision::default() { roster } else { noted.max(roster) };
     }
 
@@ -282,14 +283,14 @@ impl Grants {
         if self.has_passed(leader) {
             return Err(NoLease::Passed(self.reached(&leader.group)));
         }
-        if self.word.given.as_ref() != Some(leader) {
+        if self.record.given.as_ref() != Some(leader) {
             if self.is_held(now_ms) {
-                return Err(NoLease::Held(self.word.given.clone().unwrap_or_else(|| leader.clone())));
+                return Err(NoLease::Held(self.record.given.clone().unwrap_or_else(|| leader.clone())));
             }
             // Who does not even know what the lost word was about learns it here, and stays unsure.
-            let unsure = self.word.unsure && self.word.given.is_none();
-            let word = self.word_for(&leader.group);
-            self.word = Word { given: Some(leader.clone()), unsure, ..word };
+            let unsure = self.record.unsure && self.record.given.is_none();
+            let record = self.record_for(&leader.group);
+            self.record = PromiseRecord { given: Some(leader.clone()), unsure, ..record };
         }
         self.held_until_ms = self.held_until_ms.max(now_ms + HOLD_MS);
         Ok(())
@@ -297,16 +298,16 @@ impl Grants {
 
     /// Gives this node's word for an epoch of the group that it follows; see [`super::founding::promise`].
     pub(super) fn promise(&mut self, mine: &Lineage, promise: Promise) {
-        let word = self.word_for(&mine.group);
-        let given = word.given.clone().or_else(|| Some(mine.clone()));
-        self.word = Word { given, promise: Some(promise), unsure: false, ..word };
+        let record = self.record_for(&mine.group);
+        let given = record.given.clone().or_else(|| Some(mine.clone()));
+        self.record = PromiseRecord { given, promise: Some(promise), unsure: false, ..record };
     }
 
     /// The word as it is in this group.
-    fn word_for(&self, group: &str) -> Word {
-        match self.word.given.as_ref().is_some_and(|given| given.group == group) {
-            true => self.word.clone(),
-            false => self.word.clone().leaving_for(group),
+    fn record_for(&self, group: &str) -> PromiseRecord {
+        match self.record.given.as_ref().is_some_and(|given| given.group == group) {
+            true => self.record.clone(),
+            false => self.record.clone().leaving_for(group),
         }
     }
 }
@@ -372,7 +373,7 @@ mod tests {
 
     #[test]
     fn a_node_leases_only_to_the_lineage_it_follows_and_not_below_its_promise() {
-        let mut grants = Grants::new(Word::default(), 0);
+        let mut grants = Grants::new(PromiseRecord::default(), 0);
         assert_eq!(grants.grant(&lineage(1), None, 5), Err(NoLease::NoGroup));
         assert_eq!(grants.grant(&lineage(1), Some(&lineage(2)), 5), Err(NoLease::Elsewhere(lineage(2))));
         assert!(!grants.is_held(6), "a refusal holds nothing, and nothing was given before");
@@ -385,14 +386,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_lost_its_word_waits_out_what_it_may_have_given() {
+    fn a_node_that_lost_its_record_waits_out_what_it_may_have_given() {
         let mut grants = Grants::lost(1_000);
         let early = grants.grant(&lineage(1), Some(&lineage(1)), 1_000 + HOLD_MS - 1);
         assert_eq!(early, Err(NoLease::Held(lineage(1))));
         assert_eq!(grants.grant(&lineage(1), Some(&lineage(1)), 1_000 + HOLD_MS), Ok(()));
-        assert!(grants.word().unsure, "it may have pledged itself beyond that");
+        assert!(grants.record().unsure, "it may have pledged itself beyond that");
         assert_eq!(grants.grant(&lineage(2), Some(&lineage(2)), 1_000 + 2 * HOLD_MS), Ok(()));
-        assert!(!grants.word().unsure, "what it promised before is history");
+        assert!(!grants.record().unsure, "what it promised before is history");
     }
 
     #[test]
@@ -417,44 +418,44 @@ mod tests {
     #[test]
     fn a_roster_that_a_founding_went_on_without_is_forgotten_when_its_state_is_seen() {
         let at = |epoch, n| Revision(Revision::first_of(epoch).0 + n);
-        let mut grants = Grants::new(Word::default(), 0);
+        let mut grants = Grants::new(PromiseRecord::default(), 0);
         grants.grant(&lineage(2), Some(&lineage(2)), HOLD_MS).unwrap();
         grants.note_roster(&lineage(2), at(1, 3));
         grants.note_roster(&lineage(2), at(2, 5));
         grants.note_roster(&lineage(2), at(2, 4));
-        assert_eq!(grants.word().roster, at(2, 5), "within an epoch the newest counts");
+        assert_eq!(grants.record().roster, at(2, 5), "within an epoch the newest counts");
         grants.grant(&lineage(3), Some(&lineage(3)), 3 * HOLD_MS).unwrap();
         grants.note_roster(&lineage(3), Revision::default());
-        assert_eq!(grants.word().roster, at(2, 5), "the new epoch may have carried it over");
+        assert_eq!(grants.record().roster, at(2, 5), "the new epoch may have carried it over");
         grants.note_roster(&lineage(3), at(1, 3));
-        assert_eq!(grants.word().roster, at(1, 3), "it has not");
+        assert_eq!(grants.record().roster, at(1, 3), "it has not");
         grants.note_roster(&lineage(3), at(3, 1));
         grants.note_roster(&lineage(3), at(1, 3));
-        assert_eq!(grants.word().roster, at(3, 1));
+        assert_eq!(grants.record().roster, at(3, 1));
     }
 
     #[test]
     fn no_two_lineages_may_count_on_a_node_at_once_also_after_a_restart() {
         let other = Lineage { group: "h".into(), epoch: 9 };
-        let mut grants = Grants::new(Word::default(), 0);
+        let mut grants = Grants::new(PromiseRecord::default(), 0);
         grants.grant(&lineage(1), Some(&lineage(1)), 1_000).unwrap();
         grants.note_roster(&lineage(1), Revision(7));
         let held = Err(NoLease::Held(lineage(1)));
         assert_eq!(grants.grant(&other, Some(&other), 1_000 + HOLD_MS - 1), held);
 
-        let mut restarted = Grants::new(grants.word().clone(), 2_000);
+        let mut restarted = Grants::new(grants.record().clone(), 2_000);
         assert_eq!(restarted.grant(&other, Some(&other), 2_000 + HOLD_MS - 1), held);
         assert_eq!(restarted.grant(&lineage(1), Some(&lineage(1)), 2_001), Ok(()), "its own goes on at once");
         assert_eq!(restarted.grant(&other, Some(&other), 2_001 + HOLD_MS), Ok(()));
         let left = Left { group: "g".into(), given: 1, reached: 1, roster: Revision(7) };
-        let word = Word { given: Some(other), left: vec![left], ..Word::default() };
-        assert_eq!(restarted.word(), &word, "rosters of different groups do not compare");
+        let record = PromiseRecord { given: Some(other), left: vec![left], ..PromiseRecord::default() };
+        assert_eq!(restarted.record(), &record, "rosters of different groups do not compare");
     }
 
     #[test]
     fn what_was_promised_in_a_group_is_not_forgotten_in_the_next_one() {
         let of = |group: &str, epoch| Lineage { group: group.into(), epoch };
-        let mut grants = Grants::new(Word::default(), 0);
+        let mut grants = Grants::new(PromiseRecord::default(), 0);
         let mut now = 0;
         let mut serve = |grants: &mut Grants, lineage: &Lineage| {
             now += HOLD_MS;
@@ -464,16 +465,16 @@ mod tests {
         grants.note_roster(&of("g", 5), Revision(70));
         grants.promise(&of("g", 5), Promise { epoch: 6, to: "founder".into() });
         serve(&mut grants, &of("h", 9)).unwrap();
-        assert_eq!((grants.word().roster, &grants.word().promise), (Revision::default(), &None));
+        assert_eq!((grants.record().roster, &grants.record().promise), (Revision::default(), &None));
         grants.note_roster(&of("g", 5), Revision(99));
-        assert_eq!(grants.word().roster, Revision::default(), "the word is about another group");
+        assert_eq!(grants.record().roster, Revision::default(), "the word is about another group");
         assert_eq!(serve(&mut grants, &of("g", 5)), Err(NoLease::Passed(6)));
         assert!(grants.has_passed(&of("g", 5)) && !grants.has_passed(&of("g", 6)));
         serve(&mut grants, &of("g", 6)).unwrap();
-        assert_eq!((grants.word().roster, grants.reached("h")), (Revision(70), 9));
+        assert_eq!((grants.record().roster, grants.reached("h")), (Revision(70), 9));
         for n in 0..2 * LEFT as u64 {
             serve(&mut grants, &of(&format!("n{n}"), 1)).unwrap();
         }
-        assert_eq!((grants.word().left.len(), grants.reached("g"), grants.reached("n20")), (LEFT, 0, 1));
+        assert_eq!((grants.record().left.len(), grants.reached("g"), grants.reached("n20")), (LEFT, 0, 1));
     }
 }

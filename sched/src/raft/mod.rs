@@ -44,7 +44,7 @@ pub use damage::SetAside;
 pub use group::{Group, GroupError};
 pub use log::{LogError, LogFault};
 pub use network::Network;
-pub use persist::{PersistError, WordError, load_word, save_word};
+pub use persist::{PersistError, PromiseFileError, load_promises, save_promises};
 pub use proposer::ProposeError;
 pub use replica_file::{ReplicaFile, load_view, save_view};
 pub use salvage::{Salvaged, Tail, salvage};

@@ -2,7 +2,7 @@
 
 use super::codec::{CodecError, seal, unseal};
 use super::files;
-use crate::quorum::lease::Word;
+use crate::quorum::lease::PromiseRecord;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -33,9 +33,9 @@ pub enum PersistFault {
 /// # Errors
 /// When the file cannot be written; the one from before is left then, and nothing may be answered that rests on the
 /// new one.
-pub fn save_word(path: &Path, word: &Word) -> Result<(), WordError> {
-    let error = |source: PersistFault| WordError { path: path.to_owned(), source };
-    let bytes = seal(WORD, word).map_err(|e| error(e.into()))?;
+pub fn save_promises(path: &Path, record: &PromiseRecord) -> Result<(), PromiseFileError> {
+    let error = |source: PersistFault| PromiseFileError { path: path.to_owned(), source };
+    let bytes = seal(WORD, record).map_err(|e| error(e.into()))?;
     files::write_atomically(path, &bytes).map_err(|e| error(e.into()))
 }
 
@@ -43,15 +43,15 @@ pub fn save_word(path: &Path, word: &Word) -> Result<(), WordError> {
 ///
 /// # Errors
 /// When the file is damaged or cannot be read: then what was promised is not known.
-pub fn load_word(path: &Path) -> Result<Option<Word>, WordError> {
-    let error = |source: PersistFault| WordError { path: path.to_owned(), source };
+pub fn load_promises(path: &Path) -> Result<Option<PromiseRecord>, PromiseFileError> {
+    let error = |source: PersistFault| PromiseFileError { path: path.to_owned(), source };
     let bytes = files::read(path, MAX_WORD_BYTES).map_err(|e| error(e.into()))?;
     bytes.map(|bytes| unseal(WORD, &bytes).map_err(|e| error(e.into()))).transpose()
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use this node's stored promise ({})", path.display())]
-pub struct WordError {
+pub struct PromiseFileError {
     pub path: PathBuf,
     #[source]
     pub source: PersistFault,
@@ -67,24 +67,24 @@ mod tests {
     fn a_word_is_kept_and_one_that_is_damaged_anywhere_is_not_believed() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("word");
-        assert_eq!(load_word(&path).unwrap(), None);
-        let word = Word {
+        assert_eq!(load_promises(&path).unwrap(), None);
+        let record = PromiseRecord {
             given: Some(Lineage { group: "g".into(), epoch: 3 }),
             promise: Some(Promise { epoch: 4, to: "peer".into() }),
             roster: Revision(77),
             unsure: false,
             left: vec![Left { group: "h".into(), given: 2, reached: 5, roster: Revision(3) }],
         };
-        save_word(&path, &word).unwrap();
-        assert_eq!(load_word(&path).unwrap(), Some(word));
+        save_promises(&path, &record).unwrap();
+        assert_eq!(load_promises(&path).unwrap(), Some(record));
         let whole = std::fs::read(&path).unwrap();
         for at in 0..whole.len() {
             let mut bent = whole.clone();
             bent[at] ^= 0x10;
             std::fs::write(&path, &bent).unwrap();
-            assert!(load_word(&path).is_err(), "byte {at} was changed");
+            assert!(load_promises(&path).is_err(), "byte {at} was changed");
             std::fs::write(&path, &whole[..at]).unwrap();
-            assert!(load_word(&path).is_err(), "cut after {at} bytes");
+            assert!(load_promises(&path).is_err(), "cut after {at} bytes");
         }
     }
 
@@ -96,7 +96,7 @@ mod tests {
         let promise = Some(Promise { epoch: 4, to: "peer".into() });
         let before = (given.clone(), promise.clone(), Revision(77), false);
         std::fs::write(&path, seal(WORD, &before).unwrap()).unwrap();
-        let word = Word { given, promise, roster: Revision(77), ..Word::default() };
-        assert_eq!(load_word(&path).unwrap(), Some(word));
+        let record = PromiseRecord { given, promise, roster: Revision(77), ..PromiseRecord::default() };
+        assert_eq!(load_promises(&path).unwrap(), Some(record));
     }
 }

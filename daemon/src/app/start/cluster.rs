@@ -62,7 +62,7 @@ impl Cluster {
         let config = ConsensusConfig {
             raft: dir.path("raft"),
             view: dir.path("view"),
-            word: dir.path("word"),
+            promise_file: dir.path("word"),
             kind: options.kind,
             autonomy: options.autonomy.map(|autonomy| autonomy.0),
             voters: options.voters.0,

@@ -16,7 +16,7 @@ pub(in crate::consensus) struct Eraser {
     pub view: View,
     pub intent: Intent,
     /// The local Raft instance.
-    pub part: watch::Receiver<Option<Group>>,
+    pub instance: watch::Receiver<Option<Group>>,
     pub replica: Arc<Mutex<ReplicaFile>>,
     /// The data directory.
     pub dir: PathBuf,
@@ -29,10 +29,10 @@ impl Eraser {
         let mut revisions = self.view.subscribe();
         let mut erased = self.view.read(Store::ended_secrets);
         loop {
-            self.part.mark_unchanged();
+            self.instance.mark_unchanged();
             let (ended, revision) = self.view.read(|store| (store.ended_secrets(), store.revision()));
             sleep(DELAY).await;
-            if self.part.has_changed().is_err() {
+            if self.instance.has_changed().is_err() {
                 return;
             }
             self.view.write(|store| store.forget_ended_secrets(revision));
@@ -45,7 +45,7 @@ impl Eraser {
             erased = ended;
             while self.view.read(Store::ended_secrets) == erased {
                 tokio::select! {
-                    _ = self.part.changed() => break,
+                    _ = self.instance.changed() => break,
                     Ok(()) = revisions.changed() => sleep(LOOK_EVERY).await,
                 }
             }
@@ -68,7 +68,7 @@ impl Eraser {
             anyhow::Ok(replica.rewrite_existing(&view)?)
         });
         let files = files.await?;
-        let group = self.part.borrow().clone();
+        let group = self.instance.borrow().clone();
         if let Some(group) = group {
             group.compact().await?;
         }

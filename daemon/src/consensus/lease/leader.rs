@@ -6,7 +6,7 @@
 use super::arrivals::Arrivals;
 use super::{Answer, LEASE_PROTOCOL, LeaseAsk, Promises, Request, ask};
 use crate::consensus::rpc::Rpc;
-use crate::consensus::tell::Tell;
+use crate::consensus::events::Tell;
 use crate::consensus::{Runtimes, roster};
 use gaggle_base::boottime::boottime_ms;
 use gaggle_common::{tasks, ticks};
@@ -202,10 +202,10 @@ impl Leader {
     }
 
     /// Runs until this node's part in the electorate has no owner any more.
-    pub async fn run(mut self, promises: Promises, mut part: watch::Receiver<Option<Group>>) {
+    pub async fn run(mut self, promises: Promises, mut instance: watch::Receiver<Option<Group>>) {
         self.promises = Some(promises);
         let mut next_round = NextRound::from_now();
-        let mut status = part.borrow().as_ref().map(Group::status);
+        let mut status = instance.borrow().as_ref().map(Group::status);
         loop {
             let expiry = Instant::now() + self.left();
             let round = if self.is_settled() { next_round.settled } else { next_round.unsettled };
@@ -220,11 +220,11 @@ impl Leader {
                     // Whose question ended in a panic is not known: everybody may be asked again.
                     Err(_) => self.asking.clear(),
                 },
-                changed = part.changed() => {
+                changed = instance.changed() => {
                     if changed.is_err() {
                         return;
                     }
-                    status = part.borrow_and_update().as_ref().map(Group::status);
+                    status = instance.borrow_and_update().as_ref().map(Group::status);
                 }
                 changed = next_status(&mut status) => if changed.is_err() { status = None },
                 changed = self.roster_changes.changed() => {
@@ -239,7 +239,7 @@ impl Leader {
                 Ok(()) = self.connected.changed() => {}
                 () = tokio::time::sleep_until(expiry) => {}
             }
-            let group = part.borrow().clone();
+            let group = instance.borrow().clone();
             let lead = status.as_ref().and_then(|status| lead_of(&status.borrow()));
             // The status is the Raft thread's, which may be late.
             let lead = lead.filter(|_| {

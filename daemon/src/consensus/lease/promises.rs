@@ -7,7 +7,7 @@ use gaggle_base::boottime::boottime_ms;
 use gaggle_gossip::PeerId;
 use gaggle_sched::controller::node;
 use gaggle_sched::quorum::founding::{self, Ask, NoPromise, Position};
-use gaggle_sched::quorum::lease::{Grants, LEASE_MS, Word};
+use gaggle_sched::quorum::lease::{Grants, LEASE_MS, PromiseRecord};
 use gaggle_sched::quorum::roster::{Count, Roster};
 use gaggle_sched::raft;
 use gaggle_sched::state::{Lineage, Revision, View};
@@ -88,8 +88,8 @@ impl Promises {
         carry_over: CarryOver,
     ) -> Self {
         let now = boottime_ms();
-        let grants = match raft::load_word(&file) {
-            Ok(word) => Grants::new(word.unwrap_or_default(), now),
+        let grants = match raft::load_promises(&file) {
+            Ok(record) => Grants::new(record.unwrap_or_default(), now),
             Err(error) => {
                 let error = anyhow::Error::from(error);
                 tracing::error!(
@@ -148,7 +148,7 @@ impl Promises {
             }
             self.hear(from, ask);
         }
-        let is_first = self.shared.kept.lock().await.grants.word().given.as_ref() != Some(&ask.lineage);
+        let is_first = self.shared.kept.lock().await.grants.record().given.as_ref() != Some(&ask.lineage);
         let saving = if is_first { Some(self.shared.saving.lock().await) } else { None };
         let mut kept = self.shared.kept.lock().await;
         let mut grants = kept.grants.clone();
@@ -158,7 +158,7 @@ impl Promises {
         let roster = self.roster_in_force(&ask.lineage);
         if is_first {
             grants.note_roster(&ask.lineage, roster);
-        } else if grants.word() != kept.grants.word() {
+        } else if grants.record() != kept.grants.record() {
             return Answer::Unable("this node has just turned to another epoch".into());
         }
         if let Err(why) = self.keep(&mut kept, grants.clone()).await {
@@ -169,9 +169,9 @@ impl Promises {
             self.shared.led.send_replace(boottime_ms());
         }
         drop((kept, saving));
-        let mut noted = grants.word().roster;
+        let mut noted = grants.record().roster;
         grants.note_roster(&ask.lineage, roster);
-        if grants.word().roster != noted
+        if grants.record().roster != noted
             && let Ok(saving) = self.shared.saving.clone().try_lock_owned()
         {
             let noting = tokio::spawn(self.clone().note_roster(ask.lineage.clone(), roster, saving));
@@ -191,13 +191,13 @@ impl Promises {
     ) -> Option<Revision> {
         let mut grants = self.shared.kept.lock().await.grants.clone();
         // After a promise, a list must not be reported as recorded: the candidate has not been refused for it.
-        if grants.word().given.as_ref() != Some(&lineage) || grants.has_passed(&lineage) {
+        if grants.record().given.as_ref() != Some(&lineage) || grants.has_passed(&lineage) {
             return None;
         }
         grants.note_roster(&lineage, roster);
-        self.save(grants.word().clone()).await.ok()?;
+        self.save(grants.record().clone()).await.ok()?;
         self.shared.kept.lock().await.grants.note_roster(&lineage, roster);
-        Some(grants.word().roster)
+        Some(grants.record().roster)
     }
 
     /// A group that resumed without some members cannot fence them, so its leases run no at-most-once pods.
@@ -261,16 +261,16 @@ impl Promises {
 
     /// What is said must be on the disk first.
     async fn keep(&self, kept: &mut Kept, grants: Grants) -> Result<(), String> {
-        if grants.word() != kept.grants.word() {
-            self.save(grants.word().clone()).await?;
+        if grants.record() != kept.grants.record() {
+            self.save(grants.record().clone()).await?;
         }
         kept.grants = grants;
         Ok(())
     }
 
-    async fn save(&self, word: Word) -> Result<(), String> {
+    async fn save(&self, record: PromiseRecord) -> Result<(), String> {
         let file = self.shared.file.clone();
-        let saved = tokio::task::spawn_blocking(move || raft::save_word(&file, &word)).await;
+        let saved = tokio::task::spawn_blocking(move || raft::save_promises(&file, &record)).await;
         let saved = saved.map_err(|error| error.to_string());
         let saved =
             saved.and_then(|saved| saved.map_err(|error| format!("{:#}", anyhow::Error::from(error))));
@@ -367,7 +367,7 @@ mod tests {
         let (node, leader) = (Node::new(), PeerId::random());
         let promises = node.start();
         assert!(matches!(promises.lease(leader, &question(1)).await, Answer::Lease { .. }));
-        assert_eq!(raft::load_word(&node.file()).unwrap().unwrap().given, Some(lineage(1)));
+        assert_eq!(raft::load_promises(&node.file()).unwrap().unwrap().given, Some(lineage(1)));
         assert!(promises.heard().borrow().as_ref().is_some_and(|heard| heard.acting && heard.is_recent()));
         let held = promises.preview(leader, &founding(2)).await;
         assert_eq!(held, Err(NoPromise::Led));
@@ -418,7 +418,7 @@ mod tests {
         while noted().await != listed {
             tokio::time::sleep(NOTED_WITHIN).await;
         }
-        assert_eq!(raft::load_word(&node.file()).unwrap().unwrap().roster, listed);
+        assert_eq!(raft::load_promises(&node.file()).unwrap().unwrap().roster, listed);
     }
 
     #[tokio::test]
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_damaged_word_promises_nothing() {
+    async fn a_damaged_record_promises_nothing() {
         let (node, peer) = (Node::new(), PeerId::random());
         std::fs::write(node.file(), b"nonsense").unwrap();
         let promises = node.start();

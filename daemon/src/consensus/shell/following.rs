@@ -67,7 +67,7 @@ impl Shell {
         let Some(of) = of.filter(|of| followed && of.group == news.status.group.as_str()) else { return };
         if news.status.epoch > of.epoch {
             let to = Lineage { epoch: news.status.epoch, ..of };
-            self.yield_to(to, "the cluster recovered into a new epoch".into()).await;
+            self.merge_into(to, "the cluster recovered into a new epoch".into()).await;
             self.told_by = Some(news.from);
             return;
         }

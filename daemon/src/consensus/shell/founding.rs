@@ -11,7 +11,7 @@ use super::{Shell, is_guest, millis};
 use crate::consensus::lease::{Answer, Errand, MAX_EPOCH, Request, Unkept, ask, position_in};
 use crate::consensus::orphans;
 use crate::consensus::rpc::Rpc;
-use crate::consensus::tell::Begun;
+use crate::consensus::events::Begun;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use gaggle_gossip::PeerId;
@@ -173,7 +173,7 @@ impl Shell {
             members.iter().filter(|member| member.peer != self.me && member.alive && member.connected);
         let others =
             others.filter(|member| member.group.as_ref().is_some_and(votes)).map(|member| member.peer);
-        others.chain(self.part.borrow().is_some().then_some(self.me)).map(peer_text).collect()
+        others.chain(self.instance.borrow().is_some().then_some(self.me)).map(peer_text).collect()
     }
 
     fn prospect(&self, members: &[Member], present: &BTreeSet<String>, unled_ms: u64) -> Prospect {
@@ -184,7 +184,7 @@ impl Shell {
                 self.survivors(members).into_iter().filter(|survivor| survivor.position <= position);
             let votes =
                 survivors.map(|survivor| survivor.peer).filter(|peer| present.contains(peer)).collect();
-            self.part.borrow().as_ref().is_some_and(|group| group.could_win(&votes))
+            self.instance.borrow().as_ref().is_some_and(|group| group.could_win(&votes))
         });
         let has_leader = own
             .is_some_and(|own| own.leader.is_some() && own.quorum && self.view.read(Store::term) == own.term);
@@ -204,7 +204,7 @@ impl Shell {
             .founding
             .held
             .as_ref()
-            .filter(|_| self.part.borrow().is_some())
+            .filter(|_| self.instance.borrow().is_some())
             .and_then(|(_, held)| held.clone());
         held.into_iter().chain(known).max_by_key(|known| known.position)
     }
@@ -212,7 +212,7 @@ impl Shell {
     /// Who holds more in its log than in its view must not ask as if it held less: it would be refused by those whose views
     /// hold more, and refuse them.
     async fn look_into_log(&mut self) {
-        let group = self.part.borrow().clone();
+        let group = self.instance.borrow().clone();
         let Some((group, tail)) = group.and_then(|group| Some((group.clone(), group.has_tail()?))) else {
             self.founding.held = None;
             return;
@@ -388,17 +388,17 @@ impl Shell {
 
     /// Founds a group with the view, in place of what the disk holds of another.
     pub(super) async fn begin_group(&mut self, id: GroupId, epoch: u64) -> bool {
-        if let Err(error) = self.forget_part().await {
+        if let Err(error) = self.forget_instance().await {
             tracing::error!(error, "failed to remove the previous Raft files");
             return false;
         }
-        let config = super::part::raft_config(&self.config, self.me, self.leases.gate());
+        let config = super::instance::raft_config(&self.config, self.me, self.leases.gate());
         let founded = Group::found(config, self.network.clone(), self.view.clone(), id.clone(), epoch).await;
         match founded {
             Ok(group) => {
                 self.founding = Founding::default();
                 self.turn_to(Lineage { group: id.to_string(), epoch }, String::new());
-                self.part.send_replace(Some(group));
+                self.instance.send_replace(Some(group));
                 true
             }
             Err(error) => {
@@ -426,7 +426,7 @@ impl Shell {
     async fn summoned(&mut self, from: PeerId, lineage: Lineage) {
         let of = self.of.borrow().clone();
         if of.is_some_and(|of| of.group == lineage.group && lineage.epoch > of.epoch) {
-            self.yield_to(lineage, "the cluster recovered into a new epoch".into()).await;
+            self.merge_into(lineage, "the cluster recovered into a new epoch".into()).await;
             self.told_by = Some(from);
         }
     }

@@ -3,7 +3,7 @@
 mod following;
 mod founding;
 mod guest;
-mod part;
+mod instance;
 mod publish;
 mod recover;
 mod resume;
@@ -11,7 +11,7 @@ mod saving;
 mod voters;
 
 pub(crate) use guest::is_guest;
-pub(super) use part::take_up;
+pub(super) use instance::take_up;
 
 use super::follow::Heard;
 use super::handle::{ConsensusConfig, Keep, RecoverOrder, Stop};
@@ -19,7 +19,7 @@ use super::lease::{Errand, LEASE_PROTOCOL, Leases, Promises};
 use super::outages::Outages;
 use super::raft_net::{Invitation, RaftNetwork};
 use super::rpc::Rpc;
-use super::tell::{Begun, Tell};
+use super::events::{Begun, Tell};
 use super::{ConsensusStatus, NodeKind};
 use following::Following;
 use founding::Founding;
@@ -80,7 +80,7 @@ pub(super) struct Shell {
     /// To peers, about presence.
     rpc: Rpc,
     /// This node's part in the electorate.
-    part: watch::Sender<Option<Group>>,
+    instance: watch::Sender<Option<Group>>,
     /// What the files of a part hold that this node has given up for a founding, and still keeps.
     aside: Option<Salvaged>,
     founding: Founding,
@@ -155,7 +155,7 @@ pub(super) struct Inlets {
 
 /// Where the shell says what it knows.
 pub(super) struct Outlets {
-    pub part: watch::Sender<Option<Group>>,
+    pub instance: watch::Sender<Option<Group>>,
     pub of: watch::Sender<Option<Lineage>>,
     pub status: watch::Sender<ConsensusStatus>,
     pub lead: watch::Sender<Option<Lead>>,
@@ -191,7 +191,7 @@ impl Shell {
             intent,
             promises,
             leases,
-            part: outlets.part,
+            instance: outlets.instance,
             aside,
             founding: Founding::default(),
             voters: BTreeSet::new(),
@@ -242,7 +242,7 @@ impl Shell {
         loop {
             if own_status.is_none() {
                 // A status whose sender is gone says nothing any more.
-                let status = self.part.borrow().as_ref().map(Group::status);
+                let status = self.instance.borrow().as_ref().map(Group::status);
                 own_status = status.filter(|status| status.has_changed().is_ok());
             }
             let mut is_event = true;
@@ -307,7 +307,7 @@ impl Shell {
             return ticks::next_tick(IDLE_TICK);
         }
         // A tick's cost grows with the members, and a settled non-voter has nothing urgent to do.
-        let may_slow = is_settled && self.part.borrow().is_none();
+        let may_slow = is_settled && self.instance.borrow().is_none();
         let factor = if may_slow { (members / MEMBERS_PER_TICK).max(1) as u32 } else { 1 };
         Instant::now() + IDLE_TICK.min(TICK * factor)
     }
@@ -347,7 +347,7 @@ impl Shell {
                 self.promises.carry_over().save(self.view.clone()).await;
                 self.turn_to(lineage, why);
             }
-            Decision::Yield { to, why } => self.yield_to(to, why).await,
+            Decision::Merge { to, why } => self.merge_into(to, why).await,
         }
         if is_guest {
             self.wait_for_hosts(members);
@@ -357,9 +357,9 @@ impl Shell {
         }
         self.note_passed();
         self.keep_following(members).await;
-        self.tell_part();
-        self.revive_failed_part().await;
-        self.drop_unnamed_part().await;
+        self.update_instance_voters();
+        self.revive_failed_instance().await;
+        self.drop_unnamed_instance().await;
         if self.acts() {
             if let Some(begun) = self.begun.take_if(|begun| self.of.borrow().as_ref() == Some(&begun.of)) {
                 self.tell.begun(&begun);
@@ -448,14 +448,14 @@ impl Shell {
 
     /// What this node's part in the electorate says; it knows no leader while the others have gone on without it.
     fn own_status(&self) -> Option<raft::Status> {
-        let own = self.part.borrow().as_ref().map(|group| group.status().borrow().clone())?;
+        let own = self.instance.borrow().as_ref().map(|group| group.status().borrow().clone())?;
         let passed = self.passed_since.is_some_and(|since| since.elapsed() > PASSED_AFTER);
         Some(if passed { raft::Status { leader: None, quorum: false, ..own } } else { own })
     }
 
     /// A voter that was voted out at the same time as its leader hears of neither from Raft: those who go on do not name it.
     fn note_passed(&mut self) {
-        let term = self.part.borrow().as_ref().map(|group| group.status().borrow().term);
+        let term = self.instance.borrow().as_ref().map(|group| group.status().borrow().term);
         let heard = self.promises.heard();
         let heard = heard.borrow();
         let of = self.of.borrow();
@@ -475,7 +475,7 @@ impl Shell {
     /// Whether a part, what was set aside of one, or the view came here from that group.
     fn holds_anything_of(&self, lineage: &Lineage) -> bool {
         let is_it = |other: &Lineage| other.group == lineage.group;
-        self.part.borrow().is_some()
+        self.instance.borrow().is_some()
             || self.aside.as_ref().is_some_and(|left| is_it(&left.lineage))
             || self.view.read(|store| store.lineage().is_some_and(is_it))
     }
@@ -503,28 +503,28 @@ impl Shell {
     }
 
     /// Gives up the present group for another. What its log holds for people is kept as their intent.
-    async fn yield_to(&mut self, to: Lineage, why: String) {
+    async fn merge_into(&mut self, to: Lineage, why: String) {
         tracing::info!(group = to.group, epoch = to.epoch, why, "this Raft group merges into another");
         self.stop_following();
         // Until the next tick the old group must not look current, or its replica would be merged into itself.
         self.status.send_modify(|status| (status.quorum, status.current) = (false, false));
-        self.give_up_part().await;
+        self.give_up_instance().await;
         self.turn_to(to, why);
     }
 
     async fn end(&mut self, keep: Keep) {
         self.stop_following();
         if keep == Keep::Replica {
-            return self.drop_part().await;
+            return self.drop_instance().await;
         }
         if keep == Keep::Nothing {
-            self.drop_part().await;
+            self.drop_instance().await;
             // Its word stays: a leader may count on this node for a moment yet, also when it is soon back.
             // What is not there is as forgotten as what is removed.
             let _ = std::fs::remove_file(&self.config.view);
             return;
         }
-        if let Some(group) = self.part.send_replace(None) {
+        if let Some(group) = self.instance.send_replace(None) {
             self.lead.send_replace(None);
             group.stop().await;
         } else if let Err(why) = self.save_now().await {

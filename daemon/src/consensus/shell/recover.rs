@@ -7,7 +7,7 @@
 use super::Shell;
 use crate::consensus::handle::RecoverOrder;
 use crate::consensus::lease::{Answer, MAX_EPOCH, Request, ask};
-use crate::consensus::tell::Begun;
+use crate::consensus::events::Begun;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Member;
 use gaggle_sched::controller::node;
@@ -191,7 +191,7 @@ impl Shell {
         if self.acting().is_some() {
             return Answer::Done(Err("this node's cluster has quorum".into()));
         }
-        self.yield_to(to, "the cluster continues with the nodes present".into()).await;
+        self.merge_into(to, "the cluster continues with the nodes present".into()).await;
         self.told_by = Some(from);
         Answer::Done(Ok(String::new()))
     }

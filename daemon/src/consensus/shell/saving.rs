@@ -39,7 +39,7 @@ impl Shell {
         let (lineage, revision) = self.view.read(|store| (store.lineage().cloned(), store.revision()));
         let saved = &mut self.saved;
         let is_recent = saved.at.elapsed() < SAVE_EVERY && saved.lineage == lineage;
-        if is_recent || saved.revision == revision || self.part.borrow().is_some() {
+        if is_recent || saved.revision == revision || self.instance.borrow().is_some() {
             return;
         }
         let Ok(mut file) = saved.file.clone().try_lock_owned() else { return };

@@ -44,7 +44,7 @@ impl Shell {
         if Instant::now() < self.change_after {
             return;
         }
-        let Some(group) = self.part.borrow().clone() else { return };
+        let Some(group) = self.instance.borrow().clone() else { return };
         let status = group.status().borrow().clone();
         if status.role != Role::Leader || !status.quorum {
             return;

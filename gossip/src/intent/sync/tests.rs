@@ -16,7 +16,7 @@ use tokio::sync::watch;
 /// All nodes and who is cut off; may lose a quarter of all calls, before or after they are served.
 struct Network {
     nodes: Mutex<BTreeMap<String, Intent>>,
-    cut: watch::Sender<Vec<String>>,
+    partitioned: watch::Sender<Vec<String>>,
     calls: AtomicU64,
     lossy: bool,
 }
@@ -24,21 +24,21 @@ struct Network {
 struct Link {
     from: String,
     network: Arc<Network>,
-    cut: tokio::sync::Mutex<watch::Receiver<Vec<String>>>,
+    partitioned: tokio::sync::Mutex<watch::Receiver<Vec<String>>>,
 }
 
 #[async_trait::async_trait]
 impl Peers for Link {
     fn connected(&self) -> Vec<String> {
-        let cut = self.network.cut.borrow().clone();
+        let partitioned = self.network.partitioned.borrow().clone();
         let names = self.network.nodes.lock().unwrap().keys().cloned().collect::<Vec<_>>();
         let reachable =
-            |name: &String| *name != self.from && !cut.contains(name) && !cut.contains(&self.from);
+            |name: &String| *name != self.from && !partitioned.contains(name) && !partitioned.contains(&self.from);
         names.into_iter().filter(reachable).collect()
     }
 
     async fn changed(&self) {
-        if self.cut.lock().await.changed().await.is_err() {
+        if self.partitioned.lock().await.changed().await.is_err() {
             std::future::pending().await
         }
     }
@@ -72,17 +72,17 @@ impl Bench {
             (name.to_string(), intent)
         });
         let nodes: BTreeMap<String, Intent> = nodes.collect();
-        let cut = names.iter().map(|name| name.to_string()).collect();
+        let partitioned = names.iter().map(|name| name.to_string()).collect();
         let network = Arc::new(Network {
             nodes: Mutex::new(nodes.clone()),
-            cut: watch::channel(cut).0,
+            partitioned: watch::channel(partitioned).0,
             calls: AtomicU64::new(0),
             lossy,
         });
         let mut tasks = tokio::task::JoinSet::new();
         let keepers = nodes.into_iter().map(|(name, intent)| {
-            let cut = tokio::sync::Mutex::new(network.cut.subscribe());
-            let link = Arc::new(Link { from: name.clone(), network: network.clone(), cut });
+            let partitioned = tokio::sync::Mutex::new(network.partitioned.subscribe());
+            let link = Arc::new(Link { from: name.clone(), network: network.clone(), partitioned });
             let (keeper, syncer) = Syncer::new(intent, link, Duration::from_millis(50));
             tasks.spawn(syncer.run());
             (name, keeper)
@@ -100,7 +100,7 @@ impl Bench {
     }
 
     fn heal(&self) {
-        self.network.cut.send_replace(vec![]);
+        self.network.partitioned.send_replace(vec![]);
     }
 
     async fn alike(&self) -> Vec<(String, u32, crate::intent::Heads)> {
@@ -141,7 +141,7 @@ async fn three_nodes_with_a_lossy_network_come_to_hold_the_same() {
     }
 
     // Cut off again: two sides edit one object, and one of them a great deal.
-    bench.network.cut.send_replace(vec!["c".to_owned()]);
+    bench.network.partitioned.send_replace(vec!["c".to_owned()]);
     for n in 0..90 {
         bench.set("c", "shared", Some(&with(&deployment(), "/spec/replicas", json!(n)))).await;
     }

@@ -67,27 +67,27 @@ fn a_group_that_is_there_is_followed() {
 }
 
 #[test]
-fn the_smaller_group_then_the_higher_id_yields_when_it_stays_so() {
+fn the_smaller_group_then_the_higher_id_merges_when_it_stays_so() {
     let rules = AssemblyRules::default();
-    let yields = |mine: &Mine, other: Claim, for_ms| {
+    let merges = |mine: &Mine, other: Claim, for_ms| {
         let contest = Contest { lineage: other.lineage.clone(), for_ms };
         let others = [seen("z", Some(other))];
         let situation = Situation { contest: Some(&contest), ..situation("a", Some(mine), &others, &rules) };
-        matches!(decide(&situation), Decision::Yield { .. })
+        matches!(decide(&situation), Decision::Merge { .. })
     };
-    assert!(yields(&mine("g1", 1), claim("g2", 2, Part::Leader), 500));
-    assert!(!yields(&mine("g1", 1), claim("g2", 2, Part::Leader), 400));
-    assert!(!yields(&mine("g1", 2), claim("g2", 2, Part::Leader), 900));
-    assert!(yields(&mine("g2", 2), claim("g1", 2, Part::Leader), 900));
-    assert!(!yields(&mine("g1", 3), claim("g2", 2, Part::Leader), 900));
+    assert!(merges(&mine("g1", 1), claim("g2", 2, Part::Leader), 500));
+    assert!(!merges(&mine("g1", 1), claim("g2", 2, Part::Leader), 400));
+    assert!(!merges(&mine("g1", 2), claim("g2", 2, Part::Leader), 900));
+    assert!(merges(&mine("g2", 2), claim("g1", 2, Part::Leader), 900));
+    assert!(!merges(&mine("g1", 3), claim("g2", 2, Part::Leader), 900));
     let other_without = Claim { quorum: false, ..claim("g2", 9, Part::Voter) };
-    assert!(!yields(&mine("g1", 3), other_without, 900), "a group that does not act wins nothing");
+    assert!(!merges(&mine("g1", 3), other_without, 900), "a group that does not act wins nothing");
     let later = Claim { lineage: lineage("g1", 2), ..claim("g1", 1, Part::Leader) };
-    assert!(yields(&mine("g1", 5), later.clone(), 0), "a newer founding of the same group wins at once");
+    assert!(merges(&mine("g1", 5), later.clone(), 0), "a newer founding of the same group wins at once");
     let waiting = Claim { quorum: false, ..later };
-    assert!(yields(&mine("g1", 5), waiting.clone(), 0), "also while it waits for its members' leases");
+    assert!(merges(&mine("g1", 5), waiting.clone(), 0), "also while it waits for its members' leases");
     let told = Claim { part: Part::Follower, ..waiting };
-    assert!(!yields(&mine("g1", 5), told, 0), "but only its voters can be followed");
+    assert!(!merges(&mine("g1", 5), told, 0), "but only its voters can be followed");
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn a_remembered_group_is_waited_for() {
         decide(&Situation { contest: Some(&contest), ..situation("a", Some(&mine), &others, &rules) })
     };
     assert_eq!(decide_after(9_000), Decision::Stay);
-    assert!(matches!(decide_after(10_000), Decision::Yield { .. }));
+    assert!(matches!(decide_after(10_000), Decision::Merge { .. }));
     let alone = Mine { acting: None, heard: false, without_quorum_ms: 1_000_000, ..mine("g1", 3) };
     assert_eq!(
         decide(&situation("a", Some(&alone), &[], &rules)),
@@ -122,7 +122,7 @@ fn a_group_of_which_nothing_came_is_not_waited_for_where_another_one_can_be_foll
         seen("y", Some(Claim { quorum: false, ..claim("g1", 3, Part::Follower) })),
     ];
     assert!(
-        matches!(decide_with(false, 10_000, &others), Decision::Yield { to, .. } if to == lineage("g2", 1))
+        matches!(decide_with(false, 10_000, &others), Decision::Merge { to, .. } if to == lineage("g2", 1))
     );
     assert_eq!(decide_with(false, 9_000, &others), Decision::Stay, "its voters may be on their way");
     assert_eq!(decide_with(true, 100_000, &others), Decision::Stay, "what it holds may be the newest");
@@ -137,31 +137,31 @@ fn the_leaders_count_is_what_a_group_is_compared_by_also_by_its_followers() {
     let rules = AssemblyRules::default();
     let contest = Contest { lineage: lineage("g2", 1), for_ms: 900 };
     let stale = mine("g1", 1);
-    let yields = |others: &[Seen]| {
+    let merges = |others: &[Seen]| {
         let situation = Situation { contest: Some(&contest), ..situation("a", Some(&stale), others, &rules) };
-        matches!(decide(&situation), Decision::Yield { .. })
+        matches!(decide(&situation), Decision::Merge { .. })
     };
     let other = seen("z", Some(claim("g2", 2, Part::Leader)));
-    assert!(yields(std::slice::from_ref(&other)));
-    assert!(!yields(&[other, seen("y", Some(claim("g1", 3, Part::Leader)))]));
+    assert!(merges(std::slice::from_ref(&other)));
+    assert!(!merges(&[other, seen("y", Some(claim("g1", 3, Part::Leader)))]));
 }
 
 #[test]
-fn a_leader_yields_before_those_who_hear_it() {
+fn a_leader_merges_before_those_who_hear_it() {
     let rules = AssemblyRules::default();
-    let yields = |led_by: Option<&str>, leader: Claim, for_ms| {
+    let merges = |led_by: Option<&str>, leader: Claim, for_ms| {
         let mine = Mine { acting: led_by.map(Into::into), votes: false, ..mine("g2", 1) };
         let contest = Contest { lineage: lineage("g1", 1), for_ms };
         let others = [seen("z", Some(claim("g1", 1, Part::Leader))), seen("l", Some(leader))];
         let situation = Situation { contest: Some(&contest), ..situation("a", Some(&mine), &others, &rules) };
-        matches!(decide(&situation), Decision::Yield { .. })
+        matches!(decide(&situation), Decision::Merge { .. })
     };
     let leads = || claim("g2", 1, Part::Leader);
-    assert!(yields(Some("a"), leads(), 500), "the leader itself");
-    assert!(!yields(Some("l"), leads(), 2_900), "it may count more than it has said yet");
-    assert!(yields(Some("l"), leads(), 3_000), "it may not see what this node sees");
-    assert!(yields(Some("l"), claim("g1", 1, Part::Follower), 500), "it has yielded");
-    assert!(yields(None, leads(), 500), "nobody leads");
+    assert!(merges(Some("a"), leads(), 500), "the leader itself");
+    assert!(!merges(Some("l"), leads(), 2_900), "it may count more than it has said yet");
+    assert!(merges(Some("l"), leads(), 3_000), "it may not see what this node sees");
+    assert!(merges(Some("l"), claim("g1", 1, Part::Follower), 500), "it has yielded");
+    assert!(merges(None, leads(), 500), "nobody leads");
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn members_that_are_scattered_over_groups_that_cannot_act_gather_in_the_one_that
     let left =
         [seen("d", Some(waits("g2", 1, Part::Follower))), seen("e", Some(waits("g1", 2, Part::Leader)))];
     let decision = decide_with(scattered("g2", 1, false), &left);
-    assert!(matches!(&decision, Decision::Yield { to, .. } if *to == lineage("g1", 1)), "{decision:?}");
+    assert!(matches!(&decision, Decision::Merge { to, .. } if *to == lineage("g1", 1)), "{decision:?}");
     let soon = Mine { apart_for_ms: 9_900, ..scattered("g2", 1, false) };
     assert_eq!(decide_with(soon, &left), Decision::Stay, "what they say may be old");
     let whole = Mine { muster: Muster::Together, apart_for_ms: 0, ..scattered("g2", 3, false) };
@@ -190,18 +190,18 @@ fn members_that_are_scattered_over_groups_that_cannot_act_gather_in_the_one_that
     assert_eq!(decision, Decision::Stay, "of this one more may be hoped: it has a voter");
     let decision = decide_with(scattered("g2", 1, true), &left);
     assert!(
-        matches!(decision, Decision::Yield { .. }),
+        matches!(decision, Decision::Merge { .. }),
         "both have a voter, the other one is larger: {decision:?}"
     );
     // Of two of a size the lower id stays, and whoever is in the other goes there: never both.
     let both = |group, part| [seen("d", Some(waits(group, 2, part)))];
     for (voter, part) in [(true, Part::Leader), (false, Part::Follower)] {
         let decision = decide_with(scattered("g2", 2, voter), &both("g1", part));
-        assert!(matches!(decision, Decision::Yield { .. }), "{decision:?}");
+        assert!(matches!(decision, Decision::Merge { .. }), "{decision:?}");
         assert_eq!(decide_with(scattered("g1", 2, voter), &both("g2", part)), Decision::Stay);
     }
     let decision = decide_with(scattered("g1", 2, false), &both("g2", Part::Leader));
-    assert!(matches!(decision, Decision::Yield { .. }), "nobody can lead it any more: {decision:?}");
+    assert!(matches!(decision, Decision::Merge { .. }), "nobody can lead it any more: {decision:?}");
     let of_the_absent = [seen("e", Some(Claim { could_act: false, ..waits("g1", 9, Part::Voter) }))];
     assert_eq!(
         decide_with(scattered("g2", 1, false), &of_the_absent),
@@ -220,7 +220,7 @@ fn who_waits_for_a_group_that_is_not_here_goes_to_one_that_could_act_with_its_he
         decide_with(mine, &[seen("b", Some(claim))])
     };
     let went = waits(true, 10_000);
-    assert!(matches!(&went, Decision::Yield { to, .. } if *to == lineage("g2", 1)), "{went:?}");
+    assert!(matches!(&went, Decision::Merge { to, .. } if *to == lineage("g2", 1)), "{went:?}");
     assert_eq!(waits(true, 9_900), Decision::Stay, "its own may be switched on a little later");
     assert_eq!(waits(false, 60_000), Decision::Stay, "neither can act: both wait");
 }
@@ -376,7 +376,7 @@ impl Sim {
                 node.roster = BTreeSet::from([node.peer.clone()]);
                 node.leads = true;
             }
-            Decision::Follow { lineage, .. } | Decision::Yield { to: lineage, .. } => {
+            Decision::Follow { lineage, .. } | Decision::Merge { to: lineage, .. } => {
                 let members = node.roster.len();
                 let remembered =
                     Mine { acting: None, votes: false, heard: false, holds: false, ..mine("", members) };

@@ -150,7 +150,7 @@ impl World<'_> {
             let answer = refused(why);
             let newer = |of: &Rc<Lineage>| of.group == lineage.group && lineage.epoch > of.epoch;
             if mine.as_ref().is_some_and(newer) {
-                self.yield_to(node, lineage.clone(), "the cluster recovered into a new epoch");
+                self.merge_into(node, lineage.clone(), "the cluster recovered into a new epoch");
                 self.process(node).told_by = Some(from);
             }
             return self.send(node, from, answer);
@@ -161,7 +161,7 @@ impl World<'_> {
         let process = self.process(node);
         process.grants.note_roster(&lineage, in_force);
         process.given_ms = now_ms;
-        let noted = Ok(process.grants.word().roster);
+        let noted = Ok(process.grants.record().roster);
         self.keep_word(node);
         if acting && holds {
             self.work_led(node);
@@ -174,7 +174,7 @@ impl World<'_> {
         if self.plan.mutation == Mutation::WordNotSynced && self.random.permille(500) {
             return;
         }
-        let word = self.process(node).grants.word().clone();
+        let word = self.process(node).grants.record().clone();
         let disk = &mut self.machines[node].disk;
         if disk.word != word {
             disk.word_lost &= word.unsure;

@@ -7,7 +7,7 @@ use gaggle_sched::quorum::assembly::Muster;
 use gaggle_sched::quorum::attempts::Attempts;
 use gaggle_sched::quorum::consent::Tally;
 use gaggle_sched::quorum::founding::{Ask, Position};
-use gaggle_sched::quorum::lease::{Grants, Leases, Word};
+use gaggle_sched::quorum::lease::{Grants, Leases, PromiseRecord};
 use gaggle_sched::quorum::roster::Roster;
 use gaggle_sched::quorum::{Tenure, VoterChange};
 use gaggle_sched::state::{Lineage, Revision};
@@ -17,7 +17,7 @@ use std::rc::Rc;
 /// What is there after the power was cut.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    pub word: Word,
+    pub word: PromiseRecord,
     pub word_lost: bool,
     /// The views that were saved, the newest last; which one is there after a crash is the disk's secret.
     pub views: Vec<Id>,

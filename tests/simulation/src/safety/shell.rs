@@ -71,11 +71,11 @@ impl World<'_> {
             Decision::Stay | Decision::Wait { .. } => {}
             Decision::Found { why } => self.found_first(node, &why),
             Decision::Follow { lineage, why, .. } => self.turn_to(node, Rc::new(lineage), &why),
-            Decision::Yield { to, why } => self.yield_to(node, Rc::new(to), &why),
+            Decision::Merge { to, why } => self.merge_into(node, Rc::new(to), &why),
         }
         self.tend_founding(node);
         self.keep_following(node);
-        self.drop_unnamed_part(node);
+        self.drop_unnamed_instance(node);
         if self.acts(node) {
             self.tend_voters(node);
         }
@@ -235,15 +235,15 @@ impl World<'_> {
         process.of = Some(lineage);
     }
 
-    pub fn yield_to(&mut self, node: usize, to: Rc<Lineage>, why: &str) {
+    pub fn merge_into(&mut self, node: usize, to: Rc<Lineage>, why: &str) {
         self.work_keep_intent(node);
-        self.drop_part(node);
+        self.drop_instance(node);
         self.turn_to(node, to, why);
         self.moments.push((Moment::Yielded, node));
         self.stats.yields += 1;
     }
 
-    pub fn drop_part(&mut self, node: usize) {
+    pub fn drop_instance(&mut self, node: usize) {
         // Flushed before the part's files go.
         if let Some(view) = self.machines[node].process.as_ref().and_then(|process| process.view) {
             self.machines[node].disk.views = vec![view];
@@ -373,7 +373,7 @@ impl World<'_> {
         }
         if lineage.epoch > of.epoch {
             // What is left of a part of the older epoch would be in the way of an invitation.
-            self.yield_to(node, lineage.clone(), "its voter says that the group was founded anew");
+            self.merge_into(node, lineage.clone(), "its voter says that the group was founded anew");
         }
         let process = self.process(node);
         process.told = Some(Told { leader, voters, at_ms });
@@ -403,7 +403,7 @@ impl World<'_> {
         }
     }
 
-    fn drop_unnamed_part(&mut self, node: usize) {
+    fn drop_unnamed_instance(&mut self, node: usize) {
         let now_ms = self.ms(node);
         let Some(own) = self.voters(node) else {
             self.process(node).tenure = Tenure::default();
@@ -418,7 +418,7 @@ impl World<'_> {
             .filter(|told| now_ms.saturating_sub(told.at_ms) < STALE_MS && told.leader.is_some())
             .map(|told| Theirs { names: told.voters.names(node), applied: 0 });
         if process.tenure.is_over(own, theirs, &TENURE, now_ms) {
-            self.drop_part(node);
+            self.drop_instance(node);
         }
     }
 

@@ -15,7 +15,7 @@ use gaggle_sched::quorum::Tenure;
 use gaggle_sched::quorum::assembly::Muster;
 use gaggle_sched::quorum::attempts::Attempts;
 use gaggle_sched::quorum::founding::Position;
-use gaggle_sched::quorum::lease::{Grants, Word};
+use gaggle_sched::quorum::lease::{Grants, PromiseRecord};
 use gaggle_sched::state::Lineage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -306,7 +306,7 @@ impl<'a> World<'a> {
         if self.plan.mutation == Mutation::NoHoldAfterRestart {
             grants = Grants::new(disk.word.clone(), now_ms.saturating_sub(600_000));
         }
-        let word: &Word = grants.word();
+        let word: &PromiseRecord = grants.record();
         let lost_word = disk.word_lost.then(|| word.clone());
         let aside = disk.part.as_ref().is_some_and(|part| grants.has_passed(&part.lineage));
         let of = disk.part.as_ref().map(|part| part.lineage.clone()).or(in_view);

@@ -37,7 +37,7 @@ impl Shell {
         match Group::found(config, self.network.clone(), self.view.clone(), id.clone(), epoch).await {
             Ok(group) => {
                 self.of.send_replace(Some(Lineage { group: id.to_string(), epoch }));
-                self.part.send_replace(Some(group));
+                self.instance.send_replace(Some(group));
             }
             Err(error) => {
                 self.why = format!("cannot bootstrap a Raft group: {error}");
@@ -48,7 +48,7 @@ impl Shell {
 
     /// Raft frames arrive although this node has no part: the leader that we follow makes us a voter.
     pub(super) async fn accept(&mut self, from: PeerId) -> Option<Group> {
-        if let Some(group) = &*self.part.borrow() {
+        if let Some(group) = &*self.instance.borrow() {
             return Some(group.clone());
         }
         let of = self.of.borrow().clone().filter(|_| self.kind == NodeKind::Host)?;
@@ -72,14 +72,14 @@ impl Shell {
         }
         // What could not be taken up again is of no use any more: the group adds this node anew.
         self.revive_at = None;
-        if let Err(error) = self.forget_part().await {
+        if let Err(error) = self.forget_instance().await {
             tracing::warn!(error, "failed to remove the previous Raft files");
         }
         let (network, view) = (self.network.clone(), self.view.clone());
         match Group::join(config, network, view, status.group.clone(), of.epoch, voters).await {
             Ok(group) => {
                 tracing::info!(leader = %from, "becoming a voter");
-                self.part.send_replace(Some(group.clone()));
+                self.instance.send_replace(Some(group.clone()));
                 self.tenure = Tenure::default();
                 Some(group)
             }
@@ -94,7 +94,7 @@ impl Shell {
     /// part's files hold. They stay until they are forgotten.
     pub(super) async fn set_aside(&mut self) {
         self.revive_at = None;
-        if let Some(group) = self.part.send_replace(None) {
+        if let Some(group) = self.instance.send_replace(None) {
             self.lead.send_replace(None);
             group.stop().await;
         }
@@ -118,7 +118,7 @@ impl Shell {
         self.aside = None;
         let config = raft_config(&self.config, self.me, self.leases.gate());
         match Group::resume(config, self.network.clone(), self.view.clone()).await {
-            Ok(group) => _ = self.part.send_replace(group),
+            Ok(group) => _ = self.instance.send_replace(group),
             Err(error) => {
                 tracing::error!(%error, "failed to restart the local Raft instance; will retry");
                 self.revive_at = Some(Instant::now() + REVIVE_AFTER);
@@ -127,7 +127,7 @@ impl Shell {
     }
 
     /// Ends this node's part in the electorate, also on disk, but for what people wrote and its results.
-    pub(super) async fn give_up_part(&mut self) {
+    pub(super) async fn give_up_instance(&mut self) {
         self.set_aside().await;
         orphans::keep_intent_of_view(&self.view, &self.intent).await;
         if let Some(left) = &self.aside {
@@ -145,15 +145,15 @@ impl Shell {
             },
         );
         self.promises.carry_over().save(newest).await;
-        self.drop_part().await;
+        self.drop_instance().await;
     }
 
     /// Ends this node's part in the electorate, also on disk.
-    pub(super) async fn drop_part(&mut self) {
+    pub(super) async fn drop_instance(&mut self) {
         self.aside = None;
         // The next part begins anew, perhaps before anybody looks again.
         self.tenure = Tenure::default();
-        if let Some(group) = self.part.send_replace(None) {
+        if let Some(group) = self.instance.send_replace(None) {
             self.lead.send_replace(None);
             group.stop().await;
         }
@@ -162,13 +162,13 @@ impl Shell {
         if let Err(why) = self.save_now().await {
             tracing::warn!(why, "failed to save the local replica");
         }
-        if let Err(error) = self.forget_part().await {
+        if let Err(error) = self.forget_instance().await {
             tracing::warn!(error, "failed to remove the previous Raft files");
         }
     }
 
     /// Removes what the disk holds of the part, beside the threads that serve the network.
-    pub(super) async fn forget_part(&self) -> Result<(), String> {
+    pub(super) async fn forget_instance(&self) -> Result<(), String> {
         let dir = self.config.raft.clone();
         let forgotten = tokio::task::spawn_blocking(move || Group::forget(&storage(), &dir)).await;
         let forgotten = forgotten.map_err(|error| error.to_string())?;
@@ -176,7 +176,7 @@ impl Shell {
     }
 
     /// A voter that was voted out is not always told: it sees it when the leader's voters do not name it.
-    pub(super) async fn drop_unnamed_part(&mut self) {
+    pub(super) async fn drop_unnamed_instance(&mut self) {
         let Some(own) = self.own_status() else {
             self.tenure = Tenure::default();
             return;
@@ -188,19 +188,19 @@ impl Shell {
             .filter(|status| status.leader.is_some())
             .map(|status| Theirs { names: status.voters.contains(&me), applied: status.applied });
         let (names, led) = (own.voters.contains(&me), own.leader.is_some());
-        let learns = self.part.borrow().as_ref().is_some_and(Group::learns);
+        let learns = self.instance.borrow().as_ref().is_some_and(Group::learns);
         let own = Own { names, learns, led, named_at: own.named_at };
         if self.tenure.is_over(own, theirs, &self.view.read(TenureRules::for_state), millis(self.started)) {
             tracing::info!("no longer a voter");
             self.stop_following();
-            self.drop_part().await;
+            self.drop_instance().await;
         }
     }
 
     /// A group whose core failed on this node (a disk error, a bug) is taken up again from what is on the disk, as
     /// often as it takes: a full disk may have room again.
-    pub(super) async fn revive_failed_part(&mut self) {
-        let group = self.part.borrow().clone();
+    pub(super) async fn revive_failed_instance(&mut self) {
+        let group = self.instance.borrow().clone();
         let due = match &group {
             Some(group) => {
                 let status = group.status();
@@ -224,7 +224,7 @@ impl Shell {
             return;
         }
         if let Some(group) = group {
-            self.part.send_replace(None);
+            self.instance.send_replace(None);
             self.lead.send_replace(None);
             group.stop().await;
         }
@@ -233,7 +233,7 @@ impl Shell {
                 tracing::info!("restarted the local Raft instance");
                 self.revive_at = None;
                 self.trouble = None;
-                self.part.send_replace(group);
+                self.instance.send_replace(group);
             }
             Err(error) => {
                 let why = format!("{:#}", anyhow::Error::from(error));
@@ -250,13 +250,13 @@ impl Shell {
     pub(super) fn lost(&self) -> bool {
         let heard = self.heard.as_ref().filter(|(_, at)| at.elapsed() < STALE);
         let me = peer_text(self.me);
-        self.part.borrow().is_none() && heard.is_some_and(|(heard, _)| heard.status.voters.contains(&me))
+        self.instance.borrow().is_none() && heard.is_some_and(|(heard, _)| heard.status.voters.contains(&me))
     }
 
     /// Frames of newer voters are accepted although our own log, which may be behind, does not name them.
-    pub(super) fn tell_part(&self) {
+    pub(super) fn update_instance_voters(&self) {
         let heard = self.heard.as_ref().filter(|(_, at)| at.elapsed() < STALE);
-        if let (Some(group), Some((heard, _))) = (&*self.part.borrow(), heard) {
+        if let (Some(group), Some((heard, _))) = (&*self.instance.borrow(), heard) {
             group.tell(heard.status.voters.clone());
         }
     }
