@@ -1,4 +1,4 @@
-//! How gossip does in flocks of different sizes, up to a thousand nodes, in virtual time.
+//! How gossip does in clusters of different sizes, up to a thousand nodes, in virtual time.
 //!
 //! `cargo run -p gaggle-gossip --features simulation --example thousand -- [NODES ...]`. Nine hundred and more nodes take some
 //! two gigabytes and ten minutes.

@@ -1,4 +1,4 @@
-//! Leaving properly: out of the electorate, out of the roster, and no container left behind.
+//! Leaving properly: out of the voter set, out of the roster, and no container left behind.
 
 use super::eventually;
 use crate::consensus::{Consensus, LeaveProgress, uncommitted};

@@ -66,13 +66,13 @@ const AFTER_FAILURE: &str = "This is a bug in gaggle. The daemon stops so that o
 /// What a person in front of `gaggle up` should see.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Milestone {
-    /// A phrase was made: the line to type on the other desktops.
+    /// A passphrase was made: the line to type on the other desktops.
     MadePassphrase {
         passphrase: String,
     },
     /// What is being done or waited for.
     Step(String),
-    /// Something that a person should mend (Docker is absent, a phrase that others do not share).
+    /// Something that a person should mend (Docker is absent, a passphrase that others do not share).
     Problem(String),
     Ready {
         name: String,

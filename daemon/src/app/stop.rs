@@ -18,7 +18,7 @@ const DRAIN: Duration = Duration::from_secs(3);
 pub(crate) struct Excluded(pub(crate) String);
 
 impl Daemon {
-    /// The flock goes on without this desktop, for good: what ran here for it is removed.
+    /// The cluster goes on without this desktop, for good: what ran here for it is removed.
     pub(super) async fn stop_evicted(
         mut self,
         why: String,

@@ -24,7 +24,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 const FAILOVER_REPORT_EVERY: Duration = Duration::from_millis(125);
 const FAILOVER: Duration = Duration::from_secs(3);
 
-/// One truth about the flock, as a watch of its own.
+/// One truth about the cluster, as a watch of its own.
 pub(super) fn derived(
     mut status: watch::Receiver<ConsensusStatus>,
     fact: fn(&ConsensusStatus) -> bool,

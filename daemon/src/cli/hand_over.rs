@@ -1,7 +1,7 @@
-//! Keeps the phrase out of the process list.
+//! Keeps the passphrase out of the process list.
 //!
-//! Anybody on a desktop may read the arguments of every process. So a daemon that was given its phrase as an
-//! argument, or in its environment, replaces itself at once by the same program without it, and gets the phrase
+//! Anybody on a desktop may read the arguments of every process. So a daemon that was given its passphrase as an
+//! argument, or in its environment, replaces itself at once by the same program without it, and gets the passphrase
 //! through a pipe that only the two know.
 
 use super::Place;
@@ -23,7 +23,7 @@ const PIPE_VARIABLE: &str = "GAGGLE_PHRASE_FD";
 /// Permission bits of the group and of everybody.
 const READABLE_BY_OTHERS: u32 = 0o044;
 
-/// The phrase that this process was given, by argument, file or environment, in that order. Must run before any
+/// The passphrase that this process was given, by argument, file or environment, in that order. Must run before any
 /// other thread does. Returns only in a process whose arguments and environment do not contain it.
 pub fn take_passphrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Passphrase>> {
     if let Some(number) = std::env::var_os(PIPE_VARIABLE) {
@@ -72,21 +72,21 @@ fn decode(bytes: Vec<u8>) -> Option<String> {
     char::decode_utf16(units).collect::<Result<_, _>>().ok()
 }
 
-/// Starts the same program again, in this process, with the phrase in a pipe.
+/// Starts the same program again, in this process, with the passphrase in a pipe.
 fn replace_process(
     place: &Place,
     args: &UpArgs,
     passphrase: &Passphrase,
 ) -> anyhow::Result<Option<Passphrase>> {
     let hidden = "cannot hide the passphrase from the process list; give it with --passphrase-file FILE";
-    // A pipe holds far more than a phrase, so that this does not block; unlike std's, its ends are inherited.
+    // A pipe holds far more than a passphrase, so that this does not block; unlike std's, its ends are inherited.
     let (reading, writing) = nix::unistd::pipe().context(hidden)?;
     File::from(writing).write_all(passphrase.expose().as_bytes()).context(hidden)?;
     let failed = own_command(place, args).env(PIPE_VARIABLE, reading.as_raw_fd().to_string()).exec();
     Err(anyhow::Error::new(failed).context(hidden))
 }
 
-/// This program with these arguments, and without the phrase.
+/// This program with these arguments, and without the passphrase.
 pub fn own_command(place: &Place, args: &UpArgs) -> std::process::Command {
     let program = std::env::current_exe()
         .ok()

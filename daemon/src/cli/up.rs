@@ -1,4 +1,4 @@
-//! `gaggle up`: join the cluster of a phrase, or begin one, and stay until told to leave.
+//! `gaggle up`: join the cluster of a passphrase, or begin one, and stay until told to leave.
 
 use super::{Place, hand_over, saved_options, say, service};
 use crate::app::join::Respelled;
@@ -212,7 +212,7 @@ impl UpArgs {
         Ok(options)
     }
 
-    /// The same command line without the phrase.
+    /// The same command line without the passphrase.
     pub fn without_passphrase(&self, place: &Place) -> Vec<OsString> {
         let mut line: Vec<OsString> = vec!["up".into()];
         let mut option = |name: &str, value: OsString| {

@@ -1,9 +1,8 @@
-//! The two ways between intent documents and the scheduling state.
+//! Synchronization between the documents and the committed state, in both directions.
 //!
-//! Committed writes carry their intent change, and [`apply_forever`] brings it into this node's documents.
-//! Edits that were kept without a quorum are in documents only; [`adopt_forever`], on the leader, finds documents
-//! that are ahead of what was adopted and proposes them, in one order, as the writes they should have been. What is
-//! adopted and how is decided in [`super::adoption`].
+//! Committed writes carry their document change, which [`apply_forever`] applies to this node's documents. Offline writes exist
+//! only in documents; on the leader, [`adopt_forever`] finds documents that are ahead of the committed state and proposes them,
+//! in order, as ordinary writes. What is committed, and how, is decided in [`super::adoption`].
 
 use super::adoption::{
     Ahead, CARRIED_BYTES, RUNNER_SPEAKS_WITHIN, Retirement, Said, adoption, adopts, agree, beginning,
@@ -26,32 +25,32 @@ use tokio::time::Instant;
 const CATCH_UP: Duration = Duration::from_secs(3);
 /// The same for an edit that can be made on a copy that is behind.
 const CATCH_UP_BRIEFLY: Duration = Duration::from_millis(300);
-/// How long committed changes gather before they go into their documents together, unless somebody waits for one: each time
-/// costs a flush, which holds up the log's.
+/// How long committed changes are batched before they go into their documents, unless a request waits for one. Each batch costs
+/// an fsync, which delays the log's.
 const GATHER: Duration = Duration::from_millis(250);
-/// How often documents of deleted objects are looked through.
+/// How often documents of deleted objects are compacted.
 const COMPACT_EVERY: Duration = Duration::from_secs(3600);
-/// Documents that changed are looked at for unadopted edits after this, so that a burst is seen whole.
+/// Changed documents are checked for uncommitted edits after this, so that a burst is seen whole.
 const SETTLE: Duration = Duration::from_millis(300);
-/// Documents that are compared with the state while nobody can write.
+/// Documents compared with the state while writers are locked out.
 const AT_ONCE: usize = 1000;
-/// For how long others can write then.
+/// The pause for writers between such batches.
 const LET_WRITE: Duration = Duration::from_millis(1);
 /// How often the leader looks for documents of objects that controllers deleted.
 const TOMBSTONE_EVERY: Duration = Duration::from_secs(10);
 
-/// The API's way to the documents.
+/// The API's access to the documents.
 pub struct OfflineDocuments {
     intent: Intent,
     keeper: Keeper,
     view: View,
-    /// Writes are ordered now: edits that were kept without an order are being adopted.
+    /// The cluster has quorum, so offline writes are being committed.
     quorum: watch::Receiver<bool>,
     hurry: Arc<Notify>,
 }
 
 impl OfflineDocuments {
-    /// `hurry` is told when somebody waits for a committed change: see [`apply_forever`].
+    /// `hurry` is notified when a request waits for a committed change: see [`apply_forever`].
     pub fn new(
         intent: Intent,
         keeper: Keeper,
@@ -62,9 +61,8 @@ impl OfflineDocuments {
         Self { intent, keeper, view, quorum, hurry }
     }
 
-    /// Waits until the document and the object are of one mind: the document holds what the object was last adopted
-    /// from, and, while there is an order, the object what the document holds. A change that is made sooner is
-    /// refused by the store, and made again by the API.
+    /// Waits until the document contains the object's last committed change and, with quorum, the object reflects the whole
+    /// document. The store refuses a change that is prepared sooner, and the API retries it.
     async fn caught_up(&self, key: &Key, doc: &str, patience: Duration) {
         let (mut changed, mut revisions) = (self.intent.changed(), self.view.subscribe());
         let wait = async {
@@ -72,7 +70,7 @@ impl OfflineDocuments {
                 changed.mark_unchanged();
                 revisions.mark_unchanged();
                 let adopted = self.view.read(|store| store.adopted(key).cloned());
-                // An error is the preparation's to tell.
+                // Errors are reported when the change is prepared.
                 let covers = match &adopted {
                     Some(adopted) => self.intent.covers(doc, adopted).await.unwrap_or(true),
                     None => true,
@@ -102,7 +100,7 @@ fn adopted(change: Change) -> Adopted {
     Adopted { change: change.bytes, heads: change.heads, base: change.base }
 }
 
-/// The whole chain: what to do stands in the cause.
+/// Includes the whole error chain, since the cause says what to do.
 fn document_error(key: &Key, error: IntentError) -> DocumentError {
     let kind = match &error {
         IntentError::Prepare { source: PrepareError::Behind, .. } => Trouble::Behind,
@@ -120,7 +118,7 @@ impl Documents for OfflineDocuments {
         let noted = self.view.read(|store| noted(store, key));
         match self.intent.prepare_on(&doc, object, noted.as_ref()).await {
             Ok(change) => Ok(adopted(change)),
-            // What no client ever wrote (a namespace that every cluster begins with) leaves nothing to take back.
+            // An object that no client wrote, such as a built-in namespace, has no document to delete.
             Err(IntentError::Prepare { source: PrepareError::Missing, .. }) => {
                 Ok(Adopted { change: Vec::new(), heads: Vec::new(), base: None })
             }
@@ -134,7 +132,7 @@ impl Documents for OfflineDocuments {
             let noted = self.view.read(|store| noted(store, key));
             self.intent.prepare_edit(&doc, before, after, noted.as_ref()).await
         };
-        // What was ordered a moment ago is to be in it, or the edit would contradict it.
+        // The document must contain the latest commits, or the edit would contradict them.
         self.caught_up(key, &doc, CATCH_UP_BRIEFLY).await;
         let mut prepared = prepare().await;
         if matches!(prepared, Err(IntentError::Prepare { source: PrepareError::Behind, .. })) {
@@ -158,8 +156,8 @@ impl Documents for OfflineDocuments {
     }
 }
 
-/// Brings the changes of committed writes into this node's documents, until the view ends; what has gathered, at once when
-/// `hurry` says that somebody waits.
+/// Applies the changes of committed writes to this node's documents, until the view ends. `hurry` flushes the current batch at
+/// once.
 pub async fn apply_forever(view: View, intent: Intent, hurry: Arc<Notify>) {
     let mut revisions = view.subscribe();
     // From the oldest change that is still known: after a crash some may be committed and in no document yet.
@@ -179,8 +177,7 @@ pub async fn apply_forever(view: View, intent: Intent, hurry: Arc<Notify>) {
                     seen.revision = last.revision;
                 }
             }
-            // History does not reach back so far, or is another group's: what is missed comes by the exchange
-            // between desktops.
+            // The history is too short, or is another group's. Anti-entropy delivers the missed changes.
             Err(Expired { oldest }) => {
                 seen = view.seen_until(oldest);
                 continue;
@@ -206,7 +203,7 @@ async fn keep_batch(intent: &Intent, batch: Vec<(String, Vec<u8>)>) {
     }
 }
 
-/// Forgets, hour by hour, what documents of deleted objects need not say any more.
+/// Compacts the documents of deleted objects every hour.
 pub async fn compact_forever(intent: Intent) {
     let mut hours = tokio::time::interval(COMPACT_EVERY);
     loop {
@@ -237,18 +234,18 @@ pub async fn adopt_forever(
             Ok(lead) => lead.clone(),
             Err(_) => return,
         };
-        // A leader that begins has seen nothing.
+        // A new leader has checked no documents yet.
         if led != leads {
             (look, led) = (Look::default(), leads);
         }
         changed.mark_unchanged();
         tokio::time::sleep(SETTLE).await;
-        // Who does not lead any more, or is about to yield, adopts nothing.
+        // A node that no longer leads, or is about to merge, commits no offline writes.
         if lead.borrow().is_none() {
             continue;
         }
         let mut again = false;
-        // Where many are gone, looking at them takes a while.
+        // Checking many deleted objects takes a while.
         let many = view.read(|store| store.gone_but_adopted(None).nth(AT_ONCE).is_some());
         if !many || tombstoned.is_none_or(|last| last.elapsed() >= TOMBSTONE_EVERY) {
             write_tombstone(&view, &intent, &*propose).await;
@@ -315,21 +312,21 @@ async fn adopt_one(view: &View, intent: &Intent, propose: &dyn Propose, key: &Ke
     }
     let since = found.adopted.clone().unwrap_or_default();
     let conflicts = intent.conflicts(doc, &since).await.unwrap_or_default();
-    // With the order goes what was ordered: whoever holds the one could else wait for ever for the other, if
-    // this desktop and the one that kept the edit are lost.
+    // The commit carries the document changes. Otherwise a node could wait for them forever if both this node and the one that
+    // stored the edit are lost.
     let change = intent.changes_beyond(doc, &since, CARRIED_BYTES).await.ok().flatten();
     let (change, now) = (change.unwrap_or_default(), gaggle_base::now());
     let Some(txn) = view.read(|store| adoption(store, key, object, found, change, &now)) else {
         return false;
     };
-    // What was made anew takes the place of the old one as soon as that is gone.
+    // A recreated object replaces the old one as soon as that is gone.
     let mut again = !txn.writes.iter().any(adopts);
     match propose.propose(txn).await {
         Ok(Ok(applied)) => {
             tracing::info!(%key, revision = %applied.revision, "committed an offline write");
             tell(view, propose, conflict_notes(key, &conflicts)).await;
         }
-        // Somebody was faster, or the group is busy: the document still is ahead.
+        // Another write came first, or the group is busy: the document is still ahead.
         Ok(Err(refused)) => {
             again = true;
             tracing::debug!(%refused, "an offline write was refused");
@@ -342,7 +339,7 @@ async fn adopt_one(view: &View, intent: &Intent, propose: &dyn Propose, key: &Ke
     again
 }
 
-/// Gives an object that is there a document again; whether that is to be tried again at once.
+/// Gives an existing object a new document. Returns whether to retry at once.
 async fn begin_anew(
     intent: &Intent,
     propose: &dyn Propose,
@@ -363,13 +360,13 @@ async fn begin_anew(
             tracing::info!(%key, "keeping a committed object: the tombstone belongs to another object of that name");
             false
         }
-        // Somebody was faster, or the group is busy.
+        // Another write came first, or the group is busy.
         Ok(Err(_)) | Err(_) => true,
     }
 }
 
-/// Objects that controllers deleted (an owner's dependents, a namespace's content) leave documents that still say that
-/// somebody wants them: those end too, or the next group to adopt them would make the objects again.
+/// Ends the document of an object that a controller deleted (an owner's dependent, a namespace's content). Otherwise the next
+/// group to commit the document would recreate the object.
 async fn write_tombstone(view: &View, intent: &Intent, propose: &dyn Propose) {
     let mut after = None;
     loop {
@@ -384,7 +381,7 @@ async fn write_tombstone(view: &View, intent: &Intent, propose: &dyn Propose) {
     }
 }
 
-/// Whether others are to be looked at.
+/// Returns whether more remain to be checked.
 async fn write_tombstones(view: &View, intent: &Intent, propose: &dyn Propose, gone: Vec<Key>) -> bool {
     for key in gone {
         let doc = doc_key(&key);
@@ -411,7 +408,7 @@ async fn write_tombstones(view: &View, intent: &Intent, propose: &dyn Propose, g
     true
 }
 
-/// Lets others write, if there is more to do.
+/// Pauses for other writers, if there is more to do.
 async fn let_write(left: usize) {
     if left > 0 {
         tokio::time::sleep(LET_WRITE).await;
@@ -430,27 +427,27 @@ async fn tell(view: &View, propose: &dyn Propose, notes: Vec<Note>) {
     }
 }
 
-/// How far the leader has looked through the documents.
+/// The progress of the leader's scan of the documents.
 #[derive(Default)]
 struct Look {
-    /// See [`Intent::digest_since`]; `None`: everything is still to be looked at.
+    /// See [`Intent::digest_since`]; `None` if a full scan is due.
     mark: Option<u64>,
-    /// Those that were ahead when last looked at.
+    /// The documents that were ahead at the last scan.
     ahead: BTreeSet<String>,
-    /// When everything was looked at.
+    /// The time of the last full scan.
     whole: Option<Instant>,
 }
 
 impl Look {
-    /// The documents that hold more than was adopted from them: of those that changed since the last look and those that were
-    /// ahead then. Now and then all are looked at.
+    /// The documents with uncommitted changes, among those that changed since the last scan or were ahead then. Periodically, all
+    /// are scanned.
     async fn ahead(&mut self, view: &View, intent: &Intent) -> Vec<Ahead> {
         if self.whole.is_none_or(|whole| whole.elapsed() >= TOMBSTONE_EVERY) {
             *self = Self { whole: Some(Instant::now()), ..Self::default() };
         }
         let (digest, mark) = intent.digest_since(self.mark);
         self.mark = Some(mark);
-        // What changed says itself what it holds now.
+        // A changed document's current heads come with the digest.
         let mut digest: BTreeMap<String, Heads> = digest.into_iter().collect();
         for doc in std::mem::take(&mut self.ahead) {
             if let Some(heads) = intent.heads(&doc) {
@@ -466,7 +463,7 @@ impl Look {
         }
         let mut ahead = Vec::new();
         for (doc, adopted) in candidates {
-            // Its heads are those of the moment in which it held what was adopted: any older ones would take that back.
+            // Use the heads from the moment it contained the committed change: older ones would undo that change.
             let beyond = match &adopted {
                 Some(adopted) => intent.beyond(&doc, adopted).await.unwrap_or_default(),
                 None => intent.heads(&doc).map(|heads| Beyond { heads, anew: false }),

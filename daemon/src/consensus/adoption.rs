@@ -1,6 +1,6 @@
-//! What of the intent documents becomes part of the scheduling state, and how: pure.
+//! Pure rules for committing offline writes.
 //!
-//! [`super::adopt`] looks, waits and proposes; here is what it goes by.
+//! [`super::adopt`] scans, waits and proposes by these rules.
 
 use gaggle_gossip::intent::{Beyond, Conflict, Heads, Noted};
 use gaggle_model::apply::note_adoption;
@@ -15,11 +15,11 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a pod that was made without an order waits for a desktop that says that it runs there.
+/// How long a pod created without quorum waits for a node to report that it runs there.
 pub const RUNNER_SPEAKS_WITHIN: Duration = Duration::from_secs(10);
-/// What an adoption carries of its document's changes, about: what does not fit comes by the exchange between desktops.
+/// The approximate limit on document changes in one commit. Anti-entropy delivers the rest.
 pub const CARRIED_BYTES: usize = 1 << 20;
-/// Events about one adoption, and characters of a value in one.
+/// The most Events about one commit, and characters of a value in each.
 const CONFLICTS_TOLD: usize = 8;
 const VALUE_SHOWN: usize = 120;
 
@@ -40,7 +40,7 @@ pub fn object_key(doc: &str) -> Option<Key> {
     })
 }
 
-/// Of documents with their heads those that are not at what was adopted from them last, with what that was.
+/// The documents whose heads differ from their last committed heads, with the latter.
 pub fn differing(
     store: &Store,
     digest: impl Iterator<Item = (String, Heads)>,
@@ -51,39 +51,39 @@ pub fn differing(
     })
 }
 
-/// A document that holds more than was adopted from it.
+/// A document with uncommitted changes.
 #[derive(Clone, Debug)]
 pub struct Ahead {
     pub doc: String,
     pub heads: Heads,
-    /// What was adopted from it when it was looked at.
+    /// Its committed heads at the time of the scan.
     pub adopted: Option<Heads>,
-    /// The object that was adopted last has been deleted since, and made anew.
+    /// The last committed object has since been deleted and recreated.
     pub anew: bool,
 }
 
 impl Ahead {
-    /// `beyond`: what the document holds, if it holds what was adopted. One that lacks that is behind, not ahead: its
-    /// changes are still on the way. One that was begun anew since never will hold it, and what it says is newer.
+    /// `beyond`: the document's heads, if it contains the committed ones. Otherwise it is behind, not ahead: changes are in
+    /// flight. A later incarnation never contains them, and is newer.
     pub fn of(doc: String, adopted: Option<Heads>, beyond: Option<Beyond>) -> Option<Self> {
         let Beyond { heads, anew } = beyond.filter(|beyond| adopted.as_ref() != Some(&beyond.heads))?;
         Some(Self { doc, heads, adopted, anew })
     }
 }
 
-/// A pod that nobody here knows may run already, on a desktop of a group that has just yielded: that desktop is to say so
-/// before the pod is bound elsewhere.
+/// An unknown pod may already run on a node of a group that has just merged. That node must be able to report it before the pod
+/// is bound elsewhere.
 pub fn may_run_already(store: &Store, key: &Key) -> bool {
     key.resource == Resource::fixed("pods") && store.get(key).is_none()
 }
 
-/// From what an object was last adopted, for whoever prepares a change of it.
+/// The heads from which an object was last committed, for preparing a change.
 pub fn noted(store: &Store, key: &Key) -> Option<Noted> {
     let heads = store.adopted(key)?.clone();
     Some(Noted { heads, gone: store.get(key).is_none() })
 }
 
-/// What a document says that is asked whether it should end.
+/// The state of a document that may have to end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said {
     pub tombstoned: bool,
@@ -91,17 +91,17 @@ pub struct Said {
     pub heads: Option<Heads>,
 }
 
-/// Whether a document and its object are of one mind, so that a change can be made on top of both: the document holds what
-/// the object was last adopted from (`covers`), and, while there is an order, the object what the document holds.
+/// Whether a change can be made on top of both a document and its object: the document contains the last committed change
+/// (`covers`) and, with quorum, the object reflects the whole document.
 pub fn agree(covers: bool, quorum: bool, said: &Said, adopted: Option<&Heads>) -> bool {
     let ahead = quorum && !said.tombstoned && adopted.is_some() && adopted != said.heads.as_ref();
     covers && !ahead
 }
 
-/// How the document of an object ends that is gone.
+/// How the document of a deleted object ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retirement {
-    /// It says no more, so there is nothing that could have been adopted from it.
+    /// The document is a tombstone, so its committed heads can be forgotten.
     Forget,
     /// By a change that deletes the object.
     End,
@@ -116,10 +116,10 @@ pub fn retirement(said: &Said, adopted: Option<&Heads>) -> Option<Retirement> {
     }
 }
 
-/// What to say to whoever edited a field that somebody else edited at the same time.
+/// Events for fields that were edited concurrently.
 pub fn conflict_notes(key: &Key, conflicts: &[Conflict]) -> Vec<Note> {
     let secret = key.resource == Resource::fixed("secrets");
-    // What every creation sets differently is nobody's edit.
+    // Fields that differ with every creation are not edits.
     let made = ["metadata.uid", "metadata.creationTimestamp"];
     let edits = conflicts.iter().filter(|conflict| !made.contains(&conflict.field.as_str()));
     let notes = edits.take(CONFLICTS_TOLD).map(|conflict| {
@@ -142,8 +142,8 @@ pub fn conflict_notes(key: &Key, conflicts: &[Conflict]) -> Vec<Note> {
     notes.collect()
 }
 
-/// The write that makes the scheduling state what the document says. It is refused if something else was adopted since
-/// the document was looked at: what it said then may be older than what was ordered meanwhile.
+/// The write that brings the committed state to the document's. It is refused if another change was committed since the scan: the
+/// scanned content may be older than that commit.
 pub fn adoption(
     store: &Store,
     key: &Key,
@@ -157,17 +157,17 @@ pub fn adoption(
     let current = store.get(key);
     let write = match (intended, current) {
         (None, None) if !known => return None,
-        // Both sides deleted it. Unless that is noted, the document stays ahead, and nobody can make the object anew.
+        // Both sides deleted it. Unless that is recorded, the document stays ahead and the object cannot be recreated.
         (None, None) => Write::Delete { key: key.clone(), expect: Expect::Absent, intent: adopted },
         // See `outlives`.
         (None, Some(_)) if found.anew => return None,
         (None, Some(current)) => {
             with_intent(deletion::delete(key, current, Grace::AsSpecified, now)?, adopted)
         }
-        // The object is the new one already: another desktop was faster, and it is not to go for itself.
+        // The object is already the new one: another node was faster, so it must not be deleted.
         (Some(_), Some(_)) if found.anew && store.adopted(key) != found.adopted.as_ref() => return None,
-        // It is another object of the same name. The old one goes first, as it does where there is an order: its
-        // containers end, its dependents go, and watches are told.
+        // A different object of the same name. As with quorum, the old one is deleted first: its containers stop, its dependents
+        // are deleted, and watches are notified.
         (Some(_), Some(current)) if found.anew => deletion::delete(key, current, Grace::AsSpecified, now)?,
         (Some(mut value), current) => {
             if let Some(current) = current {
@@ -193,26 +193,26 @@ pub fn adoption(
     Some(write.into())
 }
 
-/// An object that is there although its document has ended: it was ordered on one that a later one had ended already, which
-/// its maker had not heard of. What was acknowledged is not deleted for that; its document is to begin anew, from it.
+/// Whether an object exists although its document has ended: it was committed on an incarnation that, unknown to its creator, a
+/// later one had ended. An acknowledged write is not deleted for that; the object gets a new document.
 pub fn outlives(store: &Store, key: &Key, intended: Option<&Value>, found: &Ahead) -> Option<Arc<Object>> {
     store.get(key).filter(|_| found.anew && intended.is_none()).cloned()
 }
 
-/// The order with which the document of an object that outlived it begins anew, by a change that says what the object does.
+/// The transaction that gives such an object a new document, by a change with the object's content.
 pub fn beginning(key: &Key, there: &Object, found: &Ahead, change: Adopted) -> Txn {
     let intent = Some(Adopted { base: found.adopted.clone(), ..change });
     let (value, expect) = (there.value().clone(), Expect::Revision(there.revision()));
     Write::Put { key: key.clone(), value, expect, intent }.into()
 }
 
-/// Whether a write notes what was adopted.
+/// Whether a write records committed heads.
 pub fn adopts(write: &Write) -> bool {
     let (Write::Put { intent, .. } | Write::Delete { intent, .. }) = write else { return false };
     intent.is_some()
 }
 
-/// What the ordered state alone knows of an object, and no wish speaks of.
+/// Keeps the fields that belong to the committed state and not to the desired state.
 fn keep_ordered(store: &Store, key: &Key, current: &Value, desired: &mut serde_json::Map<String, Value>) {
     let is_service = key.resource == SERVICES;
     let is_addressed = is_service && desired.get("spec").is_some_and(needs_cluster_ip);
@@ -230,30 +230,29 @@ fn keep_ordered(store: &Store, key: &Key, current: &Value, desired: &mut serde_j
         at.extend(kept.into_iter().map(|(name, value)| (name.clone(), value.clone())));
     };
     keep("", &["status"]);
-    // Two sides may have made an object of this name without knowing of each other. Its wishes merge, but it is the one
-    // that was ordered: others name it as their owner, and would be taken for orphans if it became another. Whoever
-    // made it without an order was told so, and sees the other's uid; where both did, one of theirs is chosen, the same
-    // everywhere.
+    // Two sides may have created this name independently. Their desired states merge, but the committed UID stays: dependents
+    // name it as their owner and would otherwise be orphaned. The client that created it without quorum was warned, and sees the
+    // other UID. If neither side had quorum, all nodes choose the same one.
     keep("/metadata", &["uid", "creationTimestamp"]);
     let going = current.pointer("/metadata/deletionTimestamp").is_some_and(|at| !at.is_null());
     if going {
         keep("/metadata", &["deletionTimestamp", "deletionGracePeriodSeconds", "finalizers"]);
     }
     if key.resource == Resource::fixed("pods") {
-        // Where a pod runs is no wish: without it, it would run a second time elsewhere.
+        // A pod's binding is not desired state. Without it, the pod would run a second time elsewhere.
         keep("/spec", &["nodeName"]);
         keep("/metadata/annotations", &[GROUP, ATTEMPT]);
     }
     if is_addressed {
-        // The leader may have given the Service another one than the document says.
+        // The leader may have assigned the Service a different address than the document has.
         keep("/spec", &["clusterIP", "clusterIPs"]);
     }
     if let (Some(before), Some(spec)) = (current.get("spec"), desired.get_mut("spec"))
         && is_service
         && needs_node_ports(spec)
     {
-        // Likewise; but what somebody asks for and can have is a wish. So a port that another Service had when this one asked for
-        // it is this one's at the first edit after the other is gone.
+        // Likewise, but a requested port that is free is granted. So a port that another Service held goes to this one at the
+        // first edit after the other is deleted.
         keep_node_ports(before, spec, &Held::by_others(store, key));
     }
 }
@@ -503,7 +502,7 @@ mod tests {
     #[test]
     fn what_outlived_its_document_begins_another_one() {
         let key = Key::new(Resource::fixed("configmaps"), "default", "a");
-        // Its document, begun anew after another deletion, has ended; after a day it is buried.
+        // Its document, begun anew after another deletion, has ended; after a day it is a tombstone.
         for heads in [vec![[2; 32]], Heads::new()] {
             let mut store = Store::default();
             let made = Some(Adopted { change: vec![1], heads: vec![[1; 32]], base: None });

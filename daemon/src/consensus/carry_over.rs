@@ -1,7 +1,7 @@
 //! Carry-over of results: saves a replica before it is replaced, merges it, then deletes it.
 //!
-//! What is merged is decided in [`gaggle_sched::results`]. While a merge is pending, this node says so
-//! with every lease, and the leader pauses its controllers (`presence::arrivals`).
+//! What is merged is decided in [`gaggle_sched::results`]. While a merge is pending, this node says so with every lease, and the
+//! leader pauses its controllers (`lease::arrivals`).
 
 use super::ConsensusStatus;
 use super::adoption::doc_key;

@@ -1,5 +1,4 @@
-//! What becomes of the group and its electorate, as Kubernetes Events about the desktops concerned: for whoever asks
-//! afterwards.
+//! Kubernetes Events about changes of the group and its voter set, attached to the nodes concerned.
 
 use gaggle_gossip::PeerId;
 use gaggle_sched::controller::{Note, node};
@@ -7,22 +6,22 @@ use gaggle_sched::state::{Key, Lineage, Resource, View};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::mpsc;
 
-/// As events name it.
+/// The source named in Events.
 const SOURCE: &str = "electorate";
 const NODES: Resource = Resource::fixed("nodes");
 /// Names in one message; more are counted.
 const NAMES_TOLD: usize = 8;
 
-/// A group that this node has begun, and why. It is told once this node acts: before that nothing is ordered.
+/// A group that this node has started, and why. Reported once it has quorum, since nothing commits before that.
 pub(super) struct Begun {
     pub of: Lineage,
-    /// Of the event: one word.
+    /// The Event's reason: one word.
     pub reason: &'static str,
     pub why: String,
     pub missing: BTreeSet<String>,
 }
 
-/// Where it is told. Cheap to clone.
+/// The emitter of Events. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Tell {
     me: PeerId,
@@ -55,7 +54,7 @@ impl Tell {
         }
     }
 
-    /// The electorate is another one.
+    /// Reports a change of the voter set.
     pub fn voters(&self, before: &BTreeSet<String>, after: &BTreeSet<String>, why: &str) {
         let names = self.names();
         let why = names.iter().fold(why.to_owned(), |why, (peer, name)| why.replace(peer.as_str(), name));
@@ -71,7 +70,7 @@ impl Tell {
         }
     }
 
-    /// Others belong than before. Told of the leader's Node: those that went may have none any more.
+    /// Reports a change of the member list on the leader's Node, since removed members may have none.
     pub fn roster(&self, why: &str) {
         if let Some(me) = self.names().get(&self.me.to_string()) {
             self.note(Note::normal(&about(me), SOURCE, "RosterChanged", why));

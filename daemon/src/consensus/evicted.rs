@@ -1,5 +1,5 @@
-//! Desktops that were removed for good: they are refused here, a desktop that was removed itself notices, and a group that
-//! this one joins hears of it.
+//! Enforcement of evictions: this node refuses evicted peers, detects its own eviction, and passes evictions on to any group that
+//! it joins.
 
 use super::ConsensusStatus;
 use super::eviction::{self, Eviction};
@@ -16,12 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How long an eviction that this desktop brings along waits after it was refused: the flock may spare the vote later.
+/// The delay before a refused eviction is proposed again: the cluster may be able to spare the vote later.
 const BRING_AGAIN: Duration = Duration::from_secs(2);
 
-/// Refuses whom the flock has evicted, until the view ends: as the view shows it, if that is of this node's own group. Who
-/// goes to another group goes by what that one has evicted, and tells it of the rest ([`bring_forever`]): it could follow
-/// nobody there if it refused who leads it. Never oneself: that is for [`until_evicted`].
+/// Refuses the peers that the replica lists as evicted, if it is of this node's group, until the view ends. A node that joins
+/// another group applies that group's list, or it might refuse the leader, and reports the rest ([`bring_forever`]). It never
+/// refuses itself: see [`until_evicted`].
 pub async fn refuse_forever(view: View, transport: Transport, mut status: watch::Receiver<ConsensusStatus>) {
     let mut roster = view.subscribe_to(&Roster::key());
     let mut read = None;
@@ -45,17 +45,17 @@ pub async fn refuse_forever(view: View, transport: Transport, mut status: watch:
     }
 }
 
-/// Whether the view is of this group; of any, while this node knows of none.
+/// Whether the replica is of this group. True of any while this node knows no group.
 fn is_of(store: &Store, group: &str) -> bool {
     group.is_empty() || store.lineage().is_some_and(|lineage| lineage.group == group)
 }
 
-/// Evictions that this desktop has seen in any group of the cluster, with the names of those who went.
+/// Evictions that this node has seen in any group of the cluster, with the evicted nodes' names.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Known(BTreeMap<String, String>);
 
 impl Known {
-    /// What is in the file. It is only a copy of what groups have decided: one that is damaged is begun anew.
+    /// Reads the file. It is only a copy of the groups' decisions, so a damaged one is started afresh.
     fn read(path: &Path) -> Self {
         let read = match std::fs::read(path) {
             Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| error.to_string()),
@@ -76,7 +76,7 @@ impl Known {
         }
     }
 
-    /// Whether it has grown by what this roster says.
+    /// Adds this member list's evictions. Returns whether any was new.
     fn learn(&mut self, roster: &Roster) -> bool {
         let before = self.0.len();
         for (peer, name) in &roster.evicted {
@@ -87,17 +87,17 @@ impl Known {
         self.0.len() > before
     }
 
-    /// One whom this roster does not refuse. None where its list is full: whoever is not on it was forgotten.
+    /// An eviction that this member list lacks. `None` if its list is full, since it then forgets entries.
     fn missing(&self, roster: &Roster) -> Option<(&String, &String)> {
         let has_room = roster.evicted.len() < EVICTED_LIMIT;
         self.0.iter().find(|(peer, _)| has_room && !roster.evicted.contains_key(*peer))
     }
 }
 
-/// Tells every group that this desktop comes to whom others of the cluster have evicted, until the view ends. `node`: this
-/// desktop's name, for the events; `path`: where they are kept over a restart.
+/// Repeats the known evictions in every group that this node joins, until the view ends. `node`: this node's name, for Events;
+/// `path`: the file that keeps them across restarts.
 ///
-/// Groups that were founded apart decide apart, and one of them yields: what it had decided for good is to stay so.
+/// Separately bootstrapped groups decide independently. A group's evictions must survive its merge into another.
 pub async fn bring_forever(
     view: View,
     propose: Arc<dyn Propose>,
@@ -115,7 +115,7 @@ pub async fn bring_forever(
             roster = view.read(|store| Roster::of(store).map(|(roster, _)| roster).unwrap_or_default());
             if known.learn(&roster) {
                 let (known, path) = (known.clone(), path.clone());
-                // It says itself what has become of it.
+                // The write logs its own errors.
                 let _ = tokio::task::spawn_blocking(move || known.write(&path)).await;
             }
             read = Some(now.clone());
@@ -157,7 +157,7 @@ pub async fn bring_forever(
                 None => std::future::pending().await,
             }
         };
-        // While one is refused, another roster is no reason to try again at once.
+        // After a refusal, a changed member list is no reason to retry at once.
         let ended = tokio::select! {
             () = pause => false,
             changed = shown.changed(), if again.is_none() => changed.is_err(),
@@ -201,8 +201,8 @@ pub async fn until_evicted(
     }
 }
 
-/// What this node's own group has decided counts at once. What another peer says counts only for a node that has no group
-/// which acts: one that remembers an eviction from another group of this cluster cannot stop a flock that works.
+/// An eviction by this node's own group applies at once. A peer's claim applies only while this node has no active group: a peer
+/// that remembers an eviction from another group must not stop a working cluster.
 fn is_evicted(shown: bool, told_by: Option<PeerId>, status: &ConsensusStatus) -> bool {
     shown || told_by.is_some() && !status.quorum
 }

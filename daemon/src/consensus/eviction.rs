@@ -1,4 +1,4 @@
-//! What removing a node for good is: one transaction, and when it may not be.
+//! The transaction that evicts a node, and its preconditions.
 
 use super::ConsensusStatus;
 use gaggle_gossip::PeerId;
@@ -9,14 +9,14 @@ use gaggle_sched::state::{Expect, Propose, Store, Txn, View, Write};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::str::FromStr;
 
-/// What is to be written, and what is to be told of it.
+/// The writes and Events of an eviction.
 #[derive(Debug)]
 pub struct Eviction {
     pub txn: Txn,
     pub events: Vec<Note>,
 }
 
-/// Why nobody is evicted now, for people.
+/// Why an eviction is refused, for users.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotNow {
     #[error("{0}")]
@@ -26,10 +26,10 @@ pub enum NotNow {
 }
 
 impl Eviction {
-    /// One transaction: the peer is remembered as evicted, its Node goes, and so do its pods.
+    /// One transaction: records the peer as evicted, and deletes its Node and pods.
     ///
     /// # Errors
-    /// While the flock does not act, or could not go on without the node.
+    /// If the cluster has no quorum, or would have none without the node.
     pub fn of(
         store: &Store,
         consensus: &ConsensusStatus,
@@ -52,7 +52,7 @@ impl Eviction {
     }
 }
 
-/// Stores what is to be told of an eviction, by this `node`. An event that cannot be stored is no loss: the roster says the same.
+/// Stores an eviction's Events, from this `node`. A failure loses nothing: the member list records the eviction too.
 pub async fn tell(view: &View, propose: &dyn Propose, events: &[Note], node: &str) {
     let now = gaggle_base::now();
     for txn in view.read(|store| notes::record(store, events, &now, node)) {
@@ -62,10 +62,10 @@ pub async fn tell(view: &View, propose: &dyn Propose, events: &[Note], node: &st
     }
 }
 
-/// Whether anybody may be evicted at all.
+/// Whether any eviction is possible.
 ///
 /// # Errors
-/// While the flock does not act.
+/// If the cluster has no quorum.
 pub fn acts(consensus: &ConsensusStatus) -> Result<(), NotNow> {
     if consensus.quorum && consensus.current {
         return Ok(());
@@ -104,7 +104,7 @@ fn check_votes(
     Err(NotNow::NeedsIt(why))
 }
 
-/// It belongs until the roster has changed, which takes more than half of those who belong now.
+/// The node stays a member until the list has changed, which takes a majority of the current members.
 fn check_roster(roster: &Roster, members: &[Member], name: &str, peer: &str) -> Result<(), NotNow> {
     let is_here = |other: &str| members.iter().any(|member| member.alive && member.peer.to_string() == other);
     let others = |other: &str| other != peer && is_here(other);

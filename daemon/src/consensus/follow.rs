@@ -1,4 +1,4 @@
-//! Follow streams over the transport: this node's view at a voter's newest revision, and others' at ours.
+//! Replication streams: they keep a non-voter's replica at a voter's newest revision. Both the client and the server.
 
 use super::FOLLOW;
 use gaggle_gossip::PeerId;
@@ -16,7 +16,7 @@ const FOLLOWERS: usize = 1024;
 
 /// Up to this many non-voters of one voter get every change at once.
 const UNPACED_FOLLOWERS: usize = 4;
-/// With more, each stream pauses this long per non-voter, so a voter sends 50 frames a second that nobody waits for.
+/// With more, each stream pauses this long per non-voter, so a voter sends 50 non-urgent frames a second.
 const PAUSE_PER_FOLLOWER: Duration = Duration::from_millis(20);
 
 /// The least time between the previous frame and one with `change`, on one of `followers` streams.
@@ -35,13 +35,13 @@ fn pause<'a>(change: &Change, followers: usize, node: impl Fn() -> Option<&'a st
     if may_wait { PAUSE_PER_FOLLOWER * followers as u32 } else { Duration::ZERO }
 }
 
-/// A status of the group, as the voter that is followed told it.
+/// The group's status, as reported by the followed voter.
 pub(super) struct Heard {
     pub from: PeerId,
     pub status: raft::Status,
 }
 
-/// Follows a voter on another desktop until the stream breaks; says why it did. `is_alive` vouches for a silent one.
+/// Follows a voter on another node until the stream breaks, and returns why. `is_alive` vouches for a silent voter.
 pub(super) async fn follow_peer(
     transport: Transport,
     from: PeerId,
@@ -60,12 +60,12 @@ pub(super) async fn follow_peer(
     };
     match raft::follow::follow(view, expected, stream, told, is_alive).await {
         Ok(never) => match never {},
-        // With its causes, which say what the other side said.
+        // Includes the causes, which hold the peer's message.
         Err(error) => format!("{:#}", anyhow::Error::from(error)),
     }
 }
 
-/// Serves followers until the transport ends.
+/// Serves non-voters until the transport ends.
 pub(super) async fn serve_followers(
     transport: Transport,
     view: View,
@@ -92,7 +92,7 @@ async fn serve<P: Send + Sync + 'static>(
     };
     let places = Arc::new(Semaphore::new(FOLLOWERS));
     while let Some((peer, stream)) = acceptor.next().await {
-        // Not a voter, or too many: the stream ends, and the follower chooses again.
+        // Not a voter, or too many streams: this one ends, and the non-voter chooses again.
         let Some(status) = instance.borrow().as_ref().map(status_of) else { continue };
         let Ok(place) = places.clone().try_acquire_owned() else { continue };
         let (view, mut ends) = (view.clone(), instance.clone());

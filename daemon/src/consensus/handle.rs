@@ -1,4 +1,4 @@
-//! The flock as the rest of the daemon holds it.
+//! The rest of the daemon's handle on consensus.
 
 use super::carry_over::{AfterMerge, CarryOver, Merger};
 use super::erasure::Eraser;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// What peers ask the shell to decide at once; more wait.
+/// The capacity of the queue of peers' requests to the shell.
 const ERRANDS: usize = 64;
 
 const STILL_A_HOST: &str = "this node cannot be a guest, because it still counts toward the quorum of its cluster. \
@@ -35,27 +35,27 @@ const STILL_A_HOST: &str = "this node cannot be a guest, because it still counts
 pub struct ConsensusConfig {
     /// Where the Raft log and snapshots are kept.
     pub raft: PathBuf,
-    /// Where a follower keeps what it has seen. Unmerged replicas are kept in the same directory.
+    /// Where a non-voter keeps its replica. Unmerged replicas are kept in the same directory.
     pub view: PathBuf,
-    /// Where this node writes down what it promised.
+    /// Where this node stores its promises.
     pub promise_file: PathBuf,
     pub kind: NodeKind,
-    /// After this long with less than half of the desktops those that are here go on by themselves, if the owner said so.
+    /// If set, the nodes present continue on their own after this long without a majority.
     pub autonomy: Option<Duration>,
-    /// The largest electorate; the leader's counts.
+    /// The largest voter set; the leader's value applies.
     pub voters: usize,
-    /// Takes what becomes of the group and its electorate, to be stored as events.
+    /// Receives changes of the group and its voter set, to be stored as Events.
     pub notes: mpsc::Sender<Note>,
 }
 
 /// What [`Consensus::leave`] waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaveProgress {
-    /// No other host is of the group: it stays on this disk.
+    /// The group has no other host, so it stays on this disk.
     Last,
     /// Still a voter.
     Voting,
-    /// Out of the electorate, still in the roster.
+    /// No longer a voter, but still on the member list.
     InRoster,
     Left,
 }
@@ -64,9 +64,9 @@ pub enum LeaveProgress {
 #[derive(Clone)]
 pub struct Consensus {
     pub status: watch::Receiver<ConsensusStatus>,
-    /// `Some` while this node leads and may act.
+    /// `Some` while this node is the active leader.
     pub lead: watch::Receiver<Option<Lead>>,
-    /// See `Promises::led`: when a leader that acts, and counts on this node, was heard last.
+    /// See `Promises::led`: when an active leader that holds this node's lease was last heard.
     pub led: watch::Receiver<u64>,
     /// True while this node leads and waits for results from other nodes. Nothing may be started or
     /// garbage-collected then.
@@ -81,7 +81,7 @@ pub struct Consensus {
     recover: mpsc::Sender<RecoverOrder>,
 }
 
-/// People want this group to go on with those who are here.
+/// An operator's request to continue with the nodes present.
 pub(super) struct RecoverOrder {
     pub answer: oneshot::Sender<Result<String, String>>,
 }
@@ -101,8 +101,7 @@ pub(super) struct Stop {
 }
 
 impl Consensus {
-    /// Takes up what the disk remembers and begins to look for the others.
-    /// To be run on the consensus runtime.
+    /// Loads the stored state and starts looking for peers. To be run on the consensus runtime.
     pub async fn start(
         runtimes: Runtimes,
         config: ConsensusConfig,
@@ -134,7 +133,7 @@ impl Consensus {
         let promises =
             Promises::open(config.promise_file.clone(), view.clone(), of, status.clone(), carry_over.clone());
 
-        // A node that has promised not to go on with its part's epoch keeps the part's files for whoever founds the next.
+        // A node that has promised a later epoch than its Raft instance's keeps the files for the next epoch's founder.
         let salvaged = raft::salvage(&config.raft).await;
         if kind == NodeKind::Guest {
             let me = transport.local().to_string();
@@ -143,7 +142,7 @@ impl Consensus {
         }
         let aside = match salvaged {
             Ok(Some(left)) if promises.has_passed(&left.lineage).await => Some(left),
-            // Damage is told by resuming. What cannot be read now may hold an epoch that was promised away.
+            // Resuming reports any damage. Files that cannot be read now may hold an epoch that this node promised to leave.
             Err(error) if !error.is_damage() => return Err(error.into()),
             _ => None,
         };
@@ -157,8 +156,8 @@ impl Consensus {
         let of = match (&resumed, &aside) {
             (Some(group), _) => Some(Lineage { group: group.id().to_string(), epoch: group.epoch() }),
             (None, Some(aside)) => Some(aside.lineage.clone()),
-            // The group of a desktop that has always been alone, and that it has no log of any more, nobody else
-            // can go on with: another is founded on what the view still shows.
+            // If a node was always alone and has lost its log, no other node can continue its group. A new one is bootstrapped
+            // from the replica.
             (None, None) => view.read(|store| {
                 let me = transport.local().to_string();
                 let mut nodes = store.list(&Resource::fixed("nodes"), None);
@@ -250,7 +249,7 @@ impl Consensus {
         self.membership.topology()
     }
 
-    /// The peers that stand behind this node while it leads.
+    /// The peers whose leases this node holds while it leads.
     pub fn held(&self) -> Arc<BTreeSet<String>> {
         self.leading.borrow().held.clone()
     }
@@ -260,10 +259,10 @@ impl Consensus {
         self.leading.changed().await
     }
 
-    /// Goes on with those who are here although they are less than half, because people say so. Tells what was done.
+    /// Continues with the nodes present although they are no majority, on an operator's request. Returns what was done.
     ///
     /// # Errors
-    /// In words: why not, and what to do.
+    /// A message that says why not, and what to do.
     pub async fn recover(&self) -> Result<String, String> {
         if self.kind == NodeKind::Guest {
             return Err("a guest cannot recover the cluster: run `gaggle recover` on a host".into());
@@ -284,7 +283,7 @@ impl Consensus {
         answered.await.unwrap_or_else(|_| Err("this node is stopping".into()))
     }
 
-    /// How far a leave has come, once this node's facts say that it is leaving.
+    /// The progress of a leave, once this node's metadata says that it is leaving.
     pub fn leave_progress(&self, node: &str) -> LeaveProgress {
         let status = self.status.borrow().clone();
         if self.other_hosts().is_empty() {
@@ -353,7 +352,7 @@ impl Consensus {
         self.propose.me() == member.peer
     }
 
-    /// Ends this node's part; with `forget`, also on disk (it has left, or yields to another cluster).
+    /// Stops the local Raft instance. `forget` also deletes its files (the node has left, or joins another cluster).
     pub async fn stop(&self, forget: bool) {
         self.stop_keeping(if forget { Keep::Nothing } else { Keep::Everything }).await;
     }

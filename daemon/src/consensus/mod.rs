@@ -1,9 +1,8 @@
-//! The flock as one desktop lives in it: whom it sees, which group it is of, whom it follows, and its part in
-//! the electorate.
+//! One node's side of consensus: its peers, its group, the voter that it follows, and its local Raft instance.
 //!
-//! The rules are `sched::electorate`'s; this is the shell around them. One task owns the state, the rest of the
-//! daemon holds watches. A voter's state machine writes its view; every other node's view follows a voter's
-//! stream, and whoever reads the view does not notice which of the two it is.
+//! The rules are in `sched::quorum`; this is the I/O around them. One task owns the state, and the rest of the daemon holds
+//! watches. A voter's state machine writes its replica; every other node's replica follows a voter's stream. Readers of the
+//! replica see no difference.
 
 mod adopt;
 pub mod adoption;
@@ -53,7 +52,7 @@ const FOLLOW: &str = "/gaggle/follow/1";
 const PROPOSE: &str = "/gaggle/propose/1";
 const INTENT: &str = "/gaggle/intent/1";
 
-/// What part a node has in its group.
+/// A node's role in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Part {
@@ -63,7 +62,7 @@ pub enum Part {
     Follower,
 }
 
-/// What this desktop knows of the group.
+/// This node's knowledge of the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsensusStatus {
     /// Empty while no group is known.
@@ -73,18 +72,16 @@ pub struct ConsensusStatus {
     pub leader: Option<PeerId>,
     pub voters: Vec<PeerId>,
     pub part: Part,
-    /// A leader acts: more than half of the desktops stand behind it, and writes are ordered.
+    /// A leader holds leases from a majority of the members, and commits writes.
     pub quorum: bool,
-    /// How many desktops stand behind the leader, or are here while there is none, and how many belong; 0 of 0 while that
-    /// is not known.
+    /// The nodes that grant the leader leases (without a leader: those present), and the total members; 0 of 0 while unknown.
     pub there: usize,
     pub roster: usize,
-    /// More than half of those who belong are connected and of this group, if perhaps held up: while no leader acts, one soon
-    /// will.
+    /// A majority of members is connected and in this group, though perhaps slow: there is or soon will be an active leader.
     pub gathered: bool,
     /// The view is following the group now, and this node's earlier results are merged into it. Otherwise
     /// what it shows may be old.
     pub current: bool,
-    /// What this node is doing or waiting for, for people.
+    /// What this node is doing or waiting for, for users.
     pub why: String,
 }

@@ -1,4 +1,4 @@
-//! What people wrote and a group ordered that did not go on: kept as their intent, to be adopted by the group that did.
+//! Client writes that an abandoned group committed. They are kept as offline writes for the surviving group to commit.
 
 use gaggle_gossip::intent::Intent;
 use gaggle_sched::state::{Revision, Store, View};
@@ -6,11 +6,11 @@ use gaggle_sched::state::{Revision, Store, View};
 /// Changes of documents, each with the document's key.
 type Changes = Vec<(String, Vec<u8>)>;
 
-/// The intent of the changes that a store still knows.
+/// The document changes in a store's remaining history.
 fn written(store: &Store) -> Changes {
     let changes = match store.changes_after(Revision::default()) {
         Ok(changes) => changes,
-        // What is older than the log has long been in the documents.
+        // Changes older than the log have long been in the documents.
         Err(expired) => store.changes_after(expired.oldest).unwrap_or_default(),
     };
     let written = changes.iter().filter_map(|change| Some((change.key.to_string(), change.intent.as_ref()?)));
@@ -23,8 +23,8 @@ pub(super) async fn keep_intent(store: &Store, intent: &Intent) {
     keep(written(store), intent).await;
 }
 
-/// Puts what this node's view knows into its documents, before its history ends with a new founding: the objects would
-/// say that they were adopted from documents that nobody has.
+/// Puts the replica's changes into this node's documents before a new epoch ends its history. Otherwise objects would refer to
+/// document changes that no node has.
 pub(super) async fn keep_intent_of_view(view: &View, intent: &Intent) {
     keep(view.read(written), intent).await;
 }

@@ -1,4 +1,4 @@
-//! The way to the leader: its own queue when that is here, a request to its desktop when it is not.
+//! Routing of proposals to the leader: through the local queue if this node leads, otherwise by request.
 
 mod courier;
 
@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The largest request: one object of the largest accepted body, and its intent change, beside what else was waiting.
+/// The largest request: one object of the largest accepted body and its document change, plus other waiting transactions.
 pub const REQUEST_LIMIT: usize = 16 << 20;
 /// The most transactions of one request.
 const REQUEST_TXNS: usize = 256;
@@ -25,38 +25,38 @@ const REQUEST_TXNS: usize = 256;
 const ANSWER_LIMIT: usize = 1 << 20;
 /// How long one leader may take to answer.
 const ANSWER: Duration = Duration::from_secs(6);
-/// How long a write waits for a leader while more than half of the desktops are here, and one whose answer was lost for
-/// somebody who knows what became of it. Elections take some seconds, and longer where disks or processors are busy.
+/// How long a write waits for a leader while a majority is present, or for its outcome after a lost answer. Elections take some
+/// seconds, and longer with busy disks or CPUs.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// How long a write waits for a leader while too few are here, before it is kept as intent.
+/// How long a write waits for a leader without a majority present, before it becomes an offline write.
 const LEADERLESS: Duration = Duration::from_millis(2500);
 /// A peer that did not lead is asked again after this, if nothing else is heard.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
-/// How long one's own view may lag behind the commit that is being answered, at least: a write that has not waited for anything
-/// yet waits for that until its [`DEADLINE`]. Whoever wrote reads what was written.
+/// The least time for the local replica to catch up with an acknowledged commit, so that clients read their own writes. A write
+/// that has not waited yet may wait until its [`DEADLINE`].
 const CATCH_UP: Duration = Duration::from_secs(3);
 
-/// What a follower sends to the leader: what its clients wrote while the requests before it were under way.
+/// A request to the leader: the writes that arrived while earlier requests were in flight.
 #[derive(Serialize, Deserialize)]
 struct Request {
-    /// Encoded each by itself, at most [`REQUEST_TXNS`].
+    /// Individually encoded, at most [`REQUEST_TXNS`].
     txns: Vec<ByteBuf>,
 }
 
-/// What the leader answers, for each transaction in its place.
+/// The leader's answers, in the order of the transactions.
 #[derive(Debug, Serialize, Deserialize)]
 struct Answers(Vec<Answer>);
 
-/// What the leader answers to one transaction.
+/// The leader's answer to one transaction.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
     Ordered(Result<Applied, Refused>),
-    /// Not ordered.
+    /// Not committed.
     NotLeader,
     Unavailable(Unavailable),
 }
 
-/// Brings transactions to whoever leads.
+/// Sends transactions to the current leader.
 pub struct ToLeader {
     me: PeerId,
     view: View,
@@ -96,20 +96,20 @@ impl ToLeader {
     }
 }
 
-/// Whether it was ordered cannot be said.
+/// It is unknown whether the transaction was committed.
 fn unknown(why: &impl ToString) -> Answer {
     Answer::Unavailable(Unavailable::Unknown(why.to_string()))
 }
 
 #[async_trait::async_trait]
 impl Propose for ToLeader {
-    /// A transaction is sent until somebody who leads has answered: its id sees to it that it happens once. What stays
-    /// unknown after [`DEADLINE`] is that of a leader that was lost and has no successor.
+    /// Resends a transaction until a leader answers; its ID ensures that it applies once. The outcome is unknown after
+    /// [`DEADLINE`] only if the leader was lost and has no successor.
     async fn propose(&self, mut txn: Txn) -> Result<Result<Applied, Refused>, Unavailable> {
         let begun = Instant::now();
         txn.id.get_or_insert_with(|| TxnId(rand::random(), rand::random()));
         let mut status = self.status.clone();
-        // Once a leader has been asked and did not answer, "not ordered" cannot be said any more.
+        // Once a leader has left a request unanswered, the transaction may have been committed.
         let mut lost: Option<String> = None;
         let mut no_quorum: Option<String> = None;
         loop {
@@ -127,7 +127,7 @@ impl Propose for ToLeader {
                         return Ok(Ok(applied));
                     }
                     Answer::Ordered(Err(refused)) => {
-                        // What the leader saw and we do not yet: the caller tries again on a fresher view.
+                        // The leader is ahead of this replica: the caller retries on a fresher one.
                         if let Refused::Conflict { current, .. } = &refused {
                             self.catch_up(*current, begun).await;
                         }
@@ -137,7 +137,7 @@ impl Propose for ToLeader {
                         tracing::debug!(peer = %leader, why, "a write was not answered; it is sent again");
                         lost = Some(why);
                     }
-                    // A leader that has just begun, or was held up, may be able to act in a moment.
+                    // A new or delayed leader may have quorum in a moment.
                     Answer::Unavailable(Unavailable::NoQuorum(why)) => no_quorum = Some(why),
                     Answer::Unavailable(never @ Unavailable::Never(_)) => return Err(never),
                     Answer::Unavailable(unavailable) if lost.is_none() => return Err(unavailable),
@@ -149,7 +149,7 @@ impl Propose for ToLeader {
             }
             let hopeful = lost.is_some() || status.borrow().gathered;
             let give_up = begun + if hopeful { DEADLINE } else { LEADERLESS };
-            // Who leads may be known to be another soon; the same one may be reached again sooner.
+            // Another leader may be known soon, or the same one reachable again.
             match tokio::time::timeout(ASK_AGAIN, status.changed()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(unavailable(lost, "this daemon is stopping")),
@@ -192,17 +192,17 @@ async fn order(group: &Group, txn: Txn) -> Answer {
     }
     match group.propose(txn).await {
         Ok(outcome) => Answer::Ordered(outcome),
-        // A leader that does not act is none: perhaps in a moment, perhaps another.
+        // A leader without quorum counts as none: it may gain quorum soon, or be replaced.
         Err(ProposeError::NotLeader(_) | ProposeError::NotActing) => Answer::NotLeader,
         Err(error) => Answer::Unavailable(error.into()),
     }
 }
 
-/// The leader's side: orders what a desktop sends, if it may send it.
+/// The leader's side: commits a node's transactions, if the node may send them.
 pub(super) async fn answer(from: PeerId, request: &[u8], group: Option<Group>, view: &View) -> Vec<u8> {
     let txns = match rmp_serde::from_slice(request) {
         Ok(Request { txns }) if txns.len() <= REQUEST_TXNS => txns,
-        // Whoever asked finds too few answers.
+        // The sender notices the missing answers.
         Ok(_) | Err(_) => Vec::new(),
     };
     let from = from.to_string();
@@ -224,7 +224,7 @@ async fn answer_one(from: &str, txn: &[u8], group: Option<&Group>, view: &View) 
     order(group, txn).await
 }
 
-/// A report is accepted only from the desktop that it is about: the key of a pod that is reported by another.
+/// A report is accepted only from the pod's own node. Returns the key of a pod that another node reports.
 fn foreign_report(store: &Store, txn: &Txn, from: &str) -> Option<Key> {
     txn.writes.iter().find_map(|write| {
         let Write::Status { key, uid, .. } = write else { return None };

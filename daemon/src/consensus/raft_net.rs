@@ -17,13 +17,13 @@ const SMALL_FRAME_BYTES: usize = 1024;
 /// An upper bound; Raft's own timeouts are no longer.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Somebody of the group sends Raft frames to this node, which has no part in the electorate yet.
+/// A peer of the group sends Raft frames to this node, which has no Raft instance yet.
 pub(super) struct Invitation {
     pub from: PeerId,
     pub answer: oneshot::Sender<Option<Group>>,
 }
 
-/// The asking side.
+/// The client side.
 pub(super) struct RaftNetwork {
     rpc: Rpc,
     runtimes: Runtimes,

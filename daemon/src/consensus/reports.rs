@@ -1,4 +1,4 @@
-//! What gossip says of the members, in the scheduler's terms.
+//! Gossip's member data, converted for the scheduler.
 
 use super::returning;
 use gaggle_api::version::{self, kubernetes_arch};
@@ -7,12 +7,12 @@ use gaggle_gossip::membership::Member;
 use gaggle_sched::controller::node::NodeReport;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One report for each member that has said who it is. `held`: the peers that stand behind the leader; what runs on
-/// them goes on, whatever gossip says.
+/// One report for each member that has published its metadata. `held`: the peers whose leases the leader holds; their pods keep
+/// running, whatever gossip says.
 pub fn node_reports(members: &[Member], group: &str, held: &BTreeSet<String>) -> Vec<NodeReport> {
     let reports = members.iter().filter_map(|member| {
         let node = member.node.as_ref()?;
-        // A member of another group is not ours to schedule on, until one of the groups yields.
+        // A member of another group is not schedulable until the groups merge.
         member.group.as_ref().filter(|facts| facts.group == group)?;
         let peer = peer_text(member.peer);
         let alive = member.alive || held.contains(&peer);

@@ -1,4 +1,4 @@
-//! Patience with nodes whose daemon restarts, so that their pods are not replaced meanwhile.
+//! A grace period for nodes whose daemon restarts, so that their pods are not replaced meanwhile.
 
 use gaggle_sched::controller::node::NodeReport;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,8 +29,7 @@ impl Restarts {
         }
     }
 
-    /// Reports a restarting node as alive but not ready, both while it is silent and while its new daemon has not yet
-    /// said who it is.
+    /// Reports a restarting node as alive but not ready, both while it is silent and until its new daemon publishes its metadata.
     pub(crate) fn bridge(&mut self, mut reports: Vec<NodeReport>, now: Instant) -> Vec<NodeReport> {
         for report in &reports {
             if report.problem != RESTARTING {

@@ -1,16 +1,16 @@
-//! How long the dead count as dead while others are coming back.
+//! A grace period for dead nodes while others are returning.
 //!
-//! Where several desktops vanish and one of them is there again, it was the switch, the DHCP server or the fuse: the
-//! others are on their way, and to make their pods anew would only restart what runs there.
+//! If several nodes vanish and one returns, the cause was probably the switch, the DHCP server or a fuse. The others will follow,
+//! and recreating their pods would only restart running work.
 
 use std::time::Duration;
 
-/// After each desktop that comes back, those that are still away get this much more time.
+/// Each returning node gives the absent ones this much more time.
 const RETURNING: Duration = Duration::from_secs(4);
-/// And in all no more than this: one that comes and goes must not keep the dead alive.
+/// The total limit: a flapping node must not keep dead nodes alive.
 const MAX_RETURNING: Duration = Duration::from_secs(20);
 
-/// For how long a desktop counts as dead that died this long ago, with those that became alive so long ago.
+/// How long a node counts as dead, given how long ago it died and the others arrived.
 pub fn dead_for(died_ago: Duration, arrivals_ago: impl IntoIterator<Item = Duration>) -> Duration {
     let since_death = arrivals_ago.into_iter().filter(|arrived_ago| *arrived_ago < died_ago);
     match since_death.min() {

@@ -1,4 +1,4 @@
-//! Who should be on the roster, and the write that brings it there.
+//! The desired member list, and the write that moves toward it.
 
 use gaggle_sched::controller::node;
 use gaggle_sched::quorum::lease::Leases;
@@ -12,9 +12,8 @@ pub(super) struct Step {
     pub why: String,
 }
 
-/// The next step towards the nodes that belong: those with a Node object that are not leaving (peer ids in `leaving`)
-/// and were neither switched off nor removed for good.
-/// `None` also while the leader with these leases could not act by the new roster.
+/// The next step toward the desired members: nodes with a Node object that are not in `leaving` (peer IDs), switched off or
+/// evicted. Also `None` if these leases would not give the leader quorum under the new list.
 pub(super) fn step(store: &Store, leaving: &BTreeSet<String>, leases: &Leases, now_ms: u64) -> Option<Step> {
     let found = Roster::of(store);
     let expect = found.as_ref().map_or(Expect::Absent, |(_, revision)| Expect::Revision(*revision));
@@ -22,7 +21,7 @@ pub(super) fn step(store: &Store, leaving: &BTreeSet<String>, leases: &Leases, n
     let mut wanted = node::active_peers(store);
     wanted.retain(|peer| !leaving.contains(peer) && !roster.evicted.contains_key(peer));
     if wanted.is_empty() {
-        // The last one to leave keeps what there is.
+        // The last node to leave keeps the list unchanged.
         wanted = roster.members.clone();
     }
     let next = roster.next(&wanted, |peer| leases.noted(peer, revision))?;

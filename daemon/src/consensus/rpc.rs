@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 /// Idle streams kept for each peer; more are closed after use.
 const IDLE_PER_PEER: usize = 4;
-/// Calls to one peer that go on although nobody waits for them any more; further ones are ended.
+/// Calls to one peer that continue after their caller has given up; further ones are cancelled.
 const ABANDONED_PER_PEER: usize = 16;
 /// Streams served at once for one protocol; a further one waits to be accepted.
 const SERVED: usize = 256;
@@ -28,7 +28,7 @@ pub enum RpcError {
     NoAnswer { peer: PeerId, why: String },
 }
 
-/// The asking side of one protocol. Cheap to clone.
+/// The client of one protocol. Cheap to clone.
 #[derive(Clone)]
 pub struct Rpc {
     transport: Transport,
@@ -37,7 +37,7 @@ pub struct Rpc {
     peers: Arc<Mutex<HashMap<PeerId, Peer>>>,
 }
 
-/// What is kept for one peer.
+/// The state for one peer.
 struct Peer {
     idle: Vec<Stream>,
     abandoned: Arc<Semaphore>,
@@ -57,9 +57,9 @@ impl Rpc {
 
     /// Sends a request and waits for its answer.
     ///
-    /// A call that is dropped goes on until it is answered or `deadline` is over, so that its stream is there for the
-    /// next one: on a network where an answer takes longer than a caller's patience, each call would otherwise have to
-    /// open a new stream, which takes longer still. What was not sent by then is not sent any more.
+    /// A dropped call continues until its answer or `deadline`, so that its stream can be reused. Otherwise, on a network slower
+    /// than the caller's timeout, each call would have to open a new stream, which is slower still. A request that is unsent when
+    /// the call is dropped stays unsent.
     pub async fn call(
         &self,
         peer: PeerId,
@@ -143,7 +143,7 @@ impl Rpc {
     }
 }
 
-/// Whether a call's caller waits no more; then it holds one of the peer's places for such calls until it ends.
+/// Whether the caller has given up. The call then holds one of the peer's slots for abandoned calls until it ends.
 #[derive(Default)]
 struct GivenUp {
     so: AtomicBool,
@@ -187,7 +187,7 @@ where
     F: Future<Output = Vec<u8>> + Send,
 {
     let places = Arc::new(Semaphore::new(SERVED));
-    // The last peer whose version was complained of: it asks again every few seconds.
+    // The last peer whose version was logged: it retries every few seconds.
     let warned = Arc::new(Mutex::new(None));
     loop {
         let Ok(place) = places.clone().acquire_owned().await else { return };
@@ -205,7 +205,7 @@ where
                                 true => tracing::debug!(%peer, %error, "a request is refused again"),
                                 false => tracing::warn!(%peer, %error, "a request is refused"),
                             }
-                            // An answer of our version, so that the asker can say it on its side too.
+                            // Answer with this node's version, so that the client can report the mismatch too.
                             let _ = write_bytes(&mut stream, &[]).await;
                         }
                         return;

@@ -1,4 +1,4 @@
-//! Intent documents between desktops: the anti-entropy that makes every copy the same.
+//! Anti-entropy for the documents, over the transport.
 
 use super::INTENT;
 use super::rpc::{Rpc, serve};
@@ -15,10 +15,10 @@ use tokio::sync::{Mutex, watch};
 /// The largest frame of the exchange is the documents' own.
 const FRAME_LIMIT: usize = MAX_MESSAGE_BYTES;
 const DEADLINE: Duration = Duration::from_secs(10);
-/// How often copies are compared although nothing says that they differ.
+/// How often copies are compared without any sign of a difference.
 const COMPARE_EVERY: Duration = Duration::from_secs(5);
 
-/// The desktops that are connected now, as the exchange reaches them.
+/// The connected nodes, as anti-entropy reaches them.
 struct ConnectedPeers {
     transport: Transport,
     rpc: Rpc,
@@ -52,7 +52,7 @@ impl Peers for ConnectedPeers {
     }
 }
 
-/// The exchange: a keeper for edits that no quorum can order now, and the loop to run until the transport ends.
+/// Returns a keeper for offline writes, and the anti-entropy loop to run until the transport ends.
 pub fn exchange(transport: Transport, intent: Intent) -> (Keeper, impl Future<Output = ()> + Send) {
     let peers = Arc::new(ConnectedPeers::new(transport.clone()));
     let (keeper, syncer) = Syncer::new(intent.clone(), peers, COMPARE_EVERY);

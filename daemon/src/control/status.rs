@@ -16,7 +16,7 @@ const OFF: &str = "off";
 /// Where the cluster stands, as this desktop sees it. Scripts may rely on these fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StatusReport {
-    /// Public name of the cluster, derived from its phrase.
+    /// Public name of the cluster, derived from its passphrase.
     pub cluster: String,
     /// The Raft group; empty while none is known.
     pub group: String,

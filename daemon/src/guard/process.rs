@@ -127,7 +127,7 @@ impl Guard {
             self.told_of.clear();
             return Ok(Found::Nothing);
         }
-        // What runs now may have been started after the flock was heard again: the daemon has said so before.
+        // What runs now may have been started after the cluster was heard again: the daemon has said so before.
         if kill && self.is_needed() && self.watch.is_over(boottime_ms()) {
             let failed = identities.kill(&running).await;
             let names: BTreeSet<String> = running.into_iter().map(|container| container.pod).collect();

@@ -1,7 +1,7 @@
 //! Certificates and tokens, all derived from the cluster's key: nothing to hand out, nothing to renew.
 //!
 //! Every node makes the same certificate authority from the same key, and signs its own server certificate with
-//! it. Whoever trusts the authority trusts every desktop of the flock, under the one name [`SERVER_NAME`], so
+//! it. Whoever trusts the authority trusts every desktop of the cluster, under the one name [`SERVER_NAME`], so
 //! that a kubeconfig goes on working when addresses change.
 
 use anyhow::Context;
@@ -36,7 +36,7 @@ impl Authority {
         params.distinguished_name = name("gaggle cluster authority");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        // Fixed times: desktops' clocks differ, and the key lives exactly as long as the phrase does.
+        // Fixed times: desktops' clocks differ, and the key lives exactly as long as the passphrase does.
         (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2120, 1, 1));
         let certificate_pem = params.self_signed(&key).context("signing the certificate authority")?.pem();
         Ok(Self { issuer: Issuer::new(params, key), certificate_pem })

@@ -1,4 +1,4 @@
-//! What desktops take of processors and memory, from any desktop.
+//! What desktops take of CPUs and memory, from any desktop.
 
 use super::pods::ClusterPods;
 use super::{TOTALS, USAGE, request, serve};

@@ -1,4 +1,4 @@
-//! The key that a phrase is stretched into, and everything that derives from it.
+//! The key that a passphrase is stretched into, and everything that derives from it.
 //!
 //! Must never know what the derived keys protect, and never shows a key.
 
@@ -16,8 +16,8 @@ use super::Passphrase;
 const MEMORY_KIB: u32 = 64 * 1024;
 const PASSES: u32 = 3;
 const LANES: u32 = 1;
-/// The salt is fixed, since nodes that have never met must reach the same key from the phrase alone. It keeps
-/// tables made for other programs useless; tables for this one are what the phrase's strength is for. A new
+/// The salt is fixed, since nodes that have never met must reach the same key from the passphrase alone. It keeps
+/// tables made for other programs useless; tables for this one are what the passphrase's strength is for. A new
 /// version of the stretch needs a new salt.
 const SALT: &[u8] = b"gaggle cluster key, version 1";
 /// Prefix of every purpose, so that keys of later versions never coincide with these.
@@ -37,7 +37,7 @@ pub struct StretchError {
 }
 
 impl ClusterKey {
-    /// Stretches a phrase. Takes about a hundred milliseconds of one core and 64 MiB: call it on a blocking thread.
+    /// Stretches a passphrase. Takes about a hundred milliseconds of one core and 64 MiB: call it on a blocking thread.
     ///
     /// # Errors
     /// When the memory cannot be had.
@@ -51,7 +51,7 @@ impl ClusterKey {
         Ok(Self(key))
     }
 
-    /// A key that was stored. The bytes are all there is to it: they need the same care as the phrase.
+    /// A key that was stored. The bytes are all there is to it: they need the same care as the passphrase.
     #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(Zeroizing::new(bytes))
@@ -76,7 +76,7 @@ impl ClusterKey {
     }
 
     /// A short public name of the cluster: 16 hexadecimal digits that two nodes share if and only if they share the
-    /// phrase, and that say nothing about it.
+    /// passphrase, and that say nothing about it.
     #[must_use]
     pub fn cluster_id(&self) -> String {
         self.derive("public cluster id")[..ID_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()

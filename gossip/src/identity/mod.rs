@@ -1,4 +1,4 @@
-//! What a node is and what it belongs to: the phrase that a cluster shares, the keys that derive from it, and the
+//! What a node is and what it belongs to: the passphrase that a cluster shares, the keys that derive from it, and the
 //! key that is this node's own.
 //!
 //! Owns secrets at rest and in memory. Must never know sockets, peers' addresses or what the derived keys are for:

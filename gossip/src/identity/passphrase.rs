@@ -1,19 +1,19 @@
-//! The phrase: the one secret that people type.
+//! The passphrase: the one secret that people type.
 //!
 //! Holding it means root on every desktop's Docker, so a guessable one is refused here, before anything derives
-//! from it. Must never show the phrase: not in `Debug`, not in an error.
+//! from it. Must never show the passphrase: not in `Debug`, not in an error.
 
 use std::fmt;
 
 use rand::seq::IndexedRandom;
 use zeroize::Zeroizing;
 
-/// Words in a generated phrase. The list has 2,048 words, 11 bits each: six make 66 bits, which is out of reach of
+/// Words in a generated passphrase. The list has 2,048 words, 11 bits each: six make 66 bits, which is out of reach of
 /// anyone who has to pay for one argon2id stretch (64 MiB, three passes) a guess.
 pub(super) const GENERATED_WORDS: usize = 6;
-/// The longest phrase in bytes. Beyond it a phrase gains nothing, and estimating its strength gets slow.
+/// The longest passphrase in bytes. Beyond it a passphrase gains nothing, and estimating its strength gets slow.
 const LONGEST_BYTES: usize = 256;
-/// The estimator looks at this many characters. Its cost grows steeply with length, and a phrase that is weak in
+/// The estimator looks at this many characters. Its cost grows steeply with length, and a passphrase that is weak in
 /// its first 100 characters is not worth accepting for the rest.
 const ESTIMATED_CHARS: usize = 100;
 /// The least acceptable zxcvbn score (0 to 4). 3 is "safely unguessable: moderate protection from an offline
@@ -27,16 +27,16 @@ const LEAST_GUESSES_LOG10: f64 = 10.0;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Passphrase(Zeroizing<String>);
 
-/// Whether a weak phrase is accepted.
+/// Whether a weak passphrase is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strength {
-    /// Refuse a phrase that can be guessed.
+    /// Refuse a passphrase that can be guessed.
     Checked,
-    /// Take any phrase that is not empty: the user said so.
+    /// Take any passphrase that is not empty: the user said so.
     Forced,
 }
 
-/// Why a phrase was not accepted. Never holds the phrase.
+/// Why a passphrase was not accepted. Never holds the passphrase.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum PassphraseError {
     #[error("the passphrase is empty: give one, or omit it on the first node to generate one")]
@@ -52,7 +52,7 @@ pub enum PassphraseError {
 }
 
 impl Passphrase {
-    /// Makes a phrase of six random words, joined by `-`: 66 bits.
+    /// Makes a passphrase of six random words, joined by `-`: 66 bits.
     #[must_use]
     pub fn generate() -> Self {
         let words = bip39::Language::English.word_list();
@@ -72,7 +72,7 @@ impl Passphrase {
     /// Takes what a person typed or a file held. White space around it is dropped.
     ///
     /// # Errors
-    /// Says what is wrong and what to do, without repeating the phrase.
+    /// Says what is wrong and what to do, without repeating the passphrase.
     pub fn parse(text: &str, strength: Strength) -> Result<Self, PassphraseError> {
         let text = text.trim();
         if text.is_empty() {
@@ -90,7 +90,7 @@ impl Passphrase {
         Ok(Self(Zeroizing::new(text.to_owned())))
     }
 
-    /// The phrase itself, to be typed on the other desktops. Never log it.
+    /// The passphrase itself, to be typed on the other desktops. Never log it.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

@@ -1,5 +1,5 @@
-//! First changes that need no unpacking: most documents are one change for most of their lives, and to build automerge's
-//! columns for each costs more than everything else that happens to it. Pure.
+//! First changes that need no unpacking. Most documents consist of one change for most of their lives, and building automerge's
+//! columns would be their largest cost. Pure.
 
 use super::guard::caught;
 use super::leaf::value_leaf;
@@ -10,8 +10,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
-/// The first change of a document, which puts each of these keys once: the one that a transaction in an empty document would
-/// end with, without the document.
+/// A document's first change, which puts each of these keys once. It equals the result of a transaction on an empty document, but
+/// needs no document.
 pub fn of(actor: ActorId, put: impl Iterator<Item = (String, ScalarValue)>) -> Change {
     let operations = put.map(|(key, value)| legacy::Op {
         action: legacy::OpType::Put(value),
@@ -34,9 +34,9 @@ pub fn of(actor: ActorId, put: impl Iterator<Item = (String, ScalarValue)>) -> C
     })
 }
 
-/// Whether this is a whole object as [`prepare`](super::document::Document::prepare) writes one into an empty document: each
-/// field put once, in the one form that automerge has for it. Such a change it takes, and gives out again as it was.
-/// `false` says nothing: it may be good as well.
+/// Whether this is a whole object as [`prepare`](super::document::Document::prepare) writes it into an empty document: each field
+/// put once, in automerge's canonical form. Automerge accepts such a change and returns it unaltered. `false` does not mean that
+/// the change is invalid.
 pub fn is_one(change: &Change) -> bool {
     if !change.deps().is_empty() || change.start_op().get() != 1 || !change.extra_bytes().is_empty() {
         return false;
@@ -56,7 +56,7 @@ pub fn is_one(change: &Change) -> bool {
     has_root && Change::from(ExpandedChange { hash: None, ..expanded }).raw_bytes() == change.raw_bytes()
 }
 
-/// The first change, if what a document is read back from is just that: such a document need not be unpacked.
+/// The first change, if the saved document consists of only that. Such a document need not be unpacked.
 pub fn read(saved: &[u8]) -> Option<Change> {
     let first = vet::change(saved).ok()?;
     caught(|| is_one(&first)).unwrap_or_default().then_some(first)

@@ -1,24 +1,24 @@
-//! Which of the buckets that differ a comparison goes through. Pure.
+//! The choice of the differing buckets that a comparison reconciles. Pure.
 //!
-//! While people write, copies differ all the time by what is on its way to them anyhow. To go through every such bucket would
-//! list all documents, for each peer in each round. So a bucket is left until it has been still for a round, but for a few
-//! that take turns: what is really missing is found also where the writing never ends.
+//! While clients write, copies always differ by the changes in flight. Reconciling every such bucket would list all documents,
+//! for each peer in each round. So a bucket is skipped until it has been quiet for a round, except for a few in rotation, which
+//! find lost changes even under continuous writes.
 
 use super::index::{Hash, bucket_of};
 
 /// Busy buckets of one comparison. With more than these differing, each has its turn within 64 comparisons.
 const BUSY_PER_COMPARISON: usize = 4;
 
-/// What is remembered of the comparisons with one peer. Of a new one nothing is: then no bucket counts as busy.
+/// The history of comparisons with one peer. For a new peer, no bucket counts as busy.
 pub struct Busy {
     /// This node's hashes at the last comparison.
     before: Vec<Hash>,
-    /// The bucket from which on busy ones are next.
+    /// The bucket at which the rotation continues.
     turn: u8,
 }
 
 impl Busy {
-    /// With each peer the turns begin elsewhere, so that many peers find sooner what is missing.
+    /// The rotation starts at a different bucket for each peer, so that many peers find a lost change sooner.
     pub fn new(peer: &str) -> Self {
         Self { before: Vec::new(), turn: bucket_of(peer) }
     }

@@ -1,7 +1,7 @@
-//! The asking side of anti-entropy: one comparison with one peer.
+//! The client side of anti-entropy: one comparison with one peer.
 //!
-//! It is one question of 32 bytes where nothing differs. Otherwise the buckets that differ are listed, what the
-//! other side has more is pulled, and what it lacks is pushed.
+//! If nothing differs, it is one request of 32 bytes. Otherwise the differing buckets are listed, the changes that this node
+//! lacks are pulled, and those that the peer lacks are pushed.
 
 use super::busy::Busy;
 use super::index::{BUCKETS, Hash};
@@ -12,11 +12,11 @@ use serde_bytes::ByteBuf;
 use std::collections::{BTreeMap, VecDeque};
 use tokio::time::timeout;
 
-/// The most wants of one question, and the most heads in them.
+/// The most wants in one request, and the most heads in them.
 pub const WANTS: usize = 512;
 const WANTED_HEADS: usize = 8192;
-/// How many calls of one comparison may get lost before the rest is left to the next: one bad moment must not cost
-/// the whole round, and a peer that is gone not a call for each bucket.
+/// How many calls may fail before the rest is left to the next comparison. One glitch must not cost the whole round, nor a dead
+/// peer one call per bucket.
 const LOST_CALLS: usize = 8;
 
 /// Why a comparison with a peer ended early.
@@ -117,7 +117,7 @@ fn held(intent: &Intent, key: &str) -> Want {
     }
 }
 
-/// Pulls what the peer has more of these keys, and then pushes what it lacks.
+/// Pulls the changes of these keys that this node lacks, then pushes those that the peer lacks.
 async fn exchange(
     intent: &Intent,
     peers: &impl Peers,
@@ -169,7 +169,7 @@ async fn pull(
         }
         let done: BTreeMap<DocKey, Want> =
             wants.drain(..answered).map(|want| (want.key.clone(), want)).collect();
-        // Only what was asked for: an answer is no way around the bounds of a question.
+        // Only requested keys: an answer must not bypass the request's limits.
         let frames = frames.into_iter().filter(|(key, ..)| done.contains_key(key));
         let (frames, partial): (Vec<_>, Vec<_>) =
             frames.map(|(key, frame, all)| ((key.clone(), frame.into_vec()), (!all).then_some(key))).unzip();

@@ -1,10 +1,8 @@
-//! One automerge document: what it says, the change that would make it say something else, and merging. Pure: no
-//! clock, no randomness, no storage.
+//! One automerge document: its content, the preparation of changes, and merging. Pure: no clock, no randomness, no storage.
 //!
-//! Every change has an actor of its own, derived from who makes it, what it is made on and what it says. A change
-//! is prepared and may then never be committed; with one actor per node the next one would take the same sequence
-//! number, and documents that got one of the two could never take the other. The same reason makes a change that
-//! is prepared twice the same change.
+//! Every change has its own actor, derived from its author, its base and its content. A prepared change may never be committed.
+//! With one actor per node, the next change would reuse its sequence number, and a document that got one of the two could never
+//! accept the other. It also makes a change that is prepared twice identical.
 
 mod merging;
 mod restating;
@@ -32,11 +30,10 @@ pub const MAX_PENDING_BYTES: usize = 2 * MAX_CHANGE_BYTES;
 
 /// When the object was deleted, in milliseconds since 1970. Not a path of the tree, so no field can be it.
 const DELETED_AT: &str = "!deleted-at";
-/// Before the digest of the uid of an object that has ended under this document's name, in this incarnation or an earlier one:
-/// by deletion, or by becoming part of another. Whoever holds a copy of any other object of the name holds one that nobody
-/// here knew of.
+/// The prefix for the UID digest of an object that has ended under this document's name, in this or an earlier incarnation, by
+/// deletion or by merging into another. A copy of any other object of this name was unknown to this document's authors.
 ///
-/// The value is `true`, or the uid itself while the object lives on as a part of the one that is there.
+/// The value is `true`, or the UID itself while the object lives on as part of the current one.
 const ENDED: &str = "!ended/";
 /// Stands for objects that are not listed, since there were too many.
 const ENDED_OTHERS: &str = "!ended/others";
@@ -63,17 +60,16 @@ pub enum DocumentError {
     Unreadable,
 }
 
-/// What a document should say.
+/// The desired content of a document.
 #[derive(Clone, Copy, Debug)]
 pub enum Target<'a> {
     Object(&'a Value),
-    /// What tells `after` from `before` is done to whatever else the document says.
+    /// Applies the difference between `before` and `after`, and keeps the rest.
     Edit {
         before: &'a Value,
         after: &'a Value,
     },
-    /// An object whose maker did not see this one joins it, so that a deletion which knew of this one alone leaves all of the
-    /// other there.
+    /// An independently created object joins this one, so that a deletion that knew only this one leaves the other intact.
     Joined(&'a Value),
     Deleted {
         at_ms: u64,
@@ -83,12 +79,12 @@ pub enum Target<'a> {
 /// A change that was computed and not stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prepared {
-    /// `None` if the document says so already.
+    /// `None` if the document already has that content.
     pub change: Option<Vec<u8>>,
     pub heads: Heads,
 }
 
-/// A field that was set differently by sides that did not know of each other.
+/// A field that was set concurrently to different values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Conflict {
     /// As in `spec.template.spec.containers[web].image`.
@@ -113,15 +109,15 @@ pub struct Document {
     incarnation: u32,
     /// Sorted.
     heads: Heads,
-    /// Unpacked from `saved` when something asks for more than what a beginning says by itself.
+    /// Unpacked from `saved` when a caller needs more than the first change can answer.
     doc: OnceLock<Automerge>,
-    /// What `doc` is read back from: a document as automerge saves it, and the changes since.
+    /// The source of `doc`: a document as automerge saves it, and the changes since.
     saved: Vec<u8>,
     /// How much of `saved` was written as a whole.
     whole_bytes: usize,
     /// Changes that wait for others. Not automerge's own queue, which has no bound.
     pending: BTreeMap<ChangeHash, Change>,
-    /// What the first change is to say of the objects that have ended before.
+    /// The previously ended objects that the first change is to list.
     ended_before: BTreeSet<String>,
     /// The changes that the first change is to list as replaced.
     replaces: Option<String>,
@@ -197,7 +193,7 @@ impl Document {
         })
     }
 
-    /// Whether all there is is its first change, and nothing has asked for more than that it is there.
+    /// Whether it consists of its first change only, and has not been unpacked.
     fn is_packed(&self) -> bool {
         self.doc.get().is_none() && !self.saved.is_empty()
     }
@@ -227,7 +223,7 @@ impl Document {
         root.is_some_and(|(value, _)| value_leaf(&value).is_some())
     }
 
-    /// When the object was deleted, `None` if it was not, or a side that did not know of the deletion made it too.
+    /// When the object was deleted. `None` if it was not, or was also created concurrently with the deletion.
     pub fn deleted_at_ms(&self) -> Option<u64> {
         if self.is_packed() {
             return None;
@@ -247,8 +243,8 @@ impl Document {
         self.doc().keys(MAP).filter(|key| key.starts_with(ENDED))
     }
 
-    /// Whether an object of this name is none of those that have ended here, as far as the document knows them all. An older
-    /// version lists none, and neither does who began an incarnation without a copy of the one before.
+    /// Whether an object of this name is not among those that have ended here, provided that the list is complete. An older
+    /// version lists none, nor does a node that began an incarnation without a copy of the previous one.
     pub fn is_stranger(&self, uid: &str) -> bool {
         let (mut known, ended) = (false, ended_key(uid));
         for key in self.ended() {
@@ -260,7 +256,7 @@ impl Document {
         known
     }
 
-    /// The uids of the object, several if sides that did not know of each other made it.
+    /// The object's UIDs; several if it was created concurrently.
     fn uids(&self) -> impl Iterator<Item = String> {
         let all = match self.is_empty() {
             true => Vec::new(),
@@ -273,14 +269,14 @@ impl Document {
     fn parts(&self) -> impl Iterator<Item = String> {
         self.ended().filter_map(|key| {
             let said = self.doc().get_all(MAP, key.as_str()).unwrap_or_default();
-            // One side may have deleted what another has made a part of.
+            // One side may have deleted an object that another side merged into this one.
             let mut uids = said.iter().map(|(value, _)| value.as_scalar().and_then(ScalarValue::as_str));
             uids.next()?.map(str::to_owned).filter(|_| uids.all(|uid| uid.is_some()))
         })
     }
 
-    /// The object, once for each side that made it without knowing of the others; first as [`value`](Self::value) has it.
-    /// Only objects with a uid can be told from others.
+    /// The object, once for each concurrent creation; first as [`value`](Self::value) has it. Only objects with a UID can be told
+    /// apart.
     pub fn objects(&self, schema: &dyn Schema) -> Vec<Value> {
         const UID_IN_OBJECT: &str = "/metadata/uid";
         let Some(object) = self.value(schema) else { return Vec::new() };
@@ -297,8 +293,8 @@ impl Document {
         own.into_iter().chain(others).map(with_uid).collect()
     }
 
-    /// The fields that sides which did not know of each other set differently, beyond what was so at `since` already.
-    /// What the document says is `kept`; it is the same on every node that holds the same changes.
+    /// The fields set concurrently to different values, except conflicts that already existed at `since`. The document's value is
+    /// `kept`; it is the same on every node with the same changes.
     pub fn conflicts(&self, since: &[[u8; 32]]) -> Vec<Conflict> {
         let since: Vec<ChangeHash> = since.iter().map(|head| ChangeHash(*head)).collect();
         let known = |path: &str| {
@@ -333,7 +329,7 @@ impl Document {
         conflicts
     }
 
-    /// Whether it says anything: false while all it has is changes that wait.
+    /// Whether it has no content. Pending changes do not count.
     pub fn is_empty(&self) -> bool {
         self.heads.is_empty()
     }
@@ -369,7 +365,7 @@ impl Document {
                 fits(after)?;
                 let (before, after) = (flatten(before, &current, schema)?, flatten(after, &current, schema)?);
                 let same = |path: &String, leaf: &Leaf| after.get(path) == Some(leaf);
-                // What the edit leaves as it was, and what it never knew of, stays as the document has it.
+                // Fields that the edit leaves unchanged, or does not know, keep the document's values.
                 untouched.extend(current.clone().into_iter().filter(|(path, _)| {
                     before.get(path).map_or(!after.contains_key(path), |leaf| same(path, leaf))
                 }));
@@ -384,7 +380,7 @@ impl Document {
             }
             Target::Deleted { at_ms } => (Leaves::new(), Some(i64::try_from(at_ms).unwrap_or(i64::MAX))),
         };
-        // Keys that are not understood (of a newer version, say) go as well: the document is to say this and no more.
+        // Unknown keys, such as a newer version's, are removed too: the document must contain exactly the target.
         let present: BTreeSet<String> = match self.is_empty() {
             true => BTreeSet::new(),
             false => self.doc().keys(MAP).collect(),
@@ -424,7 +420,7 @@ impl Document {
                     transaction.delete(MAP, path.as_str())?;
                 }
                 for &(path, leaf) in put {
-                    // What is there already automerge would not put again.
+                    // Automerge would not put an unchanged value again.
                     if current.get(path) == Some(leaf) {
                         transaction.delete(MAP, path.as_str())?;
                     }
@@ -442,12 +438,12 @@ impl Document {
         if change.raw_bytes().len() > MAX_CHANGE_BYTES {
             return Err(DocumentError::ChangeTooLarge(change.raw_bytes().len()));
         }
-        // Whoever receives it will judge it: better refused here, where somebody can be told.
+        // Receivers will validate it. Refusing it here lets the client see the error.
         vet::limits(change.raw_bytes())?;
         Ok(Prepared { change: Some(change.raw_bytes().to_vec()), heads })
     }
 
-    /// What a change has to say of objects that end by it, or have ended before.
+    /// The entries of a change for objects that it ends, or that ended earlier.
     fn ending(
         &self,
         gone: &[&String],
@@ -458,7 +454,7 @@ impl Document {
         let new = put.iter().find(|(path, _)| *path == UID).map(|(_, leaf)| *leaf);
         let ends = new.is_some() || gone.iter().any(|path| *path == UID);
         let stays = |uid: &String| matches!(new, Some(Leaf::Text(new)) if new == uid);
-        // Who calls the object by another of its uids ends none of it.
+        // Naming the object by another of its UIDs ends no part of it.
         let joins = joins || self.uids().chain(self.parts()).any(|uid| stays(&uid));
         let ending = self.uids().filter(|uid| ends && !stays(uid));
         let ending = ending.map(|uid| (ended_key(&uid), if joins { uid.into() } else { true.into() }));
@@ -487,7 +483,7 @@ impl Document {
         content.update(format!("{gone:?}{put:?}{stamp:?}"));
         if !ended.is_empty() {
             content.update(format!("{:?}", ended.keys().collect::<BTreeSet<_>>()));
-            // Two changes of one actor would keep each other out, and the version before says `true` of parts.
+            // Two changes of one actor would exclude each other, and the previous version writes `true` for parts.
             ended.values().filter_map(ScalarValue::as_str).for_each(|part| content.update(part));
         }
         let author = Sha256::digest(author);

@@ -1,5 +1,5 @@
-//! The bytes of one change as they travel and as Raft carries them: version, incarnation, and either raw automerge
-//! changes or a burial. Knows the framing only; `vet` judges what is inside.
+//! The encoding of one change, on the network and in Raft: version, incarnation, and either raw automerge changes or a tombstone.
+//! Only the framing; `vet` validates the content.
 
 use crate::Formats;
 

@@ -1,5 +1,5 @@
-//! The fence around automerge and redb: both check their input with errors in most places and with panics in some.
-//! Whatever a peer or a disk hands us must be an error of one document or file, not the end of the node.
+//! A panic boundary around automerge and redb, which reject some bad input by panicking. Bad data from a peer or a disk must be
+//! an error of one document or file, and must not crash the node.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,5 +1,5 @@
-//! The documents that are committed: the file, what is known of every key, and those that were used last, unpacked. Any
-//! thread reads them, also while the [`Writer`](super::writer::Writer), the only one that changes them, waits for the disk.
+//! The stored documents: the file, the index of all keys, and a cache of unpacked documents. Any thread may read them, even while
+//! the [`Writer`](super::writer::Writer), which alone changes them, waits for the disk.
 
 use super::cache::Cache;
 use super::index::Index;
@@ -8,13 +8,13 @@ use super::store::{Store, StoreError, Summary};
 use super::{DocKey, IntentError, store};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What a key is to hold, and what is to be known of it.
+/// A key's new state and summary.
 pub type Dirty = (DocKey, Option<(Arc<State>, Summary)>);
 
 pub struct Held {
     pub(super) store: Store,
     index: Mutex<Index>,
-    /// Who takes both locks takes this one first.
+    /// When both locks are needed, this one is taken first.
     cache: Mutex<Cache>,
 }
 

@@ -1,8 +1,7 @@
-//! What is known of every key without opening its document, and the hashes that two nodes compare. Pure.
+//! A summary of every key's document, and the hashes that two nodes compare. Pure.
 //!
-//! Keys fall into [`BUCKETS`] by hash. A bucket's hash is the exclusive or of one hash for each key, over its incarnation and
-//! heads, so that a change costs the same however much is there; the root is over the buckets' hashes. Keys whose first change
-//! has not come yet are as if absent.
+//! Keys fall into [`BUCKETS`] by hash. A bucket's hash is the XOR of one hash per key, over its incarnation and heads, so that a
+//! change has constant cost; the root is over the buckets' hashes. Keys whose first change has not arrived count as absent.
 
 use super::state::Standing;
 use super::store::Summary;
@@ -13,7 +12,7 @@ use std::ops::Bound;
 
 pub const BUCKETS: usize = 256;
 
-/// How many changes back it can be said what changed; who asks for more looks at everything.
+/// How many changes the journal holds. A caller that is further behind scans everything.
 const JOURNAL: usize = 8192;
 
 pub type Hash = [u8; 32];
@@ -27,7 +26,7 @@ struct Bucket {
 pub struct Index {
     buckets: Vec<Bucket>,
     documents: usize,
-    /// What was changed last, oldest first.
+    /// The most recently changed keys, oldest first.
     journal: VecDeque<DocKey>,
     /// How many changes there have been.
     changes: u64,
@@ -77,7 +76,7 @@ impl Index {
         self.changes
     }
 
-    /// What the changes after the first `changes` were of; `None` if that is too long ago.
+    /// The keys changed after the first `changes` changes; `None` if the journal is too short.
     pub fn changed_since(&self, changes: u64) -> Option<impl Iterator<Item = &DocKey>> {
         let newer = usize::try_from(self.changes.checked_sub(changes)?).ok()?;
         let from = self.journal.len().checked_sub(newer)?;
@@ -97,7 +96,7 @@ impl Index {
         Sha256::digest(self.hashes().concat()).into()
     }
 
-    /// What one bucket says, by key, from the one after `after`.
+    /// One bucket's entries, by key, starting after `after`.
     pub fn page<'a>(
         &'a self,
         bucket: u8,

@@ -1,14 +1,14 @@
-//! Heads as they leave the documents: with a mark of the incarnation that they are of. Pure.
+//! Exported heads, which carry a mark of their incarnation. Pure.
 //!
-//! The scheduling state notes from which heads an object was made. A document that does not hold these is behind, and
-//! its changes are on their way; or it was begun anew since, and will never hold them. Only the incarnation tells.
+//! The committed state records the heads that an object was made from. A document that lacks them is either behind, with changes
+//! in flight, or of a later incarnation that will never contain them. Only the mark tells which.
 
 use super::Heads;
 
 /// What a mark begins with; the incarnation follows. No hash of a change is like that.
 const KIND: &[u8; 28] = b"gaggle document incarnation:";
 
-/// The heads of a document of this incarnation, for whoever keeps them. None stay none.
+/// Adds the incarnation's mark to a document's heads. Empty heads stay empty.
 pub fn marked(incarnation: u32, mut heads: Heads) -> Heads {
     if !heads.is_empty() {
         let mut mark = [0; 32];
@@ -20,7 +20,7 @@ pub fn marked(incarnation: u32, mut heads: Heads) -> Heads {
     heads
 }
 
-/// The incarnation, if it is told, and the heads themselves.
+/// The incarnation, if marked, and the heads themselves.
 pub fn unmarked(heads: &[[u8; 32]]) -> (Option<u32>, Heads) {
     let incarnation = |head: &[u8; 32]| {
         let (kind, [a, b, c, d]) = head.split_first_chunk::<28>()? else { return None };

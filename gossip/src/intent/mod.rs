@@ -1,10 +1,10 @@
-//! Intent: what people asked for, as one automerge document per object, on every node.
+//! Desired state, as one automerge document per object, on every node.
 //!
-//! [`Intent`] is the handle: it prepares changes, applies them durably, and says what the documents say. Raft, when
-//! there is a quorum, orders the very same changes; the documents do not know of it. [`Syncer`] keeps nodes alike,
-//! through [`Peers`]; nothing here knows how peers are reached.
+//! [`Intent`] is the handle: it prepares changes, applies them durably, and reads the documents. With quorum, Raft commits the
+//! same changes; the documents are unaware of that. [`Syncer`] keeps nodes in sync through [`Peers`]; nothing here knows how
+//! peers are reached.
 //!
-//! Deletion and creation, and who wins: see the `state` module. How objects become documents: see `tree`.
+//! For conflicts between deletion and creation, see the `state` module. For how objects become documents, see `tree`.
 
 mod beginning;
 mod busy;
@@ -65,10 +65,10 @@ pub type DocKey = String;
 /// them out, there is a mark of their incarnation among them.
 pub type Heads = Vec<[u8; 32]>;
 
-/// What waits for the writer's thread, and for the reader's; askers beyond wait in turn.
+/// The capacity of the writer's and the reader's queue; further callers wait.
 const WAITING_REQUESTS: usize = 256;
 
-/// A prepared change: how it travels, and the document's heads once it is applied where it was prepared.
+/// A prepared change: its encoding, and the document's heads once it is applied on the preparing node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub bytes: Vec<u8>,
@@ -77,7 +77,7 @@ pub struct Change {
     pub base: Option<Heads>,
 }
 
-/// From what an object was last adopted.
+/// The heads from which an object was last committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Noted {
     pub heads: Heads,
@@ -85,15 +85,15 @@ pub struct Noted {
     pub gone: bool,
 }
 
-/// A document that holds what was asked for, and perhaps more.
+/// A document that contains the requested heads, and perhaps more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Beyond {
     pub heads: Heads,
-    /// What was asked for is of an earlier incarnation: somebody deleted the object since, and made it anew.
+    /// The requested heads are of an earlier incarnation: the object has since been deleted and recreated.
     pub anew: bool,
 }
 
-/// What a node has of a document: the question that another answers with what is missing.
+/// A node's version of a document, which a peer answers with the missing changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Want {
     pub key: DocKey,
@@ -166,8 +166,8 @@ impl Drop for Inner {
 }
 
 impl Intent {
-    /// Opens or begins the documents in the file at `path`. `actor` is this node's peer id: a part of who made a
-    /// change. Blocks while it checks the whole file.
+    /// Opens or creates the documents' file at `path`. `actor` is this node's peer ID, which is part of a change's author. Blocks
+    /// while it checks the whole file.
     ///
     /// # Errors
     /// A damaged file is [`StoreError::Corrupt`] in [`IntentError::Store`].
@@ -196,11 +196,11 @@ impl Intent {
         Ok(Self(Arc::new(inner)))
     }
 
-    /// [`open`](Self::open), and a damaged file goes aside for a person to look at: then the documents begin anew, and
-    /// the second value says where it is. What no other node holds is lost.
+    /// Like [`open`](Self::open), but sets a damaged file aside for inspection and starts empty. The second value is then its new
+    /// path. Changes that no other node holds are lost.
     ///
     /// # Errors
-    /// When the disk refuses it.
+    /// On a disk error.
     pub fn open_or_begin_anew(
         path: &Path,
         actor: &str,
@@ -215,11 +215,11 @@ impl Intent {
         }
     }
 
-    /// The change that brings the key's document to `object` (`None`: deleted), from what this node holds now.
-    /// Nothing is stored; a change that is never applied does no harm.
+    /// The change that brings the key's document to `object` (`None`: deleted), from what this node holds now. Nothing is stored;
+    /// a change that is never applied does no harm.
     ///
-    /// It builds on this node's copy alone: where the object has been adopted by a quorum, ask [`covers`] first
-    /// whether the copy is that far, or the change undoes in the document what it does not know of.
+    /// It builds on this node's copy alone. If the object has been committed, first check with [`covers`] that the copy is
+    /// current, or the change undoes edits that it does not know of.
     ///
     /// [`covers`]: Self::covers
     ///
@@ -229,9 +229,8 @@ impl Intent {
         self.prepare_on(key, object, None).await
     }
 
-    /// The same for an object that was last adopted from `noted`. A copy that is not that far is of no use for a change:
-    /// an object that is made anew begins the incarnation after that one, and any other change names a base on which
-    /// nothing was adopted.
+    /// The same for an object last committed from `noted`. A copy that lacks those heads is no basis for a change: a recreated
+    /// object begins the incarnation after that one, and any other change names a base that was never committed.
     ///
     /// # Errors
     /// As [`prepare`](Self::prepare).
@@ -244,8 +243,8 @@ impl Intent {
         self.change(key, Wanted::Whole(object.cloned()), noted).await
     }
 
-    /// The change that makes the object where nobody can order it. One that waits for its order already stays, and gets what
-    /// this one says.
+    /// The change that creates the object without quorum. An existing uncommitted object of that name stays, and gets this one's
+    /// fields.
     ///
     /// # Errors
     /// When the change cannot be made.
@@ -258,9 +257,8 @@ impl Intent {
         self.change(key, Wanted::Made(object.clone()), noted).await
     }
 
-    /// The change that does to the key's document what tells `after` from `before`: for an edit of an object that is
-    /// not shown as its document has it, since edits before this one wait for somebody to order them. With
-    /// [`prepare`](Self::prepare) it would take those back.
+    /// The change that applies the difference between `before` and `after` to the key's document. It is for an object that is
+    /// shown without earlier edits that are not yet committed. [`prepare`](Self::prepare) would undo those.
     pub async fn prepare_edit(
         &self,
         key: &str,
@@ -315,26 +313,26 @@ impl Intent {
         }
     }
 
-    /// What the key's document says; `None` if it is deleted or not here.
+    /// The document's object; `None` if it is deleted or absent.
     pub async fn value(&self, key: &str) -> Result<Option<Value>, IntentError> {
         self.read(key, Reader::value).await?
     }
 
-    /// The fields of the key's document that people who did not know of each other set differently, beyond what was so
-    /// at the heads `since`.
+    /// The fields of the key's document that were set concurrently to different values, except conflicts that already existed at
+    /// the heads `since`.
     pub async fn conflicts(&self, key: &str, since: &Heads) -> Result<Vec<Conflict>, IntentError> {
         let (_, since) = mark::unmarked(since);
         self.read(key, move |reader, key| reader.conflicts(key, &since)).await?
     }
 
-    /// Whether the key's document is gone for good, and a burial takes its place.
+    /// Whether a tombstone has replaced the key's document.
     pub fn is_tombstoned(&self, key: &str) -> bool {
         let index = self.index();
         let standing = index.get(key).map(|summary| summary.standing);
         matches!(standing, Some(Standing::Tombstoned { .. }))
     }
 
-    /// Whether this node's copy holds all changes up to `heads`; a burial has forgotten them, and covers all.
+    /// Whether this node's copy holds all changes up to `heads`. A tombstone has forgotten them, and covers all.
     pub async fn covers(&self, key: &str, heads: &Heads) -> Result<bool, IntentError> {
         if self.heads(key).is_some_and(|held| held == *heads) {
             return Ok(true);
@@ -342,9 +340,8 @@ impl Intent {
         Ok(self.beyond(key, heads).await?.is_some())
     }
 
-    /// The heads of this node's copy, if it holds all changes up to `heads` or was begun anew since: both looked at in
-    /// the same moment, which [`covers`](Self::covers) and then [`heads`](Self::heads) are not. The latter may be of
-    /// before.
+    /// The heads of this node's copy, if it holds all changes up to `heads` or is of a later incarnation. Both are read
+    /// atomically, unlike [`covers`](Self::covers) followed by [`heads`](Self::heads), which may return older heads.
     pub async fn beyond(&self, key: &str, heads: &Heads) -> Result<Option<Beyond>, IntentError> {
         let (incarnation, heads) = mark::unmarked(heads);
         self.read(key, move |reader, key| reader.beyond(key, incarnation, &heads)).await?
@@ -373,7 +370,7 @@ impl Intent {
         index.get(key).filter(|summary| index::is_known(summary)).map(Summary::marked_heads)
     }
 
-    /// Whether the key's object was deleted, and not created anew.
+    /// Whether the key's object was deleted and not recreated.
     pub fn is_deleted(&self, key: &str) -> bool {
         let index = self.index();
         let standing = index.get(key).map(|summary| summary.standing);
@@ -413,12 +410,12 @@ impl Intent {
         (digest, index.changes())
     }
 
-    /// Rings when any document changed.
+    /// Notifies when any document changes.
     pub fn changed(&self) -> watch::Receiver<u64> {
         self.0.changed.clone()
     }
 
-    /// Frees what has been deleted for long. Call it every hour or so; how many documents it concerned.
+    /// Frees documents that were deleted long ago, and returns how many. Call it about hourly.
     pub async fn compact(&self, now_ms: u64) -> Result<usize, IntentError> {
         let mut total = 0;
         loop {
@@ -472,7 +469,7 @@ impl Intent {
         read: impl FnOnce(&Reader) -> T + Send + 'static,
     ) -> Result<T, IntentError> {
         let (answer, answered) = oneshot::channel();
-        // An asker that is gone does not want its answer.
+        // The caller may have given up.
         let job: Job = Box::new(move |reader| _ = answer.send(read(reader)));
         self.channels()?.jobs.send(job).await.map_err(|_| IntentError::Stopped)?;
         answered.await.map_err(|_| IntentError::Stopped)

@@ -1,6 +1,5 @@
-//! What is asked of the documents without changing them: changes are prepared, and it is said what documents hold. It is
-//! asked of what is committed, so nobody waits for a write that is under way. To unpack a document takes a while, hence a
-//! thread for it.
+//! Read-only operations on the documents: preparing changes and reading content. They read the stored state, so they never wait
+//! for a write in progress. Unpacking a document is slow, hence a separate thread.
 
 use super::document::Conflict;
 use super::guard::caught;
@@ -13,10 +12,10 @@ use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// A question, which sends its answer itself.
+/// A query, which sends its own answer.
 pub type Job = Box<dyn FnOnce(&Reader) + Send>;
 
-/// What others lack, as far as it fits.
+/// The changes that a peer lacks, up to the budget.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Sent {
     /// A key, the frame, and whether nothing is missing after it.
@@ -35,12 +34,12 @@ impl Reader {
     /// Answers until the last sender is gone.
     pub fn run(&self, mut jobs: mpsc::Receiver<Job>) {
         while let Some(job) = jobs.blocking_recv() {
-            // Of a question that fails the asker hears that its answer is gone.
+            // If a query fails, its caller sees a closed channel.
             _ = self.answer(job);
         }
     }
 
-    /// `None` if it failed in a way that nobody has foreseen.
+    /// `None` if it panicked.
     pub fn answer<T>(&self, question: impl FnOnce(&Self) -> T) -> Option<T> {
         let answer = caught(|| question(self));
         if answer.is_none() {
@@ -59,7 +58,7 @@ impl Reader {
     ) -> Result<Change, IntentError> {
         check_key(key)?;
         let state = self.held.state(key)?;
-        // Where there is no room for another document, this one never comes, and the object goes without: it is how room is made.
+        // At the document limit, this document never arrives. Delete the object without it: that makes room.
         let ends = matches!(wanted, Wanted::Whole(None));
         let full = || self.held.index().len() >= MAX_DOCUMENTS;
         let noted = noted.filter(|_| !(ends && state.is_none() && full()));
@@ -73,13 +72,13 @@ impl Reader {
         change.map_err(|source| IntentError::Prepare { key: key.to_owned(), source })
     }
 
-    /// What the key's document says; `None` if it is deleted or not here.
+    /// The document's object; `None` if it is deleted or absent.
     pub fn value(&self, key: &str) -> Result<Option<Value>, IntentError> {
         Ok(self.held.state(key)?.and_then(|state| state.value(&*self.schema)))
     }
 
-    /// The document's heads, if it holds all of these or was begun anew since. `incarnation`: of which the heads are, as far
-    /// as that is known.
+    /// The document's heads, if it contains all of these or is of a later incarnation. `incarnation` is that of the given heads,
+    /// if known.
     pub fn beyond(
         &self,
         key: &str,
@@ -96,7 +95,7 @@ impl Reader {
         })
     }
 
-    /// What those who hold only this much lack, as far as the budget goes.
+    /// The changes missing from these versions, up to the budget.
     pub fn since(&self, wants: &[Want], budget: usize) -> Result<Sent, IntentError> {
         let mut sent = Sent::default();
         let mut bytes = 0;

@@ -83,7 +83,7 @@ pub fn value(held: &Held, schema: &dyn Schema) -> Option<Value> {
     held.value(schema)
 }
 
-/// As they leave the documents. While its first change has not come, there are none.
+/// The marked heads; `None` until the first change has arrived.
 pub fn heads(held: &Held) -> Option<Heads> {
     match &**held {
         State::Document(document) if document.is_empty() => None,
@@ -111,17 +111,17 @@ pub fn conflicts(held: &Held, since: &Heads) -> Vec<Conflict> {
     }
 }
 
-/// Whether the key's document is gone for good, and a burial takes its place.
+/// Whether a tombstone has replaced the key's document.
 pub fn is_tombstoned(held: Option<&Held>) -> bool {
     held.is_some_and(|held| matches!(**held, State::Tombstoned { .. }))
 }
 
-/// Whether the key's object was deleted, and not made anew.
+/// Whether the key's object was deleted and not recreated.
 pub fn is_deleted(held: Option<&Held>) -> bool {
     held.is_some_and(|held| matches!(held.standing(), Standing::Deleted { .. } | Standing::Tombstoned { .. }))
 }
 
-/// The key's document without changes that wait for others: then its incarnation and heads say what is in it.
+/// Whether the document has no pending changes, so that its incarnation and heads determine its content.
 pub fn is_whole(held: &Held) -> bool {
     match &**held {
         State::Document(document) => document.pending().next().is_none(),

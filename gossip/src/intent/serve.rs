@@ -1,10 +1,10 @@
-//! The answering side of anti-entropy. Takes any bytes; every answer is bounded.
+//! The server side of anti-entropy. Accepts any bytes; every answer is bounded.
 
 use super::Intent;
 use super::compare::WANTS;
 use super::wire::{Answer, BUDGET_BYTES, Question, decode, encode};
 
-/// Serves a peer's question.
+/// Serves a peer's request.
 pub async fn answer(intent: &Intent, request: &[u8]) -> Vec<u8> {
     let answer = match decode(request) {
         Ok(question) => serve(intent, question).await,

@@ -1,17 +1,14 @@
-//! What a node holds for one key: a document of the newest incarnation, or the note that it is buried. Pure; the
-//! rules by which two nodes always come to hold the same:
+//! A node's state for one key: a document of the newest incarnation, or a tombstone. Pure. These rules make nodes converge:
 //!
-//! 1. The higher incarnation wins. Deleting ends an incarnation, creating anew begins the next with an empty
-//!    document, so that late changes of the old one reach nothing. A document says which objects have ended under its
-//!    name; whoever gives up a copy of one that is not among them, made by a desktop that had heard of none of the others,
-//!    makes it anew in the higher incarnation.
-//! 2. Within an incarnation documents merge. A deletion takes every field away that its maker knew of; a concurrent
-//!    edit does not bring the object back (delete wins), while an object that another side created at the same time
-//!    without knowing of this one is not what was deleted, and stays.
-//! 3. A burial wins over the document of its incarnation. It takes the place of a document [`TOMBSTONE_AFTER_MS`] after
-//!    the deletion, to free the history. It has to stay longer than any desktop is away with a copy of the object.
-//! 4. A [confidential](Schema::is_confidential) object goes on in a later incarnation whenever it is written as a whole,
-//!    which drops its history. Whoever gives up a copy replays what the new one lacks (`document::restating`).
+//! 1. The higher incarnation wins. Deletion ends an incarnation, and recreation begins the next with an empty document, so that
+//!    late changes to the old one have no effect. A document lists the objects that have ended under its name. A node that
+//!    discards a copy of an unlisted object, created independently of the others, recreates it in the higher incarnation.
+//! 2. Within an incarnation, documents merge. A deletion removes every field that its author knew of. A concurrent edit does not
+//!    bring the object back (delete wins), but an object that another side created concurrently is a different object, and stays.
+//! 3. A tombstone wins over the document of its incarnation. It replaces a document [`TOMBSTONE_AFTER_MS`] after the deletion, to
+//!    free the history. It must last longer than any node is away with a copy of the object.
+//! 4. A [confidential](Schema::is_confidential) object moves to a later incarnation whenever it is written as a whole, which
+//!    drops its history. A node that discards a copy replays what the new one lacks (`document::restating`).
 
 use super::document::{Document, DocumentError, Prepared, Target};
 use super::frame::{Body, Frame};
@@ -23,18 +20,18 @@ use serde_json::{Map, Value, json};
 /// How long the document of a deleted object is kept, so that edits that were made without knowing of the deletion
 /// still merge with it.
 pub const TOMBSTONE_AFTER_MS: u64 = 24 * 60 * 60 * 1000;
-/// How long a burial counts: longer than a desktop stays switched off over the holidays. A desktop that comes back
-/// later brings its copy of the object back to life.
+/// How long a tombstone is valid: longer than a desktop stays switched off over the holidays. A node that returns later
+/// resurrects its copy of the object.
 pub const TOMBSTONE_COUNTS_MS: u64 = 60 * 24 * 60 * 60 * 1000;
-/// How much longer a burial is kept than it counts, so that nodes whose clocks differ agree that it no longer does
-/// before the first of them forgets it.
+/// A tombstone is kept longer than it is valid, so that nodes with different clocks agree that it has expired before the first of
+/// them forgets it.
 pub const TOMBSTONE_KEPT_MS: u64 = TOMBSTONE_COUNTS_MS + 60 * 60 * 1000;
 
 /// How far the incarnation of a confidential object advances when it ends or is created again, so that this wins over the
 /// edits of another partition, which advance it by one each.
 const NEW_LIFE_STEPS: u32 = 1024;
 
-/// Whose changes those are by which an object that nobody knew joins a later incarnation.
+/// The author of changes that add an unknown object to a later incarnation.
 const STRANGER: &str = "stranger";
 
 #[derive(Clone, Debug)]
@@ -81,7 +78,7 @@ impl State {
         }
     }
 
-    /// A burial has none.
+    /// A tombstone has none.
     pub fn heads(&self) -> Heads {
         match self {
             Self::Document(document) => document.heads(),
@@ -89,7 +86,7 @@ impl State {
         }
     }
 
-    /// The heads as they leave the documents.
+    /// The heads with their incarnation's mark.
     pub fn marked_heads(&self) -> Heads {
         mark::marked(self.incarnation(), self.heads())
     }
@@ -101,7 +98,7 @@ impl State {
         }
     }
 
-    /// Whether it speaks of an object that nobody deleted.
+    /// Whether it holds an object that is not deleted.
     pub fn is_live(&self) -> bool {
         matches!(self, Self::Document(document) if !document.is_empty() && document.deleted_at_ms().is_none())
     }
@@ -119,8 +116,8 @@ impl State {
     }
 }
 
-/// The change that does to `state` what tells `after` from `before`, and the heads afterwards. What was deleted stays
-/// so: a deletion wins over edits.
+/// The change that applies the difference between `before` and `after` to `state`, and the resulting heads. A deleted object
+/// stays deleted: a deletion wins over edits.
 pub fn prepare_edit(
     state: Option<&State>,
     author: &str,
@@ -135,7 +132,7 @@ pub fn prepare_edit(
     prepare_in(document, author, Target::Edit { before, after }, schema)
 }
 
-/// The change that brings a document to `target`, and the heads afterwards, as they leave the documents.
+/// The change that brings a document to `target`, and the resulting marked heads.
 fn prepare_in(
     document: &Document,
     author: &str,
@@ -148,12 +145,11 @@ fn prepare_in(
     Ok((Frame { incarnation, body }.encode(), mark::marked(incarnation, heads)))
 }
 
-/// What stands for the document of an object that was deleted, where this node's copy has not got as far as that: to make
-/// the object anew is to begin the incarnation after it. On its own copy a node would begin one that others have ended long
-/// ago.
+/// A stand-in for a deleted object's document if this node's copy lacks the deletion, so that recreating the object begins the
+/// next incarnation. From its own copy, a node would begin one that others ended long ago.
 ///
-/// A copy of the same incarnation is over as well, if it lacks that end, or says nothing since: a controller has deleted the
-/// object, and nobody has wished for anything after that.
+/// A copy of the same incarnation has ended too if it lacks the `noted` heads or has no later change: a controller deleted the
+/// object, and no client has written to it since.
 pub fn ended(state: Option<&State>, noted: &Noted, now_ms: u64) -> Option<State> {
     let (incarnation, heads) = mark::unmarked(&noted.heads);
     let incarnation = incarnation?;
@@ -166,9 +162,8 @@ pub fn ended(state: Option<&State>, noted: &Noted, now_ms: u64) -> Option<State>
     (noted.gone && over).then_some(State::Tombstoned { incarnation, at_ms: now_ms })
 }
 
-/// Whether this node's copy is of an earlier incarnation than the object that is shown, or has not got its first change yet:
-/// an edit of it would say nothing of the object, and what it says would be another object that a deletion of this one leaves
-/// there.
+/// Whether this node's copy is of an earlier incarnation than the visible object, or lacks its first change. An edit of that copy
+/// would not affect the object, and would describe another object that survives this one's deletion.
 fn is_behind(state: Option<&State>, noted: &Noted) -> bool {
     let Some(incarnation) = mark::unmarked(&noted.heads).0.filter(|_| !noted.gone) else { return false };
     let held = state.map_or(0, State::incarnation);
@@ -236,24 +231,24 @@ pub fn restate(
     Ok(Some(Change { bytes, heads, base: state.map(State::marked_heads) }))
 }
 
-/// What is to become of an object.
+/// The requested change to an object.
 #[derive(Clone, Debug)]
 pub enum Wanted {
-    /// It is to be so and not otherwise, or gone.
+    /// Replace it, or delete it.
     Whole(Option<Value>),
-    /// What tells `after` from `before` is to be done to it.
+    /// Apply the difference between `before` and `after`.
     Edit { before: Value, after: Value },
-    /// It is to be made. One of the name that is there already, which its maker cannot see, becomes this one and keeps what
-    /// else it says: nobody's wish is taken back for another's. It may wait for its order, or have been ordered where this
-    /// node does not hear of it, and be deleted there: that deletion is not of what is made here.
+    /// Create it. An existing object of that name, invisible to the client, becomes this one and keeps its other fields, so that
+    /// no client's write is undone. That object may be uncommitted, or committed and deleted in a partition that this node cannot
+    /// reach; such a deletion does not affect the one created here.
     Made(Value),
 }
 
-/// What of an object takes no longer to be made a change of than its request has taken to be read: fields and characters.
+/// The size, in fields and characters, up to which preparing a change costs no more than reading the request.
 const LIGHT: (usize, usize) = (256, 16 * 1024);
 
 impl Wanted {
-    /// Whether a change for it is made in no time, where there is no document yet.
+    /// Whether its change is cheap to prepare, if there is no document yet.
     pub fn is_light(&self) -> bool {
         let mut left = LIGHT;
         match self {
@@ -264,7 +259,7 @@ impl Wanted {
     }
 }
 
-/// Whether a value has no more than what is left, which is taken from that.
+/// Whether a value fits the remaining budget, from which its size is subtracted.
 fn is_light(value: &Value, left: &mut (usize, usize)) -> bool {
     let mut take = |characters: usize| {
         let rest = left.0.checked_sub(1).zip(left.1.checked_sub(characters));
@@ -284,14 +279,14 @@ fn is_light(value: &Value, left: &mut (usize, usize)) -> bool {
     }
 }
 
-/// What an object is known by.
+/// The fields that identify an object.
 fn identity_of(object: &Value) -> Value {
     let metadata = object.get("metadata").and_then(Value::as_object).into_iter().flatten();
     let identity = metadata.filter(|(name, _)| ["uid", "creationTimestamp"].contains(&name.as_str()));
     json!({"metadata": identity.map(|(name, value)| (name.clone(), value.clone())).collect::<Map<_, _>>()})
 }
 
-/// The change that does to `state` what is wanted, and what it builds on. `noted`: from what the object was last adopted.
+/// The change that applies the request to `state`, and its base. `noted`: the heads from which the object was last committed.
 pub fn change(
     state: Option<&State>,
     author: &str,
@@ -301,7 +296,7 @@ pub fn change(
     now_ms: u64,
 ) -> Result<Change, PrepareError> {
     let noted = noted.filter(|noted| !noted.heads.is_empty());
-    // What is to be gone needs no new beginning.
+    // A deletion needs no new incarnation.
     let made = noted.filter(|_| !matches!(wanted, Wanted::Whole(None)));
     let ended = made.and_then(|noted| ended(state, noted, now_ms));
     let whole = |object| prepare(ended.as_ref().or(state), author, object, schema, now_ms);
@@ -309,7 +304,7 @@ pub fn change(
     let is_live = state.is_some_and(State::is_live);
     let behind = || noted.is_some_and(|noted| is_behind(state, noted));
     let (bytes, heads) = match wanted {
-        // What is not there cannot be ended, and would bring the object back when it comes.
+        // A document that has not arrived cannot be ended, and would bring the object back when it does.
         Wanted::Whole(None) | Wanted::Edit { .. } if behind() => Err(PrepareError::Behind),
         Wanted::Whole(object) => whole(object.as_ref()),
         Wanted::Edit { before, after } => edit(before, after),
@@ -336,7 +331,7 @@ pub fn apply(
     schema: &dyn Schema,
     now_ms: u64,
 ) -> Result<Option<State>, DocumentError> {
-    // A burial that no longer counts is as if forgotten, on every node at about the same time.
+    // An expired tombstone counts as forgotten, on every node at about the same time.
     let state = state.filter(|state| match state {
         State::Tombstoned { at_ms, .. } => counts(*at_ms, now_ms),
         State::Document(_) => true,
@@ -368,7 +363,7 @@ pub fn apply(
         _ => Vec::new(),
     };
     if !given_up.is_empty() && document.is_empty() {
-        // What it would take the place of is not known before its first change has come. Anti-entropy brings the whole.
+        // What it would replace is unknown until its first change has arrived. Anti-entropy delivers the whole document.
         return Ok(None);
     }
     if let Some(State::Document(old)) = state.filter(|_| frame.incarnation > held) {
@@ -378,7 +373,7 @@ pub fn apply(
             Err(error) => tracing::warn!(%error, "an offline write cannot be merged into a newer document"),
         }
     }
-    // Backwards: the first is what the copy says it is, and what the object is then.
+    // In reverse: the first entry is the copy's own value, so it must win.
     for object in given_up.iter().rev() {
         if uid_of(object).is_some_and(|uid| document.is_stranger(uid)) {
             document = with(document, object, schema);
@@ -391,11 +386,10 @@ fn uid_of(object: &Value) -> Option<&str> {
     object.pointer("/metadata/uid").and_then(Value::as_str)
 }
 
-/// A document of a later incarnation with the object that a node gives up for it, of which nobody knew who had a part in the
-/// later one: one that was made on a desktop that had not heard of any of the others. It is made anew, or becomes part of the
-/// object that is there.
+/// A later incarnation's document with a discarded object added. The object was created independently, so none of that document's
+/// authors knew of it. It is recreated, or merged into the existing object.
 ///
-/// All nodes that give up the same for the same make the same change of it.
+/// All nodes that discard the same object for the same document produce the same change.
 fn with(document: Box<Document>, object: &Value, schema: &dyn Schema) -> Box<Document> {
     let uid = uid_of(object);
     let joined = || {
@@ -406,7 +400,7 @@ fn with(document: Box<Document>, object: &Value, schema: &dyn Schema) -> Box<Doc
                 *joined = document.later(1)?;
                 Target::Object(object)
             }
-            // Another node has made it anew already.
+            // Another node has already recreated it.
             Some(there) if uid_of(&there) == uid => Target::Edit { before: &identity, after: object },
             Some(_) => Target::Joined(object),
         };
@@ -426,7 +420,7 @@ fn counts(at_ms: u64, now_ms: u64) -> bool {
     now_ms < at_ms.saturating_add(TOMBSTONE_COUNTS_MS)
 }
 
-/// What time does to a key.
+/// How a key's state changes with age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ageing {
     Stays,
@@ -444,8 +438,8 @@ pub fn ageing(standing: Standing, now_ms: u64) -> Ageing {
     }
 }
 
-/// What a key holds, if it holds these heads (of that incarnation, as far as it is known) or was begun anew since. A
-/// burial has forgotten them, and holds all.
+/// A key's heads, if it contains these heads (of that incarnation, if known) or is of a later incarnation. A tombstone has
+/// forgotten them, and contains all.
 pub fn beyond(state: Option<&State>, incarnation: Option<u32>, heads: &[[u8; 32]]) -> Option<Beyond> {
     let Some(state) = state else {
         return heads.is_empty().then(|| Beyond { heads: Heads::new(), anew: false });

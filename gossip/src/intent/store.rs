@@ -1,5 +1,5 @@
-//! Documents on disk: one redb file with a record per key. Blocking; one thread writes, and others read meanwhile what
-//! was committed last. Knows records and files, not what documents mean.
+//! Documents on disk: one redb file with a record per key. Blocking; one thread writes while others read the last commit. It
+//! handles records and files, not the documents' meaning.
 
 use super::document::Document;
 use super::guard::caught;
@@ -49,7 +49,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// The heads as they leave the documents.
+    /// The heads with their incarnation's mark.
     pub fn marked_heads(&self) -> Heads {
         mark::marked(self.incarnation, self.heads.clone())
     }
@@ -71,10 +71,9 @@ struct Record {
 
 /// The open file.
 struct Place {
-    /// `None` after the disk refused: the engine gives up a file for good then, so it is opened anew when it is
-    /// next asked for, as soon as nobody uses it any more.
+    /// `None` after a disk error, which makes redb give up the file. It is reopened at the next access, once no thread uses it.
     database: Option<Database>,
-    /// How many times it was opened: who met an error closes what he met it in.
+    /// How often it was opened, so that a thread closes only the handle in which it met an error.
     opened: u64,
 }
 
@@ -231,7 +230,7 @@ impl Store {
         }
     }
 
-    /// Nobody closes it between its opening and its first use.
+    /// No other thread can close it between opening and first use.
     fn reopened(&self) -> Result<RwLockReadGuard<'_, Place>, StoreError> {
         let mut place = self.place.write().unwrap_or_else(PoisonError::into_inner);
         if place.database.is_none() {
@@ -260,7 +259,7 @@ fn open_database(path: &Path) -> Result<Database, StoreError> {
         None => Err(corrupt(path, "its pages contradict each other")),
         Some(Ok(database)) => Ok(database),
         Some(Err(DatabaseError::Storage(StorageError::Corrupted(why)))) => Err(corrupt(path, &why)),
-        // No gaggle wrote an older format of the engine's, so its number is what is damaged.
+        // No gaggle version wrote an older redb format, so the format number is damaged.
         Some(Err(DatabaseError::UpgradeRequired(format))) => {
             Err(corrupt(path, &format!("it says that its format is {format}")))
         }
@@ -296,7 +295,7 @@ fn put_in_place(fresh: &Path, path: &Path) -> Result<(), StoreError> {
     moved.map_err(|error| open_error(path, error.into()))
 }
 
-/// Makes a name in a directory last.
+/// Makes a directory entry durable.
 fn sync_parent(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),

@@ -1,5 +1,5 @@
-//! Anti-entropy: nodes that can reach each other come to hold the same documents. Each change is spread as it is
-//! kept, at best effort; what got lost is found by comparing hashes, at intervals and with every new connection.
+//! Anti-entropy: connected nodes converge on the same documents. Each change is broadcast when it is stored, at best effort. Lost
+//! changes are found by comparing hashes, at intervals and on every new connection.
 
 use super::busy::Busy;
 use super::compare::compare;
@@ -17,11 +17,11 @@ use tokio::time::{MissedTickBehavior, timeout};
 pub const CALL_DEADLINE: Duration = Duration::from_secs(15);
 /// How long one comparison may take. What remains is for the next one: a peer cannot keep us for ever.
 const COMPARISON_DEADLINE: Duration = Duration::from_secs(60);
-/// How many peers are compared with in a round, in turns: what one learns it tells others in their rounds.
+/// Peers compared per round, in rotation. Each passes on what it learns in its own rounds.
 const PEERS_PER_ROUND: usize = 4;
 /// How many peers a change is sent to at the same time.
 const SPREAD_CONCURRENCY: usize = 8;
-/// How many kept changes wait to be spread. More are left to the comparisons.
+/// How many stored changes may wait for broadcast. More are left to the comparisons.
 const SPREAD_QUEUE: usize = 1024;
 /// How other nodes are reached.
 #[async_trait::async_trait]
@@ -37,7 +37,7 @@ pub trait Peers: Send + Sync + 'static {
     async fn call(&self, peer: &str, request: Vec<u8>) -> Result<Vec<u8>, String>;
 }
 
-/// Keeps changes that no quorum can order now.
+/// Stores changes that cannot be committed now, for lack of quorum.
 #[derive(Clone)]
 pub struct Keeper {
     intent: Intent,
@@ -55,7 +55,7 @@ impl Keeper {
     }
 }
 
-/// The loop that keeps this node's documents and the others' alike.
+/// The loop that keeps this node's documents in sync with its peers'.
 pub struct Syncer<P> {
     intent: Intent,
     peers: Arc<P>,
@@ -140,7 +140,7 @@ async fn compare_all(intent: &Intent, peers: &impl Peers, interval: Duration) {
                 Ok(Err(error)) => tracing::debug!(%peer, %error, "comparing documents ended early"),
                 Err(_) => tracing::info!(%peer, "comparing documents goes on in the next round"),
             }
-            // What is left of it does not wait for a quiet moment.
+            // The remaining buckets do not wait for a quiet round.
             *busy = Busy::new(&peer);
         }
     }

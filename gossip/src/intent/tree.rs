@@ -1,15 +1,13 @@
-//! Objects as flat leaves and back: the shape that merges field by field. Pure; knows JSON and the schema, not
-//! automerge.
+//! Objects as flat leaves and back: the shape that merges field by field. Pure; knows JSON and the schema, not automerge.
 //!
-//! A document is one flat map from path to leaf. There are no nested containers that two sides could create apart
-//! and then lose one of: `annotations` added on both sides hold both sides' names afterwards, and the same
-//! manifest applied in two halves of a cut network is the same document.
+//! A document is one flat map from path to leaf. There are no nested containers that two sides could create separately and then
+//! lose one of: `annotations` added on both sides hold both sides' names afterwards, and the same manifest applied on both sides
+//! of a partition is the same document.
 //!
-//! Paths: `.` is the object, `/name` a field, `#key` an item of a keyed list; `~`, `/` and `#` in names are `~0`,
-//! `~1`, `~2`; a path that ends in `~o` holds its item's place in the list. A map or keyed list has a leaf of its
-//! own, its *marker*. What is below a path counts only while the marker is there, so a removal that takes the
-//! marker away wins over concurrent edits further down. Not so where a list or an open map ([`Schema::open_map`])
-//! was emptied: objects are written without empty ones, and what was added meanwhile is not taken along.
+//! Paths: `.` is the object, `/name` a field, `#key` an item of a keyed list; `~`, `/` and `#` in names are `~0`, `~1`, `~2`; a
+//! path that ends in `~o` holds its item's position. A map or keyed list has a leaf of its own, its *marker*. Leaves below a path
+//! count only while the marker exists, so a removal of the marker wins over concurrent edits further down. The exception is an
+//! emptied list or open map ([`Schema::open_map`]): objects are written without empty ones, and items added concurrently survive.
 
 use super::order;
 use super::schema::{KeyField, Schema};
@@ -56,8 +54,8 @@ pub enum TreeError {
     PathTooLong,
 }
 
-/// The object as leaves, without what never belongs to intent (status and what servers count). `current` are the
-/// document's leaves now: items that stay keep their place numbers.
+/// The object as leaves, without fields that are never desired state (status and server-set counters). `current` are the
+/// document's leaves now: items that stay keep their position numbers.
 pub fn flatten(object: &Value, current: &Leaves, schema: &dyn Schema) -> Result<Leaves, TreeError> {
     let Value::Object(fields) = object else { return Err(TreeError::NotAnObject) };
     let mut flat = Flatten { leaves: Leaves::new(), current, schema, path: Vec::new() };

@@ -39,7 +39,7 @@ mod column {
 #[error("it is not a change that a node of this version makes: {0}")]
 pub struct Refused(pub &'static str);
 
-/// Whether a change that we have just made ourselves will be taken by others: its form is right, and it may say too much.
+/// Whether peers will accept a change that this node has just made: it is well-formed, but may be too large.
 pub fn limits(bytes: &[u8]) -> Result<(), Refused> {
     scan(bytes).map(drop)
 }

@@ -1,4 +1,4 @@
-//! The messages of anti-entropy: a version byte and MessagePack. Knows sizes and forms, not what is done with them.
+//! The messages of anti-entropy: a version byte and MessagePack. Only their sizes and encoding.
 
 use super::frame::MAX_FRAME_BYTES;
 use super::index::Hash;

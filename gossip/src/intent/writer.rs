@@ -1,5 +1,5 @@
-//! The one thread that changes documents. Requests that are there together are one commit and one fsync; their answers go
-//! out after it, and nobody sees anything of them before.
+//! The only thread that changes documents. Requests that are queued together share one commit and one fsync. Their answers are
+//! sent, and their changes become visible, only after it.
 
 use super::document::DocumentError;
 use super::frame::Frame;
@@ -21,8 +21,8 @@ const BATCH_BYTES: usize = 16 * 1024 * 1024;
 pub const MAX_DOCUMENTS: usize = 200_000;
 /// The longest key: a resource, a namespace and a name of 253 bytes each.
 pub const MAX_KEY_BYTES: usize = 1024;
-/// A document whose history has grown to this is noted, and one of more than [`HISTORY_RATIO`] times its object
-/// from [`HISTORY_SMALL_BYTES`] on: someone writes what belongs into status.
+/// A document is reported when its history reaches this size, or exceeds [`HISTORY_RATIO`] times its object from
+/// [`HISTORY_SMALL_BYTES`] on: a client is writing data that belongs in the status.
 const HISTORY_BYTES: usize = 1024 * 1024;
 const HISTORY_RATIO: usize = 8;
 const HISTORY_SMALL_BYTES: usize = 64 * 1024;
@@ -71,7 +71,7 @@ impl Writer {
             let mut batch = Batch::default();
             let mut next = Some(first);
             while let Some(request) = next {
-                // Of a request that fails like this the asker hears that its answer is gone.
+                // If a request panics, its caller sees a closed channel.
                 if caught(|| self.serve(request, &mut batch)).is_none() {
                     tracing::error!("a write to the document store panicked");
                 }
@@ -126,7 +126,7 @@ impl Writer {
         }
     }
 
-    /// Buries and forgets what has been dead for long; how many.
+    /// Tombstones or forgets documents that were deleted long ago, and returns how many.
     fn age(&self, now_ms: u64, batch: &mut Batch) -> usize {
         let index = self.held.index();
         let due = index.iter().filter_map(|(key, summary)| {
@@ -153,13 +153,13 @@ impl Writer {
             false => caught(|| self.write(batch.dirty)).unwrap_or(Err(IntentError::Stopped)),
         };
         if let Err(error) = &committed {
-            // With its causes: they say what the disk said.
+            // Includes the causes, which hold the disk's error.
             tracing::error!(
                 error = error as &(dyn std::error::Error + 'static),
                 "documents could not be written"
             );
         }
-        // An asker that is gone does not want its answer.
+        // A caller may have given up.
         for waiting in waiting {
             match waiting {
                 Waiting::Applied(answer, results) => {

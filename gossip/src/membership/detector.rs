@@ -2,7 +2,7 @@
 //!
 //! Pure: time is an argument. Three things make it honest.
 //!
-//! **Its clock counts only time in which this node looked.** A node that is suspended, frozen or starved of its processor
+//! **Its clock counts only time in which this node looked.** A node that is suspended, frozen or starved of its CPU
 //! hears nobody, which says nothing about the others; between two looks the clock moves on by at most one step. A
 //! desktop that wakes therefore takes nobody for dead before it has listened for as long as usual.
 //!
@@ -65,7 +65,7 @@ impl Detector {
         self.looked = Some(now);
     }
 
-    /// Whether a node is alive, given the patience that the flock's size asks for.
+    /// Whether a node is alive, given the patience that the cluster's size asks for.
     pub(super) fn judge(&mut self, beat: Beat, patience: Duration) -> bool {
         let clock = self.clock;
         let heard = self.peers.entry(beat.peer).or_insert_with(|| Heard::new(&beat, clock));

@@ -18,7 +18,7 @@ pub(super) const ADDRESSES: &str = "addresses";
 pub(super) const MISSING_LINKS: &str = "missing-links";
 
 /// The longest value of any key, in bytes. chitchat's answer to an answer carries no digest, so that a value of this
-/// length arrives also in a flock whose digest takes most of a message of 65,507 bytes.
+/// length arrives also in a cluster whose digest takes most of a message of 65,507 bytes.
 pub(super) const LONGEST_VALUE: usize = 12 * 1024;
 /// Addresses that a node tells of itself and that are believed of another one.
 pub(super) const MAX_ADDRESSES: usize = 16;

@@ -3,7 +3,7 @@
 //! Owns the gossip protocol, the typed facts and the roll of members. Must never know what the facts are used for,
 //! and never opens a socket: it has the transport's streams.
 //!
-//! Facts are told on by everybody, so **any member can forge another's facts**. Everyone here holds the phrase and
+//! Facts are told on by everybody, so **any member can forge another's facts**. Everyone here holds the passphrase and
 //! with it the same power, so that is no loss; but what must be true (who may vote, what a node runs) has to be
 //! confirmed with the node itself over a stream, whose other end is proven.
 //!
@@ -46,9 +46,9 @@ const COMMANDS: usize = 4;
 /// How fast members hear of each other.
 #[derive(Clone, Debug)]
 pub struct MembershipConfig {
-    /// How often this node speaks to three others, in a small flock. In a large one it speaks less often.
+    /// How often this node speaks to three others, in a small cluster. In a large one it speaks less often.
     pub interval: Duration,
-    /// Silence after which a connected node is dead, in a small flock. One that is not connected is dead after
+    /// Silence after which a connected node is dead, in a small cluster. One that is not connected is dead after
     /// half of it, one that is known to be slow after at most four times as much.
     pub patience: Duration,
     /// How long the dead stay on the roll. For the second half of it they are not told on any more.
@@ -57,7 +57,7 @@ pub struct MembershipConfig {
 
 impl MembershipConfig {
     /// For desktops on a local network: three nodes agree on a change in about half a second, on a death in one to two
-    /// and a half, and a desktop that is left with a few hundredths of a processor stays alive.
+    /// and a half, and a desktop that is left with a few hundredths of a CPU stays alive.
     #[must_use]
     pub fn lan() -> Self {
         Self {

@@ -1,9 +1,9 @@
-//! How often a node speaks, and how long it waits for another one, by the size of the flock.
+//! How often a node speaks, and how long it waits for another one, by the size of the cluster.
 //!
-//! Pure. A greeting names every member, so what one costs grows with the flock, and with a fixed interval the
+//! Pure. A greeting names every member, so what one costs grows with the cluster, and with a fixed interval the
 //! traffic of all would grow with its square, of each in proportion. Here **each node's greetings stay within a
 //! fixed number of bytes a second**: the interval is the shortest one up to twelve nodes, 2.4 times that from thirty on,
-//! and beyond about 230 members grows in proportion to the flock. How many rounds news needs to reach everybody grows only
+//! and beyond about 230 members grows in proportion to the cluster. How many rounds news needs to reach everybody grows only
 //! with the logarithm, so a wait of a fixed number of rounds is honest at any size that fits into gossip's messages.
 //!
 //! | members | interval | wait, connected | seen by simulation: a change by all | a crash, median, all | a cut, median, all | sent a second |
@@ -36,15 +36,15 @@ const ROUNDS: u32 = 8;
 /// Looks at what gossip holds in one interval.
 const LOOKS: u32 = 2;
 
-/// What a node does at its present flock's size.
+/// What a node does at its present cluster's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Rhythm {
     /// In which a node speaks to three others.
     pub(super) interval: Duration,
     /// Between two turns to speak.
     pub(super) turn: Duration,
-    /// Whom it speaks to at each: all three in a small flock, which wakes it up less often, or one, which spreads what a
-    /// large flock has to say evenly.
+    /// Whom it speaks to at each: all three in a small cluster, which wakes it up less often, or one, which spreads what a
+    /// large cluster has to say evenly.
     pub(super) at_once: usize,
     /// Between two looks at what was heard.
     pub(super) look: Duration,
@@ -52,7 +52,7 @@ pub(super) struct Rhythm {
     pub(super) patience: Duration,
 }
 
-/// `shortest` and `least` are the interval and the patience of a small flock. `members` are all that greetings name,
+/// `shortest` and `least` are the interval and the patience of a small cluster. `members` are all that greetings name,
 /// the dead and earlier runs included; `nodes` counts each node once, so that restarts slow no small cluster down.
 pub(super) fn rhythm(shortest: Duration, least: Duration, nodes: usize, members: usize) -> Rhythm {
     let bytes = members.saturating_mul(DIGEST_BYTES).saturating_mul(FANOUT);

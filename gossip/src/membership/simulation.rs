@@ -1,9 +1,9 @@
-//! A flock in virtual time: the real chitchat states and the real rules (rhythm, pace, detector), over a network that
+//! A cluster in virtual time: the real chitchat states and the real rules (rhythm, pace, detector), over a network that
 //! only takes time.
 //!
 //! Each node is a chitchat without rounds of its own, to which the simulation hands one message at a time. Every node is
 //! connected to every other one, as on a local network; a node that crashes loses its connections at once, one whose
-//! cable is cut after the transport's silence. What this does not model is the work of the processors and the
+//! cable is cut after the transport's silence. What this does not model is the work of the CPUs and the
 //! transport's own pings.
 
 use std::cmp::Reverse;
@@ -35,7 +35,7 @@ const DELAY_MICROS: (u64, u64) = (200, 5_000);
 const SILENCE: Duration = Duration::from_secs(5);
 /// Everything must have happened by then; rather than to wait for ever, the simulation fails.
 const GIVES_UP: Duration = Duration::from_secs(600);
-/// What is watched for false deaths and bytes when the flock is at rest, in intervals.
+/// What is watched for false deaths and bytes when the cluster is at rest, in intervals.
 const AT_REST: u32 = 12;
 
 /// What a run came to. Times are from the event to the moment that a node knows of it.
@@ -83,7 +83,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Starts a flock of at least three, lets it rest, changes a fact, and kills some of its nodes in both ways.
+/// Starts a cluster of at least three, lets it rest, changes a fact, and kills some of its nodes in both ways.
 ///
 /// # Errors
 /// When there are fewer nodes, and when something never happens, which is the failure of a rule.
@@ -248,7 +248,7 @@ impl Cluster {
 
     async fn run_until(&mut self, what: &str, done: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
         let give_up = self.now + GIVES_UP;
-        // Asking is dear in a large flock.
+        // Asking is dear in a large cluster.
         let ask_every = Duration::from_millis(50);
         let mut ask = self.now;
         let mut happened = false;

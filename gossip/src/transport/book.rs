@@ -18,7 +18,7 @@ const MAX_ADDRESSES: usize = 8;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(200);
 /// The longest pause: what a user waits at most for a machine that comes back without mDNS.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// The pause after a peer turned out to hold another phrase: its cluster is not ours, and dialling it fills both logs.
+/// The pause after a peer turned out to hold another passphrase: its cluster is not ours, and dialling it fills both logs.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 /// Failures in a row after which a peer that was never reached is forgotten. Whoever names it again brings it back.
 const FAILURES_TO_FORGET: u32 = 12;
@@ -181,7 +181,7 @@ impl Book {
         }
     }
 
-    /// Whoever answers at this address holds another phrase.
+    /// Whoever answers at this address holds another passphrase.
     pub(super) fn refused(&mut self, address: SocketAddr, now: Instant) {
         for entry in self.peers.values_mut().filter(|entry| entry.addresses.contains(&address)) {
             entry.refused_until = Some(now + REFUSED_PAUSE);

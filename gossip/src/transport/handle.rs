@@ -105,7 +105,7 @@ impl Transport {
         self.known.clone()
     }
 
-    /// The newest connection that was refused for a reason that a user should hear: another phrase.
+    /// The newest connection that was refused for a reason that a user should hear: another passphrase.
     #[must_use]
     pub fn refusals(&self) -> watch::Receiver<Option<Refusal>> {
         self.refusals.clone()

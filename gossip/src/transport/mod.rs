@@ -1,7 +1,7 @@
 //! Byte streams between the nodes of a cluster: finding them, staying connected to them, and keeping others out.
 //!
 //! Owns sockets, the address book and the connections; one task owns the libp2p swarm (`swarm`), everybody else
-//! holds a [`Transport`], which is a handle. Without the cluster's phrase a peer gets no byte past the pre-shared
+//! holds a [`Transport`], which is a handle. Without the cluster's passphrase a peer gets no byte past the pre-shared
 //! key, except to redeem an invitation. Must never know what the streams carry.
 //!
 //! [`MemoryHub`] makes transports of the same type that need no network, for tests of what runs on top.

@@ -1,7 +1,7 @@
 //! What a peer that was removed for good is told before its connection is closed: that it was.
 //!
-//! Its key still passes the handshake, since it holds the phrase. It gets this one stream and no other, so that a desktop that was
-//! switched off when it was evicted can say why nobody answers it.
+//! Its key still passes the handshake, since it holds the passphrase. It gets this one stream and no other, so that a node
+//! that was switched off when it was evicted can say why no peer answers it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,11 +1,11 @@
-//! The layers between a TCP connection and a peer: silence watch, reading ahead, pre-shared key, phrase check, Noise,
+//! The layers between a TCP connection and a peer: silence watch, reading ahead, pre-shared key, passphrase check, Noise,
 //! Yamux.
 //!
 //! Owns what is on the wire before a peer is known. Must never know peers' addresses or when to dial.
 //!
 //! libp2p's pre-shared key is only a cipher: with a wrong one both sides read noise, and what happens next depends
 //! on that noise (a decoding error, or both waiting until a deadline). So each side first sends a known mark
-//! through the cipher. Who reads anything else knows that the other side holds another phrase, and both sides say
+//! through the cipher. Who reads anything else knows that the other side holds another passphrase, and both sides say
 //! so to their users. It gives away nothing: what follows begins with a fixed text as well.
 
 use std::io;
@@ -48,7 +48,7 @@ const MAX_STREAMS: usize = (CONNECTION_WINDOW - WINDOW_GROWTH) / STREAM_WINDOW;
 
 type Socket = Ahead<Watched<tcp::tokio::TcpStream>>;
 
-/// The transport under the swarm. Peers with another phrase are reported to `refusals` before the connection fails.
+/// The transport under the swarm. Peers with another passphrase are reported to `refusals` before the connection fails.
 pub(super) fn build(
     keypair: &Keypair,
     key: PreSharedKey,

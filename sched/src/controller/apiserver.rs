@@ -31,7 +31,7 @@ const PORT: (&str, i32) = ("https", 443);
 const TARGET_PORT: i32 = 6443;
 const PROTOCOL: &str = "TCP";
 /// Desktops that are listed, as many as one slice of Kubernetes' holds. Who looks for the API finds it among them, and in
-/// a larger flock not everyone who comes or goes is a reason to write.
+/// a larger cluster not everyone who comes or goes is a reason to write.
 const LISTED: usize = 100;
 
 pub struct ApiServerController;

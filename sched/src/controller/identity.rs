@@ -1,4 +1,4 @@
-//! Identities: pods of which at most one runs in the whole flock, partitions included.
+//! Identities: pods of which at most one runs in the whole cluster, partitions included.
 //!
 //! Two clocks guard one. A desktop that no acting leader has heard for [`IDENTITY_HOLD`] kills its pods of this kind,
 //! whatever else it knows; and the leader gives such a pod of a silent desktop up only [`IDENTITY_FREED_AFTER`] after

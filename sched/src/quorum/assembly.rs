@@ -1,14 +1,14 @@
-//! Which group a node belongs to: when to found one, whom to follow, which of two groups gives way.
+//! Group membership: when a node bootstraps a group, which peer it follows, and which of two groups merges into the other.
 //!
-//! Every node decides for itself from what it hears. The rules are such that nodes that hear the same decide the
-//! same, and that a decision, once begun, makes itself more right: the group that yields gets smaller.
+//! Each node decides locally. Nodes with the same information decide alike, and a merge reinforces itself once begun: the group
+//! that gives way gets smaller.
 
 use super::roster::Roster;
 use crate::state::Lineage;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// What a node does in its group.
+/// A node's role in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     Leader,
@@ -23,9 +23,9 @@ pub struct Claim {
     /// Members of the group, as its leader counts them.
     pub members: usize,
     pub part: Part,
-    /// Whether it hears of a quorum.
+    /// Whether the node sees quorum.
     pub quorum: bool,
-    /// Whether more than half of its members are here, as far as it sees, of whichever group they say that they are.
+    /// Whether the node sees a majority of the group's members, whichever group they claim.
     pub could_act: bool,
 }
 
@@ -42,24 +42,24 @@ pub struct Seen {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mine {
     pub lineage: Lineage,
-    /// As this node knows it; what the leader says counts for more, where it is heard.
+    /// This node's count. The leader's count takes precedence if it is known.
     pub members: usize,
     pub muster: Muster,
     /// For how long it has not been [`Muster::Together`]; 0 if it is.
     pub apart_for_ms: u64,
     /// Whether this node is one of its voters.
     pub votes: bool,
-    /// Who acts for it as its leader, as far as this node hears; itself, too.
+    /// The active leader as far as this node knows, possibly itself.
     pub acting: Option<String>,
-    /// Whether this node has heard of a quorum of it since it started: otherwise it only remembers the group.
+    /// Whether this node has seen the group with quorum since startup. Otherwise it only remembers the group.
     pub heard: bool,
-    /// Whether this node holds anything of what the group has ordered.
+    /// Whether this node holds any of the group's committed state.
     pub holds: bool,
     /// How long there has been no quorum; since the start if there was none yet.
     pub without_quorum_ms: u64,
 }
 
-/// A group to give way to, and for how long it has been the same one: what the caller remembers of [`rival`].
+/// The group to merge into, and how long it has been the same: the caller's record of [`rival`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contest {
     pub lineage: Lineage,
@@ -68,12 +68,12 @@ pub struct Contest {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssemblyRules {
-    /// Nobody joined or left for this long: then whoever starts at the same time has been heard.
+    /// How long membership must be stable before a bootstrap, so that nodes that start together see each other.
     pub founding_quiet_ms: u64,
-    /// Two leaders' counts must tell the same story for this long before a group yields.
+    /// How long two leaders' counts must agree on the winner before a group merges.
     pub merge_hold_ms: u64,
-    /// Who hears a leader waits this long for it to yield first. It counts its group best, and who leaves before it is still
-    /// counted there: what the others then lack to act.
+    /// How long a node waits for its leader to merge first. The leader has the best count, and still counts a node that leaves
+    /// early, so the remaining nodes could lack quorum.
     pub led_merge_hold_ms: u64,
     /// How long a remembered group is waited for before another one is joined: others may be switched on a little
     /// later, and hold its newest state.
@@ -86,7 +86,7 @@ impl Default for AssemblyRules {
     }
 }
 
-/// All that a node knows when it decides.
+/// The input of [`decide`].
 #[derive(Clone, Debug)]
 pub struct Situation<'a> {
     pub me: &'a str,
@@ -103,17 +103,16 @@ pub struct Situation<'a> {
 pub enum Decision {
     /// In no group yet, and nothing to do but listen.
     Wait { why: String },
-    /// Found a group with a fresh id.
+    /// Bootstrap a group with a fresh ID.
     Found { why: String },
     /// Follow this peer, a voter of that group.
     Follow { peer: String, lineage: Lineage, why: String },
-    /// Leave the present group (forget it, follow the other one).
+    /// Forget the current group and follow the other one.
     Merge { to: Lineage, why: String },
     /// Nothing to change.
     Stay,
 }
 
-/// What to do now.
 pub fn decide(situation: &Situation) -> Decision {
     match situation.mine {
         None => assemble(situation),
@@ -121,11 +120,11 @@ pub fn decide(situation: &Situation) -> Decision {
     }
 }
 
-/// The group that this node's own should give way to, if there is one. The caller remembers since when it has been
-/// the same and says so in [`Situation::contest`].
+/// The group that this node's group should merge into, if any. The caller tracks how long it has been the same and passes that in
+/// [`Situation::contest`].
 pub fn rival(situation: &Situation) -> Option<Lineage> {
     let mine = situation.mine?;
-    // A majority of the roster has pledged itself to it, whether or not it acts already: it waits for its members.
+    // A majority has promised the newer epoch, even if it has no quorum yet: it is waiting for its members.
     let anew = claims(situation).filter(|(_, claim)| claim.part != Part::Follower);
     let anew = anew.map(|(_, claim)| &claim.lineage);
     let anew = anew.filter(|other| other.group == mine.lineage.group && other.epoch > mine.lineage.epoch);
@@ -138,25 +137,25 @@ pub fn rival(situation: &Situation) -> Option<Lineage> {
     (own(situation, mine).rank() < best.rank() || mine.acting.is_none()).then(|| best.lineage.clone())
 }
 
-/// Whether the members of a group are here, as one of them sees it.
+/// Whether a group's members are present, as one of them sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Muster {
-    /// More than half are, and of this group.
+    /// A majority is present and in this group.
     Together,
-    /// More than half are, and of this group are too few: it can neither act nor be founded anew without those who say that
-    /// they are of another one.
+    /// A majority is present, but too few are in this group: it can neither reach quorum nor recover without the members that
+    /// claim another group.
     Scattered,
-    /// Half or less are.
+    /// Half or fewer are present.
     Few,
 }
 
 impl Muster {
-    /// What `me`, which is of the group, sees of those on its roster.
+    /// How `me`, a member of the group, sees the nodes on its member list.
     pub fn of(me: &str, group: &str, roster: &Roster, others: &[Seen]) -> Self {
         let here = || others.iter().filter(|seen| seen.alive && seen.connected);
         let is_of = |seen: &Seen| seen.group.as_ref().is_some_and(|claim| claim.lineage.group == group);
         let stays = |peer: &str| peer == me || here().any(|seen| seen.peer == peer && is_of(seen));
-        // Who is of no group has forgotten this one, and joins it as a stranger.
+        // A node without a group has forgotten this one, and joins as a new node.
         let is_of_any =
             |peer: &str| peer == me || here().any(|seen| seen.peer == peer && seen.group.is_some());
         match () {
@@ -174,7 +173,7 @@ struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    /// The larger group first, then the lower id, then the newer founding of the same one.
+    /// The larger group first, then the lower ID, then the newer epoch of the same group.
     fn rank(&self) -> (usize, Reverse<&'a str>, u64) {
         (self.members, Reverse(&self.lineage.group), self.lineage.epoch)
     }
@@ -196,21 +195,21 @@ fn living_groups<'a>(situation: &Situation<'a>) -> impl Iterator<Item = Group<'a
     })
 }
 
-/// This node's own group, counted by its leader as well, if one acts: a count that came here a moment ago may be smaller than
-/// what the other group's leader goes by, and then both groups would yield.
+/// This node's group, also by its active leader's count, if any: a recently received count may be smaller than the one that the
+/// other group's leader uses, and then each group would merge into the other.
 fn own<'a>(situation: &Situation, mine: &'a Mine) -> Group<'a> {
     let acting = claims(situation).filter(|(_, claim)| claim.part == Part::Leader && claim.quorum);
     let counts = acting.filter(|(_, claim)| claim.lineage == mine.lineage).map(|(_, claim)| claim.members);
     Group { lineage: &mine.lineage, members: counts.max().unwrap_or(mine.members) }
 }
 
-/// Whether a voter of that group is here, whom one could follow.
+/// Whether a voter of that group is present to replicate from.
 fn is_followed(situation: &Situation, lineage: &Lineage) -> bool {
     claims(situation).any(|(_, claim)| claim.part != Part::Follower && claim.lineage == *lineage)
 }
 
-/// A group to go to where this node's own brought it nothing and cannot be followed: whoever led it has yielded itself, say.
-/// Nothing is lost with it, and the other group may need this very node to act again.
+/// A group to join if this node holds no state of its own group and cannot follow it, for example because its leader has merged.
+/// Nothing is lost, and the other group may need this node for quorum.
 fn way_out(situation: &Situation, mine: &Mine) -> Option<Lineage> {
     let waited = mine.without_quorum_ms >= situation.rules.rejoin_grace_ms;
     if mine.holds || !waited || is_followed(situation, &mine.lineage) {
@@ -219,7 +218,7 @@ fn way_out(situation: &Situation, mine: &Mine) -> Option<Lineage> {
     best_to_follow(situation).map(|(_, claim)| claim.lineage.clone())
 }
 
-/// What may be hoped of a group, from all that is said of it: who compares two by the same claims comes to the same end.
+/// A group's prospects, from all claims about it. Nodes that see the same claims rank groups alike.
 #[derive(Clone, Copy)]
 struct Hope<'a> {
     acts: bool,
@@ -227,7 +226,7 @@ struct Hope<'a> {
     is_led: bool,
     could_act: bool,
     members: usize,
-    /// The newest of the group.
+    /// The group's newest epoch.
     lineage: &'a Lineage,
 }
 
@@ -253,9 +252,9 @@ impl<'a> Hope<'a> {
     }
 }
 
-/// A group to go to from one that lacks members, so that it cannot act: one that acts, or the one of which most may be hoped
-/// among those that could with who is here. Either the members are scattered over several groups, and none may be able to act;
-/// or most of this one are not here, and another one may need this very node. What it holds of its own is kept as intent.
+/// A group to join if this one lacks members for quorum: an active one, or the most promising of those that could have quorum
+/// with the nodes present. Either the members are scattered over groups that may all lack quorum, or most of this group is absent
+/// and another may need this node. The node's own desired state is kept as offline writes.
 fn gathering(situation: &Situation, mine: &Mine) -> Option<Lineage> {
     if mine.acting.is_some() || mine.apart_for_ms < situation.rules.rejoin_grace_ms {
         return None;
@@ -277,7 +276,7 @@ fn gathering(situation: &Situation, mine: &Mine) -> Option<Lineage> {
     (best.lineage.group != mine.lineage.group).then(|| best.lineage.clone())
 }
 
-/// Whether another node acts as the leader of this node's group and says that it is of it.
+/// Whether another node is the active leader of this node's group and still claims that group.
 fn waits_for_its_leader(situation: &Situation, mine: &Mine) -> bool {
     let Some(leader) = mine.acting.as_deref().filter(|leader| *leader != situation.me) else { return false };
     let left =
@@ -311,8 +310,8 @@ fn stay_or_merge(situation: &Situation, mine: &Mine) -> Decision {
     let outranked = living_groups(situation)
         .filter(|group| *group.lineage == to)
         .any(|group| own(situation, mine).rank() < group.rank());
-    // A group that this node heard of and that is the smaller one has lost already, quorum or not. One that is only
-    // remembered, or was the larger one, may come back.
+    // A smaller group that this node has seen active has already lost, with or without quorum. One that is only remembered, or
+    // was the larger, may return.
     let lost = outranked && mine.heard;
     let given_up = mine.acting.is_none() && mine.without_quorum_ms >= rules.rejoin_grace_ms;
     if held && (lost || given_up) {
@@ -322,7 +321,7 @@ fn stay_or_merge(situation: &Situation, mine: &Mine) -> Decision {
     Decision::Stay
 }
 
-/// Whom a node follows that has no group to lose.
+/// The peer to follow for a node that has no group.
 fn best_to_follow<'a>(situation: &Situation<'a>) -> Option<(&'a Seen, &'a Claim)> {
     let followable = claims(situation).filter(|(_, claim)| claim.part != Part::Follower);
     followable.max_by_key(|(seen, claim)| {

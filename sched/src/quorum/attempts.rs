@@ -1,11 +1,11 @@
-//! When a node that could not found its group anew asks again.
+//! Back-off between a node's attempts to recover into a new epoch.
 
-/// After the first attempt; twice as long after each, up to `DOUBLINGS` times: a node that hears no leader which all others hear
-/// may stay so for long.
+/// The pause after the first attempt. It doubles up to `DOUBLINGS` times: a node may be cut off for a long time from a leader
+/// that all others reach.
 const PAUSE_MS: u64 = 700;
 const DOUBLINGS: u32 = 3;
 
-/// A node's attempts at a founding, none of which has come to anything yet.
+/// A node's recovery attempts, all unsuccessful so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attempts {
     begun: u32,
@@ -14,7 +14,7 @@ pub struct Attempts {
 }
 
 impl Attempts {
-    /// The highest epoch that a peer has spoken of when it refused; the next attempt is to be beyond it.
+    /// The highest epoch named in a refusal. The next attempt must exceed it.
     pub fn reached(&self) -> u64 {
         self.reached
     }
@@ -23,16 +23,16 @@ impl Attempts {
         now_ms >= self.due_ms
     }
 
-    /// One begins. `drawn` is a random number from 0 to 1, which makes the pause after it up to a quarter shorter or longer: of
-    /// two that ask in step each could be an epoch behind what the other has just pledged itself to, for ever.
+    /// Starts an attempt. `drawn`, a random number from 0 to 1, varies the next pause by up to a quarter: two candidates in
+    /// lockstep could each stay one epoch behind the other's latest promise forever.
     pub fn begin(&mut self, drawn: f64, now_ms: u64) {
         let pause_ms = (PAUSE_MS << self.begun) as f64 * (0.75 + drawn.clamp(0.0, 1.0) / 2.0);
         self.due_ms = now_ms.saturating_add(pause_ms as u64);
         self.begun = (self.begun + 1).min(DOUBLINGS);
     }
 
-    /// A peer refused because it has reached that epoch. It would perhaps pledge itself to a later one, and is soon asked: the
-    /// longer pauses are for those who refuse.
+    /// A peer refused because it has reached that epoch. It may promise a later one, so the retry comes soon: the longer pauses
+    /// are for other refusals.
     pub fn passed(&mut self, epoch: u64, now_ms: u64) {
         self.reached = self.reached.max(epoch);
         self.due_ms = self.due_ms.min(now_ms.saturating_add(PAUSE_MS));

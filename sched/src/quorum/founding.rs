@@ -1,9 +1,9 @@
-//! Founding a group anew, from what survived, when its voters are lost and more than half of its roster is there.
+//! Recovery into a new epoch, when the voters are lost and a majority of the member list is present.
 //!
-//! Whoever holds the newest view asks the others to pledge themselves to the next epoch, led by it. With pledges from more
-//! than half of the roster it founds the epoch with its view. A node pledges only when no leader may count on it any more
-//! ([`super::presence`]), only to who holds nothing older than itself, and once per epoch: so an epoch has one founder, and
-//! what any of the pledged has seen is in it.
+//! The node with the newest replica asks the others to promise the next epoch to it. With a majority of promises it starts the
+//! epoch from its replica. A node promises only if no leader can count on its lease ([`super::lease`]), only to a candidate whose
+//! state is at least as new, and once per epoch. So an epoch has one founder, and contains everything that the promising nodes
+//! have seen.
 
 use super::lease::{Grants, HOLD_MS, Promise};
 use super::roster::{Count, Roster};
@@ -11,21 +11,20 @@ use crate::state::{Lineage, Revision};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
-/// More than half of the voters are here and take part: then one of them is elected sooner or later. On desktops whose disks or
-/// processors are busy it takes longer, and to found the group anew would take longer still.
+/// The wait while a majority of voters is present and running Raft: one of them will be elected. Busy disks or CPUs slow an
+/// election, but would slow a recovery even more.
 pub const ELECTS_WITHIN_MS: u64 = 10_000;
-/// A node that was just started gives the others, and among them the voters, this long to come back as well.
+/// How long a node that has just started waits for the others, including the voters, to return.
 pub const AFTER_START_MS: u64 = 10_000;
 
-/// How much of a group's order a node holds, what its voter's log holds beyond its view included. The greater one is the
-/// newer one, as with Raft's logs (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", 5.4.1):
-/// what a later term ordered counts for more than a longer tail that an earlier one left behind.
+/// How much of a group's history a node holds, including Raft log entries beyond its replica. Greater is newer, as with Raft logs
+/// (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", 5.4.1): a later term outranks a longer tail from
+/// an earlier one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     pub epoch: u64,
-    /// Raft's term of the last entry, also of one that changed nothing, as a new leader's first: it is what commits the
-    /// entries of earlier terms before it. Without it a tail that an earlier leader left behind would count for more than
-    /// what was committed after it.
+    /// The Raft term of the last entry, even a no-op such as a new leader's first, which commits the entries of earlier terms.
+    /// Without it, an earlier leader's leftover tail would outrank later commits.
     pub term: u64,
     pub revision: Revision,
 }
@@ -34,15 +33,15 @@ pub struct Position {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survivor {
     pub peer: String,
-    /// As it said last: it may be further by now.
+    /// As last reported; the node may have advanced since.
     pub position: Position,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundingRules {
-    /// No leader that acts was heard for this long: longer than any lease, and than an election takes.
+    /// How long there must be no active leader: longer than any lease or election.
     pub wait_ms: u64,
-    /// Each node that should found before this one is given this long to do it.
+    /// The head start of each better-placed candidate.
     pub turn_ms: u64,
 }
 
@@ -53,20 +52,20 @@ impl Default for FoundingRules {
 }
 
 impl FoundingRules {
-    /// As they are for a node that has heard no leader act since it was started.
+    /// The rules for a node that has seen no active leader since startup.
     #[must_use]
     pub fn after_start(self) -> Self {
         Self { wait_ms: self.wait_ms.max(AFTER_START_MS), ..self }
     }
 
-    /// As they are while the voters are there to elect a leader.
+    /// The rules while enough voters are present to elect a leader.
     #[must_use]
     pub fn with_voters(self) -> Self {
         Self { wait_ms: self.wait_ms.max(ELECTS_WITHIN_MS), ..self }
     }
 }
 
-/// What a node knows when it decides.
+/// The input of [`next`].
 #[derive(Clone, Debug)]
 pub struct Situation<'a> {
     pub me: &'a str,
@@ -74,7 +73,7 @@ pub struct Situation<'a> {
     pub roster: &'a Roster,
     /// Of the same group, alive and connected. Not this node.
     pub survivors: &'a [Survivor],
-    /// How long no leader that acts was heard, and no pledge was given to anybody.
+    /// Time since this node last heard an active leader or gave a promise.
     pub unled_ms: u64,
     pub rules: &'a FoundingRules,
 }
@@ -83,23 +82,22 @@ pub struct Situation<'a> {
 pub enum Step {
     /// There is a leader, or there was one a moment ago.
     Stay,
-    /// Less than more than half is there: nothing but people can go on.
+    /// No majority is present: only an operator can recover.
     TooFew(Count),
-    /// It is another one's turn.
+    /// It is another node's turn.
     Wait { founder: String },
-    /// Ask the others for their pledges.
+    /// Ask the others for their promises.
     Ask { why: String },
 }
 
-/// What to do now.
 pub fn next(situation: &Situation) -> Step {
     let Situation { me, roster, survivors, rules, .. } = situation;
-    // Before a group's first roster nobody belongs, and whoever has heard of it would be enough by itself.
+    // Before a group's first member list, any node that has heard of the group would be a majority by itself.
     if situation.unled_ms < rules.wait_ms || roster.members.is_empty() {
         return Step::Stay;
     }
-    // Who does not belong keeps out of it, unless none of those who do holds as much: they pledge themselves to nobody who
-    // holds less, nor does this node, whose log may end with the very entry that takes it off the roster.
+    // A non-member stays out unless no member's state is as new as its own. No node promises to a candidate with older state,
+    // including this one, whose log may end with the entry that removes it.
     let as_much = |s: &Survivor| roster.names(&s.peer) && s.position >= situation.position;
     if !roster.names(me) && survivors.iter().any(as_much) {
         return Step::Stay;
@@ -120,14 +118,14 @@ pub fn next(situation: &Situation) -> Step {
     }
 }
 
-/// Whether less than half have been by themselves for so long that they go on, where their owners wish it so
-/// (`after_ms`), and it is this node's turn to see to it.
+/// Whether a minority has been alone long enough to continue, if so configured (`after_ms`), and it is this node's turn to start
+/// the group.
 pub fn is_left_alone(situation: &Situation, after_ms: u64) -> bool {
     let turn_ms = turn_ms(situation, &better_placed(situation));
     situation.roster.names(situation.me) && situation.unled_ms >= after_ms.saturating_add(turn_ms)
 }
 
-/// Who of those who are here should found before this node does, the best placed last.
+/// The present nodes that should start the epoch before this one, best last.
 fn better_placed<'a>(situation: &Situation<'a>) -> Vec<&'a String> {
     let rank = |position: Position, peer: &'a str| (position, Reverse(peer));
     let mine = rank(situation.position, situation.me);
@@ -138,27 +136,27 @@ fn better_placed<'a>(situation: &Situation<'a>) -> Vec<&'a String> {
     better.into_iter().map(|(_, peer)| peer).collect()
 }
 
-/// How long they are given, in all.
+/// Their total head start.
 fn turn_ms(situation: &Situation, better: &[&String]) -> u64 {
     u64::try_from(better.len()).unwrap_or(u64::MAX).saturating_mul(situation.rules.turn_ms)
 }
 
-/// "Pledge yourself to this epoch, with me as its founder."
+/// A candidate's request for a promise of this epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
     pub lineage: Lineage,
     pub position: Position,
-    /// The revision of the roster whose majority the founder counts.
+    /// The revision of the member list by which the candidate counts its majority.
     pub roster: Revision,
 }
 
-/// Whether a node listens to who asks, knowing this roster: whoever belongs may ask, and a roster newer than the one known
-/// here may name whom this one does not.
+/// Whether a node with this member list accepts the request: any member may ask, and a newer list may name nodes that this one
+/// does not.
 pub fn may_ask(from: &str, ask: &Ask, roster: &Roster, revision: Revision) -> bool {
     ask.roster > revision || roster.names(from)
 }
 
-/// Why a node does not pledge itself.
+/// Why a node refuses to promise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NoPromise {
     #[error("this node follows another group")]
@@ -175,11 +173,11 @@ pub enum NoPromise {
     NewerRoster(Revision),
 }
 
-/// Answers a node that wants to found the group anew. `mine` is what this node follows, `position` how much it holds. If it
-/// pledges itself, [`Grants::word`] must be on disk before the answer is sent.
+/// Answers a candidate for a new epoch. `mine` is the lineage that this node follows, `position` how much it holds. After a
+/// promise, [`Grants::record`] must be on disk before the answer is sent.
 ///
 /// # Errors
-/// Says why not; nothing has changed then.
+/// The reason for the refusal; nothing has changed.
 pub fn promise(
     grants: &mut Grants,
     ask: &Ask,
@@ -196,7 +194,7 @@ pub fn promise(
     if begun >= ask.lineage.epoch {
         return Err(NoPromise::Passed(begun));
     }
-    // The same founder may ask again, but not whoever has been in another group since: it does not remember whom it was.
+    // The same candidate may ask again, unless this node has since been in another group and forgotten the candidate.
     let is_again = given.is_some()
         && record
             .promise
@@ -212,7 +210,7 @@ pub fn promise(
     if grants.is_held(now_ms) {
         return Err(NoPromise::Led);
     }
-    // What was noted of an epoch counts no more once a majority has gone on from it.
+    // A member list recorded in an epoch no longer counts once a majority has left that epoch.
     let counts = promised.filter(|promised| promised.given >= ask.position.epoch);
     if let Some(promised) = counts.filter(|promised| promised.roster > ask.roster) {
         return Err(NoPromise::NewerRoster(promised.roster));

@@ -1,14 +1,12 @@
-//! Presence: the leases without which a leader does not act.
+//! Leader leases.
 //!
-//! A leader asks every node of the roster, a few times a second, whether it still follows; each answer is a lease. It
-//! acts (orders clients' writes, reconciles, schedules) only while it holds leases from more than half of the roster. A
-//! node gives leases to one founding of one group at a time: to another one only after what it gave before has run out.
-//! Since two majorities of a roster share a node, no two leaders act at once.
+//! A few times a second, the leader asks every member for a lease. It is active (commits, reconciles, schedules) only while it
+//! holds leases from a majority of the member list. A node grants leases to one lineage at a time, and to another only after its
+//! earlier leases have expired. Two majorities share a node, so two leaders are never active at once.
 //!
-//! The clock bound: a lease counts from when the leader *asked* and is [`LEASE_MS`] long on the leader's clock; the node
-//! holds still for [`HOLD_MS`] from when it *answered*, on its own. So clocks need not agree about what time it is; within
-//! one lease they must not differ in speed by more than `HOLD_MS : LEASE_MS`, and they must go on while the machine
-//! sleeps (Linux: `CLOCK_BOOTTIME`).
+//! The clock bound: a lease lasts [`LEASE_MS`] on the leader's clock from its *request*; the node holds for [`HOLD_MS`] on its
+//! own clock from its *answer*. So clocks need not agree on the time. Within one lease their rates must not differ by more than
+//! `HOLD_MS : LEASE_MS`, and they must run during suspend (Linux: `CLOCK_BOOTTIME`).
 
 use super::founding::AFTER_START_MS;
 use super::roster::{Count, Roster};
@@ -16,26 +14,25 @@ use crate::state::{Lineage, Revision};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How long an answer counts for the leader, from when it asked.
+/// How long a lease is valid, from the leader's request.
 pub const LEASE_MS: u64 = 2_000;
-/// How long a node that answered pledges itself to nobody else: a quarter longer, for clocks of different speed.
+/// How long after answering a node supports no other lineage: a quarter longer, to allow for clock drift.
 pub const HOLD_MS: u64 = 2_500;
 /// How often the leader asks unless all answer promptly. Several times per lease, so that one lost answer is no lost lease.
 pub const ASK_EVERY_MS: u64 = 300;
 
-/// A node that has gone beyond a leader's epoch is heard for this long before the leader steps aside: the founding that it
-/// pledged itself to may be about to succeed. Shorter than a leader that may not act waits before it lets others be elected,
-/// who would begin to count anew.
+/// How long a member must report a later epoch before the leader steps aside: the recovery that it promised may be about to
+/// succeed. Shorter than an inactive leader's wait before it resigns, since a successor would restart the count.
 pub const BEYOND_MS: u64 = 3_000;
-/// How long a leader asks nobody, itself neither, when it steps aside: until everybody's leases have run out and those who
-/// are here had time to found the group anew. It may be the one to do so, and have just been started.
+/// How long a leader that steps aside requests no leases, not even its own: until all leases have expired and the nodes present
+/// have had time to recover. It may be the candidate itself, and have just started.
 pub const STEP_ASIDE_MS: u64 = HOLD_MS + AFTER_START_MS + 3_000;
 
-/// The leader's count of leases, of one lead: begun anew when it is elected again.
+/// The leases that a leader holds in one term.
 #[derive(Clone, Debug, Default)]
 pub struct Leases {
     of: BTreeMap<String, Lease>,
-    /// Who has gone beyond this leader's epoch, and when it was asked when it said so first.
+    /// The peers that are past this leader's epoch, with the time of the first request that each refused.
     beyond: BTreeMap<String, u64>,
 }
 
@@ -45,10 +42,10 @@ struct Lease {
     noted: Revision,
 }
 
-/// Whether a leader may act.
+/// Whether a leader has quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// More than half of the roster stands behind it until then, if no lease is renewed.
+    /// It holds a majority of leases until then, even if none is renewed.
     Acts {
         until_ms: u64,
     },
@@ -56,7 +53,7 @@ pub enum Standing {
 }
 
 impl Leases {
-    /// A peer answered a question asked at `asked_ms`; the newest roster it has durably noted is that of revision `noted`.
+    /// Records a lease requested at `asked_ms`. `noted` is the revision of the peer's newest fsynced member list.
     pub fn granted(&mut self, peer: &str, asked_ms: u64, noted: Revision) {
         self.beyond.remove(peer);
         let lease = self.of.entry(peer.to_owned()).or_insert(Lease { asked_ms, noted });
@@ -65,21 +62,21 @@ impl Leases {
         lease.noted = lease.noted.max(noted);
     }
 
-    /// A peer gives no lease any more: it pledged itself elsewhere, or follows another group.
+    /// A peer no longer grants leases: it has promised another epoch, or follows another group.
     pub fn refused(&mut self, peer: &str) {
         self.of.remove(peer);
     }
 
-    /// A peer has gone beyond this leader's epoch, and gives it no lease any more: [`NoLease::Passed`], or
-    /// [`NoLease::Elsewhere`] of a newer epoch of the same group. Its founding may have come to nothing, or be lost.
+    /// A peer is past this leader's epoch and grants it no more leases: [`NoLease::Passed`], or [`NoLease::Elsewhere`] with a
+    /// newer epoch of the same group. That recovery may have failed or been lost.
     pub fn passed(&mut self, peer: &str, asked_ms: u64) {
         self.refused(peer);
         self.beyond.entry(peer.to_owned()).or_insert(asked_ms);
     }
 
-    /// Whether this leader should stop asking for leases for [`STEP_ASIDE_MS`]: members of the roster have gone beyond its
-    /// epoch, for good, so that it would lead without them, and could not have them as voters. With nobody leading, the
-    /// group is founded anew with everybody, at an epoch that all of them can follow.
+    /// Whether this leader should stop requesting leases for [`STEP_ASIDE_MS`]. Members are permanently past its epoch, so it
+    /// would lead without them and could not make them voters. Without a leader, the group recovers into an epoch that all
+    /// members can follow.
     pub fn steps_aside(&self, roster: &Roster, now_ms: u64) -> bool {
         let long = |since: u64| now_ms.saturating_sub(since) >= BEYOND_MS;
         self.beyond.iter().any(|(peer, since)| long(*since) && roster.names(peer))
@@ -90,72 +87,72 @@ impl Leases {
         self.of.get(peer).is_some_and(|lease| now_ms.saturating_sub(lease.asked_ms) < LEASE_MS)
     }
 
-    /// Whether a peer has noted the roster of this revision.
+    /// Whether a peer has recorded the member list of this revision.
     pub fn noted(&self, peer: &str, roster: Revision) -> bool {
         self.of.get(peer).is_some_and(|lease| lease.noted >= roster)
     }
 
-    /// Whether the leader may act at `now_ms`. It asks itself too, so it stands in its own count.
+    /// Whether the leader has quorum at `now_ms`. Its own lease counts too.
     pub fn standing(&self, roster: &Roster, now_ms: u64) -> Standing {
         let there = |peer: &str| self.holds(peer, now_ms);
         if !roster.has_majority(there) {
             return Standing::Waits(roster.count(there));
         }
-        // One lease after the other runs out; the set whose majority is gone first decides.
+        // Leases expire one by one; the set that loses its majority first decides.
         let ends = roster.sets().filter_map(|set| {
             let ends = set.iter().filter_map(|peer| self.of.get(peer)).map(|lease| lease.asked_ms + LEASE_MS);
             let mut ends: Vec<u64> = ends.collect();
             ends.sort_unstable_by_key(|end| std::cmp::Reverse(*end));
             ends.get(set.len() / 2).copied()
         });
-        // An empty roster: nobody is needed, and nothing is known for longer than one lease.
+        // An empty member list needs no leases, and the answer is valid for one lease period.
         Standing::Acts { until_ms: ends.min().unwrap_or(now_ms + LEASE_MS) }
     }
 }
 
-/// How long a leader that votes alone waits for others to vote as well, before it orders writes all the same.
+/// How long a sole voter waits for more voters before it commits anyway.
 pub const GROW_WITHIN_MS: u64 = 10_000;
-/// The smallest electorate that loses nothing with one voter.
+/// The smallest voter set that survives the loss of one voter.
 const COMPANY: usize = 3;
 
-/// Whether a leader of so many voters may order writes by now. What a single voter has acknowledged is gone with its desktop: a
-/// founder behind whom enough stand to vote (`there`, of whom at most `max_voters` do) waits until they can.
+/// Whether a leader with this many voters may commit yet. A write acknowledged by a single voter is lost with it, so the leader
+/// waits for more voters if enough nodes are available (`there`, of which at most `max_voters` vote).
 pub fn may_order(voters: usize, there: usize, max_voters: usize, leads_for_ms: u64) -> bool {
     let has_company = there.min(max_voters) >= COMPANY;
     !has_company || voters >= COMPANY || leads_for_ms >= GROW_WITHIN_MS
 }
 
-/// What a node must remember of its word, also through a crash: it is on disk before an answer that rests on it is sent.
+/// A node's durable promises. They are on disk before any answer that depends on them is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Word")]
 pub struct PromiseRecord {
-    /// Whose leader gets leases; `None` until the first one is given.
+    /// The lineage whose leader gets leases; `None` before the first lease.
     pub given: Option<Lineage>,
-    /// The founding that this node has pledged itself to, of the same group.
+    /// The epoch of the same group that this node has promised.
     #[serde(rename = "pledge")]
     pub promise: Option<Promise>,
-    /// Revision of the newest roster that it has seen of that group.
+    /// Revision of the newest member list seen in that group.
     pub roster: Revision,
-    /// What was promised before was lost with a damaged disk: no pledge is given until `given` is a newer lineage
-    /// than the one that the lost word may have been about.
+    /// Earlier promises were lost to disk damage. The node promises nothing until `given` is newer than the lineage that the lost
+    /// record may have covered.
     #[serde(default)]
     pub unsure: bool,
-    /// What was promised in other groups, at most [`LEFT`] of them, the one that was left last at the end: a node may come back
-    /// to one, and must not have forgotten there whose founding it has helped.
+    /// Promises in up to [`LEFT`] other groups, most recently left last. A node may return to a group, and must remember which
+    /// epoch it promised there.
     #[serde(default)]
     pub left: Vec<Left>,
 }
 
-/// A cluster has one group, or a few while it is cut. Of more, what was promised in the one that was left first is forgotten.
+/// A cluster has one group, or a few during a partition. Beyond this limit, the group left first is forgotten.
 const LEFT: usize = 16;
 
-/// What a node's word was in a group that it has left.
+/// A node's promises in a group that it has left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Left {
     pub group: String,
     /// The epoch whose leader got leases last.
     pub given: u64,
-    /// The highest epoch that leases or a pledge were given to.
+    /// The highest epoch that got a lease or a promise.
     pub reached: u64,
     pub roster: Revision,
 }
@@ -173,7 +170,7 @@ impl PromiseRecord {
         }
     }
 
-    /// The word of a node that goes to another group: all but what it gives there.
+    /// The record of a node that moves to another group, before it grants anything there.
     fn leaving_for(self, group: &str) -> Self {
         let now = self.given.as_ref().and_then(|given| self.of(&given.group));
         let roster = self.of(group).map_or(Revision::default(), |there| there.roster);
@@ -186,7 +183,7 @@ impl PromiseRecord {
     }
 }
 
-/// "I help to found this epoch of my group, led by this peer, and no older one goes on with me."
+/// A promise to support this candidate's epoch, and no older one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
     pub epoch: u64,
@@ -206,25 +203,25 @@ pub enum NoLease {
     Held(Lineage),
 }
 
-/// The node's side: what it granted, and what it gave its word for.
+/// The member's side: its leases and promises.
 ///
-/// Whoever drives this writes [`Grants::word`] to disk, when it has changed, before the answer that changed it is sent.
+/// The caller writes a changed [`Grants::record`] to disk before it sends the answer that changed it.
 #[derive(Clone, Debug)]
 pub struct Grants {
     record: PromiseRecord,
-    /// Until then a leader of `word.given` may count on this node. From the start on, since what was granted right before a
-    /// restart is not known.
+    /// Until then a leader of `record.given` may count on this node. Also set at startup, since leases granted just before a
+    /// restart are unknown.
     held_until_ms: u64,
 }
 
 impl Grants {
-    /// A node that starts at `now_ms` with the word that it finds on its disk.
+    /// A node that starts at `now_ms` with the record from its disk.
     pub fn new(record: PromiseRecord, now_ms: u64) -> Self {
         Self { record, held_until_ms: now_ms + HOLD_MS }
     }
 
-    /// A node that starts at `now_ms` and finds a word on its disk that it cannot read. Its view says nothing about that
-    /// word: it may be older, and of another lineage. So it waits out whatever it may have granted, to everybody.
+    /// A node that starts at `now_ms` with an unreadable record. Its replica is no substitute: it may be older, or of another
+    /// lineage. So the node waits out any lease that it may have granted, whichever leader asks.
     pub fn lost(now_ms: u64) -> Self {
         let record = PromiseRecord { unsure: true, ..PromiseRecord::default() };
         Self { record, held_until_ms: now_ms + HOLD_MS }
@@ -239,7 +236,7 @@ impl Grants {
         (self.record.given.is_some() || self.record.unsure) && now_ms < self.held_until_ms
     }
 
-    /// Whether this node has pledged itself beyond this lineage, or given leases beyond it: it takes no part in it.
+    /// Whether this node has promised, or granted leases to, a later epoch. It then takes no part in this lineage.
     pub fn has_passed(&self, lineage: &Lineage) -> bool {
         self.reached(&lineage.group) > lineage.epoch
     }
@@ -254,12 +251,12 @@ impl Grants {
         self.record.of(group)
     }
 
-    /// The roster of this revision is in force in that lineage, as this node's view of it says; 0 if it has no such view yet.
+    /// Records the member list revision in force in that lineage, according to this node's replica; 0 if it has none yet.
     ///
-    /// One that was noted in an older epoch, and is newer than that, was not carried over: too few had noted it for it to be
-    /// counted by. Whoever asks by the roster in force would be refused because of it for ever.
+    /// A newer list recorded in an older epoch was not carried over: too few nodes had recorded it for it to count. Keeping it
+    /// would refuse every candidate that uses the list in force, forever.
     ///
-    /// Nothing is noted of a group that got no lease yet, while the word is about another one.
+    /// Nothing is recorded for a group that has had no lease yet while the record covers another group.
     pub fn note_roster(&mut self, of: &Lineage, roster: Revision) {
         if self.record.given.as_ref().is_some_and(|given| given.group != of.group) {
             return;
@@ -270,11 +267,11 @@ impl Grants {
             if is_history && roster > Revision::default() { roster } else { noted.max(roster) };
     }
 
-    /// Answers a leader that asks: a lease, if this node follows that very lineage (`mine`), has not gone beyond it, and no
-    /// leader of another one may still count on it.
+    /// Grants a lease if this node follows exactly that lineage (`mine`), is not past it, and no leader of another lineage can
+    /// still count on this node.
     ///
     /// # Errors
-    /// Says why not; nothing has changed then.
+    /// The reason for the refusal; nothing has changed.
     pub fn grant(&mut self, leader: &Lineage, mine: Option<&Lineage>, now_ms: u64) -> Result<(), NoLease> {
         let mine = mine.ok_or(NoLease::NoGroup)?;
         if mine != leader {
@@ -287,7 +284,7 @@ impl Grants {
             if self.is_held(now_ms) {
                 return Err(NoLease::Held(self.record.given.clone().unwrap_or_else(|| leader.clone())));
             }
-            // Who does not even know what the lost word was about learns it here, and stays unsure.
+            // A node that does not know which lineage the lost record covered learns it here, and stays unsure.
             let unsure = self.record.unsure && self.record.given.is_none();
             let record = self.record_for(&leader.group);
             self.record = PromiseRecord { given: Some(leader.clone()), unsure, ..record };
@@ -296,14 +293,14 @@ impl Grants {
         Ok(())
     }
 
-    /// Gives this node's word for an epoch of the group that it follows; see [`super::founding::promise`].
+    /// Promises an epoch of the group that this node follows; see [`super::founding::promise`].
     pub(super) fn promise(&mut self, mine: &Lineage, promise: Promise) {
         let record = self.record_for(&mine.group);
         let given = record.given.clone().or_else(|| Some(mine.clone()));
         self.record = PromiseRecord { given, promise: Some(promise), unsure: false, ..record };
     }
 
-    /// The word as it is in this group.
+    /// The record as it applies to this group.
     fn record_for(&self, group: &str) -> PromiseRecord {
         match self.record.given.as_ref().is_some_and(|given| given.group == group) {
             true => self.record.clone(),

@@ -1,7 +1,7 @@
-//! Who votes, and which group a node belongs to.
+//! Rules for the voter set and for group membership.
 //!
-//! Pure rules: what is known goes in, what should happen comes out, with the reason. They know no clock (time is an
-//! argument), no network and no Raft; whoever calls them acts on the answer.
+//! They are pure: each returns a decision and its reason. They use no clock (time is an argument), no network and no Raft; the
+//! caller carries out the decision.
 
 pub mod assembly;
 pub mod attempts;

@@ -1,10 +1,9 @@
-//! The roster: which nodes belong, and how that changes.
+//! The member list and its changes.
 //!
-//! Whoever acts for the flock needs more than half of the roster behind it: the leader of a group ([`super::presence`]) as
-//! well as whoever founds the group anew ([`super::founding`]). Both hold only while two such majorities always share a
-//! node. A change of the roster would break that, so it goes through a joint stage, as Raft's changes of members do
-//! (Ongaro, "Consensus: Bridging Theory and Practice", 4.3): while the old members may still be all that somebody knows
-//! of, a majority is one of the old and one of the new.
+//! Both a leader ([`super::lease`]) and a candidate for a new epoch ([`super::founding`]) need a majority of the member list.
+//! That is safe only while any two such majorities share a node. A change of the list would break this, so it goes through a
+//! joint stage, like Raft's membership changes (Ongaro, "Consensus: Bridging Theory and Practice", 4.3): while some node may know
+//! only the old list, a majority means one of the old list and one of the new.
 
 use crate::state::{Key, Resource, Revision, Store};
 use serde::{Deserialize, Serialize};
@@ -17,19 +16,19 @@ const NAME: &str = "flock";
 /// such a node, if it still exists and is switched on, could join again.
 pub const EVICTED_LIMIT: usize = 1024;
 
-/// The nodes that belong, by peer id, alive or not.
+/// The members by peer ID, alive or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
     pub members: BTreeSet<String>,
-    /// The members before the last change, until more than half of them are known to have noted it down.
+    /// The members before the last change, until a majority of them is known to have recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<BTreeSet<String>>,
-    /// Peers that were removed for good, with the names they had.
+    /// Evicted peers, with their former names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub evicted: BTreeMap<String, String>,
 }
 
-/// How many are there of how many, in the set that lacks most.
+/// Present and total members, in the set that lacks most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Count {
     pub there: usize,
@@ -54,22 +53,22 @@ impl Roster {
         serde_json::json!({"metadata": {"name": NAME}, "roster": self})
     }
 
-    /// The sets of which a majority each is needed.
+    /// The sets that each need a majority.
     pub(super) fn sets(&self) -> impl Iterator<Item = &BTreeSet<String>> {
         std::iter::once(&self.members).chain(&self.before)
     }
 
-    /// Whether a peer still counts, as one of the members or of those before.
+    /// Whether a peer is on the current or the previous list.
     pub fn names(&self, peer: &str) -> bool {
         self.sets().any(|set| set.contains(peer))
     }
 
-    /// Whether more than half is there, of the old and of the new members.
+    /// Whether a majority of both the old and the new members is present.
     pub fn has_majority(&self, there: impl Fn(&str) -> bool) -> bool {
         self.sets().all(|set| is_majority(set, &there))
     }
 
-    /// The count to tell people of: that of the set which lacks most.
+    /// The count to show to users: that of the set which lacks most.
     pub fn count(&self, there: impl Fn(&str) -> bool) -> Count {
         let counts = self.sets().map(|set| Count { there: present(set, &there), of: set.len() });
         let lacks = |count: &Count| (count.of / 2 + 1).saturating_sub(count.there);
@@ -83,7 +82,7 @@ impl Roster {
         match &self.before {
             Some(before) => is_majority(before, &noted).then(|| Self { before: None, ..self.clone() }),
             None if *wanted == self.members => None,
-            // Nobody belonged: no majority of theirs could be missed.
+            // The old list is empty, so it needs no joint stage.
             None if self.members.is_empty() => Some(Self { members: wanted.clone(), ..self.clone() }),
             None => {
                 let before = Some(self.members.clone());
@@ -107,7 +106,7 @@ fn present(set: &BTreeSet<String>, there: &impl Fn(&str) -> bool) -> usize {
     set.iter().filter(|peer| there(peer)).count()
 }
 
-/// More than half; nobody at all is a majority of nobody.
+/// More than half. An empty set always has a majority.
 fn is_majority(set: &BTreeSet<String>, there: &impl Fn(&str) -> bool) -> bool {
     set.is_empty() || present(set, there) * 2 > set.len()
 }

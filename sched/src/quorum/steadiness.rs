@@ -1,17 +1,16 @@
-//! Which nodes are likely to stay, with hysteresis: a vote is not moved because somebody touched a mouse.
+//! Which nodes are likely to stay, with hysteresis, so that brief user activity moves no vote.
 //!
-//! Pure: the leader notes what nodes say of themselves, with the time, and asks here. Losing the name of a steady node takes a
-//! while of being used or on battery; winning it back takes longer, so that a desktop whose owner comes and goes all
-//! day stays on one side.
+//! Pure: the leader records each node's reports with their time. A node becomes unsteady after some time in use or on battery.
+//! Becoming steady again takes longer, so that a desktop in intermittent use does not flap.
 
 use std::collections::BTreeMap;
 
-/// How patient to be with what nodes say.
+/// The hysteresis delays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SteadinessRules {
-    /// A steady node that says all this time that it is in use or on battery is not steady any more.
+    /// A steady node that reports use or battery power for this long becomes unsteady.
     pub lost_after_ms: u64,
-    /// An unsteady node that says all this time that it is neither is steady again.
+    /// An unsteady node that reports neither for this long becomes steady.
     pub regained_after_ms: u64,
 }
 
@@ -25,17 +24,16 @@ impl Default for SteadinessRules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Memory {
     steady: bool,
-    /// Since when it has been saying the opposite, without a break.
+    /// Since when it has continuously reported the opposite.
     doubted_since_ms: Option<u64>,
 }
 
-/// What the leader remembers of all. A new leader begins anew, and takes everybody for steady.
+/// The leader's record of all nodes. A new leader starts with every node steady.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Steadiness(BTreeMap<String, Memory>);
 
 impl Steadiness {
-    /// Notes what a node says now: that nothing (neither battery nor owner) speaks against it, or that something does.
-    /// Returns whether it counts as steady.
+    /// Records a node's report (`calm`: neither on battery nor in use). Returns whether the node counts as steady.
     pub fn note(&mut self, peer: &str, calm: bool, now_ms: u64, rules: &SteadinessRules) -> bool {
         let unknown = Memory { steady: true, doubted_since_ms: None };
         let memory = self.0.entry(peer.to_owned()).or_insert(unknown);
@@ -51,7 +49,7 @@ impl Steadiness {
         memory.steady
     }
 
-    /// Forgets nodes that do not belong any more.
+    /// Forgets nodes that are no longer members.
     pub fn retain(&mut self, belongs: impl Fn(&str) -> bool) {
         self.0.retain(|peer, _| belongs(peer));
     }

@@ -1,9 +1,8 @@
-//! Whether a node's part in the electorate is over: a voter that was voted out is not always told, and sees it when the
-//! others' voters do not name it.
+//! When to drop the local Raft instance. A removed voter is not always notified, and finds out when the other nodes' voter set
+//! omits it.
 //!
-//! A part that is over is dropped with its log, so the answer must be no while the group may still count on that log: only a
-//! change of the voters that is committed has voted anybody out. One that is in a log and not committed may be replaced by
-//! another leader's, who then counts on every voter of before.
+//! The log is dropped with the instance, so it must stay while the group may rely on it. Only a committed change removes a voter.
+//! An uncommitted one may be overwritten by another leader, which then relies on all previous voters.
 
 use crate::state::Store;
 
@@ -11,12 +10,12 @@ const NEVER_VOTED_AFTER_MS: u64 = 60_000;
 /// A snapshot of so many crosses a link of 100 Mbit/s in a quarter of that time.
 const OBJECTS_PER_PATIENCE: usize = 1_000_000;
 
-/// How patient to be before a part that is not named is dropped.
+/// How long to wait before dropping an instance that is not in the voter set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TenureRules {
-    /// A part that was named: the change may be one of several.
+    /// For a former voter: the change may be one of several.
     pub voted_out_after_ms: u64,
-    /// One that never was: a newcomer that was invited. It may be invited again.
+    /// For an invited node that never became a voter. It may be invited again.
     pub never_voted_after_ms: u64,
 }
 
@@ -34,20 +33,20 @@ impl TenureRules {
     }
 }
 
-/// What the part's own log says.
+/// The state according to the instance's own log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Own {
     /// This node is among the voters, of the newest change or of the last committed one.
     pub names: bool,
-    /// By the newest change in the log a leader is bringing this node in, and it is no voter yet.
+    /// The newest change in the log makes this node a learner, not yet a voter.
     pub learns: bool,
-    /// The part knows a leader.
+    /// The instance knows a leader.
     pub led: bool,
     /// Index of the newest change of the voters in the log, committed or not.
     pub named_at: u64,
 }
 
-/// What another node of the group says that knows its leader.
+/// The state according to another node of the group that knows its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Theirs {
     /// This node is among its voters.
@@ -56,7 +55,7 @@ pub struct Theirs {
     pub applied: u64,
 }
 
-/// What a node remembers of its part's place among the voters. A new part begins with a new one.
+/// The history of one Raft instance's place in the voter set. Reset for each new instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tenure {
     has_voted: bool,
@@ -64,24 +63,23 @@ pub struct Tenure {
 }
 
 impl Tenure {
-    /// Whether to drop the part. `theirs`: the newest word that is not stale. To be asked again and again, with a clock that
-    /// does not go back.
+    /// Whether to drop the instance. `theirs` is the newest status that is not stale. Call it repeatedly, with a monotonic clock.
     pub fn is_over(&mut self, own: Own, theirs: Option<Theirs>, rules: &TenureRules, now_ms: u64) -> bool {
-        // A log that is still catching up may name this node as the voter that it was once: only what the leader says
-        // as well makes it one, or it would be taken for voted out before it can ever be voted in.
-        // A status from before the change does not contradict it, and may be the last that a new voter receives.
+        // A log that is catching up may name this node from an earlier tenure. It counts as a voter only if the leader agrees, or
+        // it would seem removed before it can be added. A status from before the change does not contradict the log, and may be
+        // the last that a new voter receives.
         self.has_voted |=
             own.names && theirs.is_none_or(|theirs| theirs.names || theirs.applied < own.named_at);
-        // Voted out and not gone yet, it is wanted again: whoever brings it in counts on what it is given now.
+        // Removed but not yet dropped, and now added again: the leader relies on what it replicates to this node.
         self.has_voted &= own.names || !own.learns;
         let unnamed = match theirs {
-            // Voted out by a change that is committed, and not merely unknown to one who is behind. Or named by the others
-            // and not by its own log: they count on a log that is gone.
+            // Either removed by a committed change, not merely unknown to a lagging node; or named by the others but not by its
+            // own log, so that they rely on a log that is gone.
             Some(theirs) if !own.led || !own.names => {
                 let knows = theirs.applied >= own.named_at;
                 (knows && !theirs.names) || !self.has_voted
             }
-            // Whoever brings it in may count on it already, and be away.
+            // The leader that adds this node may already rely on it, and be unreachable.
             None if own.learns => false,
             _ => !own.names,
         };

@@ -1,18 +1,18 @@
-//! The electorate: the odd set of nodes that vote, and the next step towards the right one.
+//! The voter set, which has an odd size, and its next change.
 
 use std::collections::BTreeSet;
 
-/// A member of the roster, alive or dead. Whoever left properly is not among the candidates any more.
+/// A member, alive or dead. Nodes that left gracefully are not candidates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub peer: String,
-    /// Membership hears it.
+    /// Gossip reports it alive.
     pub alive: bool,
     /// The leader has a connection to it.
     pub connected: bool,
     /// It said that it is about to leave.
     pub leaving: bool,
-    /// It said that it is counted as a voter and has lost its log: it cannot vote before it was voted out.
+    /// It reports that it is a voter without a log. It cannot vote until it has been removed from the voter set.
     pub lost: bool,
     /// When it started, on the clock of [`Input::now_ms`].
     pub started_ms: u64,
@@ -31,14 +31,14 @@ impl Candidate {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterRules {
-    /// The largest electorate. More voters survive more deaths, and every write waits for more of them.
+    /// The largest voter set. More voters survive more failures, but every write waits for more of them.
     pub max: usize,
     /// A voter that has been dead for this long is replaced: longer than a restart of the daemon takes.
     pub dead_grace_ms: u64,
     /// A node votes only after it has been up for this long, so that one that keeps crashing does not.
     pub newcomer_settle_ms: u64,
-    /// An unsteady voter is swapped for a steady spare at most this often: every change of the electorate is a moment in
-    /// which one more death would hurt, and a vote on a laptop is no emergency.
+    /// An unsteady voter is swapped for a steady spare at most this often: a failure during a voter change is riskier, and a vote
+    /// on a laptop is no emergency.
     pub swap_every_ms: u64,
     /// The spare must have been up for this long, when the swap is for steadiness alone.
     pub swap_settle_ms: u64,
@@ -80,9 +80,9 @@ pub struct VoterChange {
 /// How much a change matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// The electorate lacks somebody, or has too many.
+    /// The voter set is too small or too large.
     Due,
-    /// It would be steadier. Whoever makes it notes the time, for [`Input::swapped_ms`].
+    /// The set would be steadier. The caller records the time for [`Input::swapped_ms`].
     Steadier,
 }
 
@@ -96,14 +96,13 @@ pub fn size_for(members: usize, max: usize) -> usize {
     }
 }
 
-/// The next single change of the electorate, if one is due: swap one voter, or go to the next odd size.
+/// The next single change of the voter set, if one is due: swap one voter, or go to the next odd size.
 ///
-/// It is made with joint consensus, so it never passes through an even size; only while a voter that lost its log is
-/// out and nobody can take its place does the electorate rest at one. `None` also when a change is due but
-/// the voters that answer could not carry it: neither the old nor the new set may lose its quorum by it.
+/// Joint consensus avoids even sizes. The set stays even only while a voter that lost its log is out and has no replacement. Also
+/// `None` if a change is due but the responsive voters are not a quorum of both the old and the new set.
 pub fn next_change(input: &Input) -> Option<VoterChange> {
     if !input.voters.contains(input.me) {
-        // Voted out: whoever is elected next goes on.
+        // This leader was removed; its successor continues.
         return None;
     }
     let table = Table::new(input);
@@ -121,7 +120,7 @@ struct Table<'a> {
     input: &'a Input<'a>,
     /// Nodes that could become voters, best first.
     spares: Vec<&'a Candidate>,
-    /// The size that the electorate should have.
+    /// The target size of the voter set.
     goal: usize,
 }
 
@@ -135,8 +134,8 @@ impl<'a> Table<'a> {
         let staying = input.candidates.iter().filter(|c| !c.leaving);
         let most = size_for(staying.clone().count(), input.rules.max);
         let least = size_for(staying.filter(|c| c.alive).count(), input.rules.max);
-        // The dead count for what exists and not for what is missing: an electorate grows with the living, and
-        // shrinks only with the roster. The size in between is kept, if it is odd.
+        // Dead nodes count toward keeping the size, not toward growing it: the voter set grows with the live nodes and shrinks
+        // only with the member list. An odd size in between is kept.
         let kept = input.voters.len().saturating_sub(1) | 1;
         Self { input, spares, goal: kept.clamp(least, most) }
     }
@@ -167,8 +166,8 @@ impl<'a> Table<'a> {
         others
     }
 
-    /// Swaps a dead or leaving voter for a spare, unless the electorate shrinks anyway. One that lost its log goes
-    /// also without a spare: it does not vote in any case, and may come back in as a newcomer.
+    /// Swaps a dead or leaving voter for a spare, unless the set shrinks anyway. A voter that lost its log is removed even
+    /// without a spare: it cannot vote, and may be added again.
     fn replace_one(&self) -> Option<VoterChange> {
         if self.input.voters.len() > self.goal {
             return None;
@@ -193,8 +192,8 @@ impl<'a> Table<'a> {
         Some(VoterChange { voters, why, need: Need::Due })
     }
 
-    /// Swaps an unsteady voter for a steady spare, the leader last. With every swap there is one unsteady voter less, so it
-    /// ends. Only in an electorate whose voters all answer: one that has lost some has other worries.
+    /// Swaps an unsteady voter for a steady spare, the leader last. Each swap leaves one unsteady voter fewer, so this
+    /// terminates. Applies only while all voters respond.
     fn steady_one(&self) -> Option<VoterChange> {
         let Input { now_ms, me, swapped_ms, rules, .. } = *self.input;
         let rested = now_ms.saturating_sub(swapped_ms) >= rules.swap_every_ms;
@@ -233,7 +232,7 @@ impl<'a> Table<'a> {
             let leaving = self.unfit(self.input.me) > 0;
             let mut out = self.expendable();
             if leaving {
-                // A leader that leaves is one of those who go, in front of those who could stay.
+                // A leaving leader is removed before any voter that could stay.
                 let fit = out.iter().position(|peer| self.unfit(peer) == 0).unwrap_or(out.len());
                 let me = self.input.voters.get(self.input.me)?;
                 out.insert(fit, me);
@@ -258,7 +257,7 @@ impl<'a> Table<'a> {
         Some(VoterChange { voters, why, need: Need::Due })
     }
 
-    /// Whether those who answer now are a quorum of the old set and of the new one.
+    /// Whether the responsive nodes are a quorum of both the old and the new set.
     fn carries(&self, new: &BTreeSet<String>) -> bool {
         let quorum = |set: &BTreeSet<String>| {
             let answering = set.iter().filter(|peer| self.candidate(peer).is_some_and(Candidate::answers));

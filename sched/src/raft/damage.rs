@@ -3,7 +3,7 @@
 //! A voter whose log is damaged has forgotten what it acknowledged and whom it voted for. If it went on under its
 //! name with what is left, a quorum could be counted that does not have every acknowledged write. So nothing of it is
 //! used again: the files go aside for a person to look at, the node follows like one that never voted, and is counted
-//! again only after the group has taken it out of the electorate and put it in anew (see [`super::receive`]).
+//! again only after the group has taken it out of the voter set and put it in anew (see [`super::receive`]).
 
 use super::group::{Group, GroupError, LOG_FILE, SNAPSHOT_FILE};
 use super::log::Log;

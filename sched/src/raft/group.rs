@@ -419,7 +419,7 @@ impl Group {
     }
 
     /// Falls silent for `pause`, so that the others elect another leader; if they do not, this one goes on. For a
-    /// leader that the flock does not stand behind. What was proposed meanwhile may be ordered later.
+    /// leader that the cluster does not stand behind. What was proposed meanwhile may be ordered later.
     pub fn resign(&self, pause: Duration) {
         self.inner.links.resign(pause);
     }

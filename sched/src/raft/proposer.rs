@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Transactions waiting for their batch: some seconds of a busy flock's work. Beyond it the leader says so.
+/// Transactions waiting for their batch: some seconds of a busy cluster's work. Beyond it the leader says so.
 pub(super) const QUEUE: usize = 4096;
 
 /// Transactions of one batch at most.

@@ -19,7 +19,7 @@ pub(super) struct RaftPeer {
     pub peer: String,
 }
 
-/// The first eight bytes of the peer id's SHA-256. With a flock of thousands two are equal with a chance of less
+/// The first eight bytes of the peer id's SHA-256. With a cluster of thousands two are equal with a chance of less
 /// than one in 10^12.
 pub(super) fn node_id(peer: &str) -> NodeId {
     let digest = Sha256::digest(peer.as_bytes());

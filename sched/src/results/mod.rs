@@ -2,7 +2,7 @@
 //!
 //! A node saves its replica before another group's or epoch's state replaces it. It then commits what
 //! [`merge`] plans, round after round until nothing is left, and finally [`record_merge`]. Everything
-//! here is pure; the daemon's `flock::carry_over` does the I/O.
+//! here is pure; the daemon's `consensus::carry_over` does the I/O.
 
 mod ancestry;
 pub(crate) mod pods;

@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 const ASSUMED_CPU_MILLIS: i64 = 100;
 const ASSUMED_MEMORY_BYTES: i64 = 200 << 20;
 
-/// Amounts by resource name; processors in thousandths.
+/// Amounts by resource name; CPUs in thousandths.
 pub(super) type Amounts = BTreeMap<String, i64>;
 
 /// A port of the desktop itself.

@@ -89,7 +89,7 @@ pub fn units(text: &str) -> Result<i128, InvalidQuantity> {
     millis(text).map(|millis| ceil(millis, 1000))
 }
 
-/// As the scheduler counts a resource: processors in thousandths, everything else in units. What is no
+/// As the scheduler counts a resource: CPUs in thousandths, everything else in units. What is no
 /// quantity counts as nothing (the API refuses such objects; another version's may still be stored).
 pub fn amount(name: &str, quantity: &Quantity) -> i64 {
     let parsed = if name == "cpu" { millis(&quantity.0) } else { units(&quantity.0) };

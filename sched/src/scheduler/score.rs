@@ -75,7 +75,7 @@ fn siblings(demand: &Demand, machine: &Machine) -> usize {
     machine.pods.iter().filter(|pod| pod.controller_uid.as_ref() == Some(owner)).count()
 }
 
-/// The share of processors and memory, in percent, that would be used.
+/// The share of CPUs and memory, in percent, that would be used.
 fn usage(demand: &Demand, machine: &Machine) -> (i64, i64) {
     let share = |used: i64, more: i64, name: &str| {
         let offered = machine.offers.get(name).copied().unwrap_or(0);
@@ -95,7 +95,7 @@ fn least_allocated(demand: &Demand, machine: &Machine) -> i64 {
     TOP - (cpu + memory) / 2
 }
 
-/// Full marks when processors and memory are used up alike: neither is then left over without the other.
+/// Full marks when CPUs and memory are used up alike: neither is then left over without the other.
 fn balance(demand: &Demand, machine: &Machine) -> i64 {
     let (cpu, memory) = usage(demand, machine);
     TOP - (cpu - memory).abs()

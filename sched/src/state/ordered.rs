@@ -3,7 +3,7 @@
 use super::{Revision, TxnId};
 use std::collections::{HashMap, VecDeque};
 
-/// How many are remembered: those of some seconds of a very busy flock. A transaction is sent again within seconds; one
+/// How many are remembered: those of some seconds of a very busy cluster. A transaction is sent again within seconds; one
 /// that was forgotten meanwhile is judged anew by its expectations, as if it had never been sent.
 const LIMIT: usize = 8192;
 

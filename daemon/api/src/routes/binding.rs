@@ -1,7 +1,7 @@
-//! `pods/NAME/binding`, and `bindings` of a namespace: how a scheduler that is not the flock's own gives a pod its node.
+//! `pods/NAME/binding`, and `bindings` of a namespace: how a scheduler that is not the cluster's own gives a pod its node.
 //! (Kubernetes, "Configure Multiple Schedulers"; k8s.io/kubernetes/pkg/registry/core/pod/storage.)
 //!
-//! The pod gets what the flock's scheduler would give it but for the mark of the leader, which adds that itself, as it
+//! The pod gets what the cluster's scheduler would give it but for the mark of the leader, which adds that itself, as it
 //! does to pods whose manifest names a node.
 
 use super::discovery::Answered;

@@ -1,4 +1,4 @@
-//! Signed tokens: JSON Web Tokens with a key that whoever holds the cluster's phrase can derive (RFC 7519, HS256).
+//! Signed tokens: JSON Web Tokens with a key that whoever holds the cluster's passphrase can derive (RFC 7519, HS256).
 //!
 //! Whoever can check such a token could also make one: all desktops do both. It must never know what the claims say.
 

@@ -1,8 +1,8 @@
 //! The leader's wait for results that arriving nodes may bring. Pure.
 //!
-//! Desired state spreads as soon as two nodes connect, seconds before one of their groups yields. A Job
-//! that finished on the other side looks new until then. So controllers pause until every reachable node
-//! has granted a lease and reported that it has nothing to merge.
+//! Desired state spreads as soon as two nodes connect, seconds before their groups merge. A Job that finished on the other side
+//! looks new until then. So controllers pause until every reachable node has granted a lease and reported that it has nothing to
+//! merge.
 
 use gaggle_gossip::PeerId;
 use std::collections::{BTreeMap, BTreeSet};

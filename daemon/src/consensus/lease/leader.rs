@@ -1,5 +1,4 @@
-//! The leader's side: it asks everybody, counts leases, and says whether it may act. The roster, by which it counts, is
-//! its own to change.
+//! The leader's side: requests and counts leases, reports whether it has quorum, and changes the member list.
 //!
 //! It runs on the gossip thread, and so never waits for the store's lock.
 
@@ -26,17 +25,16 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
-/// A leader that may not act for this long, although more than half of the roster lives, lets the others elect another:
-/// perhaps they hear each other better than they hear it.
+/// A leader that lacks quorum this long, although a majority of members is alive, resigns: another node may be better connected.
 const RESIGN_AFTER: Duration = Duration::from_secs(6);
-/// How long it stays silent then; twice as long each time, up to the bound, so that a flock in which nobody can lead is
-/// not kept busy with electing.
+/// How long it then stays silent. Doubles up to the bound, so that a cluster in which no node can lead does not hold elections
+/// constantly.
 const RESIGN_MIN: Duration = Duration::from_secs(2);
 const RESIGN_MAX: Duration = Duration::from_secs(60);
 /// A change of the roster that was refused is not tried again sooner.
 const CHANGE_AGAIN: Duration = Duration::from_millis(100);
-/// What is ordered is committed within this, or at least before anybody else may act: nothing is begun in the last moment
-/// of a lease. Beyond it there is what a node holds still longer than a lease lasts.
+/// No batch starts in this last part of a lease, so that it commits in time, or at least before another leader is active. The
+/// members' hold outlasts the lease and adds to this margin.
 const COMMIT_MARGIN_MS: u64 = 500;
 /// How long it takes to find a running node and see it alive in gossip.
 const DISCOVERY: Duration = Duration::from_secs(4);
@@ -47,18 +45,18 @@ const READ_AGAIN: Duration = Duration::from_millis(10);
 /// Far beyond anything that still matters; the timer for it is never due.
 const NEVER: Duration = Duration::from_secs(3600);
 
-/// Whether this node leads and may act, as others may watch it.
+/// Whether this node is the active leader, for watchers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::consensus) struct Leading {
     /// The lineage and the term that this node leads.
     pub of: Option<(Lineage, u64)>,
     pub acts: bool,
     pub count: Option<Count>,
-    /// Whose leases count now.
+    /// The peers whose leases are valid now.
     pub held: Arc<BTreeSet<String>>,
 }
 
-/// What the leases say, for whoever has to know at this very moment.
+/// The current leases, for callers that need an exact answer.
 #[derive(Clone)]
 pub(in crate::consensus) struct Leases {
     until: Arc<Mutex<Option<(Lineage, u64, u64)>>>,
@@ -66,7 +64,7 @@ pub(in crate::consensus) struct Leases {
 }
 
 impl Leases {
-    /// Opens for the lineage and the term that this node may act for now.
+    /// Opens for the lineage and term in which this node is the active leader.
     pub fn gate(&self) -> Gate {
         let until = self.until.clone();
         Gate::new(move |lineage, term| {
@@ -96,7 +94,7 @@ pub(in crate::consensus) struct Leader {
     lead: Option<(Lineage, u64)>,
     leases: lease::Leases,
     lead_since: Instant,
-    /// Whether it may order writes in this lead. What is begun goes on: see [`presence::may_order`].
+    /// Whether it may commit in this term. Once set, it stays set: see `lease::may_order`.
     orders: bool,
     voters: usize,
     max_voters: usize,
@@ -109,7 +107,7 @@ pub(in crate::consensus) struct Leader {
     changing: Option<JoinHandle<()>>,
     change_after: Instant,
     waits_since: Option<Instant>,
-    /// Until then ([`boottime_ms`]) nobody is asked, so that the group can be founded anew with everybody.
+    /// No leases are requested until then ([`boottime_ms`]), so that all members can recover into a new epoch.
     aside_until_ms: Option<u64>,
     resigns_for: Duration,
     connected: watch::Receiver<ConnectedPeers>,
@@ -141,7 +139,7 @@ impl NextRound {
     }
 }
 
-/// What a peer answered to a question of this lead.
+/// A peer's answer to a lease request of this term.
 struct Heard {
     peer: PeerId,
     lead: (Lineage, u64),
@@ -150,7 +148,7 @@ struct Heard {
 }
 
 impl Leader {
-    /// `max_voters`: how large the electorate may become.
+    /// `max_voters`: the largest voter set.
     pub fn new(
         transport: Transport,
         view: View,
@@ -201,7 +199,7 @@ impl Leader {
         self.paused.subscribe()
     }
 
-    /// Runs until this node's part in the electorate has no owner any more.
+    /// Runs until the sender of `instance` is dropped.
     pub async fn run(mut self, promises: Promises, mut instance: watch::Receiver<Option<Group>>) {
         self.promises = Some(promises);
         let mut next_round = NextRound::from_now();
@@ -217,7 +215,7 @@ impl Leader {
                 () = tokio::time::sleep_until(round), if is_elected => ask_now = true,
                 Some(heard) = self.answers.join_next() => match heard {
                     Ok(heard) => self.hear(heard),
-                    // Whose question ended in a panic is not known: everybody may be asked again.
+                    // The request that panicked is unknown, so every peer may be asked again.
                     Err(_) => self.asking.clear(),
                 },
                 changed = instance.changed() => {
@@ -276,7 +274,7 @@ impl Leader {
         has_all_leases && self.orders && self.asking.is_empty() && !is_changing && !*self.paused.borrow()
     }
 
-    /// Another lead: what was given for the last one does not count.
+    /// Starts a new term, in which earlier leases do not count.
     fn begin(&mut self, lead: Option<(Lineage, u64)>) {
         self.lead = lead;
         self.arrivals = Arrivals::default();
@@ -287,7 +285,7 @@ impl Leader {
         self.roster_read = RosterRead::Missing;
     }
 
-    /// Stops asking while members have gone beyond this leader's epoch; begins anew when they had time to found the next.
+    /// Stops asking while members are past this leader's epoch; resumes once they have had time to start the next.
     fn step_aside(&mut self) {
         let now_ms = boottime_ms();
         match self.aside_until_ms {
@@ -366,7 +364,7 @@ impl Leader {
         });
     }
 
-    /// How long until something runs out.
+    /// Time until the next expiry.
     fn left(&self) -> Duration {
         let until = self.until.lock().unwrap_or_else(PoisonError::into_inner);
         until.as_ref().map_or(NEVER, |(_, _, until_ms)| {
@@ -374,7 +372,7 @@ impl Leader {
         })
     }
 
-    /// Everybody on the roster, and who follows without being on it yet; one question at a time to each.
+    /// Asks every member, and nodes that follow but are not yet listed; one request at a time to each.
     fn ask_all(&mut self) {
         let (Some(lead), Some(promises)) = (self.lead.clone(), self.promises.clone()) else { return };
         let leading = self.leading.borrow().clone();
@@ -447,7 +445,7 @@ impl Leader {
                 tracing::debug!(%peer, ?answer, "no lease");
                 self.leases.refused(&peer);
             }
-            // Nothing was said about the lease that it gave before.
+            // This answer does not affect the peer's earlier lease.
             Ok(answer) => tracing::debug!(%peer, ?answer, "no answer about a lease"),
             Err(error) => tracing::debug!(%peer, error, "no answer about a lease"),
         }
@@ -457,7 +455,7 @@ impl Leader {
         self.lead.as_ref().is_some_and(|(lead, _)| lead.group == of.group && lead.epoch < of.epoch)
     }
 
-    /// The next step of the roster towards who belongs, if this leader could act by it.
+    /// Takes the next step of a member list change, if this leader would keep quorum under it.
     fn tend_roster(&mut self, group: &Group, all: bool) {
         if self.changing.take_if(|change| change.is_finished()).is_some() {
             self.change_after = Instant::now() + CHANGE_AGAIN;
@@ -480,7 +478,7 @@ impl Leader {
         let (group, tell) = (group.clone(), self.tell.clone());
         self.changing = Some(self.runtimes.consensus.spawn(tasks::supervised("member change", async move {
             match group.propose(step.txn).await {
-                // The end of a joint stage is no news for people.
+                // The end of a joint stage is not reported to users.
                 Ok(Ok(_)) if settles => {}
                 Ok(Ok(_)) => tell.roster(&step.why),
                 Ok(Err(refused)) => tracing::debug!(%refused, "failed to change the member list"),
@@ -514,8 +512,8 @@ impl Leader {
     }
 }
 
-/// What a group's status gives this node the lead of. Not before it has everything that was ordered before its term: the
-/// roster by which it counts must be the newest.
+/// The lineage and term that this node leads, once it has applied all commits of earlier terms: it must count by the newest
+/// member list.
 fn lead_of(status: &raft::Status) -> Option<(Lineage, u64)> {
     let leads = status.role == Role::Leader && status.quorum && status.caught_up && status.failed.is_none();
     leads.then(|| (Lineage { group: status.group.to_string(), epoch: status.epoch }, status.term))

@@ -1,8 +1,7 @@
-//! Who stands behind whom: leases for the leader, pledges for whoever founds the group anew, over the desktops'
-//! network.
+//! The network protocol for leader leases and for promises of a new epoch.
 //!
-//! The rules are `sched::quorum`'s. Here are what desktops say to each other ([`Request`], [`Answer`]), a node's own
-//! promises ([`Promises`]), and the leader's collecting of leases ([`Leader`]).
+//! The rules are in `sched::quorum`. This module has the messages ([`Request`], [`Answer`]), a node's own promises
+//! ([`Promises`]), and the leader's collection of leases ([`Leader`]).
 
 mod arrivals;
 mod leader;
@@ -28,16 +27,16 @@ pub(super) const FRAME_LIMIT: usize = 4 << 10;
 /// Epochs are the upper bits of revisions, which stay below 2^63: clients read them as signed integers, as etcd's are.
 pub(super) const MAX_EPOCH: u64 = (1 << 23) - 1;
 
-/// "I lead this lineage: do you still follow?"
+/// A leader's request for a lease.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LeaseAsk {
     pub lineage: Lineage,
     pub term: u64,
-    /// Whether enough stand behind the leader.
+    /// Whether the leader has quorum.
     pub acting: bool,
-    /// Whether the one that is asked is among them: its last answer arrived.
+    /// Whether the leader holds the receiver's lease: its last answer arrived.
     pub holds: bool,
-    /// How many do, of how many.
+    /// The number of leases held, and of members.
     pub there: usize,
     pub of: usize,
     /// Revision of the roster that the leader counts by.
@@ -53,16 +52,16 @@ impl LeaseAsk {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     Lease(LeaseAsk),
-    /// Would you pledge yourself, if I asked? Changes nothing: so that a node that hears less than the others does not
-    /// disturb a leader that they hear.
+    /// Asks whether the node would promise. Changes nothing, so a poorly connected node cannot disturb a leader that the others
+    /// reach.
     Preview(Ask),
     #[serde(rename = "Pledge")]
     Promise(Ask),
-    /// People have decided that this group goes on with those who are here, and you hold the newest view of it.
+    /// An operator ordered recovery with the nodes present, and the receiver has the newest replica.
     Recover {
         group: String,
     },
-    /// People have decided so, and the answer is this group: follow it.
+    /// Such a recovery started this group, which the receiver should follow.
     Join {
         from: Lineage,
         to: Lineage,
@@ -83,7 +82,7 @@ pub(super) enum Answer {
     Promised,
     #[serde(rename = "NoPledge")]
     NoPromise(NoPromise),
-    /// What was asked for by people was done, or why not.
+    /// The result of an operator's request.
     Done(Result<String, String>),
     /// This node cannot keep a promise now (its disk has failed, or it is stuck or stopping); nothing was promised.
     Unable(String),
@@ -101,7 +100,7 @@ pub(super) async fn ask(
     rmp_serde::from_slice(&answer).map_err(|error| format!("the answer of {peer} does not decode: {error}"))
 }
 
-/// How much of a group's order a store holds: nothing, if it is another group's.
+/// A store's position in a group's history; zero if it belongs to another group.
 pub(super) fn position_in(group: &str, store: &Store) -> Position {
     let lineage = store.lineage().filter(|lineage| lineage.group == group);
     lineage.map_or_else(Position::default, |lineage| Position {

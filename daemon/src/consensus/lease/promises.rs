@@ -1,4 +1,4 @@
-//! What this node promised, and to whom: written down before it is said.
+//! This node's leases and promises, persisted before they are sent.
 
 use super::{Answer, LeaseAsk, position_in};
 use crate::consensus::ConsensusStatus;
@@ -38,7 +38,7 @@ impl HeardLeader {
     }
 }
 
-/// The node's side of leases and pledges. Clones share it.
+/// The member's side of leases and promises. Clones share it.
 #[derive(Clone)]
 pub(in crate::consensus) struct Promises {
     shared: Arc<Shared>,
@@ -47,14 +47,14 @@ pub(in crate::consensus) struct Promises {
 struct Shared {
     file: PathBuf,
     view: View,
-    /// What this node follows; the shell says so.
+    /// The lineage that this node follows, set by the shell.
     of: watch::Receiver<Option<Lineage>>,
     status: watch::Receiver<ConsensusStatus>,
     heard: watch::Sender<Option<HeardLeader>>,
     /// See [`Promises::led`].
     led: watch::Sender<u64>,
     kept: Mutex<Kept>,
-    /// Held while the word changes, and taken before `kept`. Renewing a lease changes no word.
+    /// Held while the record changes, and taken before `kept`. Renewing a lease does not change the record.
     saving: Arc<Mutex<()>>,
     /// See [`Promises::object`].
     objects: AtomicBool,
@@ -63,7 +63,7 @@ struct Shared {
 
 struct Kept {
     grants: Grants,
-    /// When a lease or a pledge was given last; the start, if none was yet.
+    /// The time of the last lease or promise, or of startup.
     given_ms: u64,
     /// A lineage whose state was last seen to await no nodes. It answers while the store is locked.
     awaits_none: Option<Lineage>,
@@ -79,7 +79,7 @@ pub(in crate::consensus) enum Unkept {
 }
 
 impl Promises {
-    /// Goes on from what the disk says was promised.
+    /// Loads the stored promises.
     pub fn open(
         file: PathBuf,
         view: View,
@@ -131,13 +131,13 @@ impl Promises {
         self.shared.heard.subscribe()
     }
 
-    /// When ([`boottime_ms`]) a leader that acts, and that had this node's last answer, asked last; 0 if none has since the
-    /// start. Hearing it is not enough: where only one direction is cut, it takes this node for dead.
+    /// When ([`boottime_ms`]) an active leader that had this node's last answer last asked; 0 if none has since startup. A
+    /// request alone is not enough: in a one-way partition the leader considers this node dead.
     pub fn led(&self) -> watch::Receiver<u64> {
         self.shared.led.subscribe()
     }
 
-    /// Answers a leader. `from` is who the transport says it is; this node asks itself too.
+    /// Answers a leader, possibly this node. `from` is the peer as identified by the transport.
     ///
     /// It never waits for the store's lock, and for the disk only in the first lease of a lineage.
     pub async fn lease(&self, from: PeerId, ask: &LeaseAsk) -> Answer {
@@ -217,13 +217,13 @@ impl Promises {
         self.shared.objects.store(objects, Ordering::Relaxed);
     }
 
-    /// As [`Promises::preview`], before anybody has promised. An objection would come too late afterwards.
+    /// As [`Promises::preview`], before any node has promised. An objection would come too late afterwards.
     pub async fn consent(&self, from: PeerId, ask: &Ask) -> Result<(), NoPromise> {
         self.preview(from, ask).await?;
         if self.shared.objects.load(Ordering::Relaxed) { Err(NoPromise::Led) } else { Ok(()) }
     }
 
-    /// Whether this node would pledge itself, as far as can be said without looking into its log.
+    /// Whether this node would promise, as far as is known without reading its log.
     pub async fn preview(&self, from: PeerId, ask: &Ask) -> Result<(), NoPromise> {
         let mine = self.shared.of.borrow().clone();
         let position = self.shared.view.read(|store| position_in(&ask.lineage.group, store));
@@ -231,7 +231,7 @@ impl Promises {
         founding::promise(&mut grants, ask, &from.to_string(), mine.as_ref(), position, boottime_ms())
     }
 
-    /// Pledges this node, which holds `position` and takes no part in the electorate any more.
+    /// Gives the promise. This node holds `position` and has stopped its Raft instance.
     pub async fn promise(&self, from: PeerId, ask: &Ask, position: Position) -> Result<(), Unkept> {
         let _saving = self.shared.saving.lock().await;
         let mine = self.shared.of.borrow().clone();
@@ -254,12 +254,12 @@ impl Promises {
         self.shared.kept.lock().await.grants.reached(group)
     }
 
-    /// How long nothing was promised to anybody.
+    /// Time since the last lease or promise.
     pub async fn unled_ms(&self) -> u64 {
         boottime_ms().saturating_sub(self.shared.kept.lock().await.given_ms)
     }
 
-    /// What is said must be on the disk first.
+    /// Persists a changed record before the answer is sent.
     async fn keep(&self, kept: &mut Kept, grants: Grants) -> Result<(), String> {
         if grants.record() != kept.grants.record() {
             self.save(grants.record().clone()).await?;
@@ -288,8 +288,7 @@ impl Promises {
         revision.flatten().unwrap_or_default()
     }
 
-    /// Where a leader is known, only it and those who may follow it are listened to: every lease holds up whoever has
-    /// to found the group anew.
+    /// If a leader is known, only it and its possible successors get leases: every lease delays a recovery.
     fn may_lead(&self, peer: PeerId) -> bool {
         let status = self.shared.status.borrow();
         status.leader.is_none_or(|leader| leader == peer) || status.voters.contains(&peer)
@@ -305,7 +304,7 @@ impl Promises {
             if older {
                 return false;
             }
-            // That it was heard again is no news, unless it had fallen silent.
+            // A repeated request is no change, unless the leader had fallen silent.
             let same = |last: &HeardLeader| HeardLeader { at_ms: heard.at_ms, ..last.clone() } == heard;
             let news = !last.as_ref().is_some_and(|last| same(last) && last.is_recent());
             *last = Some(heard);

@@ -1,4 +1,4 @@
-//! The answering side: what can be said at once, and what the shell has to decide.
+//! The lease protocol's server: it answers at once where it can, and otherwise asks the shell.
 
 use super::{Answer, FRAME_LIMIT, LEASE_PROTOCOL, MAX_EPOCH, Promises, Request};
 use crate::consensus::Runtimes;
@@ -9,16 +9,16 @@ use gaggle_sched::raft::GroupId;
 use gaggle_sched::state::Lineage;
 use tokio::sync::{mpsc, oneshot};
 
-/// Something that the shell, which owns this node's place in the group, is asked by a peer.
+/// A peer's request for the shell, which owns this node's group membership.
 pub(in crate::consensus) struct Errand {
     pub from: PeerId,
     pub request: Request,
     pub answer: oneshot::Sender<Answer>,
 }
 
-/// Serves peers until the transport ends. The shell hears of leaders of newer foundings, too.
+/// Serves peers until the transport ends, and reports leaders of newer epochs to the shell.
 ///
-/// To be run on the gossip runtime. Only requests for leases are answered there, since the others read the store.
+/// To be run on the gossip runtime. Only lease requests are answered there, since the others read the store.
 pub(in crate::consensus) async fn serve_leases(
     transport: Transport,
     promises: Promises,
@@ -63,7 +63,7 @@ async fn answer(
         Request::Lease(ask) => {
             let answer = promises.lease(from, ask).await;
             if matches!(answer, Answer::NoLease(_)) {
-                // A newer founding may be what this node should follow: the shell knows. Nobody waits for what it says.
+                // The shell decides whether to follow a newer epoch. Its answer is not awaited.
                 let (told, _) = oneshot::channel();
                 let _ = errands.try_send(Errand { from, request, answer: told });
             }
@@ -74,7 +74,7 @@ async fn answer(
             Err(no_promise) => Answer::NoPromise(no_promise),
         },
         Request::Promise(ask) => match promises.preview(from, ask).await {
-            // What is refused already costs nobody a look into the log.
+            // An early refusal saves reading the log.
             Err(no_promise) => Answer::NoPromise(no_promise),
             Ok(()) => hand_over(from, request, errands).await,
         },
@@ -98,7 +98,7 @@ fn lineage_of(request: &Request) -> Option<&Lineage> {
     }
 }
 
-/// An epoch beyond the bound would be pledged for ever, and no founding could follow it.
+/// A promise of an epoch beyond the bound would be permanent: no epoch could follow it.
 fn is_plausible(lineage: &Lineage) -> bool {
     lineage.epoch <= MAX_EPOCH && lineage.group.parse::<GroupId>().is_ok()
 }

@@ -1,5 +1,5 @@
-//! Brings transactions to another desktop's leader: what is waiting while requests are under way goes along in the next one,
-//! as in the leader's own queue.
+//! Batching of transactions for a remote leader. Those that arrive while requests are in flight share the next request, as in the
+//! leader's own queue.
 
 use super::super::rpc::{Rpc, RpcError};
 use super::{ANSWER, Answer, Answers, REQUEST_TXNS, Request, unknown};
@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// Transactions that wait for a request; whoever brings one more waits in turn.
+/// The capacity of the queue of transactions; further senders wait.
 const WAITING: usize = 1024;
-/// Requests under way at once.
+/// Requests in flight at once.
 const UNDER_WAY: usize = 4;
-/// While one is answered as fast as on a good network, the next waits for that: the more go together, the less each costs, and
-/// the leader orders them one batch after the other anyway. On a slow network it goes after this.
+/// The next request waits this long for the previous answer, which suffices on a fast network. Larger batches cost less per
+/// write, and the leader commits one batch at a time anyway.
 const GOES_ALONE: Duration = Duration::from_millis(25);
-/// One that is not answered by then does not hold up others any longer: its connection may be dead, and another one there.
+/// A request unanswered this long no longer blocks others: its connection may be dead and already replaced.
 const HOLDS_UP: Duration = Duration::from_millis(250);
 /// Bytes of one request at most, unless a single transaction is larger.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -30,7 +30,7 @@ struct Parcel {
     answer: oneshot::Sender<Answer>,
 }
 
-/// The way to its task, which ends with it.
+/// The handle on the sending task, which ends when this is dropped.
 pub(super) struct Courier(mpsc::Sender<Parcel>);
 
 impl Courier {
@@ -40,7 +40,7 @@ impl Courier {
         Self(sender)
     }
 
-    /// Brings an encoded transaction to the leader.
+    /// Sends an encoded transaction to the leader.
     pub async fn bring(&self, leader: PeerId, txn: Vec<u8>) -> Answer {
         let (answer, answered) = oneshot::channel();
         if self.0.send(Parcel { leader, txn: txn.into(), answer }).await.is_err() {
@@ -61,7 +61,7 @@ async fn run(rpc: Rpc, mut parcels: mpsc::Receiver<Parcel>) {
                 None => return,
             },
         };
-        // What goes to the leader before does not hold up what goes to this one.
+        // Requests to the previous leader do not block those to this one.
         if to.replace(first.leader) != Some(first.leader) {
             way = Way::new();
         }
@@ -69,7 +69,7 @@ async fn run(rpc: Rpc, mut parcels: mpsc::Receiver<Parcel>) {
             let mut first = pin!(first.answer.closed());
             tokio::select! {
                 room = way.room() => room,
-                // Whoever waited for this one has turned to the next leader, and must not find it in the way.
+                // Its caller has turned to the next leader, and must not be blocked by it.
                 () = &mut first => None,
             }
         };
@@ -81,13 +81,13 @@ async fn run(rpc: Rpc, mut parcels: mpsc::Receiver<Parcel>) {
     }
 }
 
-/// The way to one leader.
+/// The limits on requests to one leader.
 struct Way {
     turn: Arc<Semaphore>,
     places: Arc<Semaphore>,
 }
 
-/// What a request takes up of the way.
+/// The permits that a request holds.
 struct Room {
     /// Until it is answered, or [`GOES_ALONE`].
     turn: Option<OwnedSemaphorePermit>,
@@ -100,7 +100,7 @@ impl Way {
         Self { turn: Arc::new(Semaphore::new(1)), places: Arc::new(Semaphore::new(UNDER_WAY)) }
     }
 
-    /// `None` never: nobody closes the way.
+    /// Never `None`: the semaphores are not closed.
     async fn room(&self) -> Option<Room> {
         let turn = Some(Arc::clone(&self.turn).acquire_owned().await.ok()?);
         let place = Some(Arc::clone(&self.places).acquire_owned().await.ok()?);
@@ -108,7 +108,7 @@ impl Way {
     }
 }
 
-/// What is waiting for the same leader, up to the bounds; one that does not fit any more is held for the next request.
+/// Collects waiting transactions for the same leader, up to the limits. One that does not fit is held for the next request.
 fn gather(
     first: Parcel,
     parcels: &mut mpsc::Receiver<Parcel>,
@@ -125,7 +125,7 @@ fn gather(
         bytes += parcel.txn.len();
         together.push(parcel);
     }
-    // Nobody waits for those whose leader was deposed meanwhile: they are on their way to the next one.
+    // Transactions for a deposed leader have no caller any more: they are being sent to the next one.
     together.retain(|parcel| !parcel.answer.is_closed());
     (leader, together)
 }
@@ -155,7 +155,7 @@ async fn deliver(rpc: Rpc, leader: PeerId, together: Vec<Parcel>, mut room: Room
         }
     };
     for (waiting, answer) in waiting.into_iter().zip(answers) {
-        // Whoever does not wait any more does not hear it.
+        // The caller may have given up.
         let _ = waiting.send(answer);
     }
 }

@@ -1,4 +1,4 @@
-//! Whom this node's view follows.
+//! The choice of the voter that this node replicates from.
 
 use super::{STALE, Shell};
 use crate::consensus::follow::{self, Heard};
@@ -15,14 +15,14 @@ use tokio::time::Instant;
 /// A stream that broke is not opened again sooner.
 const FOLLOW_AGAIN: Duration = Duration::from_millis(100);
 
-/// A voter that has known no leader with a quorum for this long is left for one that does: it may have been voted out,
-/// together with those that it still hears, and was never told.
+/// A voter that has known no leader with quorum for this long is left for one that does: it may have been removed without notice,
+/// together with the voters that it still hears.
 const LEADERLESS: Duration = Duration::from_secs(3);
 
 /// The leader has each change first, but encodes it once per stream. Above this many members the voters share that work.
 const SPREAD_ABOVE: usize = 64;
 
-/// A follow stream at work.
+/// An open replication stream.
 pub(super) struct Following {
     pub from: PeerId,
     pub task: JoinHandle<String>,
@@ -43,7 +43,7 @@ impl Following {
 }
 
 impl Shell {
-    /// What is known of the group now: from our own part if it hears a leader, else from the voter that we follow.
+    /// The group's status: from the local Raft instance if it hears a leader, otherwise from the followed voter.
     pub(super) fn known(&self) -> Option<raft::Status> {
         let me = peer_text(self.me);
         let own = self.own_status().filter(|own| own.failed.is_none() && own.voters.contains(&me));
@@ -81,7 +81,7 @@ impl Shell {
         }
     }
 
-    /// A voter's own state machine writes its view; everyone else's view follows a voter.
+    /// A voter's state machine writes its replica; every other node's replica follows a voter.
     pub(super) async fn keep_following(&mut self, members: &[Member]) {
         if let Some(ended) = self.following.take_if(|following| following.task.is_finished()) {
             if let Ok(why) = ended.task.await {
@@ -111,7 +111,7 @@ impl Shell {
         }
         let best = best.map(|(_, peer)| peer).or(self.told_by);
         let Some(from) = best.filter(|from| *from != self.me) else { return };
-        // While our own part holds the view we only listen: it may have been voted out without being told.
+        // While the local Raft instance owns the replica, only listen: this node may have been removed without notice.
         let (view, expected) = match self.view.read(Store::is_owned) {
             true => (View::default(), None),
             false => (self.view.clone(), self.of.borrow().clone()),
@@ -131,7 +131,7 @@ impl Shell {
             Some(Following { from, task: tokio::spawn(supervised("replication", task)), leaderless: None });
     }
 
-    /// Whom to follow, and whether it hears a quorum.
+    /// The voter to follow, and whether it sees quorum.
     fn best_source(&self, of: &Lineage, members: &[Member]) -> Option<(bool, PeerId)> {
         let voters = members.iter().filter_map(|member| {
             let group = member.group.as_ref()?;

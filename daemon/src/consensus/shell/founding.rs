@@ -1,11 +1,10 @@
-//! Founding the group anew, when nobody leads it and more than half of its roster is here: the shell around
+//! Recovery into a new epoch, when there is no leader and a majority of members is present: the I/O around
 //! `sched::quorum::founding`.
 //!
-//! First everybody is asked whether they would pledge themselves, which changes nothing. If more than half would, and
-//! every reachable voter (`sched::quorum::consent`), this node gives up its own part, pledges itself, and asks the
-//! others for their word. With the word of more than half it founds. Each step is on the disk before the next, and an
-//! interruption anywhere leaves something that goes on: until the new group's log is there, the old files or the saved
-//! view hold everything.
+//! The candidate first asks whether the others would promise, which changes nothing. If a majority and every reachable voter
+//! would (`sched::quorum::consent`), it stops its Raft instance, promises, and asks for their promises. With a majority it starts
+//! the epoch. Each step is on disk before the next, so any interruption is recoverable: until the new log exists, the old files
+//! or the saved replica hold everything.
 
 use super::{Shell, is_guest, millis};
 use crate::consensus::lease::{Answer, Errand, MAX_EPOCH, Request, Unkept, ask, position_in};
@@ -27,33 +26,33 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// How long others may take to say what they would do.
+/// The timeout for a preview.
 const PREVIEW_WITHIN: Duration = Duration::from_secs(3);
-/// How long they may take to end their part, look into their log and write their word down.
+/// The time for peers to stop their Raft instance, read their log and persist their promise.
 const PROMISE_WITHIN: Duration = Duration::from_secs(15);
 
-/// How far this node has come with founding its group anew.
+/// The progress of this node's recovery.
 #[derive(Default)]
 pub(super) struct Founding {
     campaign: Option<Campaign>,
     attempts: Attempts,
-    /// What peers said of themselves when they refused: newer than what gossip says.
+    /// Positions that peers reported in refusals, which are newer than gossip.
     corrected: BTreeMap<String, Position>,
-    /// What this node's log holds beyond its view, while its part runs and nobody leads, and up to where.
+    /// The state in this node's log beyond its replica, and the log's tail, while Raft runs without a leader.
     held: Option<(Tail, Option<Known>)>,
-    /// How many are here, when nobody leads.
+    /// The count of present members while there is no leader.
     pub here: Option<Count>,
     /// Why this node has asked for a new epoch.
     cause: String,
     /// How long it had granted no lease then. Its own promise restarts that count.
     unled_ms: u64,
-    /// For people; empty while there is nothing to say.
+    /// A message for users; may be empty.
     pub why: String,
 }
 
 impl Founding {
-    /// Gives up what is under way: this node is of another lineage now, and may have dropped the log that it asked with. To
-    /// found from less than that would lose what those who pledged themselves have seen. What peers said was about it, too.
+    /// Abandons the recovery: this node is in another lineage now, and may have dropped the log that it asked with. Starting from
+    /// less would lose writes that the promising nodes have seen. The peers' answers are obsolete too.
     pub fn abandon(&mut self) {
         if let Some(campaign) = self.campaign.take() {
             campaign.tally.abort();
@@ -81,7 +80,7 @@ struct Answers {
     refused: Vec<(String, NoPromise)>,
 }
 
-/// What a node knows best of its group: its view, or what its own log holds beyond that.
+/// A node's newest state of its group: its replica, or its log if that is further.
 #[derive(Clone)]
 pub(super) struct Known {
     pub position: Position,
@@ -191,7 +190,7 @@ impl Shell {
         Prospect { could_win, has_leader, unled_ms }
     }
 
-    /// What this node would found with.
+    /// The state from which this node would start an epoch.
     pub(super) fn best_known(&self) -> Option<Known> {
         let of = self.of.borrow().clone()?;
         let in_view = self.view.read(|store| (position_in(&of.group, store), Roster::of(store)));
@@ -209,8 +208,8 @@ impl Shell {
         held.into_iter().chain(known).max_by_key(|known| known.position)
     }
 
-    /// Who holds more in its log than in its view must not ask as if it held less: it would be refused by those whose views
-    /// hold more, and refuse them.
+    /// A node whose log is ahead of its replica must ask with the log's position. Otherwise it and the nodes with newer replicas
+    /// would refuse each other.
     async fn look_into_log(&mut self) {
         let group = self.instance.borrow().clone();
         let Some((group, tail)) = group.and_then(|group| Some((group.clone(), group.has_tail()?))) else {
@@ -235,7 +234,7 @@ impl Shell {
         self.founding.held = Some((tail, known));
     }
 
-    /// The other hosts of this group who can be reached, as gossip says, or as they said themselves.
+    /// The other reachable hosts of this group, as reported by gossip or by themselves.
     pub(super) fn survivors(&self, members: &[Member]) -> Vec<Survivor> {
         let Some(of) = self.of.borrow().clone() else { return Vec::new() };
         let there = members
@@ -298,7 +297,7 @@ impl Shell {
         self.founding.campaign = Some(Campaign { ask, roster, stage, tally: tokio::spawn(answers) });
     }
 
-    /// A round of asking is over.
+    /// Evaluates a finished round of requests.
     async fn weigh(
         &mut self,
         mut ask: Ask,
@@ -345,7 +344,7 @@ impl Shell {
         }
     }
 
-    /// More than half of the roster has given its word.
+    /// Starts the epoch once a majority has promised.
     async fn found_anew(&mut self, ask: Ask, roster: &Roster, members: &[Member]) {
         let Ok(id) = ask.lineage.group.parse::<GroupId>() else { return };
         tracing::info!(group = %id, epoch = ask.lineage.epoch, revision = %ask.position.revision, "recovering into a new epoch: the voters are lost, and a majority of the nodes is reachable");
@@ -365,13 +364,13 @@ impl Shell {
         }
     }
 
-    /// The peers of this group who are here, this node among them.
+    /// The present peers of this group, including this node.
     pub(super) fn here(&self, members: &[Member]) -> BTreeSet<String> {
         let survivors = self.survivors(members).into_iter().map(|survivor| survivor.peer);
         survivors.chain([peer_text(self.me)]).collect()
     }
 
-    /// Makes the newest state that this node holds its view, and brings it to the disk apart from the old log.
+    /// Makes this node's newest state its replica, and saves it separately from the old log.
     pub(super) async fn settle_on_best(&mut self) -> Result<(), String> {
         self.stop_following();
         self.set_aside().await;
@@ -386,7 +385,7 @@ impl Shell {
         self.save_now().await
     }
 
-    /// Founds a group with the view, in place of what the disk holds of another.
+    /// Bootstraps a group from the replica, replacing any other group's files.
     pub(super) async fn begin_group(&mut self, id: GroupId, epoch: u64) -> bool {
         if let Err(error) = self.forget_instance().await {
             tracing::error!(error, "failed to remove the previous Raft files");
@@ -408,7 +407,7 @@ impl Shell {
         }
     }
 
-    /// What a peer asked, and only the shell can answer.
+    /// Handles a peer's request that only the shell can answer.
     pub(super) async fn run_errand(&mut self, errand: Errand) {
         let Errand { from, request, answer } = errand;
         let reply = match request {
@@ -418,11 +417,11 @@ impl Shell {
             Request::Join { from: old, to } => self.join(from, &old, to).await,
             Request::Preview(_) => Answer::Unable("that is answered elsewhere".into()),
         };
-        // Whoever asked may have given up.
+        // The requester may have given up.
         let _ = answer.send(reply);
     }
 
-    /// Somebody leads a newer founding of this node's group.
+    /// A peer leads a newer epoch of this node's group.
     async fn summoned(&mut self, from: PeerId, lineage: Lineage) {
         let of = self.of.borrow().clone();
         if of.is_some_and(|of| of.group == lineage.group && lineage.epoch > of.epoch) {
@@ -431,8 +430,7 @@ impl Shell {
         }
     }
 
-    /// From the moment on in which this node gives its word it takes no part in what was before: nothing may be
-    /// acknowledged with its help that the founder does not know.
+    /// Once this node promises, it takes no part in the old epoch: it must not help acknowledge a write that the candidate lacks.
     async fn promise_to(&mut self, from: PeerId, ask: Ask) -> Answer {
         let name = from.to_string();
         let may_ask = |known: Known| founding::may_ask(&name, &ask, &known.roster, known.roster_revision);

@@ -1,4 +1,4 @@
-//! What a guest does where a host would found or recover a group: it waits.
+//! A guest's behaviour where a host would bootstrap or recover a group: it waits.
 
 use super::Shell;
 use gaggle_gossip::membership::Member;
@@ -12,7 +12,7 @@ pub(crate) fn is_guest(member: &Member) -> bool {
 }
 
 impl Shell {
-    /// Says for whom this node waits while there is no quorum.
+    /// Reports which nodes this one waits for while there is no quorum.
     pub(super) fn wait_for_hosts(&mut self, members: &[Member]) {
         let known = self.best_known().filter(|_| self.acting().is_none());
         let Some(known) = known else {

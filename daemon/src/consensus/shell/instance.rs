@@ -1,4 +1,4 @@
-//! This node's part in the electorate: founding, being invited, being voted out, failing.
+//! The life cycle of the local Raft instance: bootstrap, invitation, removal and failure.
 
 use super::{STALE, Shell, millis};
 use crate::consensus::lease::position_in;
@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A part whose core or files failed is taken up again from the disk after this.
+/// An instance whose core or files failed is restarted from disk after this.
 const REVIVE_AFTER: Duration = Duration::from_secs(1);
-/// After this if the disk refuses.
+/// The delay after a disk error.
 const REVIVE_AGAIN: Duration = Duration::from_secs(3);
 /// First epochs are drawn below this: of two groups founded apart, one pair in millions has revisions that mean different
 /// things and compare as equal. Revisions stay below 2^63, as etcd's do.
@@ -46,7 +46,7 @@ impl Shell {
         }
     }
 
-    /// Raft frames arrive although this node has no part: the leader that we follow makes us a voter.
+    /// Raft frames arrive although this node has no instance: the leader that it follows is making it a voter.
     pub(super) async fn accept(&mut self, from: PeerId) -> Option<Group> {
         if let Some(group) = &*self.instance.borrow() {
             return Some(group.clone());
@@ -70,7 +70,7 @@ impl Shell {
             tracing::debug!(peer = %from, "this node is counted as a voter, and has no log");
             return None;
         }
-        // What could not be taken up again is of no use any more: the group adds this node anew.
+        // An instance that could not be restarted is obsolete: the group adds this node again.
         self.revive_at = None;
         if let Err(error) = self.forget_instance().await {
             tracing::warn!(error, "failed to remove the previous Raft files");
@@ -90,8 +90,8 @@ impl Shell {
         }
     }
 
-    /// Takes no part in the electorate any more, for a founding or because another group is followed, and looks what the
-    /// part's files hold. They stay until they are forgotten.
+    /// Stops the Raft instance, for a recovery or to follow another group, and reads its files. They stay until they are
+    /// forgotten.
     pub(super) async fn set_aside(&mut self) {
         self.revive_at = None;
         if let Some(group) = self.instance.send_replace(None) {
@@ -113,7 +113,7 @@ impl Shell {
         }
     }
 
-    /// Takes the part up again that was set aside, unless that has been promised away.
+    /// Restarts the instance that was set aside, unless this node has promised a later epoch.
     pub(super) async fn take_up_again(&mut self) {
         self.aside = None;
         let config = raft_config(&self.config, self.me, self.leases.gate());
@@ -126,7 +126,7 @@ impl Shell {
         }
     }
 
-    /// Ends this node's part in the electorate, also on disk, but for what people wrote and its results.
+    /// Stops the Raft instance and deletes its files, but keeps client writes and results.
     pub(super) async fn give_up_instance(&mut self) {
         self.set_aside().await;
         orphans::keep_intent_of_view(&self.view, &self.intent).await;
@@ -148,17 +148,17 @@ impl Shell {
         self.drop_instance().await;
     }
 
-    /// Ends this node's part in the electorate, also on disk.
+    /// Stops the Raft instance and deletes its files.
     pub(super) async fn drop_instance(&mut self) {
         self.aside = None;
-        // The next part begins anew, perhaps before anybody looks again.
+        // The next instance may start before the next check.
         self.tenure = Tenure::default();
         if let Some(group) = self.instance.send_replace(None) {
             self.lead.send_replace(None);
             group.stop().await;
         }
-        // The files are this node's memory of its flock. Without them, and before it has written down what it follows next,
-        // it would come back as a stranger, and those who are left might be too few without it.
+        // The files are this node's only record of its cluster. Without them or a saved replica it would restart as a new node,
+        // and the remaining nodes might lack quorum.
         if let Err(why) = self.save_now().await {
             tracing::warn!(why, "failed to save the local replica");
         }
@@ -167,7 +167,7 @@ impl Shell {
         }
     }
 
-    /// Removes what the disk holds of the part, beside the threads that serve the network.
+    /// Deletes the instance's files, off the threads that serve the network.
     pub(super) async fn forget_instance(&self) -> Result<(), String> {
         let dir = self.config.raft.clone();
         let forgotten = tokio::task::spawn_blocking(move || Group::forget(&storage(), &dir)).await;
@@ -175,7 +175,7 @@ impl Shell {
         forgotten.map_err(|error| format!("{:#}", anyhow::Error::from(error)))
     }
 
-    /// A voter that was voted out is not always told: it sees it when the leader's voters do not name it.
+    /// A removed voter is not always notified: it finds out when the leader's voter set omits it.
     pub(super) async fn drop_unnamed_instance(&mut self) {
         let Some(own) = self.own_status() else {
             self.tenure = Tenure::default();
@@ -197,8 +197,8 @@ impl Shell {
         }
     }
 
-    /// A group whose core failed on this node (a disk error, a bug) is taken up again from what is on the disk, as
-    /// often as it takes: a full disk may have room again.
+    /// Restarts from disk an instance whose core failed (a disk error, a bug), as often as needed: a full disk may have room
+    /// again.
     pub(super) async fn revive_failed_instance(&mut self) {
         let group = self.instance.borrow().clone();
         let due = match &group {
@@ -262,8 +262,8 @@ impl Shell {
     }
 }
 
-/// Takes this node's part up from the disk, if it has one. Files that cannot be believed go aside: then this node has
-/// no part, and what they still say is in its view.
+/// Restarts the Raft instance from disk, if there is one. Corrupt files are set aside: the node then has no instance, and their
+/// readable contents go into its replica.
 pub(in crate::consensus) async fn take_up(
     config: &ConsensusConfig,
     me: PeerId,
@@ -308,7 +308,7 @@ pub(in crate::consensus) async fn take_up(
     Ok(None)
 }
 
-/// What keeps the group's files.
+/// The storage for the Raft files.
 pub(super) fn storage() -> Arc<dyn Storage> {
     Arc::new(FileSystem)
 }

@@ -1,4 +1,4 @@
-//! The task that owns this node's place in the flock: one loop, whose steps are in the files beside it.
+//! The task that owns this node's group membership: one loop, whose steps are in the sibling files.
 
 mod following;
 mod founding;
@@ -48,7 +48,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// The rules are asked again at least this often, since some of them speak of time that passed.
+/// The rules are evaluated at least this often, since some depend on elapsed time.
 const TICK: Duration = Duration::from_millis(100);
 /// The same while the cluster is idle: it has quorum, and nothing has changed for [`IDLE_AFTER`].
 const IDLE_TICK: Duration = Duration::from_secs(1);
@@ -57,11 +57,11 @@ const IDLE_AFTER: Duration = Duration::from_secs(3);
 const MEMBERS_PER_TICK: usize = 5;
 /// For this long after its start, a node without a group waits for the peers that it is connecting to.
 const MAX_DISCOVERY: Duration = Duration::from_secs(10);
-/// What was heard of the group is old after this, which is several heartbeats.
+/// A group status is stale after this, which is several heartbeats.
 const STALE: Duration = Duration::from_millis(2500);
 
-/// How long this node's part in the electorate may know less than the leader that asks for leases: a later term is heard of
-/// within a heartbeat by those who still vote.
+/// How long the local Raft instance may lag the term of the leader that requests leases. Current voters learn of a later term
+/// within a heartbeat.
 const PASSED_AFTER: Duration = Duration::from_millis(500);
 
 pub(super) struct Shell {
@@ -77,11 +77,11 @@ pub(super) struct Shell {
     intent: Intent,
     promises: Promises,
     leases: Leases,
-    /// To peers, about presence.
+    /// The client of the lease protocol.
     rpc: Rpc,
-    /// This node's part in the electorate.
+    /// The local Raft instance.
     instance: watch::Sender<Option<Group>>,
-    /// What the files of a part hold that this node has given up for a founding, and still keeps.
+    /// The contents of the files of a Raft instance that was stopped for a recovery and is still kept.
     aside: Option<Salvaged>,
     founding: Founding,
     /// The voters of this node's lineage, as last known.
@@ -90,13 +90,13 @@ pub(super) struct Shell {
     /// Which nodes are waited for after a shutdown, for users.
     absent: Option<String>,
     tell: Tell,
-    /// What this node has begun and not told of yet.
+    /// A group or epoch that this node has started and not yet reported.
     begun: Option<Begun>,
-    /// The group that this node is of.
+    /// This node's group and epoch.
     of: watch::Sender<Option<Lineage>>,
-    /// Who told of it first: gossip may not say yet that it can be followed.
+    /// The peer that first announced it: gossip may not yet show a voter to follow.
     told_by: Option<PeerId>,
-    /// Whether it acted since this node started.
+    /// Whether it has had quorum since this node started.
     confirmed: bool,
     without_quorum_since: Instant,
     heard: Option<(Heard, Instant)>,
@@ -106,7 +106,7 @@ pub(super) struct Shell {
     follow_after: Instant,
     /// Why the last stream ended, until another one brings something.
     unfollowed: Option<String>,
-    /// Since when a leader of a later term acts than this node's part in the electorate has heard of.
+    /// Since when a leader has been active in a term that the local Raft instance does not know.
     passed_since: Option<Instant>,
     status: watch::Sender<ConsensusStatus>,
     lead: watch::Sender<Option<Lead>>,
@@ -119,23 +119,23 @@ pub(super) struct Shell {
     contest: Option<(Lineage, Instant)>,
     muster: Muster,
     apart_since: Option<Instant>,
-    /// Whether more than half of the members are connected, also those that have been silent for some seconds: a leader will be
-    /// back. Whose plug was pulled is not connected for long.
+    /// Whether a majority of members is connected, even if silent for some seconds: a leader will return. A node that lost power
+    /// does not stay connected for long.
     gathered: bool,
-    /// Of this node's present part.
+    /// Of the current Raft instance.
     tenure: Tenure,
     changing: Option<JoinHandle<()>>,
     tending: voters::Tending,
     change_after: Instant,
-    /// When a part that failed is taken up again.
+    /// When to restart a failed Raft instance.
     revive_at: Option<Instant>,
-    /// Why it cannot be, for people.
+    /// Why the restart fails, for users.
     trouble: Option<String>,
     saved: Saved,
     why: String,
 }
 
-/// What the shell works with.
+/// The shell's dependencies.
 pub(super) struct Surroundings {
     pub kind: NodeKind,
     pub transport: Transport,
@@ -145,7 +145,7 @@ pub(super) struct Surroundings {
     pub tell: Tell,
 }
 
-/// What others want of the shell.
+/// Requests to the shell.
 pub(super) struct Inlets {
     pub invitations: mpsc::Receiver<Invitation>,
     pub errands: mpsc::Receiver<Errand>,
@@ -153,7 +153,7 @@ pub(super) struct Inlets {
     pub stop: mpsc::Receiver<Stop>,
 }
 
-/// Where the shell says what it knows.
+/// The watches that the shell publishes.
 pub(super) struct Outlets {
     pub instance: watch::Sender<Option<Group>>,
     pub of: watch::Sender<Option<Lineage>>,
@@ -259,7 +259,7 @@ impl Shell {
                         let now = status.borrow_and_update().clone();
                         let only_progress = known.as_ref().is_some_and(|known| known.same_but_progress(&now));
                         known = Some(now);
-                        // How far it is can wait for the next tick: a busy group is further hundreds of times a second.
+                        // Mere progress can wait for the next tick: a busy group advances hundreds of times a second.
                         if only_progress {
                             continue;
                         }
@@ -446,14 +446,14 @@ impl Shell {
         assembly::decide(&situation)
     }
 
-    /// What this node's part in the electorate says; it knows no leader while the others have gone on without it.
+    /// The local Raft instance's status. It names no leader once the others have continued without it.
     fn own_status(&self) -> Option<raft::Status> {
         let own = self.instance.borrow().as_ref().map(|group| group.status().borrow().clone())?;
         let passed = self.passed_since.is_some_and(|since| since.elapsed() > PASSED_AFTER);
         Some(if passed { raft::Status { leader: None, quorum: false, ..own } } else { own })
     }
 
-    /// A voter that was voted out at the same time as its leader hears of neither from Raft: those who go on do not name it.
+    /// A voter removed together with its leader learns of neither from Raft: the remaining voters do not contact it.
     fn note_passed(&mut self) {
         let term = self.instance.borrow().as_ref().map(|group| group.status().borrow().term);
         let heard = self.promises.heard();
@@ -465,14 +465,14 @@ impl Shell {
         self.passed_since = passed.then(|| self.passed_since.unwrap_or_else(Instant::now));
     }
 
-    /// How many belong, as far as this node knows.
+    /// The number of members, as far as this node knows.
     fn roster(&self) -> usize {
         let listed = |store: &gaggle_sched::state::Store| store.list(&Resource::fixed("nodes"), None).count();
         self.view
             .read(|store| Roster::of(store).map_or_else(|| listed(store), |(roster, _)| roster.members.len()))
     }
 
-    /// Whether a part, what was set aside of one, or the view came here from that group.
+    /// Whether a Raft instance, running or set aside, or the replica came from that group.
     fn holds_anything_of(&self, lineage: &Lineage) -> bool {
         let is_it = |other: &Lineage| other.group == lineage.group;
         self.instance.borrow().is_some()
@@ -480,7 +480,7 @@ impl Shell {
             || self.view.read(|store| store.lineage().is_some_and(is_it))
     }
 
-    /// From now on this node is of that group.
+    /// Moves this node to that lineage.
     fn turn_to(&mut self, lineage: Lineage, why: String) {
         if self.of.borrow().as_ref() != Some(&lineage) {
             tracing::info!(
@@ -502,7 +502,7 @@ impl Shell {
         self.why = why;
     }
 
-    /// Gives up the present group for another. What its log holds for people is kept as their intent.
+    /// Leaves the current group for another. Client writes in its log are kept as offline writes.
     async fn merge_into(&mut self, to: Lineage, why: String) {
         tracing::info!(group = to.group, epoch = to.epoch, why, "this Raft group merges into another");
         self.stop_following();
@@ -519,8 +519,8 @@ impl Shell {
         }
         if keep == Keep::Nothing {
             self.drop_instance().await;
-            // Its word stays: a leader may count on this node for a moment yet, also when it is soon back.
-            // What is not there is as forgotten as what is removed.
+            // The promise record stays: a leader may count on this node a little longer, even if it restarts soon. A missing file
+            // is as good as a removed one.
             let _ = std::fs::remove_file(&self.config.view);
             return;
         }

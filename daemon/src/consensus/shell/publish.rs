@@ -1,4 +1,4 @@
-//! What this node says of its place in the flock, to the daemon and to the other desktops.
+//! Publication of this node's consensus status, to the daemon and to other nodes.
 
 use super::founding::name_of;
 use super::{Shell, millis};
@@ -20,7 +20,7 @@ const GOSSIP_REVISION_EVERY: Duration = Duration::from_secs(3);
 const GOSSIP_REVISION_PER_MEMBER: Duration = Duration::from_secs(1);
 
 impl Shell {
-    /// The leader that acts for this node's group, if one was heard within a lease or is this node itself.
+    /// The active leader of this node's group: one heard within a lease period, or this node.
     pub(super) fn acting(&self) -> Option<PeerId> {
         let of = self.of.borrow().clone()?;
         if self.acts() {
@@ -29,11 +29,11 @@ impl Shell {
         let heard = self.promises.heard();
         let heard = heard.borrow();
         let heard = heard.as_ref().filter(|heard| heard.acting && heard.lineage == of && heard.is_recent());
-        // What it said to itself may be older than what its leases say now.
+        // This node's last request to itself may be older than its current leases.
         heard.map(|heard| heard.peer).filter(|peer| *peer != self.me)
     }
 
-    /// Whether this node itself leads its group and may act.
+    /// Whether this node is the active leader.
     pub(super) fn acts(&self) -> bool {
         let leading = self.leases.leading();
         let leading = leading.borrow();
@@ -41,7 +41,7 @@ impl Shell {
         leading.acts && leading.of.as_ref().map(|(lineage, _)| lineage) == of.as_ref()
     }
 
-    /// How many stand behind the leader, or are here while there is none.
+    /// The nodes that grant the leader leases, or those present while there is no leader.
     fn count(&self) -> Option<Count> {
         let leading = self.leases.leading();
         if let Some(count) = leading.borrow().count {
@@ -54,7 +54,7 @@ impl Shell {
         heard.map(|heard| heard.count).or(self.founding.here)
     }
 
-    /// What is waited for, for people; normally empty while the group acts.
+    /// What this node waits for, for users; normally empty with quorum.
     fn waits_for(&self, known: Option<&raft::Status>, count: Option<Count>, acts: bool) -> String {
         if let Some(failed) = known.and_then(|known| known.failed.as_ref()) {
             return format!("the local Raft instance failed: {failed}");
@@ -148,8 +148,8 @@ impl Shell {
             None => status,
         };
         let acts = self.acts();
-        // Who is about to yield begins nothing any more: pods of the other group's objects would run twice for a moment, and what
-        // ran there all along could be what is then too much.
+        // A leader that is about to merge starts nothing: pods of the other group's objects would briefly run twice, and the
+        // long-running copies might then be deleted as surplus.
         let acts_on = acts && self.contest.is_none();
         let lead = own.filter(|own| acts_on && own.role == Role::Leader && own.quorum).map(|own| Lead {
             group: own.group.to_string(),

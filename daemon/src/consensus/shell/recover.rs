@@ -1,8 +1,7 @@
-//! Going on with less than half, because people (`gaggle recover`) or this desktop's owner (`--autonomy`) say so.
+//! Continuing without a majority, on request (`gaggle recover`) or by configuration (`--autonomy`).
 //!
-//! Nothing makes sure that the others are dead, so this is no founding anew: it is another group, begun with what is
-//! here. If the others live they may go on too; when the two meet, one yields to the other as groups do that were
-//! founded apart.
+//! Nothing proves that the other nodes are dead, so this starts a new group from the local state, not a new epoch. If the others
+//! are alive they may continue too; when the groups meet, they merge like separately bootstrapped ones.
 
 use super::Shell;
 use crate::consensus::handle::RecoverOrder;
@@ -20,10 +19,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long the desktop with the newest view may take to begin the group.
+/// How long the node with the newest replica may take to start the group.
 const BEGINS_WITHIN: Duration = Duration::from_secs(15);
-/// How often and how soon again the others are asked to come along; those who are not reached come by the rules of
-/// groups that meet, some seconds later.
+/// The number and interval of requests to join. Nodes that miss them join some seconds later, by the rules for merging groups.
 const CALLS: u32 = 5;
 const CALL_WITHIN: Duration = Duration::from_secs(10);
 const CALL_AGAIN: Duration = Duration::from_millis(300);
@@ -41,7 +39,7 @@ pub(super) enum Cause {
 }
 
 impl Shell {
-    /// The command was given on this desktop; the one with the newest view carries it out.
+    /// The command was given on this node; the node with the newest replica carries it out.
     pub(super) async fn recover_for_people(&mut self, order: RecoverOrder) {
         let members = self.membership.members().borrow().clone();
         let best = match self.few_are_here(&members) {
@@ -63,12 +61,12 @@ impl Shell {
                 Ok(other) => Err(format!("{best}, which holds the newest state, refused: {other:?}")),
                 Err(error) => Err(format!("{best}, which holds the newest state, does not answer: {error}")),
             };
-            // Whoever asked may have given up.
+            // The requester may have given up.
             let _ = order.answer.send(done);
         });
     }
 
-    /// People gave the command on another desktop, and this one holds the newest view.
+    /// The command was given on another node, and this one has the newest replica.
     pub(super) async fn recover_for_peer(&mut self, group: &str) -> Answer {
         let of = self.of.borrow().clone();
         if of.is_none_or(|of| of.group != group) {
@@ -78,7 +76,7 @@ impl Shell {
         Answer::Done(self.recover(&members, Cause::Command).await)
     }
 
-    /// Their owners wish it so, after this long.
+    /// Continues without a majority once the `--autonomy` delay has passed.
     pub(super) async fn go_on_alone(&mut self, members: &[Member]) {
         match self.recover(members, Cause::Autonomy).await {
             Ok(done) => {
@@ -88,7 +86,7 @@ impl Shell {
         }
     }
 
-    /// Begins a group of its own with those who are here.
+    /// Starts a new group with the nodes present.
     pub(super) async fn recover(&mut self, members: &[Member], cause: Cause) -> Result<String, String> {
         self.few_are_here(members)?;
         let old = self.of.borrow().clone().ok_or("this node knows no Raft group")?;
@@ -108,13 +106,13 @@ impl Shell {
             Write::Put { key: Roster::key(), value: roster.object(), expect: Expect::Any, intent: None };
         let (id, epoch) = {
             let mut random = rand::rng();
-            // Above what is kept, so that no revision of those who are left behind is taken for one of this group.
+            // Above the kept state, so that no revision of the absent nodes is mistaken for one of this group.
             let epoch = known.position.revision.epoch() + random.random_range(EPOCH_STEP);
             (GroupId::from_random(random.random()), epoch.min(MAX_EPOCH - EPOCH_STEP.end))
         };
         tracing::warn!(group = %id, epoch, there = count.there, of = count.of, "starting a new group without the missing members");
         let to = Lineage { group: id.to_string(), epoch };
-        // Nobody else writes this view: nobody is followed, and this node takes no part in any group.
+        // This is the replica's only writer: the node follows no voter and runs no Raft instance.
         let prepared = self.view.write(|store| {
             // First, so that these writes take no revision that the old group may have given to others.
             store.found(to.clone());
@@ -154,7 +152,7 @@ impl Shell {
         Ok(format!("{} of {} nodes continue in Raft group {}", count.there, count.of, to.group))
     }
 
-    /// How many are here, and who of them holds the newest view.
+    /// The count of present nodes, and the one with the newest replica.
     fn few_are_here(&self, members: &[Member]) -> Result<(Count, PeerId), String> {
         if let Some(leader) = self.acting() {
             return Err(format!(
@@ -179,7 +177,7 @@ impl Shell {
         Ok((count, best))
     }
 
-    /// A peer has begun a group of its own with those who are here, this node among them.
+    /// A peer has started a new group with the nodes present, including this one.
     pub(super) async fn join(&mut self, from: PeerId, old: &Lineage, to: Lineage) -> Answer {
         let of = self.of.borrow().clone();
         if of.as_ref() == Some(&to) {

@@ -1,4 +1,4 @@
-//! What the leader does about who votes.
+//! The leader's management of the voter set.
 
 use super::{Shell, is_guest, millis};
 use gaggle_common::tasks;
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What the leader remembers between one look at the electorate and the next. It begins anew with each term.
+/// The leader's state between checks of the voter set. Reset with each term.
 #[derive(Default)]
 pub(super) struct Tending {
     term: u64,
@@ -31,7 +31,7 @@ impl Tending {
     }
 }
 
-/// A change of the electorate that failed is not tried again sooner.
+/// A failed voter change is not retried sooner.
 const CHANGE_AGAIN: Duration = Duration::from_millis(500);
 
 impl Shell {
@@ -49,7 +49,7 @@ impl Shell {
         if status.role != Role::Leader || !status.quorum {
             return;
         }
-        // The whole roster, the dead and the just restarted too: an electorate does not shrink because nodes died.
+        // All members, including dead and just restarted ones: the voter set does not shrink because nodes died.
         let mut roster = self.roster_peers();
         let hosts = members.iter().filter(|member| is_host(member) && is_of(member, &status));
         roster.extend(hosts.map(|member| peer_text(member.peer)));
@@ -128,7 +128,7 @@ impl Shell {
         self.membership.topology().extend_clique(&peers(voting), peers(others))
     }
 
-    /// The peers of the nodes that belong, alive or not.
+    /// The peer IDs of the members, alive or not.
     pub(super) fn roster_peers(&self) -> BTreeSet<String> {
         self.view.read(node::active_peers)
     }
@@ -140,7 +140,7 @@ async fn is_linked_to_all(transport: &Transport, peer: PeerId, others: &[PeerId]
     neighbours.is_ok_and(|linked| others.iter().all(|other| *other == peer || linked.contains(other)))
 }
 
-/// A node that has not said what it is may be a guest.
+/// A node that has not published its kind may be a guest.
 fn is_host(member: &Member) -> bool {
     member.node.is_some() && !is_guest(member)
 }
@@ -153,7 +153,7 @@ fn is_of(member: &Member, status: &raft::Status) -> bool {
     member.group.as_ref().is_some_and(|facts| facts.group == status.group.as_str())
 }
 
-/// Neither its battery nor its owner speaks against its staying. What is not known does not.
+/// Whether the node is neither on battery nor in use. Unknown values count as neither.
 fn is_calm(member: &Member) -> bool {
     let says = |fact: fn(&NodeFacts) -> Option<bool>| member.node.as_ref().and_then(fact).unwrap_or_default();
     !says(|node| node.on_battery) && !says(|node| node.owner_active)

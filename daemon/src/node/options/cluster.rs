@@ -1,4 +1,4 @@
-//! How the flock decides: who votes at most, and when less than half go on.
+//! How the cluster decides: who votes at most, and when less than half go on.
 
 use super::OptionError;
 use gaggle_client_base::duration;
@@ -6,12 +6,12 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// The largest electorate that can be asked for.
+/// The largest voter set that can be asked for.
 pub const MAX_VOTERS: usize = 7;
-/// Sooner, a switch that restarts would split the flock.
+/// Sooner, a switch that restarts would split the cluster.
 const LEAST_AUTONOMY: Duration = Duration::from_secs(30);
 
-/// The largest electorate: odd, since an even one survives no more deaths than the odd one below it.
+/// The largest voter set: odd, since an even one survives no more deaths than the odd one below it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voters(pub usize);
 

@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// A passphrase longer than this is a mistaken file, not a phrase.
+/// A passphrase longer than this is a mistaken file, not a passphrase.
 pub const MAX_PASSPHRASE_BYTES: usize = 1024;
 /// Where Docker listens unless told otherwise.
 pub const DEFAULT_DOCKER_HOST: &str = "unix:///var/run/docker.sock";
@@ -80,7 +80,7 @@ pub enum OptionError {
 pub struct Passphrase(String);
 
 impl Passphrase {
-    /// Takes a phrase as it was typed or read: white space around it is no part of it.
+    /// Takes a passphrase as it was typed or read: white space around it is no part of it.
     pub fn new(text: &str) -> Result<Self, OptionError> {
         let text = text.trim();
         if text.is_empty() {
@@ -109,7 +109,7 @@ impl fmt::Debug for Passphrase {
     }
 }
 
-/// What to do with a phrase that can be guessed.
+/// What to do with a passphrase that can be guessed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum WeakPassphrase {
     #[default]
@@ -288,7 +288,7 @@ pub enum NodeKind {
 /// Everything that `gaggle up` was told, valid and complete.
 #[derive(Clone, Debug)]
 pub struct UpOptions {
-    /// `None`: rejoin the cluster that the data directory remembers, or make a phrase and found one.
+    /// `None`: rejoin the cluster that the data directory remembers, or make a passphrase and found one.
     pub passphrase: Option<Passphrase>,
     pub weak_passphrase: WeakPassphrase,
     pub name: NodeName,
@@ -305,7 +305,7 @@ pub struct UpOptions {
     pub cpu: Option<CpuMillis>,
     pub memory: Option<MemoryBytes>,
     pub max_pods: u32,
-    /// The largest electorate; the leader's counts.
+    /// The largest voter set; the leader's counts.
     pub voters: Voters,
     /// `None`: less than half never go on by themselves.
     pub autonomy: Option<Autonomy>,

@@ -1,7 +1,7 @@
 //! Whether somebody is using this desktop: a terminal was typed at, or the logged-in users' programs are at work.
 //!
 //! Two signs, each cheap and honest about what it is. The kernel notes when a terminal was last read from (what `w`
-//! shows as idle time), consoles and remote logins alike. And it counts the processor time of all that people
+//! shows as idle time), consoles and remote logins alike. And it counts the CPU time of all that people
 //! started themselves in the control group `user.slice`, graphical sessions included; containers and services are in others,
 //! so that the cluster's own pods are not taken for an owner. Where neither is there, nothing is claimed.
 
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// After the last sign of somebody the desktop counts as in use for this long.
 const LASTS: Duration = Duration::from_secs(120);
-/// What the users' programs must take to count, as a share of one processor. A desktop environment that nobody looks
+/// What the users' programs must take to count, as a share of one CPU. A desktop environment that nobody looks
 /// at takes less, and so does a daemon that was started from a shell.
 const BUSY: f64 = 0.2;
 /// Terminals that are looked at.
@@ -19,7 +19,7 @@ const MAX_TERMINALS: usize = 256;
 /// What the last looks saw.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
-    /// Processor time of the users' programs, and when it was read.
+    /// CPU time of the users' programs, and when it was read.
     used: Option<(Duration, Instant)>,
     last_sign: Option<Instant>,
 }
@@ -83,7 +83,7 @@ fn own_time() -> Duration {
     time.map_or(Duration::ZERO, Duration::from)
 }
 
-/// The processor time of all that logged-in users run, in either arrangement of control groups.
+/// The CPU time of all that logged-in users run, in either arrangement of control groups.
 fn users_time(groups: &Path) -> Option<Duration> {
     let unified = std::fs::read_to_string(groups.join("user.slice/cpu.stat")).ok();
     if let Some(text) = unified {

@@ -1,6 +1,6 @@
 //! Whether this desktop is likely to stay: whether it runs on its battery, and whether its owner is using it.
 //!
-//! Owns the reading of what the system tells of both; what follows from it is the electorate's concern. It asks a few
+//! Owns the reading of what the system tells of both; what follows from it is up to the quorum rules. It asks a few
 //! small files every ten seconds and nothing else: no input device is opened, and nobody's keys are seen.
 
 mod activity;

@@ -1,4 +1,4 @@
-//! How changes come into a document: in order, all of them or none, and in a form that it can be read back from.
+//! Merging changes into a document: in order, atomically, and in a form that can be loaded again.
 
 use super::super::beginning;
 use super::super::guard::caught;
@@ -62,8 +62,8 @@ impl Document {
         taken
     }
 
-    /// Merges changes that are ready. One that automerge refuses is an error if it has just come; one that had been
-    /// waiting is dropped, or it would stand in the way of all that follow.
+    /// Merges changes that are ready. One that automerge refuses is an error if it has just arrived; a pending one is dropped, or
+    /// it would block all that follow.
     fn merge(&mut self, ready: Vec<Change>, incoming: &BTreeSet<ChangeHash>) -> Result<(), DocumentError> {
         let Err(error) = self.attempt(ready.clone()) else { return Ok(()) };
         if ready.iter().all(|change| incoming.contains(&change.hash())) {
@@ -81,8 +81,8 @@ impl Document {
         Ok(())
     }
 
-    /// Merges all of these or none. A change that automerge takes may still be one that it cannot give out again, and
-    /// whoever had it would never be of one mind with others: such a one is refused.
+    /// Merges all of these or none. A change that automerge accepts but cannot output again is refused, since a node that held it
+    /// would never converge with the others.
     fn attempt(&mut self, changes: Vec<Change>) -> Result<(), DocumentError> {
         if let ([first], true) = (&*changes, self.is_empty())
             && caught(|| beginning::is_one(first)).unwrap_or_default()
@@ -137,10 +137,10 @@ impl Document {
     }
 }
 
-/// How much of what a document is read back from was written as a whole: its first chunk, if that is no change.
+/// The length of a saved document's compacted part: its first chunk, unless that is a change.
 ///
-/// Source: the Automerge binary format specification, "Chunk header": four bytes of magic, four of checksum, the type, and
-/// the length as an unsigned LEB128.
+/// Source: the Automerge binary format specification, "Chunk header": four bytes of magic, four of checksum, the type, and the
+/// length as an unsigned LEB128.
 pub(super) fn whole_bytes(saved: &[u8]) -> usize {
     const TYPE_AT: usize = 8;
     const DOCUMENT: u8 = 0;

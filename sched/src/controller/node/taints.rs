@@ -2,7 +2,7 @@
 //! makes them anew elsewhere
 //! (<https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/>).
 //!
-//! What the flock itself taints nodes with is not looked at here: [`super::eviction`] knows what becomes of
+//! What the cluster itself taints nodes with is not looked at here: [`super::eviction`] knows what becomes of
 //! the pods of a desktop that cannot run them. A pod is only asked to end, so an identity's object goes by
 //! the word of whoever stops it.
 
@@ -76,7 +76,7 @@ impl Controller for TaintEvictionController {
     }
 }
 
-/// The taints that end pods and are not the flock's own.
+/// The taints that end pods and are not the cluster's own.
 fn by_people(node: &Node) -> impl Iterator<Item = &Taint> {
     let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
     taints.filter(|taint| {

@@ -247,7 +247,7 @@ fn a_group_is_scattered_that_lacks_those_who_are_here_and_left_it() {
     assert_eq!(Muster::of("x", "g1", &joint, &[gone("a"), gone("b")]), Muster::Scattered, "all of it left");
 }
 
-/// A flock in virtual time: nodes start when they like, hear of each other late, and act on what they hear.
+/// A cluster in virtual time: nodes start when they like, hear of each other late, and act on what they hear.
 struct Sim {
     now: u64,
     nodes: Vec<Node>,

@@ -162,7 +162,7 @@ fn the_leader_goes_last_and_nobody_goes_while_a_voter_is_missing() {
     assert_eq!(swap_after(300_000, "a b c", &members), None);
 }
 
-/// A flock that changes: (alive, connected, leaving, steady, lost, started, dead for) of each member.
+/// A cluster that changes: (alive, connected, leaving, steady, lost, started, dead for) of each member.
 fn cluster() -> impl Strategy<Value = Vec<Candidate>> {
     let member = (any::<[bool; 4]>(), proptest::bool::weighted(0.1), 0..100_000u64, 0..5_000u64);
     proptest::collection::vec(member, 1..12).prop_map(|members| {

@@ -1,6 +1,6 @@
 //! A machine: its disk, and while it is on a view, a part in the group or a stream that it follows.
 //!
-//! When it accepts an invitation and whom it follows are the daemon's rules (`flock::shell`), written again without what
+//! When it accepts an invitation and whom it follows are the daemon's rules (`consensus::shell`), written again without what
 //! surrounds them there: a change there belongs here, too.
 
 use super::super::random::Random;

@@ -125,7 +125,7 @@ impl World<'_> {
     fn stands_behind(&self, node: usize, lineage: &Rc<Lineage>) -> bool {
         let machine = &self.machines[node];
         let word = &machine.disk.word;
-        // Who lost its word waits, whatever it was, and pledges itself to nobody.
+        // A node that lost its promises waits, whatever it was, and promises nothing.
         let lost =
             (machine.disk.word_lost || word.unsure) && (word.given.is_none() || machine.process.is_none());
         let given = lost || word.given.as_ref() == Some(&**lineage);
@@ -268,7 +268,7 @@ impl World<'_> {
         if !roster.has_majority(|peer| helps(peer) && is_of(peer)) {
             return Err(Lack::Words);
         }
-        // Who has seen a newer roster than the newest that is here would not pledge itself by it.
+        // Who has seen a newer roster than the newest that is here would not promise by it.
         let accepts = |peer: &str| {
             let word = &self.machines[index(peer)].disk.word;
             let of_this_epoch =

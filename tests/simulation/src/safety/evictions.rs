@@ -1,4 +1,4 @@
-//! Who was removed for good ends, and what one group has decided the next one hears. As the daemon's `flock::evicted` has it.
+//! Who was removed for good ends, and what one group has decided the next one hears. As the daemon's `consensus::evicted` has it.
 
 use super::message::Message;
 use super::world::{World, index};

@@ -1,4 +1,4 @@
-//! Founding the group anew. As the daemon's `flock::shell::founding` does it.
+//! Founding the group anew. As the daemon's `consensus::shell::founding` does it.
 
 use super::super::faults::Moment;
 use super::Mutation;

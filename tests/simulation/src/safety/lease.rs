@@ -1,4 +1,4 @@
-//! Leases: the leader asks, the others answer, and the roster changes. As the daemon's `flock::presence` does it.
+//! Leases: the leader asks, the others answer, and the roster changes. As the daemon's `consensus::lease` does it.
 
 use super::super::faults::Moment;
 use super::Mutation;
@@ -209,7 +209,7 @@ impl World<'_> {
         self.check_lead(node);
     }
 
-    /// The next step of the roster towards who belongs, as `flock::roster::step` has it.
+    /// The next step of the roster towards who belongs, as `consensus::roster::step` has it.
     fn tend_roster(&mut self, node: usize) {
         let now_ms = self.ms(node);
         if !self.acts(node) || now_ms < self.process(node).next.roster_ms || self.has_open_roster(node) {

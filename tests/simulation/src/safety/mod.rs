@@ -1,6 +1,6 @@
-//! Who may act: the real rules of `sched::electorate`, over an abstract Raft per epoch, with everything that breaks.
+//! Who may act: the real rules of `sched::quorum`, over an abstract Raft per epoch, with everything that breaks.
 //!
-//! The machines do what the daemon's `flock` does with those rules, step by step; Raft itself is a lean model of its own
+//! The machines do what the daemon's `consensus` does with those rules, step by step; Raft itself is a lean model of its own
 //! ([`raft`]). What is checked is in [`check`] and where things are founded and committed.
 
 mod check;
@@ -39,7 +39,7 @@ pub enum Mutation {
     HalfIsEnough,
     /// A node that restarts does not wait until what it granted has run out.
     NoHoldAfterRestart,
-    /// Nodes pledge themselves also to a founder that holds less.
+    /// Nodes also promise to a founder that holds less.
     PromiseToOlder,
     /// Promises are said before they are on the disk.
     WordNotSynced,
@@ -64,7 +64,7 @@ pub struct Plan {
     pub mutation: Mutation,
     pub clock_ppm: u64,
     pub max_steps: u64,
-    /// Whether the flock must come together in the end.
+    /// Whether the cluster must come together in the end.
     pub liveness: bool,
     /// A voter that gave up its log knows that, and does not vote there with a blank one.
     pub remembers_votes: bool,
@@ -120,12 +120,12 @@ pub struct Stats {
     pub evicted: u64,
     /// Evictions that one group had decided and another one was told of.
     pub brought: u64,
-    /// Runs in which the flock did not come together by itself, and could not: why.
+    /// Runs in which the cluster did not come together by itself, and could not: why.
     pub needs_people: BTreeMap<&'static str, u64>,
-    /// Runs in which too few were left of some roster that somebody knew, and the flock came together all the same.
+    /// Runs in which too few were left of some roster that somebody knew, and the cluster came together all the same.
     pub came_together_with_few: u64,
     pub steps_aside: u64,
-    /// How long after the last fault the flock was one, at most.
+    /// How long after the last fault the cluster was one, at most.
     pub healed_ms: u64,
     /// With work: changes of objects, clients' writes that were ordered and kept, documents that were adopted, edits that
     /// contradicted each other, containers that were started, pods that were offered to another group.

@@ -1,4 +1,4 @@
-//! A node's place in the flock: whom it follows, when it founds or yields. As the daemon's `flock::shell` does it.
+//! A node's place in the cluster: whom it follows, when it founds or yields. As the daemon's `consensus::shell` does it.
 
 use super::super::faults::Moment;
 use super::Mutation;
@@ -223,7 +223,7 @@ impl World<'_> {
         }
         self.note(node, || format!("is now of {} epoch {}: {why}", lineage.group, lineage.epoch));
         let process = self.process(node);
-        // What it asked the others to pledge themselves to was a founding from what it held of the group before.
+        // What it asked the others to promise was a founding from what it held of the group before.
         process.campaign = None;
         (process.muster, process.apart_since_ms) = (Muster::Few, None);
         process.attempts = Attempts::default();

@@ -23,7 +23,7 @@ use std::rc::Rc;
 pub const MS: Micros = 1_000;
 /// How often a machine looks what is due.
 const TICK: Micros = 50 * MS;
-/// From the moment the network is whole and everybody is up, the flock has this long to act as one.
+/// From the moment the network is whole and everybody is up, the cluster has this long to act as one.
 const PATIENCE: Micros = 120_000 * MS;
 /// With work: a Job's pods are made again after a back-off of minutes.
 const WORK_PATIENCE: Micros = 600_000 * MS;
@@ -76,7 +76,7 @@ pub struct World<'a> {
     pub moments: Vec<(Moment, usize)>,
     /// Who founded what.
     pub founders: BTreeMap<Lineage, usize>,
-    /// Who pledged itself to which epoch: to whom, and what it had seen by then.
+    /// Which node promised which epoch: to whom, and what it had seen by then.
     pub promises: BTreeMap<(Lineage, usize), (usize, Option<Id>)>,
     pub committed: BTreeMap<Lineage, Id>,
     pub healed_at: Option<Micros>,
@@ -231,7 +231,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// As the daemon's `flock::evicted` has it: who goes to another group goes by that one's evictions.
+    /// As the daemon's `consensus::evicted` has it: who goes to another group goes by that one's evictions.
     fn refuses(&self, node: usize, other: usize) -> bool {
         let Some(process) = &self.machines[node].process else { return false };
         let view = process.view.map(|view| self.ledger.get(view));
@@ -380,7 +380,7 @@ impl<'a> World<'a> {
         self.note(node, || "crashes".into());
     }
 
-    /// Whatever was wrong is over; from here on the flock must come together.
+    /// Whatever was wrong is over; from here on the cluster must come together.
     fn heal(&mut self) {
         self.network.heal();
         self.lurking.clear();

@@ -1,5 +1,5 @@
 //! Clients of the API: what they ask of random desktops, and how the desktop answers. As `api::commit` and
-//! `flock::FlockDocuments` do it.
+//! `consensus::OfflineDocuments` do it.
 
 use super::objects::{self, Kind};
 use super::propose::{Purpose, Unavailable};

@@ -1,4 +1,4 @@
-//! What the flock does with what it orders: the real store, documents, controllers, scheduler and planner of pods, over the
+//! What the cluster does with what it orders: the real store, documents, controllers, scheduler and planner of pods, over the
 //! machines, the network and the elections of [`super::safety`].
 //!
 //! The entries of that simulation's logs get a content here: transactions. Every desktop has a real [`Store`] as its view and

@@ -1,4 +1,4 @@
-//! The way to the leader, as the daemon's `flock::propose` goes it.
+//! The way to the leader, as the daemon's `consensus::propose` goes it.
 
 use super::lead::Waiter;
 use crate::safety::world::World;
