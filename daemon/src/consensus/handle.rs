@@ -2,10 +2,10 @@
 
 use super::carry_over::{AfterMerge, CarryOver, Merger};
 use super::erasure::Eraser;
+use super::events::Tell;
 use super::lease::{Leader, Leading, Promises, serve_leases};
 use super::raft_net::{RaftNetwork, serve_proposals, serve_raft};
 use super::shell::{Inlets, Outlets, Shell, Surroundings};
-use super::events::Tell;
 use super::{ConsensusStatus, NodeKind, Part, Runtimes, ToLeader, follow, is_guest};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -192,7 +192,8 @@ impl Consensus {
         tasks::spawn("clone detection", super::clones::serve_witness(transport.clone()));
         let paused = leader.paused();
         on_gossip("leader leases", leader.run(promises.clone(), instance.clone()).boxed());
-        let propose = Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), instance.clone()));
+        let propose =
+            Arc::new(ToLeader::new(transport.clone(), view.clone(), status.clone(), instance.clone()));
         let merger = Merger {
             carry_over: carry_over.clone(),
             view: view.clone(),

@@ -4,8 +4,8 @@
 
 use super::arrivals::Arrivals;
 use super::{Answer, LEASE_PROTOCOL, LeaseAsk, Promises, Request, ask};
-use crate::consensus::rpc::Rpc;
 use crate::consensus::events::Tell;
+use crate::consensus::rpc::Rpc;
 use crate::consensus::{Runtimes, roster};
 use gaggle_base::boottime::boottime_ms;
 use gaggle_common::{tasks, ticks};

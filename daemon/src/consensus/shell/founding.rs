@@ -7,10 +7,10 @@
 //! or the saved replica hold everything.
 
 use super::{Shell, is_guest, millis};
+use crate::consensus::events::Begun;
 use crate::consensus::lease::{Answer, Errand, MAX_EPOCH, Request, Unkept, ask, position_in};
 use crate::consensus::orphans;
 use crate::consensus::rpc::Rpc;
-use crate::consensus::events::Begun;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use gaggle_gossip::PeerId;

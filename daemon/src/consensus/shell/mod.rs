@@ -13,13 +13,13 @@ mod voters;
 pub(crate) use guest::is_guest;
 pub(super) use instance::take_up;
 
+use super::events::{Begun, Tell};
 use super::follow::Heard;
 use super::handle::{ConsensusConfig, Keep, RecoverOrder, Stop};
 use super::lease::{Errand, LEASE_PROTOCOL, Leases, Promises};
 use super::outages::Outages;
 use super::raft_net::{Invitation, RaftNetwork};
 use super::rpc::Rpc;
-use super::events::{Begun, Tell};
 use super::{ConsensusStatus, NodeKind};
 use following::Following;
 use founding::Founding;

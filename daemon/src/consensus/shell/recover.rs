@@ -4,9 +4,9 @@
 //! are alive they may continue too; when the groups meet, they merge like separately bootstrapped ones.
 
 use super::Shell;
+use crate::consensus::events::Begun;
 use crate::consensus::handle::RecoverOrder;
 use crate::consensus::lease::{Answer, MAX_EPOCH, Request, ask};
-use crate::consensus::events::Begun;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::membership::Member;
 use gaggle_sched::controller::node;

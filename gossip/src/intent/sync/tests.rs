@@ -32,8 +32,9 @@ impl Peers for Link {
     fn connected(&self) -> Vec<String> {
         let partitioned = self.network.partitioned.borrow().clone();
         let names = self.network.nodes.lock().unwrap().keys().cloned().collect::<Vec<_>>();
-        let reachable =
-            |name: &String| *name != self.from && !partitioned.contains(name) && !partitioned.contains(&self.from);
+        let reachable = |name: &String| {
+            *name != self.from && !partitioned.contains(name) && !partitioned.contains(&self.from)
+        };
         names.into_iter().filter(reachable).collect()
     }
 
